@@ -17,7 +17,10 @@ pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 pub type Answer = Response<Body>;
 
 pub fn json(status: StatusCode, value: &Value) -> Answer {
-    with_type(status, "application/json", format!("{value}\n").into())
+    // This is several times faster than `Display`, and cannot fail for a `Value`.
+    let mut body = serde_json::to_vec(value).unwrap_or_default();
+    body.push(b'\n');
+    with_type(status, "application/json", body.into())
 }
 
 pub fn ok(value: &Value) -> Answer {

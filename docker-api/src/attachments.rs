@@ -2,10 +2,28 @@
 
 use crate::moment;
 use serde_json::{Map, Value, json};
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use swarm_proto::v1 as pb;
 
+/// The description of each network, by its id. It is built when the first task needs it.
+pub struct NetworkObjects<'a>(BTreeMap<&'a str, (&'a pb::Network, OnceCell<Value>)>);
+
+impl<'a> NetworkObjects<'a> {
+    pub fn new(networks: &'a [pb::Network]) -> Self {
+        Self(networks.iter().map(|network| (network.id.as_str(), (network, OnceCell::new()))).collect())
+    }
+
+    fn get(&self, id: &str) -> Value {
+        match self.0.get(id) {
+            Some((network, object)) => object.get_or_init(|| network_object(network)).clone(),
+            None => json!({ "ID": id }),
+        }
+    }
+}
+
 /// One entry for each network, in the order of the addresses.
-pub fn attachments(addresses: &[pb::ServiceAddress], networks: &[pb::Network]) -> Vec<Value> {
+pub fn attachments(addresses: &[pb::ServiceAddress], networks: &NetworkObjects<'_>) -> Vec<Value> {
     let mut grouped: Vec<(&str, Vec<&str>)> = Vec::new();
     for one in addresses {
         match grouped.iter_mut().find(|(network, _)| *network == one.network) {
@@ -13,12 +31,9 @@ pub fn attachments(addresses: &[pb::ServiceAddress], networks: &[pb::Network]) -
             None => grouped.push((&one.network, vec![&one.address])),
         }
     }
-    let network = |id: &str| {
-        let found = networks.iter().find(|network| network.id == id);
-        found.map_or_else(|| json!({ "ID": id }), network_object)
+    let attachment = |(id, addresses): (&str, Vec<&str>)| {
+        Value::from_iter([("Network", networks.get(id)), ("Addresses", addresses.into())])
     };
-    let attachment =
-        |(id, addresses): (&str, Vec<&str>)| json!({ "Network": network(id), "Addresses": addresses });
     grouped.into_iter().map(attachment).collect()
 }
 
@@ -84,7 +99,7 @@ mod tests {
         }];
         let given =
             [address("897i", "10.0.1.3/24"), address("w2jk", "10.0.2.3/24"), address("897i", "fd00::3/64")];
-        let shown = attachments(&given, &networks);
+        let shown = attachments(&given, &NetworkObjects::new(&networks));
         assert_eq!(shown[0]["Addresses"], json!(["10.0.1.3/24", "fd00::3/64"]));
         let network = &shown[0]["Network"];
         assert_eq!((&network["ID"], &network["Spec"]["Name"]), (&json!("897i"), &json!("app_default")));

@@ -1,6 +1,6 @@
 //! Tasks as Docker shows them.
 
-use crate::attachments::attachments;
+use crate::attachments::{NetworkObjects, attachments};
 use crate::body::{at, set};
 use crate::error::ApiError;
 use crate::filter::Filters;
@@ -20,7 +20,7 @@ pub struct TaskContext<'a> {
     /// The version and the document of each service.
     services: BTreeMap<&'a str, (u64, Value)>,
     templates: BTreeMap<(&'a str, u64), Value>,
-    networks: &'a [pb::Network],
+    networks: NetworkObjects<'a>,
 }
 
 impl<'a> TaskContext<'a> {
@@ -35,7 +35,7 @@ impl<'a> TaskContext<'a> {
         Self {
             services: services.iter().map(service).collect(),
             templates: templates.iter().map(template).collect(),
-            networks,
+            networks: NetworkObjects::new(networks),
         }
     }
 
@@ -57,10 +57,11 @@ impl<'a> TaskContext<'a> {
             "CreatedAt": moment::show(task.created_ms),
             "UpdatedAt": moment::show(status.since_ms.max(task.created_ms)),
             "Labels": {},
-            "Spec": template,
             "ServiceID": task.service,
             "DesiredState": desired_state(task.wanted, status.state(), is_job),
         });
+        // `json!` would copy the template once more.
+        set(&mut shown, "Spec", template);
         // Docker counts the slots of jobs from 0, and leaves the field out for 0. Its client waits for ever if no task of a job has slot 0.
         let slot = if is_job { task.slot.saturating_sub(1) } else { task.slot };
         if slot > 0 {
@@ -73,7 +74,7 @@ impl<'a> TaskContext<'a> {
             set(&mut shown, "JobIteration", json!({ "Index": task.version }));
         }
         if !task.addresses.is_empty() {
-            set(&mut shown, "NetworksAttachments", attachments(&task.addresses, self.networks));
+            set(&mut shown, "NetworksAttachments", attachments(&task.addresses, &self.networks));
         }
         set(&mut shown, "Status", status_object(&status));
         shown
