@@ -202,7 +202,9 @@ impl Follower<'_> {
                     |key: &str, value: &str| actor.attributes.get(key).is_some_and(|found| found == value);
                 let (is_ours, is_default) = (has("type", DRIVER), has("name", DEFAULT_NETWORK));
                 if let Some(container) = actor.attributes.remove("container").filter(|_| !is_default) {
-                    self.containers.spawn_naming(container, is_ours.then_some(actor.id));
+                    // The endpoints of a task have their names already.
+                    let needs_name = is_ours && !self.host.task_board.is_starting_container(&container);
+                    self.containers.spawn_naming(container, needs_name.then_some(actor.id));
                 }
                 false
             }

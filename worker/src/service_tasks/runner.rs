@@ -232,7 +232,7 @@ async fn start_container(
         for (network, endpoint) in &request.more_networks {
             docker.connect_with(network, &container, endpoint).await?;
         }
-        let _starting = Starting::new(host, &task.endpoints);
+        let _starting = Starting::new(host, &container, &task.endpoints);
         docker.start_container(&container).await
     };
     if let Err(e) = starting.await {
@@ -260,19 +260,21 @@ fn this_host(host: &WorkerContext) -> Host {
 }
 
 /// While this exists, the network plugin gives the task's endpoints to the task's container.
-struct Starting<'h>(&'h WorkerContext, BTreeSet<EndpointId>);
+struct Starting<'h> {
+    host: &'h WorkerContext,
+    container: &'h str,
+}
 
 impl<'h> Starting<'h> {
-    fn new(host: &'h WorkerContext, endpoints: &[EndpointId]) -> Self {
-        host.task_board.starting.lock().extend(endpoints);
-        Self(host, endpoints.iter().copied().collect())
+    fn new(host: &'h WorkerContext, container: &'h str, endpoints: &[EndpointId]) -> Self {
+        host.task_board.starting.lock().insert(container.to_owned(), endpoints.to_vec());
+        Self { host, container }
     }
 }
 
 impl Drop for Starting<'_> {
     fn drop(&mut self) {
-        let Self(host, endpoints) = &*self;
-        host.task_board.starting.lock().retain(|endpoint| !endpoints.contains(endpoint));
+        self.host.task_board.starting.lock().remove(self.container);
     }
 }
 

@@ -9,7 +9,7 @@ pub(crate) use report::Outdated;
 use crate::{ServicesMode, WorkerConfig};
 use images::Images;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::sync::Arc;
 use std::thread::available_parallelism;
@@ -38,8 +38,9 @@ pub(crate) struct TaskBoard {
     changes: watch::Sender<()>,
     /// The statuses that the managers have not recorded yet. The session reports them.
     pub(crate) outdated: watch::Sender<Outdated>,
-    /// The endpoints of the containers that are being started. The network plugin hands out a task's endpoint only while it is listed here.
-    pub(crate) starting: Mutex<BTreeSet<EndpointId>>,
+    /// The containers that are being started, with their endpoints. The network plugin hands out a task's endpoint only while it is listed
+    /// here.
+    pub(crate) starting: Mutex<BTreeMap<String, Vec<EndpointId>>>,
     /// Limits how many containers start at a time. If all started at once, none would run soon, and together they would take longer.
     pub(crate) turns: Semaphore,
     pub(crate) images: Images,
@@ -109,7 +110,12 @@ impl TaskBoard {
 
     /// True if the container that this endpoint belongs to is being started.
     pub(crate) fn is_starting(&self, endpoint: EndpointId) -> bool {
-        self.starting.lock().contains(&endpoint)
+        self.starting.lock().values().any(|endpoints| endpoints.contains(&endpoint))
+    }
+
+    /// True if this is the container of a task, and is being started.
+    pub(crate) fn is_starting_container(&self, container: &str) -> bool {
+        self.starting.lock().contains_key(container)
     }
 
     /// True if the template asks for rights on the host and this node refuses those. Managers cannot override this.
