@@ -1,6 +1,7 @@
 //! The parts of sandboxes that exist only while the daemon runs: open namespaces, DNS servers, and locks.
 
 use crate::concurrency::background::BackgroundTasks;
+use crate::dns::engine::DnsRedirect;
 use crate::dns::{DnsNetworks, ForwardTo, NameService};
 use crate::store::Sandbox;
 use crate::{WorkerError, dns};
@@ -17,6 +18,8 @@ pub(crate) struct Live {
     pub(crate) netns: NetNs,
     /// The networks whose names its DNS server answers.
     pub(crate) dns_networks: DnsNetworks,
+    /// Used only in containers of an engine.
+    pub(crate) dns_redirect: DnsRedirect,
     /// Locked by each operation on the sandbox, so that only one runs at a time.
     pub(crate) busy: tokio::sync::Mutex<()>,
     /// Stops the DNS server and the watch of the process.
@@ -65,6 +68,7 @@ impl LiveSandboxes {
         let live = Arc::new(Live {
             netns,
             dns_networks: DnsNetworks::new(Vec::new()),
+            dns_redirect: DnsRedirect::default(),
             busy: tokio::sync::Mutex::default(),
             stop: self.stop.child_token(),
             shares_own_netns,
@@ -124,7 +128,7 @@ impl Live {
         tasks: &BackgroundTasks,
     ) -> Result<(), WorkerError> {
         self.serve(NAME_SERVER, self.dns_context(service, ForwardTo::engine(&self.netns)), tasks).await?;
-        dns::engine::take_over(&self.netns).await
+        self.dns_redirect.take_over(&self.netns).await
     }
 
     async fn serve(

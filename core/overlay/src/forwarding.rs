@@ -12,6 +12,7 @@
 
 use crate::GATEWAY_BRIDGE;
 use crate::table::Table;
+use crate::table::{Hook, Stage};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -27,7 +28,7 @@ const OFF: u32 = 0;
 const ON: u32 = 1;
 
 /// The chain runs before those of other programs, which have priority 0 or higher.
-const HOOK: &str = "type filter hook forward priority -10";
+const HOOK: Hook = Hook::filter(Stage::Forward, -10);
 
 /// Whether packets are forwarded between the gateway bridge and the host's other interfaces.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,9 +14,11 @@
 //! are kept apart by another rule: each may send frames to the gateway only.
 
 use crate::names::{GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX, TABLE, VXLAN};
+use crate::typed_rule::{Action, Condition, Rule};
 use crate::{PortName, Scope};
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use core::fmt::{self, Write};
 use core::net::IpAddr;
 use ipnet::Ipv4Net;
@@ -108,7 +110,9 @@ fn towards_gateway(gateway_settings: GatewaySettings) -> [String; 3] {
 /// because the segment that it answers has one. A reset by which a program ends its own connection does have the ACK
 /// flag, so it is not dropped. Dropping the resets on output, instead of the invalid segments on input, does not
 /// affect the host's own connections.
-pub(crate) const FALSE_RESETS: &str = "tcp flags & (rst | ack) == rst ct state invalid drop";
+pub(crate) fn false_resets() -> Rule {
+    Rule::Typed(Vec::from([Condition::ResetWithoutAck, Condition::Invalid]), Action::Drop)
+}
 
 /// The chains of the gateway's `inet` table and their hooks, in order.
 const CHAINS: [(&str, &str); 6] = [
@@ -159,7 +163,7 @@ fn gateway_rules(gateway_settings: GatewaySettings) -> [(&'static str, String); 
                  update @called {{ ip saddr . udp sport . udp dport : ip daddr }}"
             ),
         ),
-        ("answers", FALSE_RESETS.into()),
+        ("answers", false_resets().to_string()),
         // An answer from the wrong address belongs to no tracked connection. Answers to calls of the gateway do.
         (
             "answers",

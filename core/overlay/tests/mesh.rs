@@ -241,6 +241,7 @@ fn virtual_address_is_spread_over_its_live_endpoints() {
     world.endpoint(1, 2, 8);
     let tables = world.tables(&[]);
     assert_eq!(tables.inside.keys().copied().collect::<Vec<_>>(), [id(3, 5), id(3, 6)]);
+    assert!(Arc::ptr_eq(&tables.inside[&id(3, 5)], &tables.inside[&id(3, 6)]), "the table is built once");
     let text = tables.inside[&id(3, 5)].text();
     assert_eq!(
         rules(&text, "to"),
@@ -298,7 +299,7 @@ fn flow_stays_with_an_endpoint_that_is_no_longer_ready() {
     world.endpoint(3, 1, 7).virtuals.push(alias);
     let is_outdated = |world: &World, doubted: &[u8]| {
         let tables = world.tables(doubted);
-        flow("10.0.1.200:99", "10.0.1.6:99").is_outdated(tables.inside.get(&id(3, 5)), None, &|_| false)
+        flow("10.0.1.200:99", "10.0.1.6:99").is_outdated(Some(&tables.inside[&id(3, 5)]), None, &|_| false)
     };
     world.endpoint(2, 1, 6).readiness = Readiness::Stopping;
     assert!(!is_outdated(&world, &[]));
@@ -353,7 +354,7 @@ fn only_unanswered_connections_to_a_failed_host_are_outdated() {
         (caller, "10.0.1.200:80", "10.0.1.6:80", "10.0.1.7:80"),
     ];
     for (sandbox, to, failed, living) in cases {
-        let (held, wanted) = (before.inside.get(&sandbox), after.inside.get(&sandbox));
+        let (held, wanted) = (Some(&*before.inside[&sandbox]), Some(&*after.inside[&sandbox]));
         let outdated = |target| connection(to, target).map(|flow| flow.is_outdated(wanted, held, &is_local));
         assert_eq!(outdated(failed), [true, false], "{to}");
         assert_eq!(outdated(living), [false, false], "{to}");
@@ -417,13 +418,13 @@ fn flows_through_router_and_virtual_address_follow_endpoints() {
     let host = tables.host.as_ref();
     assert!(outdated("192.0.2.1:53", "172.18.0.5:5353", host), "the endpoint is on another node now");
     assert!(!outdated("192.0.2.1:53", "172.18.0.99:53", host));
-    let router = tables.inside.get(&id(3, 99));
+    let router = Some(&*tables.inside[&id(3, 99)]);
     assert!(
         outdated("172.18.0.99:53", "172.18.0.99:53", router),
         "the flow began before the rules were loaded"
     );
     assert!(!outdated("172.18.0.99:53", "10.0.0.6:5353", router));
-    let sandbox = tables.inside.get(&id(3, 5));
+    let sandbox = Some(&*tables.inside[&id(3, 5)]);
     assert!(outdated("10.0.1.200:99", "10.0.1.8:99", sandbox));
     assert!(!outdated("10.0.1.200:99", "10.0.1.7:99", sandbox));
 }
@@ -458,8 +459,11 @@ fn false_resets_are_dropped_in_every_translating_table() {
     let gateway_settings = desired.segment(Scope::Gateway).unwrap().rules.unwrap().gateway_settings;
     let inside = world.tables(&[]).inside;
     assert_eq!(inside.len(), 2, "the router's and the caller's");
-    let texts =
-        inside.values().map(Table::text).chain([rules::creation(Scope::Gateway, gateway_settings, &[])]);
+    let texts = inside.values().map(|table| table.text()).chain([rules::creation(
+        Scope::Gateway,
+        gateway_settings,
+        &[],
+    )]);
     for text in texts {
         let drop = "tcp flags & (rst | ack) == rst ct state invalid drop";
         let chain = text.split("chain answers {").nth(1).unwrap().split('}').next().unwrap();

@@ -39,17 +39,17 @@ pub use netfilter::conntrack::{
     conntrack_setting, delete_flows_from, delete_outdated_flows, delete_unanswered,
 };
 pub use netfilter::guard_loader::GuardLoader;
-pub use netfilter::nft::{list as list_rules, load as load_rules, replace as replace_rules};
+pub use netfilter::nft::{list as list_rules, load as load_rules};
 pub use netfilter::redirect::PortRedirect;
+pub use netfilter::renewal::ExpiringElement;
 pub use netfilter::rule_trace::RuleTrace;
-pub use netfilter::tables::{ensure as ensure_table, ensure_all as ensure_tables};
+pub use netfilter::tables::ensure as ensure_table;
 pub use netlink::routes::host_routes;
-pub use notifications::receive::{EventSocket, NAMES_TABLE, Notification, Source, foreign_table_changed};
+pub use notifications::arrival::InterfaceArrival;
+pub use notifications::receive::{EventSocket, Notification, Source, foreign_table_changed};
 pub use packets::path_socket::{PathSocket, is_dropped_here};
-pub use scope::entries::renew_element;
 pub use scope::execute::FailedOp;
 pub use scope::open::NetlinkScope;
-pub use scope::ports::moved_interface;
 pub use swarm_fast_path::Traffic as FastPathTraffic;
 pub use swarm_overlay::InterfaceCounters;
 pub use sysctl::{

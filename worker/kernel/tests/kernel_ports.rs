@@ -370,7 +370,7 @@ fn an_out_of_window_segment_ends_no_translated_connection() {
     let (in_a, in_b) = (world.in_sandbox(0, a), world.in_sandbox(0, b));
     let (at_outside, at_b) = (Server::listen(outside, 99), Server::listen(&in_b, 99));
     host.run(|| ensure_table(HOST_TABLE, published.as_ref())).unwrap().unwrap();
-    in_a.run(|| ensure_table(INSIDE_TABLE, inside.get(&a))).unwrap().unwrap();
+    in_a.run(|| ensure_table(INSIDE_TABLE, Some(&inside[&a]))).unwrap().unwrap();
     for (what, from, to, server) in [
         ("from a sandbox to the outside", &in_a, "192.0.2.2:99", &at_outside),
         ("from outside to a published port", outside, "192.0.2.1:8080", &at_b),

@@ -1,77 +1,63 @@
-//! Takes the place of the container engine's name server in containers.
-//!
-//! The engine redirects queries for 127.0.0.11 to its own server, which knows only the engine's containers. Our rule comes before the
-//! engine's and "redirects" them to the address that they already have, where our server answers. Only the first redirect counts, so the
-//! engine's rule has no effect. Our own queries carry a mark that our rule ignores, so they still reach the engine's server.
-//!
-//! The rule expires [`HELD_S`] seconds after the daemon has last renewed it. So if the daemon is gone, the container asks its engine as
-//! before.
+//! Takes the place of the container engine's name server in containers. `swarm_overlay::engine_dns` writes the rules and gives the reasons.
 
 use crate::WorkerError;
 use nix::sys::socket::{setsockopt, sockopt::Mark};
+use parking_lot::Mutex;
 use std::io;
 use std::net::Ipv4Addr;
-use std::time::Duration;
-use swarm_kernel::{KernelError, NAMES_TABLE as TABLE, load_rules, renew_element, replace_rules};
+use std::sync::Arc;
+use swarm_kernel::{ExpiringElement, KernelError, ensure_table};
+use swarm_model::NAME_SERVER;
 use swarm_netns::NetNs;
-use swarm_overlay::rules::table_removal;
+use swarm_overlay::engine_dns::{MARK, NAMES_SET, NAMES_TABLE, table};
 use tokio::net::{TcpSocket, UdpSocket};
 
-/// The packet mark of our own queries to the engine's server.
-const MARK: u32 = 0x7377_646e;
-
-/// Seconds until our rule expires if it is not renewed.
-const HELD_S: u64 = 6;
-/// How often the rule is renewed.
-pub(crate) const RENEW: Duration = Duration::from_secs(2);
-const SET: &str = "held";
-const SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// The source address of our own queries. For some minutes the kernel remembers to which server it has sent the queries from an address and
 /// port. If our queries had the same source address as those of the container's programs, a program that uses the same port later would be
 /// sent to the engine's server too.
 const ASKER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 12);
 
-/// The first rule that redirects a connection counts, so this chain comes just before the engine's (priority -100).
-fn creation() -> String {
-    let each = |protocol: &str| {
-        format!("ip daddr @{SET} {protocol} dport 53 meta mark != {MARK:#x} dnat to {SERVER}:53; ")
-    };
-    format!(
-        "create table ip {TABLE}\ntable ip {TABLE} {{ \
-         set {SET} {{ type ipv4_addr; flags timeout; timeout {HELD_S}s; elements = {{ {SERVER} }}; }}; \
-         chain out {{ type nat hook output priority -101; {}{}}}; }}\n",
-        each("udp"),
-        each("tcp")
-    )
-}
+/// The rule that sends one container's queries to our server. It holds the rule's element while the rule is loaded.
+#[derive(Clone, Default)]
+pub(crate) struct DnsRedirect(Arc<Mutex<Option<ExpiringElement>>>);
 
-/// Makes the container ask our server.
-pub(crate) async fn take_over(netns: &NetNs) -> Result<(), WorkerError> {
-    load(netns, |removal| replace_rules(removal, &creation())).await
-}
+impl DnsRedirect {
+    /// Makes the container ask our server.
+    pub(crate) async fn take_over(&self, netns: &NetNs) -> Result<(), WorkerError> {
+        let redirect = self.clone();
+        netns.run_async(move || redirect.load()).await?.map_err(internal)
+    }
 
-/// Renews the rule, so that the container keeps asking our server.
-pub(crate) async fn renew(netns: &NetNs) -> Result<(), WorkerError> {
-    match netns.run_async(|| renew_element(TABLE, SET, SERVER)).await? {
-        Ok(()) => Ok(()),
+    /// Renews the rule, so that the container keeps asking our server. Blocks.
+    pub(crate) fn renew(&self, netns: &NetNs) -> Result<(), WorkerError> {
         // An error means that another program has flushed the container's rules.
-        Err(_) => take_over(netns).await,
+        let is_renewed = self.0.lock().as_mut().is_some_and(|element| element.renew().is_ok());
+        if is_renewed { Ok(()) } else { netns.run(|| self.load())?.map_err(internal) }
+    }
+
+    /// Makes the container ask the engine's server again.
+    pub(crate) async fn hand_over(&self, netns: &NetNs) -> Result<(), WorkerError> {
+        let redirect = self.clone();
+        let remove = move || {
+            let mut held = redirect.0.lock();
+            *held = None;
+            ensure_table(NAMES_TABLE, None)
+        };
+        netns.run_async(remove).await?.map(drop).map_err(internal)
+    }
+
+    /// Works in the calling thread's namespace.
+    fn load(&self) -> Result<(), KernelError> {
+        let mut held = self.0.lock();
+        let is_new = ensure_table(NAMES_TABLE, Some(&table()))?;
+        let element = held.insert(ExpiringElement::open(NAMES_TABLE, NAMES_SET, NAME_SERVER)?);
+        // In the table of an earlier daemon the element may have expired.
+        if is_new { Ok(()) } else { element.renew() }
     }
 }
 
-/// Makes the container ask the engine's server again.
-pub(crate) async fn hand_over(netns: &NetNs) -> Result<(), WorkerError> {
-    load(netns, load_rules).await
-}
-
-/// Passes the text that removes our table to `load`, in the container's namespace.
-async fn load(
-    netns: &NetNs,
-    load: impl FnOnce(&str) -> Result<(), KernelError> + Send + 'static,
-) -> Result<(), WorkerError> {
-    let removal = table_removal("ip", TABLE);
-    let loaded = netns.run_async(move || load(&removal)).await?;
-    loaded.map_err(|e| WorkerError::Internal(e.to_string()))
+fn internal(error: KernelError) -> WorkerError {
+    WorkerError::Internal(error.to_string())
 }
 
 /// A socket for one query to the engine's server.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use swarm_kernel::{
     KernelError, conntrack_setting, delete_outdated_flows, delete_unanswered, enable_forwarding_on_all,
-    ensure_table, ensure_tables, set_ipv4,
+    ensure_table, set_ipv4,
 };
 use swarm_netns::NetNs;
 use swarm_overlay::GATEWAY_BRIDGE;
@@ -46,20 +46,6 @@ pub fn in_host(has_gateway: bool, wanted: Option<&Table>, held: Option<&Table>) 
     }
     forget_later(None, delete_flows_if_changed(wanted, held, changed)?);
     Ok(changed)
-}
-
-/// Loads a sandbox's table, together with the timeouts. If the kernel refuses one of them, the other one is loaded all the same.
-fn ensure_inside(wanted: Option<&Table>) -> Result<bool, KernelError> {
-    if are_timeouts_refused() {
-        return ensure_table(INSIDE_TABLE, wanted);
-    }
-    let timeouts = wanted.map(|_| timeouts(None, &conntrack_setting));
-    let both = [(INSIDE_TABLE, wanted), (TIMEOUTS_TABLE, timeouts.as_ref())];
-    ensure_tables(&both).or_else(|_| {
-        let changed = ensure_table(INSIDE_TABLE, wanted)?;
-        ensure_timeouts(timeouts);
-        Ok(changed)
-    })
 }
 
 /// Loads longer conntrack timeouts for idle connections. Other connections work without them, so an error is only logged. A kernel without
@@ -117,7 +103,8 @@ pub fn in_sandbox(
     is_router: bool,
 ) -> Result<bool, KernelError> {
     let (changed, unanswered) = netns.run(|| {
-        let changed = ensure_inside(wanted)?;
+        ensure_timeouts(wanted.map(|_| timeouts(None, &conntrack_setting)));
+        let changed = ensure_table(INSIDE_TABLE, wanted)?;
         let unanswered = delete_flows_if_changed(wanted, held, changed)?;
         if is_router {
             enable_forwarding_on_all()?;

@@ -10,9 +10,9 @@ use futures::future::OptionFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::SandboxId;
+use swarm_model::{NodeId, SandboxId};
 use swarm_netns::NetNs;
-use swarm_overlay::mesh::{Table, Tables};
+use swarm_overlay::mesh::{Mesh, Table, Tables};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +25,23 @@ const MAX_PARALLEL: usize = 4;
 /// A change that only adds targets waits until the sandbox's table is this old. Otherwise each new task of a service would change
 /// the tables in all sandboxes of its network. Targets are removed without delay.
 const PAUSE_BEFORE_MORE: Duration = Duration::from_secs(5);
+
+/// The tables that must be loaded, and what they were built from.
+#[derive(Default)]
+struct WantedTables {
+    mesh: Arc<Mesh>,
+    doubted: BTreeSet<NodeId>,
+    tables: Tables,
+}
+
+impl WantedTables {
+    /// Builds the tables again only if an input has changed: most calls are regular checks.
+    fn update(&mut self, mesh: &Arc<Mesh>, doubted: BTreeSet<NodeId>) {
+        if !Arc::ptr_eq(&self.mesh, mesh) || self.doubted != doubted {
+            *self = Self { tables: mesh.tables(&|node| doubted.contains(node)), mesh: mesh.clone(), doubted };
+        }
+    }
+}
 
 /// The tables that are known to be loaded.
 #[derive(Default)]
@@ -40,7 +57,7 @@ struct AppliedTables {
 /// A table in a sandbox. The namespace can outlive the sandbox, and another sandbox can use it then.
 #[derive(Clone)]
 struct LoadedTable {
-    table: Table,
+    table: Arc<Table>,
     netns: NetNs,
     since: Instant,
 }
@@ -58,11 +75,13 @@ pub(crate) async fn keep_tables(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // An earlier daemon may have left a table in any of its sandboxes.
     held.unchecked.extend(live.lock().keys());
+    let mut wanted = WantedTables::default();
     loop {
         doubts.mark_unchanged();
         let target = targets.borrow_and_update().clone();
         if target.number > 0 {
-            let (trouble, inside) = held.apply(&liveness, &live, &target).await;
+            wanted.update(&target.mesh, liveness.doubted().keys().copied().collect());
+            let (trouble, inside) = held.apply(&live, &target, &wanted.tables).await;
             balancer.status.send_modify(|status| {
                 let no_router = std::mem::take(&mut status.no_router);
                 *status = MeshStatus { number: target.number, trouble, inside, no_router };
@@ -87,8 +106,8 @@ pub(crate) async fn keep_tables(
 struct SandboxTable {
     id: SandboxId,
     netns: NetNs,
-    wanted: Option<Table>,
-    held: Option<Table>,
+    wanted: Option<Arc<Table>>,
+    held: Option<Arc<Table>>,
     is_router: bool,
 }
 
@@ -97,14 +116,12 @@ impl AppliedTables {
     /// what failed, as sentences: on the host, and in a sandbox.
     async fn apply(
         &mut self,
-        liveness: &Liveness,
         live: &LiveSandboxes,
         target: &MeshTarget,
+        Tables { host: wanted, inside }: &Tables,
     ) -> (String, String) {
-        let doubted = liveness.doubted();
-        let Tables { host: wanted, inside } = target.mesh.tables(&|node| doubted.contains_key(node));
         let (mut trouble, mut in_sandbox) = (String::new(), String::new());
-        let mut steps = self.steps(live, target, &inside);
+        let mut steps = self.steps(live, target, inside);
         // Steps are taken from the end. The router goes first, because all connections to published ports pass it.
         steps.sort_by_key(|step| step.is_router);
         while !steps.is_empty() {
@@ -129,7 +146,7 @@ impl AppliedTables {
             }
         }
         let (table, held) = (wanted.clone(), self.host.clone());
-        let was_applied = held.is_some() && held == wanted;
+        let was_applied = held.is_some() && held == *wanted;
         let has_gateway = target.mesh.gateway_cidr.is_some();
         let work = move || apply::in_host(has_gateway, table.as_ref(), held.as_ref());
         match tokio::task::spawn_blocking(work).await {
@@ -137,7 +154,7 @@ impl AppliedTables {
                 if changed && was_applied {
                     tracing::warn!("repaired the rules of published ports");
                 }
-                self.host = wanted;
+                self.host.clone_from(wanted);
             }
             Ok(Err(e)) => trouble = format!("published ports do not work on this host: {e}"),
             Err(e) => trouble = format!("published ports do not work on this host: {e}"),
@@ -150,7 +167,7 @@ impl AppliedTables {
         &mut self,
         live: &LiveSandboxes,
         target: &MeshTarget,
-        wanted: &BTreeMap<SandboxId, Table>,
+        wanted: &BTreeMap<SandboxId, Arc<Table>>,
     ) -> Vec<SandboxTable> {
         let live = live.lock();
         // Forget the sandboxes that have ended. If another sandbox uses the namespace now, its table is checked. Otherwise the table is removed.
@@ -205,7 +222,7 @@ impl AppliedTables {
 async fn apply_in_sandbox(step: SandboxTable) -> (SandboxTable, Result<(), String>) {
     let (netns, wanted, held, is_router) =
         (step.netns.clone(), step.wanted.clone(), step.held.clone(), step.is_router);
-    let work = move || apply::in_sandbox(&netns, wanted.as_ref(), held.as_ref(), is_router);
+    let work = move || apply::in_sandbox(&netns, wanted.as_deref(), held.as_deref(), is_router);
     let worked = tokio::task::spawn_blocking(work).await;
     let done = match worked {
         Ok(Ok(_)) => Ok(()),

@@ -2,10 +2,10 @@
 
 use super::connect::disconnect_from;
 use super::links::RELEASE_WAIT;
+use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::live::Live;
 use crate::store::{Contents, Link, Origin, Phase, Sandbox};
-use crate::{WorkerError, dns};
 use futures::StreamExt;
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
@@ -91,7 +91,7 @@ async fn return_names_to_engine(host: &WorkerContext, id: SandboxId) {
     let is_container =
         host.sandboxes.store.get(id).is_some_and(|sandbox| sandbox.origin.is_managed_by_engine());
     if let Some(live) = host.sandboxes.live.get(id).filter(|_| is_container)
-        && let Err(e) = dns::engine::hand_over(&live.netns).await
+        && let Err(e) = live.dns_redirect.hand_over(&live.netns).await
     {
         tracing::warn!("container {}: {e}", id.short());
     }

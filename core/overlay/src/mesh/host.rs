@@ -4,11 +4,12 @@
 //! the gateway's own subnet and from 127.0.0.1 get the bridge's address as their source, because otherwise the
 //! answers would not come back to the host, which has to translate them.
 
-use super::balancing::{Choice, dispatch_rule, dnat_ports};
+use super::balancing::{dispatch_rule, dnat_ports};
 use super::eligible::Eligible;
 use super::service::{Hop, Mesh};
 use super::{Destination, HOST_TABLE, Table};
 use crate::GATEWAY_BRIDGE;
+use crate::table::{Hook, Stage};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -18,11 +19,11 @@ use swarm_model::{HostPort, Protocol, Publication};
 
 /// Runs before the translations of other programs (priority -100). swarmd has confirmed to the user that the
 /// port is published, so no other program may redirect its connections.
-const ARRIVING: &str = "type nat hook prerouting priority -101";
-const OWN: &str = "type nat hook output priority -101";
-const LEAVING: &str = "type nat hook postrouting priority 99";
+const ARRIVING: Hook = Hook::nat(Stage::Prerouting, -101);
+const OWN: Hook = Hook::nat(Stage::Output, -101);
+const LEAVING: Hook = Hook::nat(Stage::Postrouting, 99);
 /// Runs before connection tracking looks up the connection (priority -200).
-const FIRST: &str = "type filter hook prerouting priority -300";
+const FIRST: Hook = Hook::filter(Stage::Prerouting, -300);
 
 /// `None` if no port is published.
 pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Option<Table> {
@@ -48,10 +49,10 @@ pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Optio
     let closed = format!("iifname \"{bridge}\" ip daddr 127.0.0.0/8 drop");
     let back = format!("oifname \"{bridge}\" ct status dnat ip saddr {{ 127.0.0.0/8, {subnet} }} masquerade");
     let table = Table::new(HOST_TABLE)
-        .hooked("closed", FIRST, Vec::from([closed]))
+        .hooked("closed", FIRST, [closed])
         .hooked("arriving", ARRIVING, dispatch())
         .hooked("own", OWN, dispatch())
-        .hooked("leaving", LEAVING, Vec::from([back]));
+        .hooked("leaving", LEAVING, [back]);
     let table = chains.into_iter().fold(table, |table, (port, rules)| table.chain(name(port), rules));
     // Notes where existing flows may stay. As in the rules, targets that only this host publishes come first.
     Some(mesh.services.iter().fold(table, |table, (port, service)| {
@@ -88,7 +89,7 @@ fn rules(mesh: &Mesh, port: HostPort, targets: &[SocketAddrV4]) -> Vec<String> {
             None => format!("{protocol} dnat to {}", target.to),
         })
         .collect();
-    rules.extend(dnat_ports(Choice::RoundRobin, targets).map(|dnat| format!("{protocol} {dnat}")));
+    rules.extend(dnat_ports(targets).map(|dnat| format!("{protocol} {dnat}")));
     rules
 }
 

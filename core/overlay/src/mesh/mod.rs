@@ -29,6 +29,7 @@ pub use timeouts::{TIMEOUTS_TABLE, timeouts};
 pub use virtual_addresses::VirtualService;
 
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddrV4;
 use swarm_model::{HostPort, NodeId, Protocol, SandboxId};
@@ -44,19 +45,16 @@ pub const INSIDE_TABLE: &str = "swarmd-mesh";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tables {
     pub host: Option<Table>,
-    pub inside: BTreeMap<SandboxId, Table>,
+    pub inside: BTreeMap<SandboxId, Arc<Table>>,
 }
 
 impl Mesh {
     /// Builds the tables. `doubted`: nodes that may be down. New connections go to other nodes, if any are left.
     pub fn tables(&self, doubted: &dyn Fn(&NodeId) -> bool) -> Tables {
         let eligible = self.eligible(doubted);
-        let mut inside: BTreeMap<SandboxId, Table> = BTreeMap::new();
-        for (sandbox, balanced) in &self.balanced {
-            inside.extend(virtual_addresses::table(balanced, doubted).map(|table| (*sandbox, table)));
-        }
+        let mut inside = virtual_addresses::tables(&self.balanced, doubted);
         if let Some((sandbox, _)) = self.router {
-            inside.insert(sandbox, router::table(&eligible));
+            inside.insert(sandbox, Arc::new(router::table(&eligible)));
         }
         Tables { host: host::table(self, &eligible), inside }
     }

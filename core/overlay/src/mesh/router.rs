@@ -3,12 +3,13 @@
 //! The router forwards only connections that it has redirected itself. It replaces their source by its own address,
 //! so that the answers come back to it.
 
-use super::balancing::{Choice, dispatch_rule, dnat_ports};
+use super::balancing::{dispatch_rule, dnat_ports};
 use super::eligible::Eligible;
 use super::service::Hop;
 use super::{Destination, INSIDE_TABLE, Table};
 use crate::GATEWAY_IFNAME;
-use crate::rules::FALSE_RESETS;
+use crate::rules::false_resets;
+use crate::table::{Hook, Stage};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -16,10 +17,10 @@ use alloc::vec::Vec;
 use core::net::SocketAddrV4;
 use swarm_model::HostPort;
 
-const ARRIVING: &str = "type nat hook prerouting priority -100";
-const LEAVING: &str = "type nat hook postrouting priority 100";
-const FORWARD: &str = "type filter hook forward priority 0";
-const ANSWERS: &str = "type filter hook output priority 0";
+const ARRIVING: Hook = Hook::nat(Stage::Prerouting, -100);
+const LEAVING: Hook = Hook::nat(Stage::Postrouting, 100);
+const FORWARD: Hook = Hook::filter(Stage::Forward, 0);
+const ANSWERS: Hook = Hook::filter(Stage::Output, 0);
 
 pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Table {
     let chains: Vec<(HostPort, String)> =
@@ -29,33 +30,27 @@ pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Table {
     let dispatch = dispatch_rule(&format!("iifname \"{GATEWAY_IFNAME}\" meta l4proto . th dport"), all);
     let table = Table::new(INSIDE_TABLE)
         .hooked("arriving", ARRIVING, dispatch)
-        .hooked(
-            "leaving",
-            LEAVING,
-            Vec::from([format!("oifname != \"{GATEWAY_IFNAME}\" ct status dnat masquerade")]),
-        )
+        .hooked("leaving", LEAVING, [format!("oifname != \"{GATEWAY_IFNAME}\" ct status dnat masquerade")])
         .hooked(
             "forward",
             FORWARD,
-            Vec::from([
+            [
                 // A caller knows only the MTU of its own path to this host. If the path to the endpoint has a smaller
                 // one, the caller may not be told, so the MSS is set here.
-                "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu".into(),
-                "ct status dnat accept".into(),
-                "drop".into(),
-            ]),
+                "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu",
+                "ct status dnat accept",
+                "drop",
+            ],
         )
-        .hooked("answers", ANSWERS, Vec::from([FALSE_RESETS.into()]));
-    let table =
-        chains.iter().fold(table, |table, (port, rule)| table.chain(name(port), Vec::from([rule.clone()])));
+        .hooked("answers", ANSWERS, [false_resets()]);
+    let table = chains.iter().fold(table, |table, (port, rule)| table.chain(name(port), [rule.as_str()]));
     eligible
         .iter()
         .fold(table, |table, (port, all)| table.with_redirect(Destination::Port(*port), targets(&all.kept)))
 }
 
 fn rule(port: HostPort, hops: &[Hop]) -> Option<String> {
-    dnat_ports(Choice::RoundRobin, &targets(hops))
-        .map(|dnat| format!("meta l4proto {} {dnat}", port.protocol))
+    dnat_ports(&targets(hops)).map(|dnat| format!("meta l4proto {} {dnat}", port.protocol))
 }
 
 fn targets(hops: &[Hop]) -> Vec<SocketAddrV4> {

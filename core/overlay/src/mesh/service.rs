@@ -25,7 +25,7 @@ pub struct Mesh {
     /// The router, and its address on the gateway bridge. `None` until it exists.
     pub router: Option<(SandboxId, Ipv4Addr)>,
     /// Virtual addresses, by the sandbox that can call them.
-    pub balanced: BTreeMap<SandboxId, Vec<VirtualService>>,
+    pub balanced: BTreeMap<SandboxId, Arc<[VirtualService]>>,
 }
 
 /// The targets of one published port.

@@ -12,6 +12,7 @@
 use super::service::{Hop, Mesh};
 use super::{SOURCE_PORTS_TABLE, Table};
 use crate::GATEWAY_BRIDGE;
+use crate::table::{Hook, Stage};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -21,7 +22,7 @@ use core::ops::RangeInclusive;
 use swarm_model::{HostPort, Protocol};
 
 /// Runs before the rule that masquerades all other packets (priority 100).
-const LEAVING: &str = "type nat hook postrouting priority 99";
+const LEAVING: Hook = Hook::nat(Stage::Postrouting, 99);
 
 /// Ports that only root can use. Some servers, such as those of NFS, accept no others.
 const PRIVILEGED: RangeInclusive<u16> = 1..=1023;

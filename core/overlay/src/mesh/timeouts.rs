@@ -10,9 +10,9 @@
 //! replaced.
 
 use super::Table;
-use alloc::format;
-use alloc::string::{String, ToString};
+use crate::table::{Action, Condition, FlowState, Hook, Object, Rule, Stage};
 use alloc::vec::Vec;
+use swarm_model::Protocol;
 
 /// The name of the table in the host's namespace, in sandboxes and in the router.
 pub const TIMEOUTS_TABLE: &str = "swarmd-timeouts";
@@ -20,14 +20,15 @@ pub const TIMEOUTS_TABLE: &str = "swarmd-timeouts";
 /// The names of the `ct timeout` objects.
 const CONNECTIONS: &str = "connections";
 const DATAGRAMS: &str = "datagrams";
+/// The chain that gives flows their times.
+const KEEP: &str = "keep";
 
 /// Runs after source translation (priority 100), when the flow is still new to connection tracking.
-const LEAVING: &str = "type filter hook postrouting priority 150";
+const LEAVING: Hook = Hook::filter(Stage::Postrouting, 150);
 
 /// How long connection tracking remembers a flow in one state, in seconds.
 struct Timeout {
-    /// As in `nft`.
-    state: &'static str,
+    state: FlowState,
     /// The setting is `net.netfilter.nf_conntrack_…`.
     setting: &'static str,
     kernel_default: u32,
@@ -35,11 +36,16 @@ struct Timeout {
 }
 
 impl Timeout {
-    const fn new(state: &'static str, setting: &'static str, kernel_default: u32, ours: u32) -> Self {
-        Self { state, setting, kernel_default, ours }
+    const fn new(
+        (name, number): (&'static str, u16),
+        setting: &'static str,
+        kernel_default: u32,
+        ours: u32,
+    ) -> Self {
+        Self { state: FlowState { name, number }, setting, kernel_default, ours }
     }
 
-    const fn kept(state: &'static str, setting: &'static str, kernel_default: u32) -> Self {
+    const fn kept(state: (&'static str, u16), setting: &'static str, kernel_default: u32) -> Self {
         Self::new(state, setting, kernel_default, kernel_default)
     }
 }
@@ -53,58 +59,67 @@ const HALF_CLOSED: u32 = 2 * 3600 + 240;
 const UNACKNOWLEDGED: u32 = 300;
 
 const TCP: [Timeout; 10] = [
-    Timeout::kept("syn_sent", "tcp_timeout_syn_sent", 120),
-    Timeout::kept("syn_recv", "tcp_timeout_syn_recv", 60),
+    Timeout::kept(("syn_sent", 1), "tcp_timeout_syn_sent", 120),
+    Timeout::kept(("syn_recv", 2), "tcp_timeout_syn_recv", 60),
     // Five days.
-    Timeout::kept("established", "tcp_timeout_established", 432_000),
-    Timeout::new("fin_wait", "tcp_timeout_fin_wait", 120, UNACKNOWLEDGED),
-    Timeout::new("close_wait", "tcp_timeout_close_wait", 60, HALF_CLOSED),
-    Timeout::new("last_ack", "tcp_timeout_last_ack", 30, UNACKNOWLEDGED),
-    Timeout::kept("time_wait", "tcp_timeout_time_wait", 120),
-    Timeout::kept("close", "tcp_timeout_close", 10),
-    Timeout::kept("retrans", "tcp_timeout_max_retrans", 300),
-    Timeout::kept("unack", "tcp_timeout_unacknowledged", UNACKNOWLEDGED),
+    Timeout::kept(("established", 3), "tcp_timeout_established", 432_000),
+    Timeout::new(("fin_wait", 4), "tcp_timeout_fin_wait", 120, UNACKNOWLEDGED),
+    Timeout::new(("close_wait", 5), "tcp_timeout_close_wait", 60, HALF_CLOSED),
+    Timeout::new(("last_ack", 6), "tcp_timeout_last_ack", 30, UNACKNOWLEDGED),
+    Timeout::kept(("time_wait", 7), "tcp_timeout_time_wait", 120),
+    Timeout::kept(("close", 8), "tcp_timeout_close", 10),
+    Timeout::kept(("retrans", 10), "tcp_timeout_max_retrans", 300),
+    Timeout::kept(("unack", 11), "tcp_timeout_unacknowledged", UNACKNOWLEDGED),
 ];
 
 /// RFC 4787 demands at least two minutes, and recommends five.
 const UDP: [Timeout; 2] = [
-    Timeout::new("unreplied", "udp_timeout", 30, 120),
+    Timeout::new(("unreplied", 1), "udp_timeout", 30, 120),
     // Datagrams have passed in both directions for more than two seconds.
-    Timeout::new("replied", "udp_timeout_stream", 120, 300),
+    Timeout::new(("replied", 2), "udp_timeout_stream", 120, 300),
 ];
 
 /// `bridge`: only flows through this interface are ours; `None` if all flows of the namespace are. `setting` returns
 /// what is set in the namespace, by the name after `net.netfilter.nf_conntrack_`.
-pub fn timeouts(bridge: Option<&str>, setting: &dyn Fn(&str) -> Option<u32>) -> Table {
-    let to_keep = match bridge {
-        Some(bridge) => {
-            Vec::from(["oifname", "iifname"].map(|side| format!("{side} \"{bridge}\" goto keep")))
-        }
-        None => Vec::from(["goto keep".to_string()]),
-    };
-    let only_new = core::iter::once("ct state != new accept".to_string());
+pub fn timeouts(bridge: Option<&'static str>, setting: &dyn Fn(&str) -> Option<u32>) -> Table {
+    let keep_if = |conditions: &[Condition]| Rule::Typed(conditions.to_vec(), Action::Goto(KEEP.into()));
+    let mut leaving = Vec::from([Rule::Typed(Vec::from([Condition::FlowIsNotNew]), Action::Accept)]);
+    match bridge {
+        Some(bridge) => leaving.extend([
+            keep_if(&[Condition::OutputInterface(bridge)]),
+            keep_if(&[Condition::InputInterface(bridge)]),
+        ]),
+        None => leaving.push(keep_if(&[])),
+    }
+    let connections = Vec::from([Condition::Protocol(Protocol::Tcp)]);
+    // A resolver sends each question from another port, and gets its answer within seconds.
+    let datagrams = Vec::from([Condition::Protocol(Protocol::Udp), Condition::OriginalPortIsNot(53)]);
+    let keep = [
+        Rule::Typed(connections, Action::SetTimeouts(CONNECTIONS)),
+        Rule::Typed(datagrams, Action::SetTimeouts(DATAGRAMS)),
+    ];
     Table::new(TIMEOUTS_TABLE)
-        .object(policy("tcp", CONNECTIONS, &TCP, setting))
-        .object(policy("udp", DATAGRAMS, &UDP, setting))
-        .hooked("leaving", LEAVING, only_new.chain(to_keep).collect())
-        .chain(
-            "keep".into(),
-            Vec::from([
-                format!("meta l4proto tcp ct timeout set \"{CONNECTIONS}\""),
-                // A resolver sends each question from another port, and gets its answer within seconds.
-                format!("meta l4proto udp ct original proto-dst != 53 ct timeout set \"{DATAGRAMS}\""),
-            ]),
-        )
+        .object(policy(Protocol::Tcp, CONNECTIONS, &TCP, setting))
+        .object(policy(Protocol::Udp, DATAGRAMS, &UDP, setting))
+        .hooked("leaving", LEAVING, leaving)
+        .chain(KEEP.into(), keep)
 }
 
-fn policy(protocol: &str, name: &str, timeouts: &[Timeout], setting: &dyn Fn(&str) -> Option<u32>) -> String {
+fn policy(
+    protocol: Protocol,
+    name: &'static str,
+    timeouts: &[Timeout],
+    setting: &dyn Fn(&str) -> Option<u32>,
+) -> Object {
     let seconds = |one: &Timeout| match setting(one.setting) {
         Some(changed) if changed != one.kernel_default => changed,
         Some(_) | None => one.ours,
     };
-    let all: Vec<String> = timeouts.iter().map(|one| format!("{} : {}", one.state, seconds(one))).collect();
-    let all = all.join(", ");
-    format!("ct timeout {name} {{\n    protocol {protocol}\n    l3proto ip\n    policy = {{ {all} }}\n  }}")
+    Object::Timeouts {
+        name,
+        protocol,
+        seconds: timeouts.iter().map(|one| (one.state, seconds(one))).collect(),
+    }
 }
 
 #[cfg(test)]

@@ -3,20 +3,20 @@
 //! A connection gets its target where it begins, in the caller's namespace. So no other namespace on the way has to
 //! remember the target, and a sandbox can be its own target.
 
-use super::balancing::{Choice, dispatch_rule, dnat};
 use super::eligible::{Standing, choose};
 use super::{Destination, INSIDE_TABLE, Table};
-use crate::rules::FALSE_RESETS;
+use crate::rules::false_resets;
+use crate::table::{Action, Hook, Stage};
 use crate::{IndexedAssignment, LocalSandbox, SandboxKind};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use swarm_model::{Endpoint, NetworkId, NodeAssignment, NodeId, SandboxId};
 
-const OWN: &str = "type nat hook output priority -100";
-const ANSWERS: &str = "type filter hook output priority 0";
+const OWN: Hook = Hook::nat(Stage::Output, -100);
+const ANSWERS: Hook = Hook::filter(Stage::Output, 0);
 
 /// One virtual address, and the endpoints it stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,11 +25,11 @@ pub struct VirtualService {
     pub endpoints: Vec<(Standing, Ipv4Addr)>,
 }
 
-/// The virtual addresses that each sandbox of this host can call: those of its networks.
+/// The virtual addresses that each sandbox of this host can call: those of its networks. Sandboxes on the same networks share one list.
 pub fn derive(
     assigned: &IndexedAssignment,
     sandboxes: &[Arc<LocalSandbox>],
-) -> BTreeMap<SandboxId, Vec<VirtualService>> {
+) -> BTreeMap<SandboxId, Arc<[VirtualService]>> {
     let mut networks: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, VirtualService>> = BTreeMap::new();
     for endpoint in assigned.balanced_endpoints() {
         for one in &endpoint.virtuals {
@@ -42,11 +42,14 @@ pub fn derive(
     if networks.is_empty() {
         return BTreeMap::new();
     }
+    let mut lists: BTreeMap<BTreeSet<NetworkId>, Arc<[VirtualService]>> = BTreeMap::new();
     let callable_from = |sandbox: &Arc<LocalSandbox>| {
         let own = sandbox.interfaces.keys().filter_map(|id| assigned.endpoints.get(id));
-        let balanced = own.filter_map(|endpoint| networks.get(&endpoint.network));
-        let all: Vec<VirtualService> = balanced.flat_map(BTreeMap::values).cloned().collect();
-        (!all.is_empty()).then_some((sandbox.id, all))
+        let own = own.map(|endpoint| endpoint.network).collect();
+        let list = lists.entry(own).or_insert_with_key(|own| {
+            own.iter().filter_map(|id| networks.get(id)).flat_map(BTreeMap::values).cloned().collect()
+        });
+        (!list.is_empty()).then(|| (sandbox.id, list.clone()))
     };
     // A virtual machine has no namespace of its own in which its connections could be redirected.
     sandboxes
@@ -61,24 +64,31 @@ fn balanced_endpoint(assigned: &NodeAssignment, endpoint: &Endpoint) -> Option<(
     ip.map(|ip| (Standing::of(endpoint, assigned), ip))
 }
 
-pub fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Option<Table> {
+/// The table of each sandbox. Sandboxes that share a list share a table.
+pub fn tables(
+    balanced: &BTreeMap<SandboxId, Arc<[VirtualService]>>,
+    doubted: &dyn Fn(&NodeId) -> bool,
+) -> BTreeMap<SandboxId, Arc<Table>> {
+    let mut built: BTreeMap<*const VirtualService, Arc<Table>> = BTreeMap::new();
+    let table_of = |(sandbox, list): (&SandboxId, &Arc<[VirtualService]>)| {
+        (*sandbox, built.entry(list.as_ptr()).or_insert_with(|| Arc::new(table(list, doubted))).clone())
+    };
+    balanced.iter().map(table_of).collect()
+}
+
+fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Table {
     let name = |ip: Ipv4Addr| format!("to{ip}");
-    let all = balanced.iter().map(|one| (one.ip, name(one.ip)));
-    let mut table = Table::new(INSIDE_TABLE).hooked("own", OWN, dispatch_rule("ip daddr", all)).hooked(
-        "answers",
-        ANSWERS,
-        Vec::from([FALSE_RESETS.into()]),
-    );
+    let dispatch = Action::GotoByDestination(balanced.iter().map(|one| (one.ip, name(one.ip))).collect());
+    let mut table =
+        Table::new(INSIDE_TABLE).hooked("own", OWN, [dispatch]).hooked("answers", ANSWERS, [false_resets()]);
     for one in balanced {
         let eligible = choose(&one.endpoints, doubted);
-        let rule = dnat(Choice::Random, &eligible.new);
-        table = table
-            .chain(name(one.ip), rule.into_iter().collect())
-            .with_new_connections(one.ip, &eligible.new)
-            .with_redirect(
-                Destination::Address(one.ip),
-                eligible.kept.into_iter().map(|ip| SocketAddrV4::new(ip, 0)),
-            );
+        // The choice is random, because all sandboxes have this table. If each chose the targets in order, all would begin with the same.
+        let rule = (!eligible.new.is_empty()).then(|| Action::DnatToAny(eligible.new.clone()));
+        table = table.chain(name(one.ip), rule).with_new_connections(one.ip, &eligible.new).with_redirect(
+            Destination::Address(one.ip),
+            eligible.kept.into_iter().map(|ip| SocketAddrV4::new(ip, 0)),
+        );
     }
-    (!balanced.is_empty()).then_some(table)
+    table
 }

@@ -3,9 +3,11 @@
 
 pub mod flow;
 
+pub use crate::typed_rule::{Action, Condition, FlowState, Hook, Object, Rule, Stage};
+
 use crate::rules::{Expected, Fnv, RulesDigest, comment, table_removal};
 use alloc::collections::BTreeSet;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt::Write;
 use core::net::{Ipv4Addr, SocketAddrV4};
@@ -18,17 +20,16 @@ pub struct Table {
     pub redirects: Vec<Redirect>,
     /// Virtual addresses, and the targets of new connections to them.
     new_connections: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
-    /// Named objects that rules refer to, as text.
-    objects: Vec<String>,
-    chains: Vec<Chain>,
+    pub objects: Vec<Object>,
+    pub chains: Vec<Chain>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Chain {
-    name: String,
+pub struct Chain {
+    pub name: String,
     /// The kernel hook that runs the chain; `None` if only other chains lead to it.
-    hook: Option<&'static str>,
-    rules: Vec<String>,
+    pub hook: Option<Hook>,
+    pub rules: Vec<Rule>,
 }
 
 impl Table {
@@ -42,20 +43,22 @@ impl Table {
         }
     }
 
-    /// Adds a named object that rules refer to, such as a `ct timeout`.
-    pub fn object(mut self, text: String) -> Self {
-        self.objects.push(text);
+    /// Adds a named object that rules refer to.
+    pub fn object(mut self, object: Object) -> Self {
+        self.objects.push(object);
         self
     }
 
     /// Adds a chain that is run by a kernel hook.
-    pub fn hooked(mut self, name: &str, hook: &'static str, rules: Vec<String>) -> Self {
+    pub fn hooked(mut self, name: &str, hook: Hook, rules: impl IntoIterator<Item: Into<Rule>>) -> Self {
+        let rules = rules.into_iter().map(Into::into).collect();
         self.chains.push(Chain { name: name.into(), hook: Some(hook), rules });
         self
     }
 
     /// Adds a chain that other chains lead to.
-    pub fn chain(mut self, name: String, rules: Vec<String>) -> Self {
+    pub fn chain(mut self, name: String, rules: impl IntoIterator<Item: Into<Rule>>) -> Self {
+        let rules = rules.into_iter().map(Into::into).collect();
         self.chains.push(Chain { name, hook: None, rules });
         self
     }
@@ -85,12 +88,12 @@ impl Table {
     /// The digest and number of rules that an intact table shows in the kernel.
     pub fn expected(&self) -> Expected {
         let (mut digest, mut rules) = (Fnv::new(), 0);
-        self.objects.iter().for_each(|object| digest.add(object.as_bytes()));
+        self.objects.iter().for_each(|object| digest.add(object.to_string().as_bytes()));
         for chain in &self.chains {
             digest.add(chain.name.as_bytes());
-            digest.add(chain.hook.unwrap_or_default().as_bytes());
+            digest.add(chain.hook.map(|hook| hook.to_string()).unwrap_or_default().as_bytes());
             for rule in &chain.rules {
-                digest.add(rule.as_bytes());
+                digest.add(rule.to_string().as_bytes());
                 rules += 1;
             }
         }
@@ -99,7 +102,7 @@ impl Table {
 
     /// The text that replaces the whole table in one transaction. Established connections keep their targets.
     pub fn text(&self) -> String {
-        Self::removal(self.name) + &self.creation()
+        table_removal("ip", self.name) + &self.creation()
     }
 
     /// The text that creates the table where there is none.
@@ -124,10 +127,5 @@ impl Table {
         }
         out.push_str("}\n");
         out
-    }
-
-    /// The text that removes the table, whether or not it exists.
-    pub fn removal(name: &str) -> String {
-        table_removal("ip", name)
     }
 }

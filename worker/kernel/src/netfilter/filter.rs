@@ -4,7 +4,7 @@ use crate::netlink::socket::Answer;
 use crate::netlink::uapi::*;
 use crate::netlink::wire::{self, Messages};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use swarm_model::MacAddr;
 use swarm_overlay::rules::{self, SET_V4, SET_V6};
 use swarm_overlay::{Allowed, PortName, Rules, TABLE};
@@ -79,19 +79,6 @@ pub fn elements(kind: u16, all: &[Allowed]) -> (Messages, usize) {
         ElementChange { kind, family: NFT_FAMILY_BRIDGE, table: TABLE, set, key: key(allowed) }
     };
     transaction(&all.iter().map(change).collect::<Vec<_>>())
-}
-
-/// Restarts an element's timeout, whether it has expired or not. The kernel has no operation for that, so one transaction adds, deletes and
-/// adds the element.
-pub fn renewal(table: &str, set: &str, ip: Ipv4Addr) -> (Messages, usize) {
-    let steps = [NFT_NEW_SETELEM, NFT_DEL_SETELEM, NFT_NEW_SETELEM];
-    transaction(&steps.map(|kind| ElementChange {
-        kind,
-        family: AF_INET,
-        table,
-        set,
-        key: ip.octets().to_vec(),
-    }))
 }
 
 /// Asks for the elements of one set.

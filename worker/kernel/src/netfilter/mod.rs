@@ -1,10 +1,14 @@
 //! Loads and reads nftables tables, and deletes conntrack entries.
 
 pub mod conntrack;
+mod expressions;
 pub mod filter;
 pub mod guard_loader;
 pub mod guard_sets;
 pub mod nft;
 pub mod redirect;
+pub mod renewal;
 pub mod rule_trace;
 pub mod tables;
+mod transaction;
+mod typed;

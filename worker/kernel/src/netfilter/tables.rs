@@ -1,6 +1,8 @@
 //! Loads an nftables table of family `ip` in the calling thread's namespace, unless the kernel already has exactly this table.
 
 use super::filter::LoadedRules;
+use super::transaction::Transaction;
+use super::typed::TypedTable;
 use super::{filter, nft};
 use crate::KernelError;
 use crate::netlink::socket::NetlinkSocket;
@@ -13,34 +15,27 @@ use swarm_overlay::rules::{Expected, RulesDigest};
 pub fn ensure(name: &str, wanted: Option<&Table>) -> Result<bool, KernelError> {
     match (compare(name, wanted)?, wanted) {
         (LoadedRules::None, None) | (LoadedRules::Expected, Some(_)) => return Ok(false),
-        // `creation` removes nothing, so nft need not wait for the kernel. It fails if a table without rules is in the way.
-        (LoadedRules::None, Some(table)) => {
-            nft::load(&table.creation()).or_else(|_| nft::load(&table.text()))?
-        }
-        (_, Some(table)) => nft::load(&table.text())?,
-        (_, None) => nft::load(&Table::removal(name))?,
+        (LoadedRules::None, Some(table)) => create(table)?,
+        (_, Some(table)) => replace(table)?,
+        (_, None) => Transaction::delete(name)?,
     }
     Ok(true)
 }
 
-/// Like [`ensure`] for several tables, with a single run of nft. The result says whether the first table
-/// changed. After an error, no table has changed.
-pub fn ensure_all(tables: &[(&str, Option<&Table>)]) -> Result<bool, KernelError> {
-    let mut text = String::new();
-    let mut is_first_changed = false;
-    for (at, (name, wanted)) in tables.iter().enumerate() {
-        match (compare(name, *wanted)?, wanted) {
-            (LoadedRules::None, None) | (LoadedRules::Expected, Some(_)) => continue,
-            (LoadedRules::None, Some(table)) => text += &table.creation(),
-            (_, Some(table)) => text += &table.text(),
-            (_, None) => text += &Table::removal(name),
-        }
-        is_first_changed |= at == 0;
+/// Loads a table of which the kernel has no rules.
+fn create(table: &Table) -> Result<(), KernelError> {
+    match TypedTable::of(table) {
+        Some(typed) => Transaction::create(table.name, |transaction| typed.add_to(transaction)),
+        // `creation` removes nothing, so nft need not wait for the kernel. It fails if a table without rules is in the way.
+        None => nft::load(&table.creation()).or_else(|_| nft::load(&table.text())),
     }
-    if !text.is_empty() {
-        nft::load(&text)?;
+}
+
+fn replace(table: &Table) -> Result<(), KernelError> {
+    match TypedTable::of(table) {
+        Some(typed) => Transaction::replace(table.name, |transaction| typed.add_to(transaction)),
+        None => nft::load(&table.text()),
     }
-    Ok(is_first_changed)
 }
 
 /// True if the table `name` equals `wanted`. `None`: there must be no such table.

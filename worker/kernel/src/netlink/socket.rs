@@ -101,6 +101,10 @@ impl NetlinkSocket {
         let first = self.advance(messages.len());
         let mut failures = Vec::new();
         for piece in messages.pieces(first, usize::MAX, REQUEST, 0) {
+            if piece.bytes.len() > PIECE_BYTES {
+                // The kernel refuses a piece that is larger than the send buffer. If the buffer cannot grow, `send` reports that.
+                let _ = setsockopt(&self.socket, sockopt::SndBufForce, &piece.bytes.len());
+            }
             self.send(&piece.bytes)?;
             self.collect(first, answers_to, &mut failures)?;
         }

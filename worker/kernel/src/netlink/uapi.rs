@@ -7,6 +7,7 @@ pub const REPLACE: u16 = 0x100;
 pub const EXCLUSIVE: u16 = 0x200;
 pub const DUMP: u16 = 0x300;
 pub const CREATE: u16 = 0x400;
+pub const APPEND: u16 = 0x800;
 pub const CAPPED: u16 = 0x100;
 
 pub const MESSAGE_ERROR: u16 = 2;
@@ -194,6 +195,8 @@ pub const NFT_NEW_SETELEM: u16 = 12;
 pub const NFT_GET_SETELEM: u16 = 13;
 pub const NFT_DEL_SETELEM: u16 = 14;
 pub const NFT_NEW_GEN: u16 = 15;
+/// `NFT_OBJECT_CT_TIMEOUT`.
+pub const NFT_OBJECT_TIMEOUTS: u32 = 7;
 pub const NFT_FAMILY_INET: u8 = 1;
 pub const NFT_FAMILY_IPV4: u8 = 2;
 pub const NFT_FAMILY_BRIDGE: u8 = 7;

@@ -34,6 +34,19 @@ impl Messages {
         self.starts.is_empty()
     }
 
+    /// Everything that was added. Without a call of [`Self::begin`], these are attributes to nest in another message.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Adds flags to the last message, and returns its index.
+    pub fn flag_last(&mut self, flags: u16) -> usize {
+        if let Some(header) = self.starts.last().and_then(|start| self.bytes.get_mut(*start..)) {
+            add_flags(header, flags);
+        }
+        self.len().saturating_sub(1)
+    }
+
     /// Starts a message. Everything that is added next belongs to this message, and updates its length field.
     pub fn begin(&mut self, kind: u16, flags: u16, header: &[u8]) -> &mut Self {
         self.starts.push(self.bytes.len());

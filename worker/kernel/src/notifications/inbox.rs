@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 /// The most notifications kept. If more arrive, all of these are replaced with one [`Notification::Lost`].
 const MAX_KEPT: usize = 8192;
 /// Most notifications take a few hundred bytes, but one about a link can take a few thousand.
-const READ_BYTES: usize = 16 * 1024;
+pub(super) const READ_BYTES: usize = 16 * 1024;
 
 #[derive(Default)]
 pub struct Inbox {

@@ -10,6 +10,7 @@ use netlink_sys::Socket;
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
+use swarm_overlay::engine_dns::NAMES_TABLE;
 use swarm_overlay::esp::{GUARD_TABLE, GuardElement};
 use swarm_overlay::{
     Allowed, EXPOSED_PORT_PREFIX, FORWARDING_TABLE, GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX, NetnsPath, Route,
@@ -17,10 +18,6 @@ use swarm_overlay::{
 };
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-
-/// The nftables table that sends a container's DNS queries to swarmd. Its one element is renewed every two seconds, so notifications
-/// about this table are ignored.
-pub const NAMES_TABLE: &str = "swarmd_names";
 
 /// The size of `struct nfgenmsg`, which precedes the attributes of a netfilter message.
 const NFGENMSG_BYTES: usize = 4;
@@ -78,8 +75,8 @@ pub enum Notification {
 
 /// Groups for a scope's own namespace. Addresses and forwarding matter on the gateway bridge only.
 const SCOPE_GROUPS: [u32; 4] = [GROUP_LINK, GROUP_NEIGH, GROUP_IPV4_ADDR, GROUP_IPV4_SETTINGS];
-/// Groups for a sandbox: its interfaces, and their addresses and routes.
-const SANDBOX_GROUPS: [u32; 5] =
+/// Groups for all interfaces of a namespace, and their addresses and routes.
+const INTERFACE_GROUPS: [u32; 5] =
     [GROUP_LINK, GROUP_IPV4_ADDR, GROUP_IPV6_ADDR, GROUP_IPV4_ROUTE, GROUP_IPV6_ROUTE];
 /// Groups for the host's namespace: what [`HostFacts`](swarm_overlay::HostFacts) are read from.
 const HOST_GROUPS: [u32; 4] = [GROUP_LINK, GROUP_IPV4_ADDR, GROUP_IPV6_ADDR, GROUP_IPV4_ROUTE];
@@ -94,8 +91,12 @@ impl EventSocket {
         Ok([route, Self::for_rules()?])
     }
 
-    pub fn for_sandbox() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_ROUTE, SANDBOX_GROUPS.into_iter())
+    pub fn for_interfaces() -> Result<Self, KernelError> {
+        Self::open(netlink_sys::protocols::NETLINK_ROUTE, INTERFACE_GROUPS.into_iter())
+    }
+
+    pub(super) fn for_links() -> Result<Self, KernelError> {
+        Self::open(netlink_sys::protocols::NETLINK_ROUTE, [GROUP_LINK].into_iter())
     }
 
     pub fn for_host() -> Result<Self, KernelError> {
@@ -251,7 +252,7 @@ pub fn parse_notification(kind: u16, body: &[u8]) -> Option<Notification> {
 fn nftables(kind: u16, body: &[u8]) -> Option<Notification> {
     // In messages about a table or a part of it, the first attribute is the table's name.
     let table = wire::attr(body, NFGENMSG_BYTES, NFTA_ELEMS_TABLE).map(wire::text);
-    // `NAMES_TABLE` is ours too, but its notifications are ignored.
+    // `NAMES_TABLE` is ours too, but its one element is renewed all the time, so its notifications are ignored.
     let is_watched = matches!(table, Some(TABLE | GUARD_TABLE | FORWARDING_TABLE));
     match kind {
         NFT_NEW_GEN => None,

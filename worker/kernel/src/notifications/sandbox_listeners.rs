@@ -51,7 +51,7 @@ impl SandboxListeners {
         let (listener, route) = match held {
             Some(listener) => (listener.with(&subscriber), ns.run(NetlinkSocket::route)??),
             None => {
-                let (socket, route) = ns.run(|| (EventSocket::for_sandbox(), NetlinkSocket::route()))?;
+                let (socket, route) = ns.run(|| (EventSocket::for_interfaces(), NetlinkSocket::route()))?;
                 (self.existing_or_new(ns.id(), socket?, &subscriber), route?)
             }
         };

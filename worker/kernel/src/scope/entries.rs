@@ -7,11 +7,10 @@ use super::open::NetlinkScope;
 use crate::KernelError;
 use crate::netfilter::filter;
 use crate::netlink::messages;
-use crate::netlink::socket::{Failure, NetlinkSocket};
+use crate::netlink::socket::Failure;
 use crate::netlink::uapi::{NFT_DEL_SETELEM, NTF_MASTER, NTF_SELF};
 use crate::netlink::wire::Messages;
 use nix::errno::Errno;
-use std::net::Ipv4Addr;
 use swarm_overlay::{Act, Allowed, FdbEntry, Op};
 
 /// Failures, each with the index of its operation in the group. An error that concerns the whole group has index 0.
@@ -100,13 +99,6 @@ pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op], kind: u16) -> Fai
         Ok(Some(failure)) => vec![(0, failure.into_error("change the port check"))],
         Err(error) => vec![(0, error)],
     }
-}
-
-/// Restarts the timeout of an element of an nftables set, in the calling thread's namespace.
-pub fn renew_element(table: &str, set: &str, ip: Ipv4Addr) -> Result<(), KernelError> {
-    let (batch, answers_to) = filter::renewal(table, set, ip);
-    let failures = NetlinkSocket::filter()?.transact(batch, answers_to)?;
-    failures.into_iter().next().map_or(Ok(()), |failure| Err(failure.into_error("renew an nftables element")))
 }
 
 fn transact(netlink: &mut NetlinkScope, all: &[Allowed], kind: u16) -> Result<Option<Failure>, KernelError> {

@@ -1,29 +1,27 @@
 //! Waits until an engine has moved an interface into its container, and then reconciles it there.
 
 use super::release::{EndpointRef, release_endpoint};
+use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::live::Live;
 use crate::sandbox::end::remove_without_waiting;
 use crate::store::{Link, Origin, Phase, Sandbox, Stage};
-use crate::{WorkerError, dns};
 use futures::future::OptionFuture;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_kernel::moved_interface;
+use swarm_kernel::{InterfaceArrival, KernelError};
 use swarm_model::{EndpointId, SandboxId};
 use swarm_netns::{MountChanges, NetNs, NsError};
 use swarm_overlay::PortName;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 /// An engine that has not used an endpoint within this time has given up, or was killed.
 const USE_DEADLINE: Duration = Duration::from_secs(120);
-/// The pause between two checks once the container's namespace exists. The container's process starts only some tens of milliseconds after the interface has arrived,
-/// and DNS has to work by then.
-const POLL: Duration = Duration::from_millis(3);
-/// The pause between two checks after `LATE`, when a few milliseconds no longer matter, and while the namespace is awaited.
-const POLL_SLOWLY: Duration = Duration::from_millis(50);
-const LATE: Duration = Duration::from_secs(10);
+/// How often to check whether the engine has taken the interface back before it has arrived.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to look for the container's namespace if the kernel does not report new mounts.
+const POLL: Duration = Duration::from_millis(50);
 /// The pause after an unexpected error.
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
 
@@ -46,38 +44,50 @@ pub(in crate::sandbox) fn release_if_unused(host: &Arc<WorkerContext>, id: Sandb
 pub(in crate::sandbox) fn watch_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: EndpointId) {
     let watching = host.clone();
     host.tasks.spawn(async move {
-        let begun = Instant::now();
-        // The engine mounts the container's namespace, which takes seconds on a busy host. Polling for that would slow it down further.
-        let mounts = MountChanges::watch().ok();
-        while let Some((sandbox, link)) = awaited_link(&watching, id, endpoint) {
-            let claimed = claim_if_arrived(&watching, &sandbox, &link).await;
-            // While the container's namespace does not exist, wait for a change of the mounts and poll only slowly.
-            let awaited =
-                mounts.as_ref().filter(|_| claimed.is_ok() && watching.sandboxes.live.get(id).is_none());
-            let mut pause = if begun.elapsed() < LATE && awaited.is_none() { POLL } else { POLL_SLOWLY };
-            match claimed {
-                Ok(true) => return,
-                Ok(false) if begun.elapsed() < USE_DEADLINE => {}
-                Ok(false) => {
-                    tracing::info!(
-                        "container {} was never started, and its address is released",
-                        sandbox.name
-                    );
-                    let engine_id = link.engine.map(|engine| engine.id).unwrap_or_default();
-                    return release_endpoint(watching.clone(), EndpointRef::ById(engine_id)).await;
-                }
-                Err(e) => {
-                    tracing::warn!("container {}: {e}", sandbox.name);
-                    pause = ERROR_PAUSE;
-                }
-            }
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                Some(()) = OptionFuture::from(awaited.map(MountChanges::next)) => {}
-                () = watching.tasks.stop.cancelled() => return,
-            }
+        tokio::select! {
+            () = claim_on_arrival(&watching, id, endpoint) => {}
+            () = watching.tasks.stop.cancelled() => {}
         }
     });
+}
+
+async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: EndpointId) {
+    let deadline = Instant::now() + USE_DEADLINE;
+    // The engine mounts the container's namespace, which takes seconds on a busy host. Polling for that would slow it down further.
+    let mounts = MountChanges::watch().ok();
+    while let Some((sandbox, link)) = awaited_link(host, id, endpoint) {
+        let pause = match claim_if_arrived(host, &sandbox, &link).await {
+            Ok(Arrival::Claimed) => return,
+            Ok(_) if Instant::now() >= deadline => {
+                tracing::info!("container {} was never started, and its address is released", sandbox.name);
+                let engine_id = link.engine.map(|engine| engine.id).unwrap_or_default();
+                return release_endpoint(host.clone(), EndpointRef::ById(engine_id)).await;
+            }
+            Ok(Arrival::NoInterface) => continue,
+            Ok(Arrival::NoNamespace) => {
+                if mounts.is_some() {
+                    CHECK_INTERVAL
+                } else {
+                    POLL
+                }
+            }
+            Err(e) => {
+                tracing::warn!("container {}: {e}", sandbox.name);
+                sleep(ERROR_PAUSE).await;
+                continue;
+            }
+        };
+        tokio::select! {
+            () = sleep(pause) => {}
+            Some(()) = OptionFuture::from(mounts.as_ref().map(MountChanges::next)) => {}
+        }
+    }
+}
+
+enum Arrival {
+    NoNamespace,
+    NoInterface,
+    Claimed,
 }
 
 /// The endpoint, if the engine has not moved its interface into the container yet.
@@ -87,29 +97,33 @@ fn awaited_link(host: &WorkerContext, id: SandboxId, endpoint: EndpointId) -> Op
     Some((sandbox, link))
 }
 
-/// Reconciles the interface from now on if it is in the container. Returns false if it is not there yet.
+/// Reconciles the interface from now on if it is in the container. Once the container's namespace exists, this waits up to
+/// [`CHECK_INTERVAL`] for the interface.
 async fn claim_if_arrived(
     host: &Arc<WorkerContext>,
     sandbox: &Sandbox,
     link: &Link,
-) -> Result<bool, WorkerError> {
-    let Origin::Engine(Some(engine_path)) = &sandbox.origin else { return Ok(false) };
+) -> Result<Arrival, WorkerError> {
+    let Origin::Engine(Some(engine_path)) = &sandbox.origin else { return Ok(Arrival::NoNamespace) };
     let live = match host.sandboxes.live.get(sandbox.id) {
         Some(live) => live,
         None => match open_container(host, sandbox, engine_path).await? {
             Some(live) => live,
-            None => return Ok(false),
+            None => return Ok(Arrival::NoNamespace),
         },
     };
     live.dns_networks.set(sandbox.networks());
     live.dns_networks.set_engine_order(host.names.engine_names.order(sandbox.id));
     let (port, left_as) = (PortName::of_endpoint(link.endpoint), link.ifname.clone());
-    let found = live.netns.run_async(move || moved_interface(port, &left_as)).await?;
-    let Some(ifname) = found.map_err(|e| WorkerError::Internal(e.to_string()))? else { return Ok(false) };
+    let internal = |e: KernelError| WorkerError::Internal(e.to_string());
+    let arrival =
+        live.netns.run_async(move || InterfaceArrival::watch(port, left_as)).await?.map_err(internal)?;
+    let Ok(arrived) = timeout(CHECK_INTERVAL, arrival.name()).await else { return Ok(Arrival::NoInterface) };
+    let ifname = arrived.map_err(internal)?;
     let _busy = live.busy.lock().await;
     // The engine may have taken the interface back meanwhile.
     if awaited_link(host, sandbox.id, link.endpoint).is_none() {
-        return Ok(true);
+        return Ok(Arrival::Claimed);
     }
     host.sandboxes.store.update(sandbox.id, |sandbox| {
         for held in sandbox.links.iter_mut().filter(|held| held.endpoint == link.endpoint) {
@@ -117,30 +131,7 @@ async fn claim_if_arrived(
             held.engine.iter_mut().for_each(|engine| engine.stage = Stage::Held);
         }
     });
-    host.program(sandbox.id).await.map(|()| true)
-}
-
-/// Renews the rules that redirect DNS queries in containers to swarmd, until the worker stops. Without renewal the rules expire.
-pub(crate) async fn renew_dns_rules(host: Arc<WorkerContext>) {
-    let mut turns = tokio::time::interval(dns::engine::RENEW);
-    turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = turns.tick() => {}
-            () = host.tasks.stop.cancelled() => return,
-        }
-        let containers = host.sandboxes.store.read(|contents| {
-            let engines = contents.sandboxes.values().filter(|s| s.origin.is_managed_by_engine());
-            engines.map(|sandbox| sandbox.id).collect::<Vec<_>>()
-        });
-        for live in containers.into_iter().filter_map(|id| host.sandboxes.live.get(id)) {
-            let renewed = dns::engine::renew(&live.netns).await;
-            // Errors are expected in a container that is ending.
-            if let Err(e) = renewed.or_else(|e| if live.stop.is_cancelled() { Ok(()) } else { Err(e) }) {
-                tracing::warn!("a container resolves names through its engine only: {e}");
-            }
-        }
-    }
+    host.program(sandbox.id).await.map(|()| Arrival::Claimed)
 }
 
 /// Opens the container's namespace, gives it a name of swarmd's and starts DNS in it; `None` while the namespace does not exist.

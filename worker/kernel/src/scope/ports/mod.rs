@@ -13,7 +13,7 @@ use super::entries::Failures;
 use super::open::{NetlinkScope, WITHOUT_IPV6, check_added};
 use crate::KernelError;
 use crate::netlink::messages;
-use crate::netlink::query::{index_of, links};
+use crate::netlink::query::index_of;
 use crate::netlink::socket::NetlinkSocket;
 use crate::netlink::wire::Messages;
 use inside::{name_taken, set_inside};
@@ -92,14 +92,6 @@ fn add_lent(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Resu
     let mut batch = Messages::default();
     messages::set_alias(&mut batch, &link.inside.ifname, port);
     outside.run_ignoring(batch, &WITHOUT_IPV6, &format!("mark the interface {}", link.inside.ifname))
-}
-
-/// Returns the name of a port's inner end in the calling thread's namespace, once the container engine has moved it there, renamed it from
-/// `left_as` and set it up.
-pub fn moved_interface(port: PortName, left_as: &str) -> Result<Option<String>, KernelError> {
-    let links = links(&mut NetlinkSocket::route()?)?;
-    let ours = links.into_iter().find(|link| link.alias == port.ifalias() && link.name != left_as && link.up);
-    Ok(ours.map(|link| link.name))
 }
 
 pub fn set(

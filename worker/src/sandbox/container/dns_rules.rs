@@ -1,0 +1,40 @@
+//! Renews the rules that redirect DNS queries in containers to swarmd. Without renewal the rules expire.
+
+use crate::context::WorkerContext;
+use std::sync::Arc;
+use swarm_overlay::engine_dns::RENEW;
+use tokio::time::{MissedTickBehavior, interval};
+
+/// Runs until the worker stops.
+pub(crate) async fn renew_dns_rules(host: Arc<WorkerContext>) {
+    let mut turns = interval(RENEW);
+    turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = turns.tick() => {}
+            () = host.tasks.stop.cancelled() => return,
+        }
+        let ids: Vec<_> = host.sandboxes.store.read(|contents| {
+            let containers = contents.sandboxes.values().filter(|s| s.origin.is_managed_by_engine());
+            containers.map(|sandbox| sandbox.id).collect()
+        });
+        if ids.is_empty() {
+            continue;
+        }
+        let renewing = host.clone();
+        let renew_all = move || {
+            let open = ids.into_iter().filter_map(|id| renewing.sandboxes.live.get(id));
+            for live in open.filter(|live| !live.stop.is_cancelled()) {
+                // Errors are expected in a container that is ending.
+                if let Err(e) = live.dns_redirect.renew(&live.netns)
+                    && !live.stop.is_cancelled()
+                {
+                    tracing::warn!("a container resolves names through its engine only: {e}");
+                }
+            }
+        };
+        if let Err(e) = tokio::task::spawn_blocking(renew_all).await {
+            tracing::warn!("containers may resolve names through their engine only: {e}");
+        }
+    }
+}
