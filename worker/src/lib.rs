@@ -39,7 +39,7 @@ pub use lifecycle::handle::{PendingRun, WorkerHandle};
 pub use lifecycle::leave::LeaveOutcome;
 pub use lifecycle::start::Worker;
 pub use swarm_gossip::Verdict;
-pub use swarm_kernel::{FastPathMode, addresses_in_use, host_routes};
+pub use swarm_kernel::{CachedReading, FastPathMode, addresses_in_use, host_routes};
 // Sets the mount namespace in which network namespaces get their names, and takes over what systemd has kept.
 pub use swarm_netns::{make_names_in_mounts_of, passed_descriptor};
 pub use swarm_overlay::esp::PeerState;

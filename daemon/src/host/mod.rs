@@ -5,6 +5,7 @@ pub mod address;
 use address::{HostAddress, HostNetwork};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use swarm_model::HostRoutes;
+use swarm_worker::{CachedReading, addresses_in_use};
 
 /// The bridge through which sandboxes of this host reach the outside.
 const GATEWAY_BRIDGE: &str = "swarm_gwbridge";
@@ -15,7 +16,10 @@ const NOT_THE_UNDERLAY: [&str; 5] = ["docker", "br-", GATEWAY_BRIDGE, "cni", "vi
 /// The addresses of this host that another host could reach. They belong to interfaces that are up, and are neither loopback nor
 /// link-local addresses.
 pub fn addresses() -> Vec<HostAddress> {
-    let all = swarm_worker::addresses_in_use(reachable).unwrap_or_default().into_iter();
+    of_underlay(addresses_in_use(reachable).unwrap_or_default())
+}
+
+fn of_underlay(all: Vec<(String, IpAddr)>) -> Vec<HostAddress> {
     let mut found: Vec<HostAddress> = Vec::new();
     for (interface, ip) in all {
         let address = HostAddress { interface, ip };
@@ -53,6 +57,16 @@ pub struct CurrentNetwork(Vec<HostAddress>);
 impl CurrentNetwork {
     pub fn read() -> Self {
         Self(addresses())
+    }
+}
+
+/// Like [`CurrentNetwork::read`], for regular checks: it reads the addresses again only after a change.
+#[derive(Default)]
+pub struct NetworkReader(CachedReading<Vec<(String, IpAddr)>>);
+
+impl NetworkReader {
+    pub fn read(&mut self) -> CurrentNetwork {
+        CurrentNetwork(of_underlay(self.0.get(|| addresses_in_use(reachable)).unwrap_or_default()))
     }
 }
 

@@ -121,7 +121,9 @@ fn with_requested_addresses(
         advertised_data_path: &request.data_path_advertise_addr,
     };
     if requested == AddressFlags::default() {
-        let next = member.next_addresses(None).and_then(|next| member.with_next_addresses(next));
+        let next = member
+            .next_addresses(&host::CurrentNetwork::read(), None)
+            .and_then(|next| member.with_next_addresses(next));
         return Ok(next.unwrap_or_else(|| member.clone()));
     }
     let refuse = |error: AddressError| {

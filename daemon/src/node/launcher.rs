@@ -7,6 +7,7 @@ use super::locked::{LOCKED_MESSAGE, LockedManager, UnreachableManagers};
 use super::manager_server::{ManagerServer, to_status};
 use super::running::RunningNode;
 use crate::args::Config;
+use crate::host::CurrentNetwork;
 use crate::process::log::recent_lines;
 use crate::state_dir::StateDir;
 use crate::state_dir::node_json::Membership;
@@ -121,7 +122,9 @@ impl Launcher {
             Role::Manager => self.refuse_copied_state(member, &credentials).await?,
             Role::Worker => member,
         };
-        let next = member.next_addresses(None).and_then(|next| member.with_next_addresses(next));
+        let next = member
+            .next_addresses(&CurrentNetwork::read(), None)
+            .and_then(|next| member.with_next_addresses(next));
         let member = next.map_or(member, |next| {
             if next.addresses() != before.addresses() {
                 tracing::info!(from = %before.advertise, to = %next.advertise, "this node's addresses have changed since the last start");

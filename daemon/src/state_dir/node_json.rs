@@ -1,6 +1,6 @@
 //! The content of `node.json`: this host's membership in a cluster.
 
-use crate::host;
+use crate::host::CurrentNetwork;
 use crate::host::address::{
     self, AddressHistory, ChosenAddresses, NextAddresses, Surroundings, TypedAddresses,
 };
@@ -104,10 +104,9 @@ impl Membership {
 
     /// Chooses this host's addresses again. `proven`: an address from which a manager was reached just now. `None` if the addresses
     /// do not change with the host's.
-    pub fn next_addresses(&self, proven: Option<IpAddr>) -> Option<NextAddresses> {
-        let network = host::CurrentNetwork::read();
+    pub fn next_addresses(&self, network: &CurrentNetwork, proven: Option<IpAddr>) -> Option<NextAddresses> {
         let managers: Vec<IpAddr> = self.other_managers().map(|manager| manager.ip()).collect();
-        let around = Surroundings { network: &network, managers: &managers, proven };
+        let around = Surroundings { network, managers: &managers, proven };
         let typed_addresses = self.typed_addresses.as_ref()?;
         Some(address::choose_again(typed_addresses, &self.addresses(), self.history.clone(), &around))
     }

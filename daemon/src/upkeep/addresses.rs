@@ -9,7 +9,7 @@
 
 use super::known_managers::KnownManagers;
 use crate::daemon::Daemon;
-use crate::host;
+use crate::host::{self, CurrentNetwork, NetworkReader};
 use crate::node::launcher::Start;
 use crate::node::running::RunningNode;
 use crate::state_dir::node_json::Membership;
@@ -29,10 +29,11 @@ const PROOF_WITHIN: Duration = Duration::from_secs(2);
 pub async fn maintain(daemon: Arc<Daemon>, running: Arc<RunningNode>) {
     let stop = running.stop.clone();
     let work = async {
+        let mut network = NetworkReader::default();
         loop {
             // The first check runs at once, to record which network card has the address. If the address is lost later, that record
             // shows on which card it may return.
-            if let Err(status) = update_if_changed(&daemon, &running).await {
+            if let Err(status) = update_if_changed(&daemon, &running, &network.read()).await {
                 tracing::warn!(reason = status.message(), "this node's addresses could not be updated yet");
             }
             tokio::time::sleep(CHECK_EVERY).await;
@@ -41,9 +42,13 @@ pub async fn maintain(daemon: Arc<Daemon>, running: Arc<RunningNode>) {
     stop.run_until_cancelled(work).await;
 }
 
-async fn update_if_changed(daemon: &Arc<Daemon>, running: &Arc<RunningNode>) -> Result<(), Status> {
-    let proven = proven_address(running).await;
-    if with_next_addresses(running, proven).is_none() && with_listed_managers(running).is_none() {
+async fn update_if_changed(
+    daemon: &Arc<Daemon>,
+    running: &Arc<RunningNode>,
+    network: &CurrentNetwork,
+) -> Result<(), Status> {
+    let proven = proven_address(running, network).await;
+    if with_next_addresses(running, network, proven).is_none() && with_listed_managers(running).is_none() {
         return Ok(());
     }
     // Everything is checked again below: while this waited, the role may have changed, or an operator may have run `rejoin`.
@@ -53,22 +58,26 @@ async fn update_if_changed(daemon: &Arc<Daemon>, running: &Arc<RunningNode>) -> 
         running.worker.set_seeds(member.seeds());
         running.set_member(member);
     }
-    match with_next_addresses(running, proven) {
+    match with_next_addresses(running, &CurrentNetwork::read(), proven) {
         Some(member) => apply(daemon, running, member).await,
         None => Ok(()),
     }
 }
 
-fn with_next_addresses(running: &RunningNode, proven: Option<IpAddr>) -> Option<Membership> {
+fn with_next_addresses(
+    running: &RunningNode,
+    network: &CurrentNetwork,
+    proven: Option<IpAddr>,
+) -> Option<Membership> {
     let member = running.member();
-    member.with_next_addresses(member.next_addresses(proven)?)
+    member.with_next_addresses(member.next_addresses(network, proven)?)
 }
 
 /// Returns the address that can replace a lost one if only another network card has an address left. A manager must be reachable
 /// from it.
-async fn proven_address(running: &RunningNode) -> Option<IpAddr> {
+async fn proven_address(running: &RunningNode, network: &CurrentNetwork) -> Option<IpAddr> {
     let member = running.member();
-    let candidate = member.next_addresses(None)?.candidate?;
+    let candidate = member.next_addresses(network, None)?.candidate?;
     let dialler = Dialler::new(running.credentials.clone());
     let reaches = |manager: SocketAddr| {
         let dialler = dialler.clone();

@@ -46,6 +46,7 @@ pub use netfilter::rule_trace::RuleTrace;
 pub use netfilter::tables::ensure as ensure_table;
 pub use netlink::routes::host_routes;
 pub use notifications::arrival::InterfaceArrival;
+pub use notifications::cached::CachedReading;
 pub use notifications::receive::{EventSocket, Notification, Source, foreign_table_changed};
 pub use packets::path_socket::{PathSocket, is_dropped_here};
 pub use scope::execute::FailedOp;

@@ -36,7 +36,8 @@ fn ask_for_link(route: &mut NetlinkSocket, request: Messages) -> Result<Option<r
 /// All links of the socket's namespace.
 pub fn links(route: &mut NetlinkSocket) -> Result<Vec<Link>, KernelError> {
     let request = |m: &mut Messages| {
-        m.begin(GET_LINK, 0, &messages::link_header(0, 0, 0));
+        // The kernel would add up the counters of each link over all processors.
+        m.begin(GET_LINK, 0, &messages::link_header(0, 0, 0)).attr_u32(IFLA_EXT_MASK, WITHOUT_COUNTERS);
     };
     Ok(route.dump(request, "read the interfaces")?.iter().filter_map(|a| read::link(&a.body)).collect())
 }

@@ -74,6 +74,9 @@ pub const IFLA_STATS64: u16 = 23;
 pub const IFLA_AF_SPEC: u16 = 26;
 pub const IFLA_GROUP: u16 = 27;
 pub const IFLA_NET_NS_FD: u16 = 28;
+pub const IFLA_EXT_MASK: u16 = 29;
+/// `RTEXT_FILTER_SKIP_STATS`.
+pub const WITHOUT_COUNTERS: u32 = 8;
 pub const INFO_KIND: u16 = 1;
 pub const INFO_DATA: u16 = 2;
 pub const INFO_SLAVE_KIND: u16 = 4;

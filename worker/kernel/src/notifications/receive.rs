@@ -137,6 +137,11 @@ impl EventSocket {
             .map_err(|e| KernelError::io("listen to the kernel's notifications", e))
     }
 
+    /// True if no notification is waiting, and none was lost.
+    pub(super) fn is_quiet(&self) -> bool {
+        recv(self.0.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT) == Err(Errno::EAGAIN)
+    }
+
     /// Takes one message off the queue and ignores it.
     pub fn discard(&self, buffer: &mut [u8]) -> Result<(), Errno> {
         match recv(self.0.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT) {

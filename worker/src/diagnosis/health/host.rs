@@ -1,7 +1,6 @@
 //! Reads this host for `swarm_health::host`, which decides what is wrong.
 //!
-//! The cost is a few netlink dumps and files every ten seconds: on a host with 100 sandboxes less than 3 ms, which is 0.03 % of a core.
-//! Together with the sandboxes it stays below 0.1 %.
+//! A few files are read every ten seconds, and the interfaces only after a change.
 
 use super::{CONFIRM, CONFIRM_NOW, INTERVAL, duplicates, node_ref};
 use crate::config::{OuterDataPath, WorkerConfig};
@@ -11,6 +10,7 @@ use crate::host::other_firewalls;
 use crate::store::{Origin, Sandbox};
 use nix::errno::Errno;
 use nix::sys::statvfs::{FsFlags, statvfs};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -21,12 +21,14 @@ use swarm_health::host::{
     TrackedConnections, UnusablePeer, UsedNetwork, WayOut,
 };
 use swarm_health::{Area, Confirmation, Interface};
-use swarm_kernel::InterfaceState;
+use swarm_kernel::{CachedReading, InterfaceState};
 use swarm_model::NetworkId;
 use swarm_overlay::out_of_reach;
 
 /// How often this host asks whether another machine uses its address. It asks more often while a node seems dead.
 const PROBE_EVERY: Duration = Duration::from_secs(60);
+
+type Interfaces = Arc<Mutex<CachedReading<Vec<InterfaceState>>>>;
 
 /// Runs until the worker stops.
 pub(crate) async fn check_host(host: Arc<WorkerContext>) {
@@ -34,6 +36,7 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
     let (mut state, mut confirmation, begun) =
         (HostCheck::default(), Confirmation::default(), Instant::now());
     let (mut wait, mut probe_at) = (INTERVAL, begun);
+    let interfaces = Interfaces::default();
     while let Some(due) = host.tasks.stop.run_until_cancelled(check.due(wait)).await {
         let seems_dead = !host.cluster.liveness.doubted().is_empty();
         let is_probe_due =
@@ -42,7 +45,7 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
             probe_at = Instant::now() + PROBE_EVERY;
         }
         let read = async || {
-            let reading = read(&host, due, begun).await;
+            let reading = read(&host, &interfaces, due, begun).await;
             let interfaces = reading.interfaces.as_deref().filter(|_| is_probe_due);
             let probes = match interfaces {
                 Some(interfaces) => Some(duplicates::probe(&host, reading.addresses, interfaces).await),
@@ -60,11 +63,11 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
     }
 }
 
-async fn read(host: &WorkerContext, due: Due, begun: Instant) -> HostReading {
-    let config = host.config.clone();
+async fn read(host: &WorkerContext, interfaces: &Interfaces, due: Due, begun: Instant) -> HostReading {
+    let (config, interfaces) = (host.config.clone(), interfaces.clone());
     let is_manager = host.cluster.managers.watch_own_manager().borrow().is_some();
     // One reading at a time: a file system that hangs holds this check up, and nothing else.
-    let files = tokio::task::spawn_blocking(move || Files::read(&config, is_manager));
+    let files = tokio::task::spawn_blocking(move || Files::read(&config, &interfaces, is_manager));
     let files = files.await.unwrap_or_default();
     if due == Due::Examination {
         other_firewalls::check(&host.kernel).await;
@@ -115,8 +118,8 @@ struct Files {
 }
 
 impl Files {
-    fn read(config: &WorkerConfig, is_manager: bool) -> Self {
-        let interfaces = swarm_kernel::interfaces();
+    fn read(config: &WorkerConfig, interfaces: &Interfaces, is_manager: bool) -> Self {
+        let interfaces = interfaces.lock().get(swarm_kernel::interfaces);
         if let Err(error) = &interfaces {
             tracing::warn!("cannot check this host's interfaces: {error}");
         }
