@@ -63,7 +63,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
 /// The processor time of three managers: a leader that sends heartbeats, and two followers that answer them.
 pub fn managers(rig: &Rig) -> Result<Vec<Row>> {
     let hosts = rig.managers()?;
-    let mut shares = manager_shares(hosts)?;
+    let mut shares = manager_shares(&hosts.iter().collect::<Vec<_>>())?;
     Rig::dissolve(hosts)?;
     shares.sort_by(f64::total_cmp);
     let most = shares.last().copied().context("a manager")?;
@@ -73,7 +73,7 @@ pub fn managers(rig: &Rig) -> Result<Vec<Row>> {
 }
 
 /// The share of a processor that each daemon needs, in percent.
-pub fn manager_shares(hosts: &[Host]) -> Result<Vec<f64>> {
+pub fn manager_shares(hosts: &[&Host]) -> Result<Vec<f64>> {
     wait(WARM_UP)?;
     let used = || hosts.iter().map(|host| work(host.daemon_pid()?)).collect::<Result<Vec<f64>>>();
     let before = used()?;

@@ -76,6 +76,18 @@ impl Rig {
         Ok(self.ours())
     }
 
+    /// A second cluster of three managers, on the hosts for etcd. [`Rig::dissolve`] takes it apart again.
+    pub fn second_managers(&self) -> Result<&[Host]> {
+        let hosts = self.etcd_hosts();
+        let (first, others) = hosts.split_first().context("a host")?;
+        hosts.iter().try_for_each(Host::start)?;
+        first.ctl("init")?.ok()?;
+        for host in others {
+            host.ctl(&format!("join --token {} {}:2377", first.token("manager")?, first.ip))?.ok()?;
+        }
+        Ok(hosts)
+    }
+
     /// Takes the hosts out of their cluster and stops their daemons, so that the next measurement can start them
     /// anew.
     pub fn dissolve(hosts: &[Host]) -> Result<()> {

@@ -203,10 +203,18 @@ fn passed_on(ours: &Side<'_>) -> Result<Row> {
 }
 
 /// Measures what a hundred services that run add to the processor time of idle managers.
+///
+/// From one minute to the next, the machine makes the same heartbeats dearer or cheaper by more than the goal. So a second cluster without
+/// services is measured at the same times, and the earlier figures are scaled by its change.
 pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
-    let hosts = rig.managers()?;
+    let (hosts, control) = (rig.managers()?, rig.second_managers()?);
+    let measure = || -> Result<(Vec<f64>, f64)> {
+        let mut shares = idle::manager_shares(&hosts.iter().chain(control).collect::<Vec<_>>())?;
+        let of_control = shares.split_off(hosts.len()).iter().sum();
+        Ok((shares, of_control))
+    };
     let engine = Engine::start_on(hosts.first().context("a host")?, rig.world.dir())?;
-    let before = idle::manager_shares(hosts)?;
+    let (before, control_before) = measure()?;
     let side = Side {
         cli: DockerCli { space: &engine.host.space, socket: format!("unix://{OUR_SOCKET}") },
         swarm: socket_on(engine.host, OUR_SOCKET),
@@ -217,14 +225,19 @@ pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
         side.create(&format!("idle-{number}"), 1, "")?;
     }
     wait_for("all services run", || Ok(side.running()? == IDLE_SERVICES))?;
-    let after = idle::manager_shares(hosts)?;
+    let (after, control_after) = measure()?;
     let all: Vec<String> = (0..IDLE_SERVICES).map(|number| format!("idle-{number}")).collect();
     side.cli.docker(&format!("service rm {}", all.join(" ")))?;
     wait_for("no container is left", || Ok(side.containers()? == 0))?;
     drop(engine);
     Rig::dissolve(hosts)?;
+    Rig::dissolve(control)?;
+    let drift = control_after / control_before;
+    eprintln!(
+        "bench: managers took {before:.2?} %, then {after:.2?} %; the second cluster changed by a factor of {drift:.2}"
+    );
     let added: Vec<f64> =
-        before.iter().zip(&after).map(|(before, after)| (after - before).max(0.0)).collect();
+        before.iter().zip(&after).map(|(before, after)| (after - before * drift).max(0.0)).collect();
     let most = added.iter().copied().fold(0.0, f64::max);
     let shown: Vec<String> = added.iter().map(|share| short(*share)).collect();
     Ok(vec![
