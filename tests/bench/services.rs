@@ -204,7 +204,7 @@ fn passed_on(ours: &Side<'_>) -> Result<Row> {
 
 /// Measures what a hundred services that run add to the processor time of idle managers.
 ///
-/// From one minute to the next, the machine makes the same heartbeats dearer or cheaper by more than the goal. So a second cluster without
+/// From one minute to the next, the processor time of the same heartbeats changes by as much as the goal. So a second cluster without
 /// services is measured at the same times, and the earlier figures are scaled by its change.
 pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
     let (hosts, control) = (rig.managers()?, rig.second_managers()?);

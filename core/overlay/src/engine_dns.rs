@@ -17,12 +17,12 @@ pub const NAMES_TABLE: &str = "swarmd_names";
 /// The set in which the name server's address must be renewed.
 pub const NAMES_SET: &str = "held";
 /// The packet mark of our own queries to the engine's server.
-pub const MARK: u32 = 0x7377_646e;
+pub const OWN_QUERY_MARK: u32 = 0x7377_646e;
 
 /// How often the address is renewed.
-pub const RENEW: Duration = Duration::from_secs(2);
+pub const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// Seconds until the address expires. One renewal may be missed.
-const HELD_S: u32 = 6;
+const EXPIRY_S: u32 = 6;
 
 /// Runs just before the engine's chain (priority -100).
 const OUT: Hook = Hook::nat(Stage::Output, -101);
@@ -33,11 +33,11 @@ pub fn table() -> Table {
         let conditions = [
             Condition::DestinationIn(NAMES_SET),
             Condition::DestinationPort(protocol, PORT),
-            Condition::MarkIsNot(MARK),
+            Condition::MarkIsNot(OWN_QUERY_MARK),
         ];
         Rule::Typed(Vec::from(conditions), Action::Dnat(SocketAddrV4::new(NAME_SERVER, PORT)))
     };
     Table::new(NAMES_TABLE)
-        .object(Object::ExpiringSet { name: NAMES_SET, address: NAME_SERVER, seconds: HELD_S })
+        .object(Object::ExpiringSet { name: NAMES_SET, address: NAME_SERVER, seconds: EXPIRY_S })
         .hooked("out", OUT, [Protocol::Udp, Protocol::Tcp].map(rule))
 }

@@ -16,10 +16,10 @@ const NOT_THE_UNDERLAY: [&str; 5] = ["docker", "br-", GATEWAY_BRIDGE, "cni", "vi
 /// The addresses of this host that another host could reach. They belong to interfaces that are up, and are neither loopback nor
 /// link-local addresses.
 pub fn addresses() -> Vec<HostAddress> {
-    of_underlay(addresses_in_use(reachable).unwrap_or_default())
+    underlay_addresses(addresses_in_use(reachable).unwrap_or_default())
 }
 
-fn of_underlay(all: Vec<(String, IpAddr)>) -> Vec<HostAddress> {
+fn underlay_addresses(all: Vec<(String, IpAddr)>) -> Vec<HostAddress> {
     let mut found: Vec<HostAddress> = Vec::new();
     for (interface, ip) in all {
         let address = HostAddress { interface, ip };
@@ -66,7 +66,7 @@ pub struct NetworkReader(CachedReading<Vec<(String, IpAddr)>>);
 
 impl NetworkReader {
     pub fn read(&mut self) -> CurrentNetwork {
-        CurrentNetwork(of_underlay(self.0.get(|| addresses_in_use(reachable)).unwrap_or_default()))
+        CurrentNetwork(underlay_addresses(self.0.get(|| addresses_in_use(reachable)).unwrap_or_default()))
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use swarm_kernel::{ExpiringElement, KernelError, ensure_table};
 use swarm_model::NAME_SERVER;
 use swarm_netns::NetNs;
-use swarm_overlay::engine_dns::{MARK, NAMES_SET, NAMES_TABLE, table};
+use swarm_overlay::engine_dns::{NAMES_SET, NAMES_TABLE, OWN_QUERY_MARK, table};
 use tokio::net::{TcpSocket, UdpSocket};
 
 /// The source address of our own queries. For some minutes the kernel remembers to which server it has sent the queries from an address and
@@ -17,42 +17,63 @@ use tokio::net::{TcpSocket, UdpSocket};
 /// sent to the engine's server too.
 const ASKER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 12);
 
-/// The rule that sends one container's queries to our server. It holds the rule's element while the rule is loaded.
+/// The rule that sends one container's queries to our server.
 #[derive(Clone, Default)]
-pub(crate) struct DnsRedirect(Arc<Mutex<Option<ExpiringElement>>>);
+pub(crate) struct DnsRedirect(Arc<Mutex<Redirect>>);
+
+#[derive(Default)]
+enum Redirect {
+    /// Our server does not answer yet, or not any more.
+    #[default]
+    Off,
+    /// The rule could not be loaded. The next renewal tries again.
+    Wanted,
+    Loaded(ExpiringElement),
+}
 
 impl DnsRedirect {
     /// Makes the container ask our server.
     pub(crate) async fn take_over(&self, netns: &NetNs) -> Result<(), WorkerError> {
-        let redirect = self.clone();
-        netns.run_async(move || redirect.load()).await?.map_err(internal)
+        let redirect = self.0.clone();
+        netns.run_async(move || redirect.lock().load()).await?.map_err(internal)
     }
 
     /// Renews the rule, so that the container keeps asking our server. Blocks.
     pub(crate) fn renew(&self, netns: &NetNs) -> Result<(), WorkerError> {
-        // An error means that another program has flushed the container's rules.
-        let is_renewed = self.0.lock().as_mut().is_some_and(|element| element.renew().is_ok());
-        if is_renewed { Ok(()) } else { netns.run(|| self.load())?.map_err(internal) }
+        let redirect = &mut *self.0.lock();
+        let must_load = match redirect {
+            Redirect::Off => false,
+            Redirect::Wanted => true,
+            // An error means that another program has flushed the container's rules.
+            Redirect::Loaded(element) => element.renew().is_err(),
+        };
+        if must_load { netns.run(|| redirect.load())?.map_err(internal) } else { Ok(()) }
     }
 
     /// Makes the container ask the engine's server again.
     pub(crate) async fn hand_over(&self, netns: &NetNs) -> Result<(), WorkerError> {
-        let redirect = self.clone();
+        let redirect = self.0.clone();
         let remove = move || {
-            let mut held = redirect.0.lock();
-            *held = None;
+            let mut redirect = redirect.lock();
+            *redirect = Redirect::Off;
             ensure_table(NAMES_TABLE, None)
         };
         netns.run_async(remove).await?.map(drop).map_err(internal)
     }
+}
 
+impl Redirect {
     /// Works in the calling thread's namespace.
-    fn load(&self) -> Result<(), KernelError> {
-        let mut held = self.0.lock();
+    fn load(&mut self) -> Result<(), KernelError> {
+        *self = Self::Wanted;
         let is_new = ensure_table(NAMES_TABLE, Some(&table()))?;
-        let element = held.insert(ExpiringElement::open(NAMES_TABLE, NAMES_SET, NAME_SERVER)?);
+        let mut element = ExpiringElement::open(NAMES_TABLE, NAMES_SET, NAME_SERVER)?;
         // In the table of an earlier daemon the element may have expired.
-        if is_new { Ok(()) } else { element.renew() }
+        if !is_new {
+            element.renew()?;
+        }
+        *self = Self::Loaded(element);
+        Ok(())
     }
 }
 
@@ -64,7 +85,7 @@ fn internal(error: KernelError) -> WorkerError {
 pub(super) async fn udp(netns: &NetNs) -> io::Result<UdpSocket> {
     let open = || {
         let socket = std::net::UdpSocket::bind((ASKER, 0))?;
-        setsockopt(&socket, Mark, &MARK)?;
+        setsockopt(&socket, Mark, &OWN_QUERY_MARK)?;
         socket.set_nonblocking(true)?;
         UdpSocket::from_std(socket)
     };
@@ -74,9 +95,30 @@ pub(super) async fn udp(netns: &NetNs) -> io::Result<UdpSocket> {
 pub(super) async fn tcp(netns: &NetNs) -> io::Result<TcpSocket> {
     let open = || {
         let socket = TcpSocket::new_v4()?;
-        setsockopt(&socket, Mark, &MARK)?;
+        setsockopt(&socket, Mark, &OWN_QUERY_MARK)?;
         socket.bind((ASKER, 0).into())?;
         Ok(socket)
     };
     netns.run_async(open).await.map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarm_kernel::{list_rules, load_rules};
+
+    #[tokio::test]
+    async fn renewal_restores_the_rule_only_while_our_server_answers() {
+        let (netns, redirect) = (NetNs::unnamed().unwrap(), DnsRedirect::default());
+        let is_loaded_after_renewal = || {
+            redirect.renew(&netns).unwrap();
+            netns.run(|| list_rules(&["list", "tables"])).unwrap().unwrap().contains(NAMES_TABLE)
+        };
+        assert!(!is_loaded_after_renewal());
+        redirect.take_over(&netns).await.unwrap();
+        netns.run(|| load_rules("flush ruleset")).unwrap().unwrap();
+        assert!(is_loaded_after_renewal());
+        redirect.hand_over(&netns).await.unwrap();
+        assert!(!is_loaded_after_renewal());
+    }
 }

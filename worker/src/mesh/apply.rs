@@ -55,7 +55,9 @@ fn ensure_timeouts(wanted: Option<Table>) {
         return;
     }
     if let Err(error) = ensure_table(TIMEOUTS_TABLE, wanted.as_ref()) {
-        *TIMEOUTS_REFUSED.lock() = Some(Instant::now());
+        if wanted.is_some() && matches!(error, KernelError::Refused { .. }) {
+            *TIMEOUTS_REFUSED.lock() = Some(Instant::now());
+        }
         tracing::warn!(%error, "translated connections that are idle end as early as the kernel's defaults say");
     }
 }

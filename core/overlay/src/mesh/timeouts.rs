@@ -20,7 +20,7 @@ pub const TIMEOUTS_TABLE: &str = "swarmd-timeouts";
 /// The names of the `ct timeout` objects.
 const CONNECTIONS: &str = "connections";
 const DATAGRAMS: &str = "datagrams";
-/// The chain that gives flows their times.
+/// The chain that assigns the timeouts to a flow.
 const KEEP: &str = "keep";
 
 /// Runs after source translation (priority 100), when the flow is still new to connection tracking.

@@ -169,7 +169,7 @@ impl Expressions {
     }
 
     /// Clears all other bits of the value.
-    pub(super) fn keep_bits(&mut self, mask: &[u8]) -> &mut Self {
+    pub(super) fn mask(&mut self, mask: &[u8]) -> &mut Self {
         let length = u32::try_from(mask.len()).unwrap_or_default();
         self.add("bitwise", |m| {
             numbers(m, &[(nf::REGISTER, VALUE), (nf::BITWISE_TO, VALUE), (nf::BITWISE_LENGTH, length)]);
@@ -208,12 +208,12 @@ impl Expressions {
         })
     }
 
-    pub(super) fn decide(&mut self, verdict: Data<'_>) -> &mut Self {
+    pub(super) fn verdict(&mut self, verdict: Data<'_>) -> &mut Self {
         self.immediate(VERDICT, verdict)
     }
 
     /// The verdict is the value's entry in the map.
-    pub(super) fn decide_by(&mut self, map: SetRef<'_>) -> &mut Self {
+    pub(super) fn verdict_map(&mut self, map: SetRef<'_>) -> &mut Self {
         self.look_up(map, VERDICT)
     }
 

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 
 /// An address in a set with a timeout. Dropping this may block for some milliseconds.
 pub struct ExpiringElement {
-    /// Stays open, because closing it after a renewal waits until no processor reads the former element any more.
+    /// Stays open, because closing it after a renewal waits for an RCU grace period.
     socket: NetlinkSocket,
     table: &'static str,
     set: &'static str,

@@ -40,7 +40,7 @@ mod nf {
     pub const SET_USERDATA: u16 = 13;
     pub const DESCRIPTION_SIZE: u16 = 1;
     /// `NFT_SET_ANONYMOUS | NFT_SET_CONSTANT | NFT_SET_MAP`: a map that is part of one rule.
-    pub const MAP_OF_RULE: u32 = 0x0b;
+    pub const ANONYMOUS_MAP: u32 = 0x0b;
     pub const WITH_TIMEOUT: u32 = 0x10;
     pub const VERDICTS: u32 = 0xffff_ff00;
     pub const ELEMENTS_SET_ID: u16 = 4;
@@ -87,8 +87,8 @@ pub(super) struct SetRef<'n> {
 impl<'t> Transaction<'t> {
     /// Creates the table in the calling thread's namespace, in place of an earlier one. `fill` adds its contents.
     ///
-    /// A deletion blocks the creation of interfaces in this namespace until no processor reads the deleted table any more. That takes
-    /// about ten milliseconds. So this first tries without one.
+    /// A deletion blocks the creation of interfaces in this namespace for an RCU grace period, about ten milliseconds.
+    /// So this first tries without one.
     pub(super) fn create(table: &'t str, fill: impl Fn(&mut Self)) -> Result<(), KernelError> {
         let mut transaction = Self::begin(table);
         transaction.message(nf::NEW_TABLE, CREATE | EXCLUSIVE);
@@ -170,14 +170,14 @@ impl<'t> Transaction<'t> {
 
     /// Adds a map from addresses to chains, for one rule.
     pub(super) fn chains_by_address(&mut self, chains: &[(Ipv4Addr, String)]) -> SetRef<'static> {
-        let map = self.set(ANONYMOUS, nf::MAP_OF_RULE, for_nft::IPV4_ADDRESS);
+        let map = self.set(ANONYMOUS, nf::ANONYMOUS_MAP, for_nft::IPV4_ADDRESS);
         number(&mut self.messages, nf::SET_DATA_TYPE, nf::VERDICTS);
         self.fill_map(map, chains.iter().map(|(ip, chain)| (ip.octets(), Data::Goto(chain))))
     }
 
     /// Adds a map from 0, 1, 2… to these addresses, for one rule.
     pub(super) fn addresses_by_number(&mut self, addresses: &[Ipv4Addr]) -> SetRef<'static> {
-        let map = self.set(ANONYMOUS, nf::MAP_OF_RULE, for_nft::INTEGER);
+        let map = self.set(ANONYMOUS, nf::ANONYMOUS_MAP, for_nft::INTEGER);
         number(&mut self.messages, nf::SET_DATA_TYPE, for_nft::IPV4_ADDRESS);
         number(&mut self.messages, nf::SET_DATA_LENGTH, 4);
         let orders =

@@ -75,12 +75,10 @@ fn require(rule: &mut Expressions, condition: &Condition) {
         Condition::ResetWithoutAck => rule
             .require_protocol(Protocol::Tcp)
             .load_field(Field::TCP_FLAGS)
-            .keep_bits(&[RST | ACK])
+            .mask(&[RST | ACK])
             .require_equal(&[RST]),
         Condition::FlowIsNotNew => rule.load_flow_state().require_other_than(&NEW.to_ne_bytes()),
-        Condition::Invalid => {
-            rule.load_flow_state().keep_bits(&INVALID.to_ne_bytes()).require_other_than(&[0; 4])
-        }
+        Condition::Invalid => rule.load_flow_state().mask(&INVALID.to_ne_bytes()).require_other_than(&[0; 4]),
         Condition::OriginalPortIsNot(port) => {
             rule.load_original_port().require_other_than(&port.to_be_bytes())
         }
@@ -90,11 +88,11 @@ fn require(rule: &mut Expressions, condition: &Condition) {
 /// Ends the rule with its action. A map that the action needs is added to the transaction.
 fn act(rule: &mut Expressions, action: &Action, transaction: &mut Transaction<'_>) {
     match action {
-        Action::Accept => rule.decide(Data::Accept),
-        Action::Drop => rule.decide(Data::Drop),
-        Action::Goto(chain) => rule.decide(Data::Goto(chain)),
+        Action::Accept => rule.verdict(Data::Accept),
+        Action::Drop => rule.verdict(Data::Drop),
+        Action::Goto(chain) => rule.verdict(Data::Goto(chain)),
         Action::GotoByDestination(chains) => {
-            rule.load_field(Field::DESTINATION).decide_by(transaction.chains_by_address(chains))
+            rule.load_field(Field::DESTINATION).verdict_map(transaction.chains_by_address(chains))
         }
         Action::Dnat(target) => rule.dnat_to(*target),
         Action::DnatToAny(targets) => match targets.as_slice() {

@@ -102,13 +102,20 @@ impl NetlinkSocket {
         let mut failures = Vec::new();
         for piece in messages.pieces(first, usize::MAX, REQUEST, 0) {
             if piece.bytes.len() > PIECE_BYTES {
-                // The kernel refuses a piece that is larger than the send buffer. If the buffer cannot grow, `send` reports that.
-                let _ = setsockopt(&self.socket, sockopt::SndBufForce, &piece.bytes.len());
+                self.grow_send_buffer(piece.bytes.len());
             }
             self.send(&piece.bytes)?;
-            self.collect(first, answers_to, &mut failures)?;
+            // If the kernel refuses the transaction as a whole, it answers only the first message, which begins it.
+            self.collect(first, answers_to, &mut failures, |failure| failure.index == 0)?;
         }
         Ok(failures)
+    }
+
+    /// The kernel refuses a piece that is larger than the send buffer. In a user namespace the buffer cannot exceed `net.core.wmem_max`.
+    fn grow_send_buffer(&self, bytes: usize) {
+        if setsockopt(&self.socket, sockopt::SndBufForce, &bytes).is_err() {
+            let _ = setsockopt(&self.socket, sockopt::SndBuf, &bytes);
+        }
     }
 
     fn send_all(&mut self, messages: Messages, most: usize) -> Result<Vec<Failure>, KernelError> {
@@ -116,7 +123,7 @@ impl NetlinkSocket {
         let mut failures = Vec::new();
         for piece in messages.pieces(first, most, REQUEST, ACK) {
             self.send(&piece.bytes)?;
-            self.collect(first, piece.last, &mut failures)?;
+            self.collect(first, piece.last, &mut failures, |_| false)?;
         }
         Ok(failures)
     }
@@ -224,8 +231,14 @@ impl NetlinkSocket {
         }
     }
 
-    /// Reads answers up to the one for message `last`.
-    fn collect(&mut self, first: u32, last: usize, failures: &mut Vec<Failure>) -> Result<(), KernelError> {
+    /// Reads answers up to the one for message `last`, or up to a failure that `is_final`.
+    fn collect(
+        &mut self,
+        first: u32,
+        last: usize,
+        failures: &mut Vec<Failure>,
+        is_final: fn(&Failure) -> bool,
+    ) -> Result<(), KernelError> {
         let until = first.wrapping_add(u32::try_from(last).unwrap_or_default());
         let mut buffer = vec![0; ANSWER_BYTES];
         loop {
@@ -237,7 +250,7 @@ impl NetlinkSocket {
                 failures.extend(failure(&received, first));
                 done |= received.sequence == until;
             }
-            if done {
+            if done || failures.iter().any(is_final) {
                 return Ok(());
             }
         }
@@ -325,4 +338,27 @@ fn a_list_that_ends_with_an_error_is_cut_off() {
     assert!(matches!(end_of_list(&missing.to_ne_bytes()), End::CutOff(Errno::ENOENT)));
     assert!(matches!(end_of_list(&0_i32.to_ne_bytes()), End::Complete));
     assert!(matches!(end_of_list(&[]), End::Complete));
+}
+
+#[cfg(test)]
+#[test]
+fn transaction_that_is_refused_as_a_whole_fails_with_its_cause() {
+    use super::uapi::{NFNL_BATCH_BEGIN, NFNL_BATCH_END};
+    // No subsystem of netfilter has this number.
+    let header = [0, 0, 0, 200];
+    let mut messages = Messages::default();
+    messages.begin(NFNL_BATCH_BEGIN, 0, &header).begin(200 << 8, ACK, &[0; 4]).begin(
+        NFNL_BATCH_END,
+        0,
+        &header,
+    );
+    let failures = swarm_netns::NetNs::unnamed()
+        .unwrap()
+        .run(|| NetlinkSocket::filter()?.transact(messages, 1))
+        .unwrap()
+        .unwrap();
+    assert_eq!(
+        failures.iter().map(|failure| (failure.index, failure.errno)).collect::<Vec<_>>(),
+        [(0, Errno::EINVAL)]
+    );
 }

@@ -53,6 +53,7 @@ pub const GROUP_IPV6_ADDR: u32 = 9;
 pub const GROUP_IPV6_ROUTE: u32 = 11;
 /// `RTNLGRP_IPV4_NETCONF`.
 pub const GROUP_IPV4_SETTINGS: u32 = 24;
+pub const GROUP_NEXT_HOP: u32 = 32;
 /// `NFNLGRP_NFTABLES`.
 pub const GROUP_NFTABLES: u32 = 7;
 

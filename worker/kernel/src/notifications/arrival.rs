@@ -15,24 +15,24 @@ pub struct InterfaceArrival {
     events: AsyncFd<EventSocket>,
     requests: NetlinkSocket,
     port: PortName,
-    left_as: String,
+    former_name: String,
     /// The interface's new name, once it has arrived.
     name: Option<String>,
 }
 
 impl InterfaceArrival {
-    /// Begins to watch the calling thread's namespace. `left_as` is the name that the interface had before it was moved. Must be called
+    /// Begins to watch the calling thread's namespace. `former_name` is the name that the interface had before it was moved. Must be called
     /// within a tokio runtime.
-    pub fn watch(port: PortName, left_as: String) -> Result<Self, KernelError> {
+    pub fn watch(port: PortName, former_name: String) -> Result<Self, KernelError> {
         // Subscribe before reading, so that no change is missed in between.
         let (events, requests) = (EventSocket::for_links()?.into_async()?, NetlinkSocket::route()?);
-        let mut arrival = Self { events, requests, port, left_as, name: None };
+        let mut arrival = Self { events, requests, port, former_name, name: None };
         arrival.read_all_links()?;
         Ok(arrival)
     }
 
     /// Returns the interface's name once the engine has moved it, renamed it and set it up.
-    pub async fn name(mut self) -> Result<String, KernelError> {
+    pub async fn wait_for_name(mut self) -> Result<String, KernelError> {
         let failed = |e| KernelError::io("wait for an interface", e);
         let mut buffer = vec![0; READ_BYTES];
         loop {
@@ -57,7 +57,7 @@ impl InterfaceArrival {
     }
 
     fn note(&mut self, link: Link) {
-        if link.alias == self.port.ifalias() && link.name != self.left_as && link.up {
+        if link.alias == self.port.ifalias() && link.name != self.former_name && link.up {
             self.name = Some(link.name);
         }
     }
@@ -88,8 +88,8 @@ mod tests {
         ip(&["link", "set", "sd-1", "name", "eth0"]);
         assert_eq!(watch().await.name, None, "it is not up yet");
         ip(&["link", "set", "eth0", "up"]);
-        let notified = tokio::time::timeout(std::time::Duration::from_secs(20), early.name());
+        let notified = tokio::time::timeout(std::time::Duration::from_secs(20), early.wait_for_name());
         assert_eq!(notified.await.unwrap().unwrap(), "eth0");
-        assert_eq!(watch().await.name().await.unwrap(), "eth0", "a later watch finds it too");
+        assert_eq!(watch().await.wait_for_name().await.unwrap(), "eth0", "a later watch finds it too");
     }
 }

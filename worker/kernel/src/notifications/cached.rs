@@ -7,28 +7,28 @@ use crate::KernelError;
 
 pub struct CachedReading<T> {
     /// The reading, and a socket that was opened before it.
-    held: Option<(T, EventSocket)>,
+    last: Option<(T, EventSocket)>,
 }
 
 impl<T> Default for CachedReading<T> {
     fn default() -> Self {
-        Self { held: None }
+        Self { last: None }
     }
 }
 
 impl<T: Clone> CachedReading<T> {
-    /// Returns the last reading, or calls `read` if the calling thread's namespace has changed since.
+    /// Returns the last reading, or calls `read` if a link, address or route of the calling thread's namespace has changed since.
     pub fn get(&mut self, read: impl FnOnce() -> Result<T, KernelError>) -> Result<T, KernelError> {
-        if let Some((reading, events)) = &self.held
+        if let Some((reading, events)) = &self.last
             && events.is_quiet()
         {
             return Ok(reading.clone());
         }
-        self.held = None;
+        self.last = None;
         // Subscribe before reading, so that no change is missed in between.
-        let events = EventSocket::for_interfaces()?;
+        let events = EventSocket::for_interfaces_and_next_hops()?;
         let reading = read()?;
-        self.held = Some((reading.clone(), events));
+        self.last = Some((reading.clone(), events));
         Ok(reading)
     }
 }
@@ -57,6 +57,9 @@ mod tests {
                 "address add 2001:db8::1/64 dev br0 nodad",
                 "route add 198.51.100.0/24 dev lo",
                 "route add 2001:db8:1::/64 dev lo",
+                "nexthop add id 1 dev lo",
+                "route add 203.0.113.0/24 nhid 1",
+                "nexthop del id 1",
             ];
             for change in changes {
                 let before = count();

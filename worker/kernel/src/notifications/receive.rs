@@ -95,6 +95,14 @@ impl EventSocket {
         Self::open(netlink_sys::protocols::NETLINK_ROUTE, INTERFACE_GROUPS.into_iter())
     }
 
+    /// When a next-hop object is deleted, the kernel does not report the IPv4 routes that go with it.
+    pub(super) fn for_interfaces_and_next_hops() -> Result<Self, KernelError> {
+        Self::open(
+            netlink_sys::protocols::NETLINK_ROUTE,
+            INTERFACE_GROUPS.into_iter().chain([GROUP_NEXT_HOP]),
+        )
+    }
+
     pub(super) fn for_links() -> Result<Self, KernelError> {
         Self::open(netlink_sys::protocols::NETLINK_ROUTE, [GROUP_LINK].into_iter())
     }

@@ -14,11 +14,11 @@ use swarm_kernel::{InterfaceArrival, KernelError};
 use swarm_model::{EndpointId, SandboxId};
 use swarm_netns::{MountChanges, NetNs, NsError};
 use swarm_overlay::PortName;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// An engine that has not used an endpoint within this time has given up, or was killed.
 const USE_DEADLINE: Duration = Duration::from_secs(120);
-/// How often to check whether the engine has taken the interface back before it has arrived.
+/// The longest wait for a notification. The engine may take the interface back before it has arrived, which no notification shows.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to look for the container's namespace if the kernel does not report new mounts.
 const POLL: Duration = Duration::from_millis(50);
@@ -43,12 +43,7 @@ pub(in crate::sandbox) fn release_if_unused(host: &Arc<WorkerContext>, id: Sandb
 /// Waits until the engine has moved the interface into the container. From then on the interface is reconciled.
 pub(in crate::sandbox) fn watch_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: EndpointId) {
     let watching = host.clone();
-    host.tasks.spawn(async move {
-        tokio::select! {
-            () = claim_on_arrival(&watching, id, endpoint) => {}
-            () = watching.tasks.stop.cancelled() => {}
-        }
-    });
+    host.tasks.spawn(async move { claim_on_arrival(&watching, id, endpoint).await });
 }
 
 async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: EndpointId) {
@@ -56,14 +51,17 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
     // The engine mounts the container's namespace, which takes seconds on a busy host. Polling for that would slow it down further.
     let mounts = MountChanges::watch().ok();
     while let Some((sandbox, link)) = awaited_link(host, id, endpoint) {
-        let pause = match claim_if_arrived(host, &sandbox, &link).await {
-            Ok(Arrival::Claimed) => return,
+        let arrival = claim_if_arrived(host, &sandbox, &link).await;
+        let awaited_mounts = mounts.as_ref().filter(|_| matches!(arrival, Ok(Arrival::NoNamespace)));
+        let pause = match arrival {
+            Ok(Arrival::Done) => return,
             Ok(_) if Instant::now() >= deadline => {
                 tracing::info!("container {} was never started, and its address is released", sandbox.name);
                 let engine_id = link.engine.map(|engine| engine.id).unwrap_or_default();
                 return release_endpoint(host.clone(), EndpointRef::ById(engine_id)).await;
             }
-            Ok(Arrival::NoInterface) => continue,
+            // `claim_if_arrived` has waited already.
+            Ok(Arrival::NoInterface) => Duration::ZERO,
             Ok(Arrival::NoNamespace) => {
                 if mounts.is_some() {
                     CHECK_INTERVAL
@@ -73,13 +71,13 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
             }
             Err(e) => {
                 tracing::warn!("container {}: {e}", sandbox.name);
-                sleep(ERROR_PAUSE).await;
-                continue;
+                ERROR_PAUSE
             }
         };
         tokio::select! {
             () = sleep(pause) => {}
-            Some(()) = OptionFuture::from(mounts.as_ref().map(MountChanges::next)) => {}
+            Some(()) = OptionFuture::from(awaited_mounts.map(MountChanges::next)) => {}
+            () = host.tasks.stop.cancelled() => return,
         }
     }
 }
@@ -87,7 +85,8 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
 enum Arrival {
     NoNamespace,
     NoInterface,
-    Claimed,
+    /// The interface is reconciled now, or the engine has taken it back.
+    Done,
 }
 
 /// The endpoint, if the engine has not moved its interface into the container yet.
@@ -112,18 +111,22 @@ async fn claim_if_arrived(
             None => return Ok(Arrival::NoNamespace),
         },
     };
-    live.dns_networks.set(sandbox.networks());
+    // The container may have joined another network while its namespace was opened.
+    live.dns_networks.set(host.sandboxes.store.get(sandbox.id).as_ref().unwrap_or(sandbox).networks());
     live.dns_networks.set_engine_order(host.names.engine_names.order(sandbox.id));
-    let (port, left_as) = (PortName::of_endpoint(link.endpoint), link.ifname.clone());
+    let (port, former_name) = (PortName::of_endpoint(link.endpoint), link.ifname.clone());
     let internal = |e: KernelError| WorkerError::Internal(e.to_string());
     let arrival =
-        live.netns.run_async(move || InterfaceArrival::watch(port, left_as)).await?.map_err(internal)?;
-    let Ok(arrived) = timeout(CHECK_INTERVAL, arrival.name()).await else { return Ok(Arrival::NoInterface) };
-    let ifname = arrived.map_err(internal)?;
+        live.netns.run_async(move || InterfaceArrival::watch(port, former_name)).await?.map_err(internal)?;
+    let ifname = tokio::select! {
+        arrived = arrival.wait_for_name() => arrived.map_err(internal)?,
+        () = sleep(CHECK_INTERVAL) => return Ok(Arrival::NoInterface),
+        () = host.tasks.stop.cancelled() => return Ok(Arrival::NoInterface),
+    };
     let _busy = live.busy.lock().await;
     // The engine may have taken the interface back meanwhile.
     if awaited_link(host, sandbox.id, link.endpoint).is_none() {
-        return Ok(Arrival::Claimed);
+        return Ok(Arrival::Done);
     }
     host.sandboxes.store.update(sandbox.id, |sandbox| {
         for held in sandbox.links.iter_mut().filter(|held| held.endpoint == link.endpoint) {
@@ -131,7 +134,7 @@ async fn claim_if_arrived(
             held.engine.iter_mut().for_each(|engine| engine.stage = Stage::Held);
         }
     });
-    host.program(sandbox.id).await.map(|()| Arrival::Claimed)
+    host.program(sandbox.id).await.map(|()| Arrival::Done)
 }
 
 /// Opens the container's namespace, gives it a name of swarmd's and starts DNS in it; `None` while the namespace does not exist.

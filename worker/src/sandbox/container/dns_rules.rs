@@ -2,12 +2,12 @@
 
 use crate::context::WorkerContext;
 use std::sync::Arc;
-use swarm_overlay::engine_dns::RENEW;
+use swarm_overlay::engine_dns::RENEW_INTERVAL;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Runs until the worker stops.
 pub(crate) async fn renew_dns_rules(host: Arc<WorkerContext>) {
-    let mut turns = interval(RENEW);
+    let mut turns = interval(RENEW_INTERVAL);
     turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -23,8 +23,7 @@ pub(crate) async fn renew_dns_rules(host: Arc<WorkerContext>) {
         }
         let renewing = host.clone();
         let renew_all = move || {
-            let open = ids.into_iter().filter_map(|id| renewing.sandboxes.live.get(id));
-            for live in open.filter(|live| !live.stop.is_cancelled()) {
+            for live in ids.into_iter().filter_map(|id| renewing.sandboxes.live.get(id)) {
                 // Errors are expected in a container that is ending.
                 if let Err(e) = live.dns_redirect.renew(&live.netns)
                     && !live.stop.is_cancelled()
