@@ -32,14 +32,14 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "… what 100 services add to it",
-        "the first manager also runs all hundred containers, and looks at each from time to time. What exactly takes its time was \
-         not examined.",
+        "on the first manager, which also runs all hundred containers, four runs gave 0.11 to 0.15 %. By perf, the work that was \
+         added is the firewall's and the gateway's checks, which list all of the host's links every 30 s, two lists of all \
+         containers a minute, and the health checks of services. That explains less than half of the figure.",
     ),
     (
         "60 tasks on three hosts, from",
-        "starting containers is the engines' work: by their processor time, they and their helpers need four fifths of it for \
-         twenty containers on each of three engines that share two cores. `swarmd` needs 4.5 s in all, a third of it in nft, \
-         which loads the rules for virtual addresses into each container's namespace.",
+        "starting containers is the engines' work, on both sides, and both cores are busy with it. The difference between the sides \
+         is about as large as the spread of a run.",
     ),
     ("TCP between containers", "the difference is within the spread of both sides in this run."),
     (

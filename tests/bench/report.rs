@@ -224,6 +224,8 @@ const METHOD: &str = "
 - Processor time of a write: user and system time from `/proc/PID/stat`, of the daemons and of the client. The client is one process for both.
 - Idle daemons: the same two times, over 30 s, and over 88 s for three managers and for the checks. The checks' share is the difference to
   the same worker before it had an endpoint.
+- Idle services: the same managers before and after the services were created. A second cluster without services is measured at the same
+  times, and the earlier figures are scaled by its change.
 - `doctor`: all hosts have a sandbox on the same network, and three of them are managers. A host is cut off by its interface going down.
   The next command is measured, before the cluster knows about it.
 - Table entries: the worker's reconciler brings a kernel to a desired state. It is compared with the same messages, made beforehand and sent
