@@ -17,7 +17,7 @@ pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 pub type Answer = Response<Body>;
 
 pub fn json(status: StatusCode, value: &Value) -> Answer {
-    // This is several times faster than `Display`, and cannot fail for a `Value`.
+    // `Display` would pass each piece through a formatter. Writing a `Value` cannot fail.
     let mut body = serde_json::to_vec(value).unwrap_or_default();
     body.push(b'\n');
     with_type(status, "application/json", body.into())

@@ -14,7 +14,7 @@ mod nf {
     pub const EXPRESSION_DATA: u16 = 2;
     /// The first attribute of every expression that loads a value, and of `cmp` and `bitwise`.
     pub const REGISTER: u16 = 1;
-    /// Of `meta` and `ct`.
+    /// This attribute says which value `meta` or `ct` loads.
     pub const KEY: u16 = 2;
     pub const CT_DIRECTION: u16 = 3;
     pub const CT_STATE: u32 = 0;
@@ -87,7 +87,7 @@ impl Field {
     }
 }
 
-/// What the kernel knows about a packet besides its contents (`NFT_META_…`).
+/// A key of a packet's metadata (`NFT_META_…`).
 #[derive(Clone, Copy)]
 pub(super) enum Meta {
     Mark = 3,

@@ -15,7 +15,8 @@ pub(crate) fn header(family: u8, resource: u16) -> [u8; 4] {
     [family, 0, high, low]
 }
 
-const IFNAME: usize = 16;
+/// `IFNAMSIZ`: nftables pads the name of an interface to this many bytes.
+pub(super) const IFNAME: usize = 16;
 /// The MAC, padded to eight bytes.
 const MAC: usize = 8;
 

@@ -1,6 +1,7 @@
 //! Translates a table of typed rules into netlink messages, so that no program has to be started for it.
 
 use super::expressions::{Data, Expressions, Field, Meta};
+use super::filter::IFNAME;
 use super::transaction::Transaction;
 use swarm_model::Protocol;
 use swarm_overlay::rules::comment;
@@ -12,8 +13,6 @@ const ACK: u8 = 0x10;
 /// States of a packet in connection tracking (`NF_CT_STATE_BIT`).
 const INVALID: u32 = 1;
 const NEW: u32 = 8;
-/// `IFNAMSIZ`.
-const IFNAME_BYTES: usize = 16;
 
 /// A table whose rules are all typed.
 pub(super) struct TypedTable<'t> {
@@ -107,5 +106,5 @@ fn act(rule: &mut Expressions, action: &Action, transaction: &mut Transaction<'_
 }
 
 fn padded(ifname: &str) -> Vec<u8> {
-    ifname.bytes().chain(std::iter::repeat(0)).take(IFNAME_BYTES).collect()
+    ifname.bytes().chain(std::iter::repeat(0)).take(IFNAME).collect()
 }
