@@ -77,13 +77,6 @@ pub struct ContainerSummary {
     pub network_settings: NetworkSettings,
 }
 
-impl ContainerSummary {
-    /// The note in brackets in the status of a running container, as in `healthy` or `health: starting`.
-    pub fn health(&self) -> Option<&str> {
-        self.status.strip_suffix(')')?.rsplit_once('(').map(|(_, health)| health)
-    }
-}
-
 /// A container that was inspected.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

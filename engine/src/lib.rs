@@ -8,6 +8,7 @@
 pub mod api;
 pub mod client;
 pub mod log;
+pub mod outline;
 pub mod process;
 pub mod transport;
 

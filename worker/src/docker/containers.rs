@@ -4,9 +4,9 @@
 use super::api::{ContainerDetails, ContainerSummary};
 use super::client::DockerClient;
 use super::health::ContainerHealth;
-use super::names::{names, names_of_starting, names_on_engine_networks, search_order};
+use super::names::{DEFAULT_NETWORK, names, names_of_starting, names_on_engine_networks, search_order};
 use super::plugin::NOT_YET;
-use super::ports::publish;
+use super::ports::{self, publish};
 use super::transport::DockerError;
 use super::{DRIVER, RECHECK, RETRY};
 use crate::concurrency::turns::in_turn;
@@ -15,11 +15,12 @@ use crate::context::engine_status::ContainerFiles;
 use crate::dns::{ContainerNetworks, SearchedNetwork};
 use crate::files::bounded::read_beginning;
 use crate::sandbox::{self, EndpointRef};
-use crate::service_tasks::ListedTask;
+use crate::service_tasks::TASK_LABEL;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_engine::outline::ContainerOutline;
 use swarm_model::{NetworkId, SandboxId};
 use swarm_overlay::resolv_conf::ResolvConf;
 use tokio::sync::Semaphore;
@@ -37,8 +38,8 @@ pub(super) struct Containers {
     docker: DockerClient,
     turns: Arc<Semaphore>,
     pub(super) health: Arc<ContainerHealth>,
-    /// The containers of tasks at the last check. The cluster gives them their names and ports, so they are inspected only after a change.
-    listed_tasks: Mutex<BTreeSet<ListedTask>>,
+    /// The running containers when they were last named, by their ids.
+    named: Arc<Mutex<BTreeMap<String, ContainerOutline>>>,
 }
 
 impl Containers {
@@ -48,7 +49,7 @@ impl Containers {
             docker: docker.clone(),
             turns: Arc::new(Semaphore::new(AT_ONCE)),
             health: ContainerHealth::new(host),
-            listed_tasks: Mutex::default(),
+            named: Arc::default(),
         }
     }
 
@@ -61,16 +62,19 @@ impl Containers {
             tracing::info!("a container was disconnected while swarmd was stopped: its endpoint is released");
             sandbox::release_endpoint(self.host.clone(), EndpointRef::ById(endpoint.clone())).await;
         }
-        self.host.engine.keep_containers(|id| running.iter().any(|container| container.id == id));
-        self.health.keep(|id| running.iter().any(|container| container.id == id));
-        self.host.names.engine_names.keep(|id| running.iter().any(|container| container.id == id));
+        let ids: BTreeSet<&str> = running.iter().map(|container| container.id.as_str()).collect();
+        self.host.engine.keep_containers(|id| ids.contains(id));
+        self.health.keep(|id| ids.contains(id));
+        self.host.names.engine_names.keep(|id| ids.contains(id));
+        self.named.lock().retain(|id, _| ids.contains(id.as_str()));
+        let of_task = |listed: &ContainerSummary| {
+            Some((listed.labels.get(TASK_LABEL)?.parse().ok()?, ContainerOutline::of_listed(listed)))
+        };
+        self.host.task_board.note_running(&running.iter().filter_map(of_task).collect());
         let are_named = !sandbox::has_unnamed_containers(&self.host);
-        let tasks: BTreeSet<ListedTask> = running.iter().filter_map(ListedTask::of).collect();
-        let before = std::mem::replace(&mut *self.listed_tasks.lock(), tasks);
-        for container in running {
-            let is_unchanged_task = ListedTask::of(&container).is_some_and(|task| before.contains(&task));
-            if !(are_named && is_unchanged_task) {
-                self.spawn_naming(container.id, None);
+        for listed in running {
+            if !are_named || needs_naming(&listed, self.named.lock().get(&listed.id)) {
+                self.spawn_naming(listed.id, None);
             }
         }
         Ok(removed_by_engine.is_ok() && are_named)
@@ -106,7 +110,7 @@ impl Containers {
     /// gets its name while it is still being started.
     pub(super) fn spawn_naming(&self, container: String, joined: Option<String>) {
         let (host, docker, turns) = (self.host.clone(), self.docker.clone(), self.turns.clone());
-        let health = self.health.clone();
+        let (health, named) = (self.health.clone(), self.named.clone());
         self.host.tasks.spawn(async move {
             let naming = async {
                 if let Some(network) = joined {
@@ -129,12 +133,26 @@ impl Containers {
                     }
                 }
                 publish(&host, &found).await;
+                named.lock().extend(ContainerOutline::of_inspected(&found).map(|outline| (found.id, outline)));
             };
             tokio::select! {
                 () = in_turn(&turns, LONGEST_TURN, naming) => {}
                 () = host.tasks.stop.cancelled() => {}
             }
         });
+    }
+}
+
+/// Whether a regular check inspects this container. `named`: its outline when it was last named.
+fn needs_naming(listed: &ContainerSummary, named: Option<&ContainerOutline>) -> bool {
+    match named {
+        // The cluster gives a task its names and ports. Others can get names that no list shows, and their ports can be refused for a time.
+        Some(named) => !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed),
+        // Containers have no names on the default network.
+        None => {
+            listed.network_settings.networks.keys().any(|network| network != DEFAULT_NETWORK)
+                || listed.labels.contains_key(ports::LABEL)
+        }
     }
 }
 
@@ -232,6 +250,22 @@ mod tests {
         let held = ["listed", "starting", "gone"].map(String::from).into();
         let removed = removed_by_engine(&engine.client(DEADLINE).await, held, &running).await.unwrap();
         assert_eq!(removed, ["gone".to_owned()].into());
+    }
+
+    #[test]
+    fn check_inspects_only_containers_that_may_have_news() {
+        let listed = |label: &str, network: &str| -> ContainerSummary {
+            let networks = json!({ "Networks": { network: { "EndpointID": network } } });
+            serde_json::from_value(json!({ "Labels": { label: "" }, "NetworkSettings": networks })).unwrap()
+        };
+        assert!(!needs_naming(&listed(TASK_LABEL, DEFAULT_NETWORK), None));
+        assert!(!needs_naming(&listed("other", DEFAULT_NETWORK), None));
+        assert!(needs_naming(&listed(ports::LABEL, DEFAULT_NETWORK), None));
+        assert!(needs_naming(&listed(TASK_LABEL, "shop"), None));
+        let named = ContainerOutline::of_listed(&listed(TASK_LABEL, "shop"));
+        assert!(!needs_naming(&listed(TASK_LABEL, "shop"), Some(&named)));
+        assert!(needs_naming(&listed(TASK_LABEL, DEFAULT_NETWORK), Some(&named)));
+        assert!(needs_naming(&listed("other", "shop"), Some(&named)));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use swarm_health::EngineTrouble;
 use swarm_model::{Publication, PublishMode, PublishedPort};
 
 /// For example `docker run --label swarm.publish=8080:80,53:53/udp`.
-const LABEL: &str = "swarm.publish";
+pub(super) const LABEL: &str = "swarm.publish";
 
 /// Publishes what a container's label asks for. If that fails, `swarmctl info` shows the reason as long as the container runs.
 pub(super) async fn publish(host: &Arc<WorkerContext>, container: &ContainerDetails) {

@@ -14,4 +14,4 @@ mod supervisor;
 pub(crate) use consent::takes_tasks;
 pub(crate) use log::read_log;
 pub(crate) use networks::task_networks;
-pub(crate) use supervisor::{ListedTask, TASK_LABEL, remove_all, run};
+pub(crate) use supervisor::{TASK_LABEL, remove_all, run};

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::{ContainerDetails, ContainerSummary};
 use swarm_engine::client::DockerClient;
+use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, EndpointId, NO_IMAGE, Platform, PublishedPort, TaskId, TaskStatus};
 use swarm_services::{
@@ -148,13 +149,15 @@ impl Runner {
             Some(known) => Some(known),
             None => last_container(&self.docker, task.id).await?,
         };
-        self.last = last.as_ref().map(|(container, _)| container.id.clone());
-        let Some((mut found, is_tty)) = last else { return Ok(None) };
+        self.last = last.as_ref().map(|(_, details)| details.id.clone());
         let tasks = &self.host.task_board;
+        let outline = last.as_ref().and_then(|(_, details)| ContainerOutline::of_inspected(details));
+        tasks.with(task.id, |known| known.inspected = outline);
+        let Some((mut found, details)) = last else { return Ok(None) };
         let is_new_end = tasks.with(task.id, |known| known.history.is_new_end(&found));
         if is_new_end && !matches!(found.state, ContainerState::Ended { exit_code: 0, .. }) {
             // If the output cannot be read, the failure is reported without it.
-            found.output = read_output_tail(&self.docker, &found.id, is_tty).await.unwrap_or_default();
+            found.output = read_output_tail(&self.docker, &found.id, details.config.tty).await.unwrap_or_default();
         }
         Ok(Some(found))
     }
@@ -302,11 +305,11 @@ async fn free_container_name(docker: &DockerClient, task: TaskId, name: &str) ->
     Ok(())
 }
 
-/// The last container of a task, and whether it has a terminal.
+/// The last container of a task, and the engine's description of it.
 async fn last_container(
     docker: &DockerClient,
     task: TaskId,
-) -> Result<Option<(Container, bool)>, DockerError> {
+) -> Result<Option<(Container, ContainerDetails)>, DockerError> {
     let Some(last) = containers_of(docker, task).await?.into_iter().find(|container| !is_previous(container))
     else {
         return Ok(None);
@@ -314,14 +317,14 @@ async fn last_container(
     inspect(docker, &last.id).await
 }
 
-async fn inspect(docker: &DockerClient, id: &str) -> Result<Option<(Container, bool)>, DockerError> {
+async fn inspect(docker: &DockerClient, id: &str) -> Result<Option<(Container, ContainerDetails)>, DockerError> {
     match docker.inspect_container(id).await {
         Ok(found) => {
             let checked =
                 found.state.health.log.last().map(|check| last_lines(check.output.as_bytes(), true));
             let output = checked.unwrap_or_default();
             let container = |state| Container { id: found.id.clone(), state, output, ports: ports(&found) };
-            Ok(state(&found).map(|state| (container(state), found.config.tty)))
+            Ok(state(&found).map(container).map(|container| (container, found)))
         }
         // It was removed meanwhile.
         Err(DockerError::Refused { status: 404, .. }) => Ok(None),

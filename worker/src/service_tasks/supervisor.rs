@@ -22,8 +22,6 @@ pub(super) const NODE_LABEL: &str = "com.docker.swarm.node.id";
 const RETRY: Duration = Duration::from_secs(3);
 /// How often the supervisor looks for images that no task needs any more.
 const IMAGES_CHECK: Duration = Duration::from_secs(600);
-/// How often the containers are listed, in case the engine has dropped an event.
-const CONTAINERS_CHECK: Duration = Duration::from_secs(60);
 /// How many containers are stopped at a time.
 const AT_ONCE: usize = 16;
 
@@ -37,10 +35,8 @@ pub(crate) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
     host.task_board.set_engine_client(&docker);
     revisions.mark_changed();
     let mut images_check = tokio::time::interval(IMAGES_CHECK);
-    let (mut containers_check, mut listed) = (tokio::time::interval(CONTAINERS_CHECK), BTreeSet::new());
     loop {
         tokio::select! {
-            _ = containers_check.tick(), if !running.is_empty() => wake_changed(&host, &docker, &mut listed).await,
             _ = images_check.tick() => remove_unneeded_images(&host, &docker).await,
             Ok(()) = revisions.changed() => {}
             Ok(()) = engine.changed() => {}
@@ -98,38 +94,6 @@ fn start_runner(
     let runner =
         Runner { host: host.clone(), docker: docker.clone(), task: task.subscribe(), news, last: None };
     (task, AbortOnDropHandle::new(tokio::spawn(runner.run())))
-}
-
-/// The container of a task, as far as a list of containers shows it.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ListedTask {
-    task: String,
-    container: String,
-    state: String,
-    health: Option<String>,
-    /// The engine's ids of its endpoints.
-    endpoints: BTreeSet<String>,
-}
-
-impl ListedTask {
-    /// `None` if the container belongs to no task.
-    pub(crate) fn of(listed: &ContainerSummary) -> Option<Self> {
-        Some(Self {
-            task: listed.labels.get(TASK_LABEL)?.clone(),
-            container: listed.id.clone(),
-            state: listed.state.clone(),
-            health: listed.health().map(str::to_owned),
-            endpoints: listed.network_settings.networks.values().map(|on| on.endpoint_id.clone()).collect(),
-        })
-    }
-}
-
-/// Wakes the runners whose containers have changed since the last list. One list costs far less than a request for each container.
-async fn wake_changed(host: &WorkerContext, docker: &DockerClient, listed: &mut BTreeSet<ListedTask>) {
-    let Ok(found) = containers_of(docker, host.config.node).await else { return };
-    let now: BTreeSet<ListedTask> = found.iter().filter_map(ListedTask::of).collect();
-    now.symmetric_difference(listed).for_each(|changed| host.task_board.note_event(&changed.task));
-    *listed = now;
 }
 
 async fn remove_unneeded_images(host: &WorkerContext, docker: &DockerClient) {

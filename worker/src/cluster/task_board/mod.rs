@@ -16,6 +16,7 @@ use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 use swarm_engine::api::EngineInfo;
 use swarm_engine::client::DockerClient;
+use swarm_engine::outline::ContainerOutline;
 use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskStatus};
 use swarm_services::{TaskHistory, TaskTemplate};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -55,6 +56,8 @@ pub(crate) struct KnownTask {
     status: Option<TaskStatus>,
     /// Notified when the engine reports something about a container of the task.
     pub(crate) news: Arc<Notify>,
+    /// The task's container when its runner last inspected it; `None` if it did not run.
+    pub(crate) inspected: Option<ContainerOutline>,
 }
 
 impl TaskBoard {
@@ -97,6 +100,16 @@ impl TaskBoard {
         let known = task.parse().ok().and_then(|task| Some(self.tasks.lock().get(&task)?.news.clone()));
         if let Some(news) = known {
             news.notify_one();
+        }
+    }
+
+    /// Wakes the runners that have missed a change of their containers, as when the engine drops an event. `running` has all running
+    /// containers of tasks.
+    pub(crate) fn note_running(&self, running: &BTreeMap<TaskId, ContainerOutline>) {
+        for (task, known) in self.tasks.lock().iter() {
+            if known.inspected.as_ref() != running.get(task) {
+                known.news.notify_one();
+            }
         }
     }
 
