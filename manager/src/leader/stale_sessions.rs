@@ -24,7 +24,11 @@ pub async fn end_stale_sessions(ctx: Arc<ManagerContext>, stop: CancellationToke
     let work = async {
         let (mut lag, mut timer) = (Lag::default(), ProblemTimer::default());
         loop {
-            tokio::time::sleep(heartbeat(&ctx)).await;
+            let pause = match ctx.peers.other_epochs.is_quorum_in_doubt() {
+                true => heartbeat(&ctx).min(epochs::QUORUM_LOST_AFTER),
+                false => heartbeat(&ctx),
+            };
+            tokio::time::sleep(pause).await;
             let (quorum, leader_applied) = quorum_and_leader(&ctx.peers).await;
             let has_quorum = quorum.leader.is_some();
             ctx.peers.other_epochs.set_has_quorum(has_quorum);

@@ -8,7 +8,7 @@ mod other_epochs;
 
 pub use epoch_file::followed;
 pub use former_managers::watch_former_managers;
-pub use other_epochs::OtherEpochs;
+pub use other_epochs::{OtherEpochs, QUORUM_LOST_AFTER};
 
 use super::survey::{ANSWER_DEADLINE, lineage_of, survey_others, survey_request};
 use crate::peers::Peers;

@@ -7,7 +7,8 @@
 //! Managers that have a quorum do not follow by themselves. If they have had a quorum for a second when they learn of
 //! a later epoch, a minority forced that recovery. So they stay in their epoch and warn the operator. Managers of
 //! their epoch that were away learn of this decision when they return. Without a quorum, and at the first check after
-//! a start, managers follow the later epoch. The decision to stay is kept on disk until an operator runs `rejoin`. A
+//! a start, managers follow the later epoch. A gap of less than a second, as during an election, does not end a quorum, and
+//! nothing is decided during it. The decision to stay is kept on disk until an operator runs `rejoin`. A
 //! majority of former managers also stays if it returns while no manager of the recovered cluster can be reached,
 //! because it then has a quorum before it learns of the later epoch.
 //!
@@ -26,7 +27,7 @@ use swarm_model::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, NodeId};
 /// managers that have just found each other again.
 const QUORUM_STABLE_AFTER: Duration = Duration::from_secs(1);
 /// A quorum that is missing for this time is lost. A shorter gap may be the time between two leaders.
-const QUORUM_LOST_AFTER: Duration = Duration::from_secs(1);
+pub const QUORUM_LOST_AFTER: Duration = Duration::from_secs(1);
 /// A warning is shown for this time after the last report.
 const WARN_FOR: Duration = Duration::from_secs(60);
 /// A forced recovery takes at most this time, from the first question to the other managers until it is done or
@@ -47,7 +48,7 @@ struct Inner {
     reports: Vec<EpochReport>,
     /// The latest confirmed epoch that continues this manager's own epoch.
     later: Option<LaterEpoch>,
-    /// Since when there has been a quorum.
+    /// Since when there has been a quorum, apart from gaps shorter than [`QUORUM_LOST_AFTER`].
     quorum_since: Option<Instant>,
     /// Since when there has been no quorum.
     no_quorum_since: Option<Instant>,
@@ -156,8 +157,17 @@ impl OtherEpochs {
     /// Sets whether the managers have a quorum at the moment.
     pub fn set_has_quorum(&self, has_quorum: bool) {
         let mut inner = self.inner.lock();
-        inner.quorum_since = has_quorum.then(|| inner.quorum_since.unwrap_or_else(Instant::now));
         inner.no_quorum_since = (!has_quorum).then(|| inner.no_quorum_since.unwrap_or_else(Instant::now));
+        if has_quorum {
+            inner.quorum_since.get_or_insert_with(Instant::now);
+        } else if inner.lacks_quorum() {
+            inner.quorum_since = None;
+        }
+    }
+
+    /// True if the last check found no quorum, but it may still return. The next check is due after [`QUORUM_LOST_AFTER`].
+    pub fn is_quorum_in_doubt(&self) -> bool {
+        self.inner.lock().is_quorum_in_doubt()
     }
 
     /// Called after all other managers were asked. Returns the later epoch to follow, if any.
@@ -168,7 +178,8 @@ impl OtherEpochs {
     ) -> Option<Lineage> {
         let mut inner = self.inner.lock();
         let asked_before = std::mem::replace(&mut inner.asked_before, true);
-        let quorum_for = inner.quorum_since.map(|since| since.elapsed());
+        let is_in_doubt = inner.is_quorum_in_doubt();
+        let quorum_for = inner.quorum_since.filter(|_| !is_in_doubt).map(|since| since.elapsed());
         if quorum_for.is_some_and(|long| long >= QUORUM_STABLE_AFTER)
             && inner.saved.is_withdrawn(current_answer)
         {
@@ -183,6 +194,7 @@ impl OtherEpochs {
         let LaterEpoch { lineage: later, node, manager } = inner.later.as_ref()?;
         if own.relation_to(later) != LineageRelation::Later
             || inner.saved.declined_epochs.contains(&later.epoch)
+            || (asked_before && is_in_doubt)
         {
             return None;
         }
@@ -227,12 +239,13 @@ impl OtherEpochs {
     }
 
     pub fn has_quorum(&self) -> bool {
-        self.inner.lock().quorum_since.is_some()
+        let inner = self.inner.lock();
+        inner.quorum_since.is_some() && inner.no_quorum_since.is_none()
     }
 
     /// Whether the quorum is lost for certain. False while it is not known yet.
     pub fn lacks_quorum(&self) -> bool {
-        self.inner.lock().no_quorum_since.is_some_and(|since| since.elapsed() >= QUORUM_LOST_AFTER)
+        self.inner.lock().lacks_quorum()
     }
 
     /// Warnings for the operator.
@@ -253,6 +266,14 @@ impl OtherEpochs {
 }
 
 impl Inner {
+    fn lacks_quorum(&self) -> bool {
+        self.no_quorum_since.is_some_and(|since| since.elapsed() >= QUORUM_LOST_AFTER)
+    }
+
+    fn is_quorum_in_doubt(&self) -> bool {
+        self.quorum_since.is_some() && self.no_quorum_since.is_some()
+    }
+
     fn add_report(&mut self, own: &Lineage, lineage: Lineage, manager: &str) {
         let last = Instant::now();
         if let Some(report) =

@@ -73,6 +73,33 @@ fn decision_to_stay_survives_a_restart_until_a_rejoin() {
     );
 }
 
+/// A majority that has just missed its quorum once, and now learns of a later epoch.
+fn majority_in_doubt() -> (tempfile::TempDir, OtherEpochs) {
+    let ((dir, epochs), own) = (epochs(), Lineage::default());
+    assert_eq!(epochs.choose_epoch_to_follow(&own, &no_answer), None);
+    set_stable_quorum(&epochs);
+    epochs.set_has_quorum(false);
+    epochs.note_confirmed(&own, later(7), node(1), "h1");
+    assert_eq!((epochs.choose_epoch_to_follow(&own, &no_answer), epochs.declined_epochs()), (None, vec![]));
+    (dir, epochs)
+}
+
+#[test]
+fn majority_stays_although_it_was_electing_a_leader() {
+    let (_dir, epochs) = majority_in_doubt();
+    epochs.set_has_quorum(true);
+    assert_eq!(epochs.choose_epoch_to_follow(&Lineage::default(), &no_answer), None);
+    assert_eq!(epochs.declined_epochs(), [later(7).epoch]);
+}
+
+#[test]
+fn manager_follows_once_its_quorum_is_lost_for_certain() {
+    let (_dir, epochs) = majority_in_doubt();
+    epochs.inner.lock().no_quorum_since = Instant::now().checked_sub(QUORUM_LOST_AFTER);
+    epochs.set_has_quorum(false);
+    assert_eq!(epochs.choose_epoch_to_follow(&Lineage::default(), &no_answer), Some(later(7)));
+}
+
 #[test]
 fn returning_manager_follows_unless_its_peers_stayed() {
     let own = Lineage::default();
