@@ -30,4 +30,4 @@ pub use files::{FileError, FileSpec, read_file};
 pub use output::last_lines;
 pub use restart::{AfterExit, Attempts, after_exit};
 pub use template::{ContainerSpec, RestartCondition, RestartPolicy, TaskTemplate, TemplateError};
-pub use work::{Action, Container, ContainerState, Health, TaskHistory};
+pub use work::{Action, Container, ContainerState, Health, RESET_FAILURES_AFTER, TaskHistory};

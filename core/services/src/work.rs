@@ -10,7 +10,7 @@ use core::time::Duration;
 use swarm_model::{AssignedTask, PublishedPort, TaskState, TaskStatus};
 
 /// After a container has run this long, its earlier failures no longer count.
-const RESET_FAILURES_AFTER: Duration = Duration::from_secs(300);
+pub const RESET_FAILURES_AFTER: Duration = Duration::from_secs(300);
 /// Within this time all nodes know that a task gets no new connections any more.
 const HAND_OVER: Duration = Duration::from_secs(2);
 const UNHEALTHY: &str = "unhealthy container";

@@ -1,16 +1,16 @@
 //! Finds the services that do not run as they should.
 
+use std::time::Duration;
 use swarm_health::{ServiceFacts, ServiceTrouble};
 use swarm_model::{Service, ServiceMode, Task, TaskState, TaskStatus};
 use swarm_planner::{count_running, count_wanted, waiting};
+use swarm_services::RESET_FAILURES_AFTER;
 use swarm_state::State;
 
 /// A task that no node can run is reported after this time. A node that only restarts is back sooner.
 const UNPLACED_MS: u64 = 10_000;
 /// Fewer failures are not reported: the task may only be waiting for another service to start.
 const MANY_FAILURES: u32 = 3;
-/// A task that has run this long has recovered from its failures.
-const RECOVERED_MS: u64 = 300_000;
 
 pub fn ill_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
     let troubles = |service| [failing(state, service, now_ms), unplaced(state, service, now_ms)];
@@ -64,8 +64,8 @@ fn failures(status: &TaskStatus, earlier: u32) -> u32 {
 fn keeps_failing(status: &TaskStatus, earlier_failures: u32, now_ms: u64) -> bool {
     // An image that is missing now will be missing at the next attempt, too.
     let threshold = if status.lacks_image() { 1 } else { MANY_FAILURES };
-    let has_recovered =
-        status.state == TaskState::Running && now_ms.saturating_sub(status.since_ms) >= RECOVERED_MS;
+    let since = Duration::from_millis(now_ms.saturating_sub(status.since_ms));
+    let has_recovered = status.state == TaskState::Running && since >= RESET_FAILURES_AFTER;
     !status.state.is_final() && !has_recovered && failures(status, earlier_failures) >= threshold
 }
 
@@ -112,6 +112,6 @@ mod tests {
     #[test]
     fn task_that_has_run_for_long_has_recovered() {
         assert!(keeps_failing(&status(TaskState::Running, 4), 0, 9_000));
-        assert!(!keeps_failing(&status(TaskState::Running, 4), 0, RECOVERED_MS));
+        assert!(!keeps_failing(&status(TaskState::Running, 4), 0, 300_000));
     }
 }
