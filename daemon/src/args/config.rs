@@ -1,0 +1,137 @@
+//! Merges flags, the configuration file and defaults into one configuration, and checks it.
+
+use super::file::{parse, read};
+use super::{Args, FastPath, LogFormat, Services};
+use anyhow::{Context, bail};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use swarm_model::is_dns_name;
+use swarm_worker::{DockerConfig, PLUGIN_SOCKET};
+
+/// The daemon's settings, merged from flags and file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Config {
+    pub state_dir: PathBuf,
+    pub run_dir: PathBuf,
+    pub hostname: String,
+    pub log_level: String,
+    pub log_format: LogFormat,
+    pub metrics_addr: Option<SocketAddr>,
+    /// A process in the host's mount namespace, if the daemon has its own.
+    pub host_pid: Option<i32>,
+    /// `None`: no Docker engine is used.
+    pub docker: Option<DockerConfig>,
+    /// The socket for Docker's clients; `None`: there is none.
+    pub docker_api_socket: Option<PathBuf>,
+    pub fast_path: FastPath,
+    pub services: Services,
+    /// The feature level that this node reports and uses.
+    pub features: u32,
+}
+
+impl Args {
+    /// # Errors
+    /// The file cannot be read, it has an unknown key, or the host name is missing or invalid.
+    pub fn resolve(self) -> anyhow::Result<Config> {
+        let file = self.config.as_deref().map_or_else(|| parse(""), read)?;
+        let hostname = match self.hostname.or(file.hostname) {
+            Some(name) => name,
+            None => {
+                let own = nix::unistd::gethostname()
+                    .context("cannot read this host's name; give it with --hostname")?;
+                as_dns_name(&own.to_string_lossy())
+            }
+        };
+        if !is_dns_name(&hostname) {
+            bail!(
+                "host name {hostname:?} is not usable: expected a DNS name, labels of 1 to 63 letters, digits, '-' or '_' with \
+                 dots between them (--hostname)"
+            );
+        }
+        let run_dir = absolute(self.run_dir.or(file.run_dir), "/run/swarmd")?;
+        let docker =
+            docker(self.docker_socket.or(file.docker_socket), self.docker_plugins.or(file.docker_plugins))?;
+        let engine = docker.as_ref().map(|docker| docker.socket.as_path());
+        let docker_api_socket =
+            docker_api(self.docker_api_socket.or(file.docker_api_socket), &run_dir, engine)?;
+        Ok(Config {
+            state_dir: absolute(self.state_dir.or(file.state_dir), "/var/lib/swarmd")?,
+            run_dir,
+            hostname,
+            log_level: self.log_level.or(file.log_level).unwrap_or_else(|| "info".into()),
+            log_format: self.log_format.or(file.log_format).unwrap_or(LogFormat::Text),
+            metrics_addr: self.metrics_addr.or(file.metrics_addr),
+            host_pid: self.host_pid.or(file.host_pid),
+            docker,
+            docker_api_socket,
+            fast_path: self.fast_path.or(file.fast_path).unwrap_or(FastPath::Auto),
+            services: self.services.or(file.services).unwrap_or(Services::Auto),
+            features: self.feature_level,
+        })
+    }
+}
+
+fn is_none(path: Option<&PathBuf>) -> bool {
+    path.is_some_and(|path| path.as_os_str().eq_ignore_ascii_case("none"))
+}
+
+fn docker(socket: Option<PathBuf>, plugins: Option<PathBuf>) -> anyhow::Result<Option<DockerConfig>> {
+    if is_none(socket.as_ref()) {
+        return Ok(None);
+    }
+    let socket = absolute(socket, "/var/run/docker.sock")?;
+    Ok(Some(DockerConfig { socket, plugins: absolute(plugins, "/run/docker/plugins")? }))
+}
+
+/// The socket for Docker's clients. `engine`: the engine's own, to which requests are passed on.
+fn docker_api(
+    given: Option<PathBuf>,
+    run_dir: &Path,
+    engine: Option<&Path>,
+) -> anyhow::Result<Option<PathBuf>> {
+    if is_none(given.as_ref()) {
+        return Ok(None);
+    }
+    let socket = absolute(Some(given.unwrap_or_else(|| run_dir.join("docker.sock"))), "")?;
+    // Folders are compared with their links resolved, because /var/run is a link to /run.
+    let place = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
+    let is_at =
+        |other: &Path| socket == other || place(&socket).is_some_and(|here| Some(here) == place(other));
+    if engine.is_some_and(is_at) {
+        bail!(
+            "docker-socket and docker-api-socket are both {}: docker-socket is the engine's own socket, \
+             docker-api-socket the one that swarmd serves",
+            socket.display()
+        );
+    }
+    if ["swarmd.sock", PLUGIN_SOCKET].iter().any(|name| is_at(&run_dir.join(name))) {
+        bail!("{} is used by swarmd itself: choose another path for docker-api-socket", socket.display());
+    }
+    Ok(Some(socket))
+}
+
+/// Turns the system's host name into a DNS name, and says so on stderr if the two differ. The kernel allows any bytes in a host name,
+/// but other nodes print and look up the name.
+pub(super) fn as_dns_name(own: &str) -> String {
+    let plain: String =
+        own.chars().map(|c| if c == '.' || is_allowed_in_label(c) { c } else { '-' }).collect();
+    let edges = |label: &str| label.trim_matches(['-', '_']).to_owned();
+    let labels: Vec<String> = plain.split('.').map(edges).filter(|label| !label.is_empty()).collect();
+    let name = labels.join(".");
+    if name != own {
+        eprintln!(
+            "swarmd: this host's name {own:?} is not a DNS name: the node is called {name:?}; choose another with \
+             --hostname"
+        );
+    }
+    name
+}
+
+fn is_allowed_in_label(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '-' || c == '_'
+}
+
+fn absolute(given: Option<PathBuf>, default: &str) -> anyhow::Result<PathBuf> {
+    let path = given.unwrap_or_else(|| default.into());
+    std::path::absolute(&path).with_context(|| format!("{} is not a usable path", path.display()))
+}

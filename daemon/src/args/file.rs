@@ -1,0 +1,81 @@
+//! Reads the daemon's configuration file.
+
+use super::Args;
+use anyhow::{Context, bail};
+use clap::Parser;
+use std::path::Path;
+use swarm_identity::read_text;
+
+/// The flags that the configuration file may contain, without their dashes.
+pub(super) const KEYS: [&str; 12] = [
+    "state-dir",
+    "run-dir",
+    "hostname",
+    "log-level",
+    "log-format",
+    "metrics-addr",
+    "host-pid",
+    "docker-socket",
+    "docker-plugins",
+    "docker-api-socket",
+    "services",
+    "fast-path",
+];
+
+/// The keys whose values are paths.
+const PATHS: [&str; 5] = ["state-dir", "run-dir", "docker-socket", "docker-plugins", "docker-api-socket"];
+
+pub(super) fn read(path: &Path) -> anyhow::Result<Args> {
+    let text =
+        read_text(path).with_context(|| format!("cannot read configuration file {}", path.display()))?;
+    parse(&text).with_context(|| format!("configuration file {} is not valid", path.display()))
+}
+
+/// Reads the configuration file by turning each setting into the flag of the same name. Empty settings are ignored.
+pub(super) fn parse(text: &str) -> anyhow::Result<Args> {
+    let mut flags = vec!["swarmd".to_owned()];
+    let settings = toml::from_str::<toml::Table>(text);
+    for (key, value) in
+        settings.map_err(|error| without_quotes(text, &error).unwrap_or_else(|| error.into()))?
+    {
+        let name = key.to_ascii_lowercase().replace('_', "-");
+        if !KEYS.contains(&name.as_str()) {
+            bail!("{key} is not a setting: expected one of {}", KEYS.join(", "));
+        }
+        match value {
+            toml::Value::String(value) if value.trim().is_empty() => {}
+            toml::Value::String(value) => {
+                let value = value.trim();
+                if PATHS.contains(&name.as_str()) && is_relative(value) {
+                    bail!(
+                        "{key} must be an absolute path, not {value:?}; variables of a shell are not known here"
+                    );
+                }
+                flags.push(format!("--{name}={value}"));
+            }
+            toml::Value::Integer(value) => flags.push(format!("--{name}={value}")),
+            other => bail!("{key} must be text in quotes, but is of the type {}", other.type_str()),
+        }
+    }
+    Args::try_parse_from(flags).map_err(|error| {
+        // clap's message ends with an empty line and a hint to `--help`. Both are left out, because the error is in the file.
+        let said = error.to_string();
+        let said = said.split("\n\n").next().unwrap_or_default();
+        anyhow::Error::msg(said.strip_prefix("error: ").unwrap_or(said).to_owned())
+    })
+}
+
+/// A message for the most common mistake: text without quotes, as in `log-level = info`. `None` for any other mistake.
+fn without_quotes(text: &str, error: &toml::de::Error) -> Option<anyhow::Error> {
+    let before = text.get(..error.span()?.start)?;
+    let number = before.matches('\n').count() + 1;
+    let (key, value) = text.lines().nth(number - 1)?.split_once('=')?;
+    let (key, value) = (key.trim(), value.split('#').next()?.trim());
+    let is_text = !value.is_empty() && !value.contains(['"', '\'']) && value.parse::<i64>().is_err();
+    is_text.then(|| anyhow::anyhow!("line {number}: text needs quotes: {key} = \"{value}\""))
+}
+
+fn is_relative(path: &str) -> bool {
+    let is_absolute = path.starts_with(['/', '~']) && !path.contains('$');
+    !is_absolute && !path.contains("://") && !path.eq_ignore_ascii_case("none")
+}
