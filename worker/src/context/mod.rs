@@ -20,13 +20,13 @@ use crate::{WorkerConfig, WorkerError};
 use engine_status::EngineStatus;
 use health_board::HealthBoard;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::host::{LostInterface, Obstacle};
-use swarm_kernel::FactsWatch;
 use swarm_kernel::esp::{Esp, EspTarget};
 use swarm_kernel::reconcile::ReconcilerHandle;
+use swarm_kernel::{CachedReading, FactsWatch};
 use swarm_model::{Endpoint, EndpointId};
 use swarm_overlay::TrafficTotals;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
@@ -75,6 +75,8 @@ pub(crate) struct HostKernel {
     pub(crate) obstacles: watch::Sender<Vec<Obstacle>>,
     /// Held while the rules of other programs are checked.
     pub(crate) firewalls_turn: tokio::sync::Mutex<()>,
+    /// The names of the interfaces that these rules must let sandboxes reach.
+    pub(crate) outbound_interfaces: Arc<Mutex<CachedReading<BTreeSet<String>>>>,
     /// Held while the desired state is derived and submitted, so that the last submission has the newest state.
     pub(crate) last_submission: Mutex<LastSubmission>,
 }

@@ -5,10 +5,11 @@
 //! Other programs flush and reload their rules at any time, so each change of their rules is followed by a check.
 
 use crate::context::HostKernel;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::host::Obstacle;
-use swarm_kernel::{EventSocket, KernelError, Notification, foreign_table_changed};
+use swarm_kernel::{CachedReading, EventSocket, KernelError, Notification, foreign_table_changed};
 use swarm_overlay::other_firewalls::{
     CHAIN, Chains, KNOWN_TABLES, Listing, interfaces_without_rule, missing_rules, removal,
 };
@@ -61,7 +62,8 @@ pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) 
 /// would add the same rules.
 pub(crate) async fn check(kernel: &HostKernel) {
     let _turn = kernel.firewalls_turn.lock().await;
-    let obstacles = tokio::task::spawn_blocking(add_missing_rules).await;
+    let outbound = kernel.outbound_interfaces.clone();
+    let obstacles = tokio::task::spawn_blocking(move || add_missing_rules(&mut outbound.lock())).await;
     let obstacles = obstacles.unwrap_or_else(|e| vec![Obstacle::Unreadable { error: e.to_string() }]);
     let before = kernel.obstacles.send_replace(obstacles.clone());
     for news in obstacles.iter().filter(|obstacle| !before.contains(*obstacle)) {
@@ -87,10 +89,10 @@ async fn forwarding_changed(settings: &AsyncFd<EventSocket>, is_blocked: bool) {
 }
 
 /// Checks the tables of other programs and adds missing rules. Returns what still keeps sandboxes from reaching the outside.
-fn add_missing_rules() -> Vec<Obstacle> {
-    let opened = || {
+fn add_missing_rules(outbound: &mut CachedReading<BTreeSet<String>>) -> Vec<Obstacle> {
+    let mut opened = || {
         let chains = Chains::read(&swarm_kernel::list_rules(&["list", "chains"])?);
-        let outs = swarm_kernel::outbound_interfaces()?;
+        let outs = outbound.get(swarm_kernel::outbound_interfaces)?;
         let unknown = |(table, chain): (&str, &str)| Obstacle::UnknownChain {
             table: table.into(),
             chain: chain.into(),

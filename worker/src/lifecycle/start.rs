@@ -99,6 +99,7 @@ async fn start_kernel(
         facts: facts.map_err(WorkerError::Internal)?,
         obstacles: watch::Sender::default(),
         firewalls_turn: tokio::sync::Mutex::default(),
+        outbound_interfaces: Arc::default(),
         last_submission: Mutex::default(),
     })
 }
