@@ -133,7 +133,9 @@ impl Containers {
                     }
                 }
                 publish(&host, &found).await;
-                named.lock().extend(ContainerOutline::of_inspected(&found).map(|outline| (found.id, outline)));
+                named
+                    .lock()
+                    .extend(ContainerOutline::of_inspected(&found).map(|outline| (found.id, outline)));
             };
             tokio::select! {
                 () = in_turn(&turns, LONGEST_TURN, naming) => {}
@@ -147,7 +149,9 @@ impl Containers {
 fn needs_naming(listed: &ContainerSummary, named: Option<&ContainerOutline>) -> bool {
     match named {
         // The cluster gives a task its names and ports. Others can get names that no list shows, and their ports can be refused for a time.
-        Some(named) => !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed),
+        Some(named) => {
+            !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed)
+        }
         // Containers have no names on the default network.
         None => {
             listed.network_settings.networks.keys().any(|network| network != DEFAULT_NETWORK)

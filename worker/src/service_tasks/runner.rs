@@ -157,7 +157,8 @@ impl Runner {
         let is_new_end = tasks.with(task.id, |known| known.history.is_new_end(&found));
         if is_new_end && !matches!(found.state, ContainerState::Ended { exit_code: 0, .. }) {
             // If the output cannot be read, the failure is reported without it.
-            found.output = read_output_tail(&self.docker, &found.id, details.config.tty).await.unwrap_or_default();
+            found.output =
+                read_output_tail(&self.docker, &found.id, details.config.tty).await.unwrap_or_default();
         }
         Ok(Some(found))
     }
@@ -317,7 +318,10 @@ async fn last_container(
     inspect(docker, &last.id).await
 }
 
-async fn inspect(docker: &DockerClient, id: &str) -> Result<Option<(Container, ContainerDetails)>, DockerError> {
+async fn inspect(
+    docker: &DockerClient,
+    id: &str,
+) -> Result<Option<(Container, ContainerDetails)>, DockerError> {
     match docker.inspect_container(id).await {
         Ok(found) => {
             let checked =

@@ -14,16 +14,12 @@ pub(crate) async fn renew_dns_rules(host: Arc<WorkerContext>) {
             _ = turns.tick() => {}
             () = host.tasks.stop.cancelled() => return,
         }
-        let ids: Vec<_> = host.sandboxes.store.read(|contents| {
-            let containers = contents.sandboxes.values().filter(|s| s.origin.is_managed_by_engine());
-            containers.map(|sandbox| sandbox.id).collect()
-        });
-        if ids.is_empty() {
+        let open: Vec<_> = host.sandboxes.live.lock().values().cloned().collect();
+        if open.is_empty() {
             continue;
         }
-        let renewing = host.clone();
         let renew_all = move || {
-            for live in ids.into_iter().filter_map(|id| renewing.sandboxes.live.get(id)) {
+            for live in open {
                 // Errors are expected in a container that is ending.
                 if let Err(e) = live.dns_redirect.renew(&live.netns)
                     && !live.stop.is_cancelled()
