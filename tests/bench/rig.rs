@@ -10,6 +10,7 @@ use std::cell::{Cell, OnceCell};
 use std::time::Duration;
 use swarm_tests::docker::image;
 use swarm_tests::host::binary;
+use swarm_tests::world::start_cluster;
 use swarm_tests::{Host, Setup, World, eventually};
 
 /// The number of hosts with our daemon. Docker has as many.
@@ -79,12 +80,7 @@ impl Rig {
     /// A second cluster of three managers, on the hosts for etcd. [`Rig::dissolve`] takes it apart again.
     pub fn second_managers(&self) -> Result<&[Host]> {
         let hosts = self.etcd_hosts();
-        let (first, others) = hosts.split_first().context("a host")?;
-        hosts.iter().try_for_each(Host::start)?;
-        first.ctl("init")?.ok()?;
-        for host in others {
-            host.ctl(&format!("join --token {} {}:2377", first.token("manager")?, first.ip))?.ok()?;
-        }
+        start_cluster(hosts, &["manager", "manager"])?;
         Ok(hosts)
     }
 

@@ -83,6 +83,18 @@ pub struct World {
     _slot: Slot,
 }
 
+/// Starts a daemon on each host, runs `init` on the first, and joins the others with these roles.
+pub fn start_cluster(hosts: &[Host], roles: &[&str]) -> Result<()> {
+    ensure!(roles.len() + 1 == hosts.len(), "{} hosts need one role less, not {}", hosts.len(), roles.len());
+    hosts.iter().try_for_each(Host::start)?;
+    let first = &hosts[0];
+    first.ctl("init")?.ok()?;
+    for (host, role) in hosts[1..].iter().zip(roles) {
+        host.ctl(&format!("join --token {} {}:2377", first.token(role)?, first.ip))?.ok()?;
+    }
+    Ok(())
+}
+
 impl World {
     pub fn new(setup: &Setup) -> Result<Self> {
         let slot = Slot::take(setup.slots);
@@ -141,16 +153,7 @@ impl World {
 
     /// Like `form`, with the first `count` hosts only.
     pub fn form_first(&self, count: usize, others: &[&str]) -> Result<()> {
-        ensure!(others.len() + 1 == count, "{count} hosts need {} roles", count - 1);
-        for host in &self.hosts[..count] {
-            host.start()?;
-        }
-        let first = self.host(1);
-        first.ctl("init")?.ok()?;
-        for (host, role) in self.hosts.iter().skip(1).zip(others) {
-            let token = first.token(role)?;
-            host.ctl(&format!("join --token {token} {}:2377", first.ip))?.ok()?;
-        }
+        start_cluster(&self.hosts[..count], others)?;
         self.wait_until_ready(count)
     }
 
