@@ -29,7 +29,9 @@ impl ContainerOutline {
     /// `None` if a list of running containers would not show this one.
     pub fn of_inspected(found: &ContainerDetails) -> Option<Self> {
         let state = &found.state;
-        state.running.then(|| Self::new(&found.id, &state.status, &state.health.status, &found.network_settings))
+        state
+            .running
+            .then(|| Self::new(&found.id, &state.status, &state.health.status, &found.network_settings))
     }
 
     fn new(id: &str, state: &str, health: &str, settings: &NetworkSettings) -> Self {

@@ -17,6 +17,16 @@ text_enum! {
     Protocol { Tcp = "tcp", Udp = "udp" } expected "tcp or udp"
 }
 
+impl Protocol {
+    /// The number in the IP header.
+    pub const fn number(self) -> u8 {
+        match self {
+            Self::Tcp => 6,
+            Self::Udp => 17,
+        }
+    }
+}
+
 text_enum! {
     /// On which nodes a published port is reached.
     PublishMode {

@@ -8,6 +8,7 @@ use alloc::string::String;
 use core::net::IpAddr;
 use core::ops::RangeInclusive;
 use ipnet::IpNet;
+use swarm_model::Protocol;
 
 /// VXLAN packets from one host to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +56,7 @@ pub struct Refusal {
     pub command: String,
 }
 
-const UDP: u8 = 17;
+const UDP: u8 = Protocol::Udp.number();
 /// The table of routes that `ip route` uses if none is given.
 const MAIN: u32 = 254;
 /// The priority of the rule that looks into the main table.

@@ -7,6 +7,7 @@
 
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use swarm_model::Protocol;
 
 /// An instruction of a classic BPF program: the code, the numbers of instructions to skip if true and if false, and the
 /// constant.
@@ -51,8 +52,8 @@ pub struct Encapsulation {
 }
 
 const ICMP: u8 = 1;
-const TCP: u8 = 6;
-const UDP: u8 = 17;
+const TCP: u8 = Protocol::Tcp.number();
+const UDP: u8 = Protocol::Udp.number();
 const ICMPV6: u8 = 58;
 /// Types of an echo request and its reply, by IP version.
 const ECHO_V4: [u8; 2] = [8, 0];

@@ -2,12 +2,12 @@
 
 use alloc::vec::Vec;
 use core::net::{Ipv4Addr, SocketAddrV4};
-use swarm_model::MacAddr;
+use swarm_model::{MacAddr, Protocol};
 
 const ETHERNET: usize = 14;
 const IPV4: [u8; 2] = [8, 0];
 const ARP: [u8; 2] = [8, 6];
-const UDP: u8 = 17;
+const UDP: u8 = Protocol::Udp.number();
 /// The bytes of the IPv4 and UDP headers.
 const HEADERS: usize = 28;
 

@@ -184,7 +184,7 @@ impl Expressions {
     }
 
     pub(super) fn require_protocol(&mut self, protocol: Protocol) -> &mut Self {
-        self.load_meta(Meta::Protocol).require_equal(&[ip_protocol(protocol)])
+        self.load_meta(Meta::Protocol).require_equal(&[protocol.number()])
     }
 
     pub(super) fn require_equal(&mut self, bytes: &[u8]) -> &mut Self {
@@ -265,14 +265,6 @@ impl Expressions {
         fill(&mut self.0);
         self.0.close(data).close(element);
         self
-    }
-}
-
-/// The number in the IP header.
-pub(super) fn ip_protocol(protocol: Protocol) -> u8 {
-    match protocol {
-        Protocol::Tcp => 6,
-        Protocol::Udp => 17,
     }
 }
 

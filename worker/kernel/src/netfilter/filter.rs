@@ -54,14 +54,27 @@ pub struct ElementChange<'a> {
     pub key: Vec<u8>,
 }
 
-/// Builds one transaction. Also returns the index of the message that asks for an acknowledgement, that of the last change.
-pub fn transaction(changes: &[ElementChange<'_>]) -> (Messages, usize) {
+/// Begins a batch of messages. The kernel applies all of them or none.
+pub(super) fn begin_batch() -> Messages {
     let mut messages = Messages::default();
     messages.begin(NFNL_BATCH_BEGIN, 0, &header(0, NFNL_SUBSYSTEM_NFTABLES));
-    for (index, change) in changes.iter().enumerate() {
+    messages
+}
+
+/// Ends a batch. Also returns the index of the message that asks for an acknowledgement. The kernel reports errors without being asked, so
+/// only the last message asks.
+pub(super) fn end_batch(mut messages: Messages) -> (Messages, usize) {
+    let last = messages.flag_last(ACK);
+    messages.begin(NFNL_BATCH_END, 0, &header(0, NFNL_SUBSYSTEM_NFTABLES));
+    (messages, last)
+}
+
+/// Builds one transaction of at least one change. Returns it like [`end_batch`].
+pub fn transaction(changes: &[ElementChange<'_>]) -> (Messages, usize) {
+    let mut messages = begin_batch();
+    for change in changes {
         let create = if change.kind == NFT_NEW_SETELEM { CREATE } else { 0 };
-        let ack = if index + 1 == changes.len() { ACK } else { 0 };
-        messages.begin(NFT | change.kind, create | ack, &header(change.family, 0));
+        messages.begin(NFT | change.kind, create, &header(change.family, 0));
         messages.attr_text(NFTA_ELEMS_TABLE, change.table).attr_text(NFTA_ELEMS_SET, change.set);
         let list = messages.open(NFTA_ELEMS_LIST);
         let element = messages.open(NFTA_LIST_ELEM);
@@ -69,8 +82,7 @@ pub fn transaction(changes: &[ElementChange<'_>]) -> (Messages, usize) {
         messages.attr(NFTA_DATA_VALUE, &change.key);
         messages.close(value).close(element).close(list);
     }
-    messages.begin(NFNL_BATCH_END, 0, &header(0, NFNL_SUBSYSTEM_NFTABLES));
-    (messages, changes.len())
+    end_batch(messages)
 }
 
 /// Builds one transaction that adds or deletes elements of the port check.

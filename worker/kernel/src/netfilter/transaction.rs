@@ -1,7 +1,7 @@
 //! Builds the netlink messages that create or delete one nftables table of family `ip`, and sends them as one transaction.
 
-use super::expressions::{Data, Expressions, ip_protocol, number};
-use super::filter::header;
+use super::expressions::{Data, Expressions, number};
+use super::filter::{begin_batch, end_batch, header};
 use crate::KernelError;
 use crate::netlink::socket::NetlinkSocket;
 use crate::netlink::uapi::*;
@@ -113,9 +113,7 @@ impl<'t> Transaction<'t> {
     }
 
     fn begin(table: &'t str) -> Self {
-        let mut messages = Messages::default();
-        messages.begin(NFNL_BATCH_BEGIN, 0, &header(0, NFNL_SUBSYSTEM_NFTABLES));
-        Self { messages, table, sets: 0 }
+        Self { messages: begin_batch(), table, sets: 0 }
     }
 
     /// Creating the table first makes the deletion work if it does not exist.
@@ -126,11 +124,9 @@ impl<'t> Transaction<'t> {
         transaction
     }
 
-    fn commit(mut self, verb: &str) -> Result<(), KernelError> {
-        // The kernel reports errors without being asked, so one acknowledgement at the end is enough.
-        let last = self.messages.flag_last(ACK);
-        self.messages.begin(NFNL_BATCH_END, 0, &header(0, NFNL_SUBSYSTEM_NFTABLES));
-        let first_failure = NetlinkSocket::filter()?.transact(self.messages, last)?.into_iter().next();
+    fn commit(self, verb: &str) -> Result<(), KernelError> {
+        let (messages, last) = end_batch(self.messages);
+        let first_failure = NetlinkSocket::filter()?.transact(messages, last)?.into_iter().next();
         first_failure
             .map_or(Ok(()), |failure| Err(failure.into_error(format!("{verb} the table {}", self.table))))
     }
@@ -233,8 +229,7 @@ impl<'t> Transaction<'t> {
         let message = self.message(nf::NEW_OBJECT, CREATE).attr_text(nf::OBJECT_NAME, name);
         let data = number(message, nf::OBJECT_TYPE, NFT_OBJECT_TIMEOUTS).open(nf::OBJECT_DATA);
         message.attr(nf::TIMEOUTS_FAMILY, &u16::from(NFT_FAMILY_IPV4).to_be_bytes());
-        let by_state =
-            message.attr_u8(nf::TIMEOUTS_PROTOCOL, ip_protocol(protocol)).open(nf::TIMEOUTS_SECONDS);
+        let by_state = message.attr_u8(nf::TIMEOUTS_PROTOCOL, protocol.number()).open(nf::TIMEOUTS_SECONDS);
         for (state, seconds) in seconds {
             number(message, state.number, *seconds);
         }

@@ -5,7 +5,7 @@ use super::wire::Messages;
 use ipnet::IpNet;
 use std::net::IpAddr;
 use std::os::fd::RawFd;
-use swarm_model::{MacAddr, MacvlanMode};
+use swarm_model::{MacAddr, MacvlanMode, Protocol};
 use swarm_overlay::blocking_routes::VxlanFlow;
 use swarm_overlay::{Bridge, PortLink, PortName, ROUTE_METRIC, ROUTE_PROTOCOL, Route, Vxlan};
 
@@ -346,12 +346,11 @@ pub fn get_route(messages: &mut Messages, to: IpAddr) {
 
 /// Like [`get_route`], for VXLAN packets. Routing rules may treat these differently.
 pub fn get_vxlan_route(messages: &mut Messages, flow: &VxlanFlow) {
-    const UDP: u8 = 17;
     let length = if flow.to.is_ipv4() { 32 } else { 128 };
     messages.begin(GET_ROUTE, 0, &[family(flow.to), length, length, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     attr_ip(messages, RTA_DST, flow.to);
     attr_ip(messages, RTA_SRC, flow.from);
-    messages.attr_u8(RTA_IP_PROTO, UDP).attr(RTA_DPORT, &flow.port.to_be_bytes());
+    messages.attr_u8(RTA_IP_PROTO, Protocol::Udp.number()).attr(RTA_DPORT, &flow.port.to_be_bytes());
 }
 
 /// `ndmsg`.

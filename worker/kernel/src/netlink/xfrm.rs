@@ -11,6 +11,7 @@ use crate::KernelError;
 use nix::errno::Errno;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use swarm_model::Protocol;
 use swarm_overlay::esp::{Limits, Observed, Policy, Purpose, SaId, SaState, Spi, Step};
 use zeroize::{Zeroize, Zeroizing};
 
@@ -28,7 +29,7 @@ const ATTR_MARK: u16 = 21;
 const ATTR_REPLAY_ESN: u16 = 23;
 
 const ESP: u8 = 50;
-const UDP: u8 = 17;
+const UDP: u8 = Protocol::Udp.number();
 const TRANSPORT: u8 = 0;
 const FLAG_ESN: u8 = 128;
 const OUT: u8 = 1;
