@@ -55,6 +55,7 @@ const ROWS: &[(&str, &str, Measure)] = &[
     ("doctor", "`doctor` in clusters of 3 and 50 hosts, also right after some were cut off", doctor::rows),
     ("managers", "processor time of three managers that have nothing to do", idle::managers),
     ("idle-services", "processor time of managers that have 100 services", services::idle),
+    ("idle-network", "the same with all services on one network", services::idle_on_network),
     ("many", "run, rm and leave on a host with up to 1,000 sandboxes", many_sandboxes::rows),
     ("tls", "the TLS handshake alone", tls::rows),
     (

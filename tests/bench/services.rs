@@ -202,11 +202,33 @@ fn passed_on(ours: &Side<'_>) -> Result<Row> {
         .goal(&format!("≤ {PASSED_ON_GOAL_MS} ms more"), added <= PASSED_ON_GOAL_MS))
 }
 
-/// Measures what a hundred services that run add to the processor time of idle managers.
+pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
+    let added = added_by_idle_services(rig, None)?;
+    let row = Row::new("… what 100 services add to it, all tasks on the first one", percents(&added));
+    Ok(vec![row.at_most(added.iter().copied().fold(0.0, f64::max), IDLE_GOAL, "% each")])
+}
+
+/// The first host also serves the network of a hundred containers here. That is a worker's job, so the goal is for the other managers.
+pub fn idle_on_network(rig: &Rig) -> Result<Vec<Row>> {
+    let added = added_by_idle_services(rig, Some(NETWORK))?;
+    let row = Row::new("… the same with all services on one network", percents(&added));
+    Ok(vec![row.at_most(
+        added.iter().skip(1).copied().fold(0.0, f64::max),
+        IDLE_GOAL,
+        "% where no task runs",
+    )])
+}
+
+fn percents(shares: &[f64]) -> String {
+    let shown: Vec<String> = shares.iter().map(|share| short(*share)).collect();
+    format!("{} %", shown.join(" / "))
+}
+
+/// Measures what a hundred services that run add to the processor time of each idle manager, in percent of a processor.
 ///
 /// From one minute to the next, the processor time of the same heartbeats changes by as much as the goal. So a second cluster without
 /// services is measured at the same times, and the earlier figures are scaled by its change.
-pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
+fn added_by_idle_services(rig: &Rig, network: Option<&str>) -> Result<Vec<f64>> {
     let (hosts, control) = (rig.managers()?, rig.second_managers()?);
     let measure = || -> Result<(Vec<f64>, f64)> {
         let mut shares = idle::manager_shares(&hosts.iter().chain(control).collect::<Vec<_>>())?;
@@ -221,8 +243,13 @@ pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
         engines: vec![socket_on(engine.host, "/run/docker.sock")],
         image: IMAGE.to_owned(),
     };
+    let mut flags = String::new();
+    if let Some(network) = network {
+        side.cli.docker(&format!("network create -d overlay {network}"))?;
+        flags = format!("--network {network}");
+    }
     for number in 0..IDLE_SERVICES {
-        side.create(&format!("idle-{number}"), 1, "")?;
+        side.create(&format!("idle-{number}"), 1, &flags)?;
     }
     wait_for("all services run", || Ok(side.running()? == IDLE_SERVICES))?;
     let (after, control_after) = measure()?;
@@ -236,15 +263,5 @@ pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
     eprintln!(
         "bench: managers took {before:.2?} %, then {after:.2?} %; the second cluster changed by a factor of {drift:.2}"
     );
-    let added: Vec<f64> =
-        before.iter().zip(&after).map(|(before, after)| (after - before * drift).max(0.0)).collect();
-    let most = added.iter().copied().fold(0.0, f64::max);
-    let shown: Vec<String> = added.iter().map(|share| short(*share)).collect();
-    Ok(vec![
-        Row::new(
-            "… what 100 services add to it, all tasks on the first one",
-            format!("{} %", shown.join(" / ")),
-        )
-        .at_most(most, IDLE_GOAL, "% each"),
-    ])
+    Ok(before.iter().zip(&after).map(|(before, after)| (after - before * drift).max(0.0)).collect())
 }
