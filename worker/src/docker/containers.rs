@@ -38,7 +38,7 @@ pub(super) struct Containers {
     docker: DockerClient,
     turns: Arc<Semaphore>,
     pub(super) health: Arc<ContainerHealth>,
-    /// The running containers when they were last named, by their ids.
+    /// The outline of each running container at its last complete naming, by id.
     named: Arc<Mutex<BTreeMap<String, ContainerOutline>>>,
 }
 
@@ -119,23 +119,13 @@ impl Containers {
                 // Without an answer there are no names yet: `check_all` tries again.
                 let requested = health.begin_request();
                 let Ok(found) = docker.inspect_container(&container).await else { return };
-                host.engine.set_files(&container, files(&found));
-                let names = names(&found);
-                let here = names.iter().find_map(|(ip, _)| sandbox::find_container(&host, *ip));
-                let sandbox = here.map(|(sandbox, _)| sandbox);
-                learn_names(&host, &found, sandbox);
-                if let Some(sandbox) = sandbox {
-                    health.inspected(sandbox, requested, &found);
+                // Inserted first, and `check_all` removes it last. So a check that forgets anything learned below forgets this too.
+                if let Some(outline) = ContainerOutline::of_inspected(&found) {
+                    named.lock().insert(container.clone(), outline);
                 }
-                for (address, called) in names {
-                    if let Err(e) = sandbox::name_container(&host, address, called).await {
-                        tracing::warn!("container {container} is not known by its name yet: {e}");
-                    }
+                if !apply_inspection(&host, &health, requested, &found).await {
+                    named.lock().remove(&container);
                 }
-                publish(&host, &found).await;
-                named
-                    .lock()
-                    .extend(ContainerOutline::of_inspected(&found).map(|outline| (found.id, outline)));
             };
             tokio::select! {
                 () = in_turn(&turns, LONGEST_TURN, naming) => {}
@@ -145,19 +135,45 @@ impl Containers {
     }
 }
 
-/// Whether a regular check inspects this container. `named`: its outline when it was last named.
-fn needs_naming(listed: &ContainerSummary, named: Option<&ContainerOutline>) -> bool {
-    match named {
-        // The cluster gives a task its names and ports. Others can get names that no list shows, and their ports can be refused for a time.
-        Some(named) => {
-            !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed)
-        }
-        // Containers have no names on the default network.
-        None => {
-            listed.network_settings.networks.keys().any(|network| network != DEFAULT_NETWORK)
-                || listed.labels.contains_key(ports::LABEL)
+/// Gives an inspected container its names, readiness and ports. False if that has to be repeated.
+async fn apply_inspection(
+    host: &Arc<WorkerContext>,
+    health: &Arc<ContainerHealth>,
+    requested: u64,
+    found: &ContainerDetails,
+) -> bool {
+    host.engine.set_files(&found.id, files(found));
+    let names = names(found);
+    let here = names.iter().find_map(|(ip, _)| sandbox::find_container(host, *ip));
+    let sandbox = here.map(|(sandbox, _)| sandbox);
+    // A sandbox gets its search domains only while it is open.
+    let mut is_complete = sandbox.is_none_or(|sandbox| host.sandboxes.live.get(sandbox).is_some());
+    learn_names(host, found, sandbox);
+    if let Some(sandbox) = sandbox {
+        health.inspected(sandbox, requested, found);
+    }
+    for (address, called) in names {
+        if let Err(e) = sandbox::name_container(host, address, called).await {
+            tracing::warn!("container {} is not known by its name yet: {e}", found.id);
+            is_complete = false;
         }
     }
+    publish(host, found).await;
+    is_complete
+}
+
+/// Whether a regular check inspects this container. `named`: its outline when it was last named.
+fn needs_naming(listed: &ContainerSummary, named: Option<&ContainerOutline>) -> bool {
+    // Publishing may have failed.
+    listed.labels.contains_key(ports::LABEL)
+        || match named {
+            // The cluster gives a task its names. Other containers can be renamed without a change of their outline.
+            Some(named) => {
+                !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed)
+            }
+            // Containers have no names on the default network.
+            None => listed.network_settings.networks.keys().any(|network| network != DEFAULT_NETWORK),
+        }
 }
 
 /// Learns which names the container has on the engine's own networks, and in which order its networks and domains are searched.
@@ -257,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn check_inspects_only_containers_that_may_have_news() {
+    fn check_skips_unchanged_tasks_and_the_default_network() {
         let listed = |label: &str, network: &str| -> ContainerSummary {
             let networks = json!({ "Networks": { network: { "EndpointID": network } } });
             serde_json::from_value(json!({ "Labels": { label: "" }, "NetworkSettings": networks })).unwrap()
