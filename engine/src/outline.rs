@@ -1,4 +1,4 @@
-//! The facts about a running container that both a list and an inspection show.
+//! Describes a running container by the facts that both a list and an inspection show.
 //!
 //! One list costs far less than an inspection of each container. So regular checks inspect a container only if its outline in the list
 //! differs from that of the last inspection.

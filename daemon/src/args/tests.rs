@@ -1,4 +1,4 @@
-//! Flags and the configuration file, as operators write them.
+//! Tests flags and the configuration file, as operators write them.
 
 use super::config::as_dns_name;
 use super::file::{KEYS, parse};

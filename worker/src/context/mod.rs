@@ -75,7 +75,7 @@ pub(crate) struct HostKernel {
     pub(crate) obstacles: watch::Sender<Vec<Obstacle>>,
     /// Held while the rules of other programs are checked.
     pub(crate) firewalls_turn: tokio::sync::Mutex<()>,
-    /// The names of the interfaces that these rules must let sandboxes reach.
+    /// The interfaces through which sandboxes' packets leave the host.
     pub(crate) outbound_interfaces: Arc<Mutex<CachedReading<BTreeSet<String>>>>,
     /// Held while the desired state is derived and submitted, so that the last submission has the newest state.
     pub(crate) last_submission: Mutex<LastSubmission>,

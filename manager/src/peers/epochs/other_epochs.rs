@@ -7,8 +7,8 @@
 //! Managers that have a quorum do not follow by themselves. If they have had a quorum for a second when they learn of
 //! a later epoch, a minority forced that recovery. So they stay in their epoch and warn the operator. Managers of
 //! their epoch that were away learn of this decision when they return. Without a quorum, and at the first check after
-//! a start, managers follow the later epoch. A gap of less than a second, as during an election, does not end a quorum, and
-//! nothing is decided during it. The decision to stay is kept on disk until an operator runs `rejoin`. A
+//! a start, managers follow the later epoch. One failed check, as during an election, does not end a quorum:
+//! nothing is decided until the next one. The decision to stay is kept on disk until an operator runs `rejoin`. A
 //! majority of former managers also stays if it returns while no manager of the recovered cluster can be reached,
 //! because it then has a quorum before it learns of the later epoch.
 //!
@@ -48,7 +48,7 @@ struct Inner {
     reports: Vec<EpochReport>,
     /// The latest confirmed epoch that continues this manager's own epoch.
     later: Option<LaterEpoch>,
-    /// Since when there has been a quorum, apart from gaps shorter than [`QUORUM_LOST_AFTER`].
+    /// Since when there has been a quorum. It ends when checks have failed for [`QUORUM_LOST_AFTER`].
     quorum_since: Option<Instant>,
     /// Since when there has been no quorum.
     no_quorum_since: Option<Instant>,

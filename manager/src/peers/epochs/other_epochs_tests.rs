@@ -35,6 +35,11 @@ fn set_stable_quorum(epochs: &OtherEpochs) {
     epochs.inner.lock().quorum_since = Instant::now().checked_sub(QUORUM_STABLE_AFTER);
 }
 
+fn lose_quorum(epochs: &OtherEpochs) {
+    epochs.inner.lock().no_quorum_since = Instant::now().checked_sub(QUORUM_LOST_AFTER);
+    epochs.set_has_quorum(false);
+}
+
 #[test]
 fn decision_to_stay_survives_a_restart_until_a_rejoin() {
     let (dir, epochs) = epochs();
@@ -43,7 +48,7 @@ fn decision_to_stay_survives_a_restart_until_a_rejoin() {
     set_stable_quorum(&epochs);
     epochs.note_confirmed(&own, later(7), node(1), "h1 (192.0.2.1:2377)");
     assert_eq!(epochs.choose_epoch_to_follow(&own, &no_answer), None);
-    epochs.set_has_quorum(false);
+    lose_quorum(&epochs);
     assert_eq!(
         epochs.choose_epoch_to_follow(&own, &no_answer),
         None,
@@ -95,8 +100,7 @@ fn majority_stays_although_it_was_electing_a_leader() {
 #[test]
 fn manager_follows_once_its_quorum_is_lost_for_certain() {
     let (_dir, epochs) = majority_in_doubt();
-    epochs.inner.lock().no_quorum_since = Instant::now().checked_sub(QUORUM_LOST_AFTER);
-    epochs.set_has_quorum(false);
+    lose_quorum(&epochs);
     assert_eq!(epochs.choose_epoch_to_follow(&Lineage::default(), &no_answer), Some(later(7)));
 }
 

@@ -69,7 +69,7 @@ pub(super) fn end_batch(mut messages: Messages) -> (Messages, usize) {
     (messages, last)
 }
 
-/// Builds one transaction of at least one change. Returns it like [`end_batch`].
+/// Builds one transaction of at least one change. Returns the same as [`end_batch`].
 pub fn transaction(changes: &[ElementChange<'_>]) -> (Messages, usize) {
     let mut messages = begin_batch();
     for change in changes {

@@ -56,7 +56,7 @@ pub(crate) struct KnownTask {
     status: Option<TaskStatus>,
     /// Notified when the engine reports something about a container of the task.
     pub(crate) news: Arc<Notify>,
-    /// The task's container when its runner last inspected it; `None` if it did not run.
+    /// The task's container when its runner last inspected it; `None` if the container was not running.
     pub(crate) inspected: Option<ContainerOutline>,
 }
 
