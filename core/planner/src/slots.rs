@@ -82,7 +82,7 @@ impl<'a> Places<'a> {
     /// for it.
     fn is_in_update(&self, place: &Place) -> bool {
         let here = self.tasks_in(place);
-        let mut open = here.iter().filter(|task| !task.status.state.is_final() && !self.is_lost(task));
+        let mut open = here.iter().filter(|task| self.is_open(task));
         match (open.next(), open.next()) {
             _ if self.is_done(place) => false,
             // The earlier task has stopped, and the next one has not started. Without an earlier one the place waits for a node.
@@ -349,7 +349,13 @@ impl<'a> Places<'a> {
 
     /// True if the task has been told to stop, and its node can still report that it has.
     fn is_stopping(&self, task: &Task) -> bool {
-        !task.wanted && !task.status.state.is_final() && !self.is_lost(task)
+        !task.wanted && self.is_open(task)
+    }
+
+    /// True if the task has not ended, and is worth waiting for. A node without an engine cannot stop a task, or report that it has stopped.
+    fn is_open(&self, task: &Task) -> bool {
+        let has_engine = || self.state.node(&task.node).is_some_and(|node| node.engine.is_some());
+        !task.status.state.is_final() && !self.is_lost(task) && (task.wanted || has_engine())
     }
 }
 

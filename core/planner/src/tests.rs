@@ -103,6 +103,10 @@ impl Cluster {
         self.ask(Command::SetNodeStatus { node, state, message, session: None });
     }
 
+    fn lose_engine(&mut self, n: u64) {
+        self.ask(Command::NoteEngine(NoteEngine { node: id(n), session: id(n), engine: None }));
+    }
+
     fn set_availability(&mut self, n: u64, availability: Availability) {
         let update = NodeUpdate { availability: Some(availability), ..NodeUpdate::default() };
         self.ask(Command::UpdateNode(UpdateNode { node: id(n), update, if_revision: None }));
@@ -169,9 +173,9 @@ impl Cluster {
         acted
     }
 
-    /// The connected nodes do what they are told. False if there was nothing to do.
+    /// The connected nodes with an engine do what they are told. False if there was nothing to do.
     fn work(&mut self) -> bool {
-        let connected = |node: &&Node| node.status.state == NodeState::Ready;
+        let connected = |node: &&Node| node.status.state == NodeState::Ready && node.engine.is_some();
         let nodes: Vec<NodeId> = self.state.nodes().filter(connected).map(|node| node.id).collect();
         let mut acted = false;
         for node in nodes {
@@ -469,6 +473,36 @@ fn an_engine_that_is_away_gets_no_new_tasks_and_keeps_its_own() {
     cluster.settle();
     assert_eq!(cluster.hosts(1).matches("h2").count(), 1);
     assert_eq!(cluster.live(1).len(), 10);
+}
+
+#[test]
+fn task_of_a_lost_engine_waits_with_a_reason_and_then_moves() {
+    let mut cluster = Cluster::new();
+    let mut spec = replicated(4);
+    spec.placement.most_on_node = Some(1);
+    cluster.set_availability(4, Availability::Drain);
+    cluster.create(1, spec);
+    cluster.settle();
+    cluster.lose_engine(2);
+    cluster.settle();
+    let reasons = cluster.reasons(1);
+    assert!(matches!(reasons.as_slice(), [reason] if reason.contains("h2 takes no tasks")), "{reasons:?}");
+    cluster.set_availability(4, Availability::Active);
+    cluster.settle();
+    assert_eq!(cluster.live(1).len(), 4);
+}
+
+#[test]
+fn update_does_not_wait_for_tasks_of_a_lost_engine() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, replicated(5));
+    cluster.settle();
+    cluster.lose_engine(2);
+    cluster.settle();
+    cluster.update(1, |spec| spec.template = "new".into());
+    cluster.settle();
+    let versions: Vec<_> = cluster.live(1).iter().map(|task| task.version).collect();
+    assert_eq!(versions, [cluster.service(1).version; 5]);
 }
 
 #[test]
