@@ -134,6 +134,28 @@ fn tasks_start_again_while_no_manager_answers() {
 }
 
 #[test]
+fn disconnected_container_of_a_task_is_replaced() {
+    scenario(Setup::hosts(1), |w| {
+        let _engines = form(w, 1)?;
+        let h1 = w.host(1);
+        swarm(h1, "docker network create -d overlay back")?.ok()?;
+        let flags = "--network back -p 8080:80 --restart-delay 0s --stop-grace-period 0s";
+        swarm(h1, &format!("docker service create -d --name web {flags} {IMAGE} httpd -f -p 80"))?.ok()?;
+        all_run(h1, "web", 1)?;
+        let first = container_of(h1, "web", "")?;
+        let before = addresses(h1, &first)?;
+        h1.sh(&format!("/usr/bin/docker network disconnect back {first}"))?.ok()?;
+        let second = container_of(h1, "web", &first)?;
+        ensure!(addresses(h1, &second)? == before, "the task has other addresses");
+        eventually("the service answers to its name", || {
+            h1.sh(&format!("/usr/bin/docker exec {second} wget -O- http://web/bin/nothing 2>&1 | grep 404"))?
+                .ok()
+        })?;
+        all_run(h1, "web", 1).map(drop)
+    });
+}
+
+#[test]
 fn tasks_of_a_lost_host_run_elsewhere_and_end_at_its_return() {
     scenario(Setup::hosts(3), |w| {
         let _engines = form(w, 3)?;

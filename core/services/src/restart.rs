@@ -24,7 +24,7 @@ pub enum AfterExit {
     RestartAfter(Duration),
 }
 
-/// `is_success`: the container has ended with exit code 0. `attempts` include the one that has just ended.
+/// `is_success`: the container has worked, and ended with exit code 0. `attempts` include the one that has just ended.
 pub fn after_exit(policy: &RestartPolicy, is_job: bool, is_success: bool, attempts: Attempts) -> AfterExit {
     let restarts = match policy.condition {
         // A job that has ended well is done.

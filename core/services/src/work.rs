@@ -24,6 +24,19 @@ pub struct Container {
     pub output: String,
     /// The ports of the host that lead to it.
     pub ports: Vec<PublishedPort>,
+    /// A network of the task from which somebody has disconnected it.
+    pub lost_network: Option<String>,
+}
+
+impl Container {
+    /// Why this running container has to be replaced.
+    fn fault(&self) -> Option<String> {
+        match (&self.lost_network, &self.state) {
+            (Some(network), _) => Some(format!("its container was disconnected from network {network}")),
+            (None, ContainerState::Running(Health::Unhealthy)) => Some(UNHEALTHY.to_string()),
+            (None, _) => None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,6 +79,8 @@ pub struct TaskHistory {
     ends: VecDeque<Duration>,
     /// The container whose end has been counted.
     counted: String,
+    /// The container that this node is stopping because it does not work. Its end is a failure, whatever its exit code.
+    broken: Option<String>,
     started: Option<Duration>,
     next_start: Option<Duration>,
     /// Why the task does not run.
@@ -144,10 +159,9 @@ impl TaskHistory {
             && let ContainerState::Ended { exit_code, error } = &container.state
             && self.counted != container.id
         {
-            self.count_end(container, *exit_code, error, now);
+            let is_success = self.count_end(container, *exit_code, error, now);
             self.count_attempt(policy, now);
             if task.wanted {
-                let is_success = *exit_code == 0 && error.is_empty();
                 match after_exit(policy, task.is_job, is_success, self.all_attempts(task)) {
                     AfterExit::Complete => {
                         self.reason.clear();
@@ -185,18 +199,21 @@ impl TaskHistory {
                 (Action::Wait, status(TaskState::Failed, &self.reason.clone(), self))
             }
             (false, _) => (Action::Wait, status(TaskState::Shutdown, "", self)),
-            (true, Some(ContainerState::Running(health))) => match health {
-                Health::Healthy => (Action::Wait, status(TaskState::Running, "", self)),
-                Health::Starting => {
-                    let message = "waits for its first health check to pass";
-                    (Action::Wait, status(TaskState::Starting, message, self))
+            (true, Some(ContainerState::Running(health))) => {
+                self.broken = None;
+                match (container.and_then(|container| Some((container, container.fault()?))), health) {
+                    (Some((container, fault)), _) => {
+                        (self.broken, self.reason) = (Some(container.id.clone()), fault);
+                        self.output.clone_from(&container.output);
+                        (Action::Stop, status(TaskState::Starting, &self.reason.clone(), self))
+                    }
+                    (None, Health::Starting) => {
+                        let message = "waits for its first health check to pass";
+                        (Action::Wait, status(TaskState::Starting, message, self))
+                    }
+                    (None, _) => (Action::Wait, status(TaskState::Running, "", self)),
                 }
-                Health::Unhealthy => {
-                    self.reason = UNHEALTHY.to_string();
-                    self.output = container.map(|container| container.output.clone()).unwrap_or_default();
-                    (Action::Stop, status(TaskState::Starting, &self.reason.clone(), self))
-                }
-            },
+            }
             (true, _) => match self.next_start.filter(|at| *at > now) {
                 Some(at) => (Action::WaitUntil(at), status(TaskState::Starting, &self.reason.clone(), self)),
                 None => (Action::Start, status(TaskState::Starting, &self.reason.clone(), self)),
@@ -218,31 +235,34 @@ impl TaskHistory {
         }
     }
 
-    fn count_end(&mut self, container: &Container, exit_code: i32, error: &str, now: Duration) {
+    /// Returns true if the container has ended well.
+    fn count_end(&mut self, container: &Container, exit_code: i32, error: &str, now: Duration) -> bool {
         self.counted.clone_from(&container.id);
         self.exit_code = Some(exit_code);
         let ran = self.started.take().map_or(Duration::ZERO, |started| now.saturating_sub(started));
         if ran >= RESET_FAILURES_AFTER {
             self.failures = 0;
         }
-        if exit_code == 0 && error.is_empty() {
+        let was_broken = self.broken.take().is_some_and(|id| id == container.id) && error.is_empty();
+        if exit_code == 0 && error.is_empty() && !was_broken {
             self.reason = "ended well, and starts again".to_string();
             self.output.clear();
-            return;
+            return true;
         }
         self.failures = self.failures.saturating_add(1);
-        // The same message as Docker's, because scripts look for it.
-        let reason = format!("task: non-zero exit ({exit_code})");
         // The output of the health check says more than that of the container, which was stopped.
-        let is_unhealthy = error.is_empty() && self.reason == UNHEALTHY;
-        if !is_unhealthy {
+        if !was_broken {
             self.output.clone_from(&container.output);
         }
+        // The same message as Docker's, because scripts look for it.
+        let exit = format!("task: non-zero exit ({exit_code})");
         self.reason = match error {
-            "" if is_unhealthy => format!("{reason}: {UNHEALTHY}"),
-            "" => reason,
+            "" if was_broken && exit_code == 0 => self.reason.clone(),
+            "" if was_broken => format!("{exit}: {}", self.reason),
+            "" => exit,
             error => error.to_string(),
         };
+        false
     }
 }
 
@@ -259,7 +279,7 @@ mod tests {
     }
 
     fn container(id: &str, state: ContainerState) -> Container {
-        Container { id: id.into(), state, output: "last words".into(), ports: Vec::new() }
+        Container { id: id.into(), state, output: "last words".into(), ports: Vec::new(), lost_network: None }
     }
 
     fn ended(id: &str, exit_code: i32) -> Container {
@@ -396,6 +416,26 @@ mod tests {
         let (_, status) = history.next(&task, &policy, Some(&ended("a", 137)), SECOND);
         assert_eq!(status.message, "task: non-zero exit (137): unhealthy container");
         assert_eq!(status.output, "no answer", "that of the health check");
+    }
+
+    #[test]
+    fn broken_container_fails_although_it_exits_with_zero() {
+        let running = |health| container("a", ContainerState::Running(health));
+        let disconnected = Container { lost_network: Some("back".into()), ..running(Health::Healthy) };
+        for (broken, reason) in [
+            (running(Health::Unhealthy), "unhealthy container"),
+            (disconnected, "its container was disconnected from network back"),
+        ] {
+            let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::OnFailure));
+            assert_eq!(history.next(&task(), &policy, Some(&broken), SECOND).0, Action::Stop);
+            let (action, status) = history.next(&task(), &policy, Some(&ended("a", 0)), SECOND);
+            assert_eq!(
+                (action, status.message.as_str(), status.failures),
+                (Action::WaitUntil(SECOND * 6), reason, 1)
+            );
+            let (_, status) = history.next(&task(), &policy, Some(&ended("b", 0)), SECOND * 9);
+            assert_eq!(status.state, TaskState::Complete, "the next container is judged by itself");
+        }
     }
 
     #[test]

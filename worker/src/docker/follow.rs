@@ -38,8 +38,10 @@ pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, re
         ended = serve(host, engine, restarts, offered.subscribe()) => ended,
         () = offers::follow(&host.cluster, &offered) => Ok(()),
     };
-    if let Err(e) = ended {
-        tracing::debug!("the Docker engine is gone: {e}");
+    match ended {
+        // An engine that still runs is asked again after a pause.
+        Err(e) if engine.listens() => tracing::debug!("a request to the Docker engine has failed: {e}"),
+        _ => tracing::info!("the connection to the Docker engine has ended"),
     }
     host.engine.set_troubles(Vec::new());
     host.engine.set_served(false);
@@ -209,7 +211,12 @@ impl Follower<'_> {
                 false
             }
             ("network", "create" | "destroy") => true,
-            ("network", "disconnect") => self.swarm_leave.is_expected(),
+            ("network", "disconnect") => {
+                if let Some(container) = actor.attributes.get("container") {
+                    self.host.task_board.note_container_event(container);
+                }
+                self.swarm_leave.is_expected()
+            }
             ("container", "rename") => {
                 self.containers.spawn_naming(actor.id, None);
                 false

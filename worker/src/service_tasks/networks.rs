@@ -4,9 +4,10 @@ use crate::context::WorkerContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use swarm_engine::NETWORK_OPTION;
+use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, Network, NetworkId, NodeAssignment};
+use swarm_model::{AssignedTask, Endpoint, Network, NetworkId, NodeAssignment};
 use swarm_services::ContainerNetwork;
 
 /// The networks of this node's tasks that have not ended. The engine needs them in addition to the attachable networks.
@@ -43,4 +44,22 @@ pub(super) async fn find(
         });
         container_networks.collect()
     }))
+}
+
+/// The name of a network on which the task's running container no longer has the task's address, as after `docker network disconnect`.
+pub(super) fn lost(
+    host: &WorkerContext,
+    task: &AssignedTask,
+    container: &ContainerDetails,
+) -> Option<String> {
+    if !container.state.running {
+        return None;
+    }
+    let joined = container.network_settings.networks.values();
+    let addresses: Vec<IpAddr> = joined.filter_map(|settings| settings.ip_address.parse().ok()).collect();
+    let is_lost = |endpoint: &&Endpoint| endpoint.ips().any(|ip| ip.is_ipv4() && !addresses.contains(&ip));
+    host.cluster.assignments.read(|assigned| {
+        let lost = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id)).find(is_lost)?;
+        Some(assigned.networks.get(&lost.network)?.name().to_string())
+    })
 }

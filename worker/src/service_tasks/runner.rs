@@ -154,6 +154,7 @@ impl Runner {
         let outline = last.as_ref().and_then(|(_, details)| ContainerOutline::of_inspected(details));
         tasks.with(task.id, |known| known.inspected = outline);
         let Some((mut found, details)) = last else { return Ok(None) };
+        found.lost_network = networks::lost(&self.host, task, &details);
         let is_new_end = tasks.with(task.id, |known| known.history.is_new_end(&found));
         if is_new_end && !matches!(found.state, ContainerState::Ended { exit_code: 0, .. }) {
             // If the output cannot be read, the failure is reported without it.
@@ -327,7 +328,13 @@ async fn inspect(
             let checked =
                 found.state.health.log.last().map(|check| last_lines(check.output.as_bytes(), true));
             let output = checked.unwrap_or_default();
-            let container = |state| Container { id: found.id.clone(), state, output, ports: ports(&found) };
+            let container = |state| Container {
+                id: found.id.clone(),
+                state,
+                output,
+                ports: ports(&found),
+                lost_network: None,
+            };
             Ok(state(&found).map(container).map(|container| (container, found)))
         }
         // It was removed meanwhile.

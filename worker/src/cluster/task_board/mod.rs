@@ -103,6 +103,14 @@ impl TaskBoard {
         }
     }
 
+    /// Handles an event that names only a container. Events about networks have no labels that would name its task.
+    pub(crate) fn note_container_event(&self, container: &str) {
+        let is_its = |known: &&KnownTask| known.inspected.as_ref().is_some_and(|last| last.id() == container);
+        if let Some(known) = self.tasks.lock().values().find(is_its) {
+            known.news.notify_one();
+        }
+    }
+
     /// Wakes the runners that have missed a change of their containers, as when the engine drops an event. `running` has all running
     /// containers of tasks.
     pub(crate) fn note_running(&self, running: &BTreeMap<TaskId, ContainerOutline>) {
