@@ -49,7 +49,8 @@ impl Splitter {
         }
         let mut frame = self.unread.split_to(end);
         let entry = frame.split_off(HEADER);
-        Some((if channel == Channel::Stderr as u8 { Channel::Stderr } else { Channel::Stdout }, entry))
+        let known = [Channel::Stderr, Channel::Server].into_iter().find(|known| *known as u8 == channel);
+        Some((known.unwrap_or(Channel::Stdout), entry))
     }
 
     /// Returns the remainder after the answer has ended: a terminal's last line, if it has no newline.
@@ -92,6 +93,15 @@ mod tests {
                 }
             }
             prop_assert_eq!(found, texts);
+        }
+    }
+
+    #[test]
+    fn entries_keep_their_channel() {
+        for channel in [Channel::Stdout, Channel::Stderr, Channel::Server] {
+            let mut splitter = Splitter::new(false);
+            splitter.add(&frame(channel, b"text", false));
+            assert_eq!(splitter.next_entry().unwrap().0, channel);
         }
     }
 
