@@ -23,7 +23,8 @@ pub(crate) async fn publish_container(
     ports: Vec<PublishedPort>,
 ) -> Result<(), WorkerError> {
     let found = addresses.iter().find_map(|address| find_endpoint(host, &EndpointRef::ByAddress(*address)));
-    let (id, _) = found.ok_or_else(WorkerError::sandbox_ended)?;
+    let (id, _) =
+        found.ok_or_else(|| WorkerError::Precondition("it is on no network of the cluster".into()))?;
     let live = host.sandboxes.live.get(id).ok_or_else(WorkerError::sandbox_ended)?;
     let _busy = live.busy.lock().await;
     let sandbox = host.sandboxes.store.get(id).ok_or_else(WorkerError::sandbox_ended)?;
