@@ -105,7 +105,10 @@ pub fn in_sandbox(
     is_router: bool,
 ) -> Result<bool, KernelError> {
     let (changed, unanswered) = netns.run(|| {
-        ensure_timeouts(wanted.map(|_| timeouts(None, &conntrack_setting)));
+        // The timeouts do not depend on the targets, which change in every sandbox of a network with each new task.
+        if wanted.zip(held).is_none_or(|(wanted, held)| wanted == held) {
+            ensure_timeouts(wanted.map(|_| timeouts(None, &conntrack_setting)));
+        }
         let changed = ensure_table(INSIDE_TABLE, wanted)?;
         let unanswered = delete_flows_if_changed(wanted, held, changed)?;
         if is_router {
