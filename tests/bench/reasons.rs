@@ -32,9 +32,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "… what 100 services add to it",
-        "on the first manager, which also runs all hundred containers, four runs gave 0.11 to 0.15 %. By perf, the work that was \
-         added is the firewall's and the gateway's checks, which list all of the host's links every 30 s, two lists of all \
-         containers a minute, and the health checks of services. That explains less than half of the figure.",
+        "the figure is a difference of two much larger ones, which change from minute to minute by some hundredths of a percent.",
     ),
     (
         "60 tasks on three hosts, from",

@@ -17,9 +17,8 @@ use swarm_tests::{Host, eventually};
 const OUR_SOCKET: &str = "/run/swarmd/docker.sock";
 const NETWORK: &str = "services";
 pub const SWARM: &str = "Docker's swarm";
-/// How often a service with few tasks, one with many tasks, and a call that is passed on to the engine are measured.
-const FEW_TASKS_ROUNDS: usize = 7;
-const MANY_TASKS_ROUNDS: usize = 3;
+/// How often a service's tasks are started, and how often a call is passed on to the engine.
+const TASKS_ROUNDS: usize = 7;
 const PASSED_ON_ROUNDS: usize = 200;
 const LIMIT: Duration = Duration::from_secs(180);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -46,8 +45,8 @@ struct Times {
 
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let (engines, [ours, peer]) = sides(rig)?;
-    let mut rows = tasks("3 tasks of a service", 3, FEW_TASKS_ROUNDS, [&ours, &peer])?;
-    rows.extend(tasks("60 tasks on three hosts", 60, MANY_TASKS_ROUNDS, [&ours, &peer])?);
+    let mut rows = tasks("3 tasks of a service", 3, [&ours, &peer])?;
+    rows.extend(tasks("60 tasks on three hosts", 60, [&ours, &peer])?);
     // Only the rows for starting tasks have a goal, not those for removing them.
     if let [few, _, many, _] = rows.as_mut_slice() {
         *few = std::mem::take(few).ratio_at_most(FEW_GOAL);
@@ -109,12 +108,12 @@ fn socket_on(host: &Host, path: &str) -> PathBuf {
 }
 
 /// Measures how long tasks take to run, and their containers to be gone after the service was removed.
-fn tasks(what: &str, count: usize, rounds: usize, [ours, peer]: [&Side<'_>; 2]) -> Result<Vec<Row>> {
+fn tasks(what: &str, count: usize, [ours, peer]: [&Side<'_>; 2]) -> Result<Vec<Row>> {
     let (mut our, mut their) = (Times::default(), Times::default());
     let round = |side: &Side<'_>, times: &mut Times| {
         side.run_and_remove(count, times).context(side.cli.socket.clone())
     };
-    in_turn(rounds, |_| round(ours, &mut our), |_| round(peer, &mut their))?;
+    in_turn(TASKS_ROUNDS, |_| round(ours, &mut our), |_| round(peer, &mut their))?;
     Ok(vec![
         Row::new(&format!("{what}, from `docker service create` until all run"), our.run.range("ms"))
             .beside_time(SWARM, &our.run, &their.run),
