@@ -225,7 +225,8 @@ const METHOD: &str = "
 - Idle daemons: the same two times, over 30 s, and over 88 s for three managers and for the checks. The checks' share is the difference to
   the same worker before it had an endpoint.
 - Idle services: the same managers before and after the services were created. A second cluster without services is measured at the same
-  times, and the earlier figures are scaled by its change.
+  times, and the earlier figures are scaled by its change. Runs differ by some hundredths of a percent. In the first row the services have
+  no network. In the second, the first host also renews the DNS rule of each container and checks its tables, as any worker does.
 - `doctor`: all hosts have a sandbox on the same network, and three of them are managers. A host is cut off by its interface going down.
   The next command is measured, before the cluster knows about it.
 - Table entries: the worker's reconciler brings a kernel to a desired state. It is compared with the same messages, made beforehand and sent
