@@ -144,7 +144,7 @@ fn containers_use_overlays_made_with_docker() {
                 through(host, "network ls --no-trunc --format {{.ID}}={{.Name}}={{.Driver}}={{.Scope}}")?
                     .ok()?;
             ensure!(
-                listed.contains(&format!("{id}=ov1=overlay=swarm")) && listed.matches("ov1").count() == 1,
+                listed.contains(&format!("{id}=ov1=overlay=swarm")) && listed.matches("=ov1=").count() == 1,
                 "{listed}"
             );
             ensure!(listed.contains("=bridge=bridge=local") && !listed.contains("swarmd"), "{listed}");

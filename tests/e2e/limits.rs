@@ -177,7 +177,7 @@ fn sandbox_has_up_to_64_networks() {
             format!("run -d --name wide {} --network missing -- true", flags.replace("--network net63", ""));
         h1.ctl(&refused)?.refused_naming(&[code::RUN_FAILED], &["missing"])?;
         eventually("the endpoints are released", || {
-            ensure!(!h1.network("net0")?.to_string().contains("wide"));
+            ensure!(!view::has_word(&h1.network("net0")?.to_string(), "wide"));
             Ok(())
         })?;
         let wide = h1.run("wide", &format!("{flags} -p 8080:80"))?;

@@ -24,7 +24,8 @@ fn bridge_network_is_local_and_outlives_the_daemon() {
         h2.ctl("network create -d bridge --internal closed")?.ok()?;
         let listed = h2.ctl("network ls --format '{{.Name}}/{{.Driver}}/{{.Scope}}'")?.ok()?;
         ensure!(listed.contains("lan/bridge/local"), "{listed}");
-        ensure!(!w.host(1).ctl("network ls")?.ok()?.contains("lan"));
+        let at_manager = w.host(1).ctl("network ls")?.ok()?;
+        ensure!(!view::has_word(&at_manager, "lan"), "{at_manager}");
         let (a, b) = (h2.run("a", "--network lan")?, h2.attach("b", "--network lan --alias bee")?);
         let (c, d) = (h2.run("c", "--network other --ip 10.70.0.9")?, h2.run("d", "--network closed")?);
         let e = h2.run("e", "--network closed")?;

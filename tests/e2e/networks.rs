@@ -78,7 +78,7 @@ fn unknown_and_ambiguous_references_have_their_own_errors() {
         h1.ctl(&format!("network rm {}", ids[0]))?.ok()?;
         h1.ctl("network prune -f")?.ok()?;
         let left = h1.ctl("network ls")?.ok()?;
-        ensure!(!left.contains("n1 ") && left.contains("ingress"), "{left}");
+        ensure!(!view::has_word(&left, "n1") && left.contains("ingress"), "{left}");
         Ok(())
     });
 }

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
-use swarm_tests::{Host, Setup, World, eventually, scenario};
+use swarm_tests::{Host, Setup, World, eventually, scenario, view};
 
 /// Creates a user on `h1` and copies its identity file to `h3`, which is outside the cluster. Returns the file's path.
 pub fn create_user(w: &World, name: &str, role: &str) -> Result<String> {
@@ -136,7 +136,7 @@ fn s75_removed_user_is_refused_within_two_seconds() {
             })?;
         }
         ensure!(removed.elapsed() < Duration::from_secs(2), "it took {:?}", removed.elapsed());
-        ensure!(!w.host(1).ctl("user ls")?.ok()?.contains("anna"));
+        ensure!(!view::has_word(&w.host(1).ctl("user ls")?.ok()?, "anna"));
         Ok(())
     });
 }

@@ -193,7 +193,7 @@ fn chained_bandwidth_plugin_limits_both_directions() {
         are_limited()?;
         list.del_all(&limited)?;
         let left = h1.sh("ip -br link")?.ok()?;
-        ensure!(!left.contains("sw-") && !left.contains("bwp"), "{left}");
+        ensure!(!left.lines().any(|link| link.starts_with("sw-") || link.starts_with("bwp")), "{left}");
         Ok(())
     });
 }

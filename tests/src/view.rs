@@ -21,6 +21,11 @@ pub fn is_id(text: &str) -> bool {
     text.len() == 25 && text.bytes().all(|b| b.is_ascii_digit() || b.is_ascii_lowercase())
 }
 
+/// True if `text` has this word by itself. A search for a short text would sometimes find it in a random id.
+pub fn has_word(text: &str, word: &str) -> bool {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|found| found == word)
+}
+
 /// Rows of a table with these headers. Cells begin where the headers begin.
 pub fn table(text: &str, headers: &[&str]) -> Result<Vec<Vec<String>>> {
     let mut lines = text.lines();
@@ -136,6 +141,15 @@ mod tests {
                 && rows[1].manager.is_empty()
                 && rows[1].status == "Down"
                 && rows[1].version == "0.1.0"
+        );
+    }
+
+    #[test]
+    fn word_is_not_found_inside_an_id() {
+        let listed = "7hlan0c2xkn1   my_net   bridge";
+        assert_eq!(
+            ["lan", "n1", "net", "my_net"].map(|word| has_word(listed, word)),
+            [false, false, false, true]
         );
     }
 
