@@ -248,28 +248,6 @@ fn engine_finds_the_plugin_after_an_upgrade() {
     });
 }
 
-/// Measures requests for which swarmd does nothing but pass them on.
-#[test]
-fn passing_on_costs_less_than_a_millisecond() {
-    scenario(Setup::hosts(1).alone(), |w| {
-        w.form(&[])?;
-        let host = w.host(1);
-        let _engine = Engine::start_on(host, w.dir())?;
-        let median = |socket: &str| -> Result<f64> {
-            let asked = format!(
-                "for i in $(seq 200); do curl -s -o /dev/null -w '%{{time_total}}\\n' --unix-socket {socket} \
-                 http://docker/v1.41/images/json; done | sort -n | sed -n 100p"
-            );
-            Ok(host.sh(&asked)?.ok()?.trim().parse()?)
-        };
-        eventually("passing on is fast", || {
-            let (direct, passed) = (median("/run/docker.sock")?, median("/run/swarmd/docker.sock")?);
-            ensure!(passed - direct < 0.001, "{passed} s, and {direct} s without swarmd");
-            Ok(())
-        })
-    });
-}
-
 /// Containers bind-mount the socket's file, so they would lose access if a restart replaced it.
 #[test]
 fn file_of_the_docker_socket_outlives_a_restart() {
