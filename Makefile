@@ -71,7 +71,7 @@ test: packages quick ## run all tests but test-vm: also kernel, storage crashes,
 	tests/bpf.sh --build
 	tests/monitoring.sh
 	tests/clippy.sh cargo build --locked --workspace --all-targets
-	RUST_TEST_THREADS=$$((4 * $$(nproc))) tests/clippy.sh cargo test --locked --workspace --tests --no-fail-fast
+	RUST_TEST_THREADS=$$((4 * $$(nproc))) tests/failures.sh tests/clippy.sh cargo test --locked --workspace --tests --no-fail-fast
 	SWARM_BIN_DIR=$(CURDIR)/target/debug deploy/demo.sh
 
 # Works with the pinned compiler: coverage comes from LLVM, and safe code needs no sanitizer.
