@@ -2,6 +2,7 @@
 
 use crate::disk_space::{FreeSpace, RESERVE_BYTES};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use zeroize::Zeroizing;
@@ -68,6 +69,14 @@ pub struct Timing {
     /// Limit for a proposal, a read index or a step of a membership change. After this time the outcome counts as
     /// unknown.
     pub request_ms: u64,
+}
+
+impl Timing {
+    /// The longest time that an election takes. It covers the lost leader's lease, the pause before a manager becomes a
+    /// candidate, and the voting.
+    pub fn longest_election(&self) -> Duration {
+        Duration::from_millis(self.election_max_ms) * 4
+    }
 }
 
 impl Default for Timing {

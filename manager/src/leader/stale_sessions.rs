@@ -25,13 +25,13 @@ pub async fn end_stale_sessions(ctx: Arc<ManagerContext>, stop: CancellationToke
         let (mut lag, mut timer) = (Lag::default(), ProblemTimer::default());
         loop {
             let pause = match ctx.peers.other_epochs.is_quorum_in_doubt() {
-                true => heartbeat(&ctx).min(epochs::QUORUM_LOST_AFTER),
+                true => heartbeat(&ctx).min(epochs::RECHECK_QUORUM_AFTER),
                 false => heartbeat(&ctx),
             };
             tokio::time::sleep(pause).await;
             let (quorum, leader_applied) = quorum_and_leader(&ctx.peers).await;
             let has_quorum = quorum.leader.is_some();
-            ctx.peers.other_epochs.set_has_quorum(has_quorum);
+            ctx.peers.other_epochs.note_quorum_check(has_quorum, ctx.raft.timing().longest_election());
             let (now, timeout) = (Instant::now(), heartbeat(&ctx) * STALE_AFTER);
             let behind = lag.of(leader_applied, ctx.raft.status().applied, now);
             let problem = problem(has_quorum, ctx.raft.disk() != DiskState::Writable, behind >= timeout);

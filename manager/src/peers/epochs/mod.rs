@@ -5,10 +5,12 @@
 mod epoch_file;
 mod former_managers;
 mod other_epochs;
+mod quorum_history;
 
 pub use epoch_file::followed;
 pub use former_managers::watch_former_managers;
-pub use other_epochs::{OtherEpochs, QUORUM_LOST_AFTER};
+pub use other_epochs::OtherEpochs;
+pub use quorum_history::RECHECK_QUORUM_AFTER;
 
 use super::survey::{ANSWER_DEADLINE, lineage_of, survey_others, survey_request};
 use crate::peers::Peers;

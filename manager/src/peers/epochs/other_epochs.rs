@@ -7,8 +7,8 @@
 //! Managers that have a quorum do not follow by themselves. If they have had a quorum for a second when they learn of
 //! a later epoch, a minority forced that recovery. So they stay in their epoch and warn the operator. Managers of
 //! their epoch that were away learn of this decision when they return. Without a quorum, and at the first check after
-//! a start, managers follow the later epoch. One failed check, as during an election, does not end a quorum:
-//! nothing is decided until the next one. The decision to stay is kept on disk until an operator runs `rejoin`. A
+//! a start, managers follow the later epoch. A gap that may be an election does not end a quorum:
+//! nothing is decided until it is over. The decision to stay is kept on disk until an operator runs `rejoin`. A
 //! majority of former managers also stays if it returns while no manager of the recovered cluster can be reached,
 //! because it then has a quorum before it learns of the later epoch.
 //!
@@ -18,6 +18,7 @@
 //! has to leave and join again, because it holds state that the other branch does not have.
 
 use super::epoch_file::{FollowSource, SavedEpochs};
+use super::quorum_history::QuorumHistory;
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -26,8 +27,6 @@ use swarm_model::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, NodeId};
 /// A quorum that has lasted this long does not need the managers of the later epoch. A younger quorum may consist of
 /// managers that have just found each other again.
 const QUORUM_STABLE_AFTER: Duration = Duration::from_secs(1);
-/// A quorum that is missing for this time is lost. A shorter gap may be the time between two leaders.
-pub const QUORUM_LOST_AFTER: Duration = Duration::from_secs(1);
 /// A warning is shown for this time after the last report.
 const WARN_FOR: Duration = Duration::from_secs(60);
 /// A forced recovery takes at most this time, from the first question to the other managers until it is done or
@@ -48,10 +47,7 @@ struct Inner {
     reports: Vec<EpochReport>,
     /// The latest confirmed epoch that continues this manager's own epoch.
     later: Option<LaterEpoch>,
-    /// Since when there has been a quorum. It ends when checks have failed for [`QUORUM_LOST_AFTER`].
-    quorum_since: Option<Instant>,
-    /// Since when there has been no quorum.
-    no_quorum_since: Option<Instant>,
+    quorum: QuorumHistory,
     /// Whether the other managers have been asked since this manager started.
     asked_before: bool,
 }
@@ -103,8 +99,7 @@ impl OtherEpochs {
             saved,
             reports: Vec::new(),
             later: None,
-            quorum_since: None,
-            no_quorum_since: None,
+            quorum: QuorumHistory::default(),
             asked_before: false,
         };
         Self { dir, inner: Mutex::new(inner), continuing_alone: Mutex::default() }
@@ -154,20 +149,15 @@ impl OtherEpochs {
         }
     }
 
-    /// Sets whether the managers have a quorum at the moment.
-    pub fn set_has_quorum(&self, has_quorum: bool) {
+    /// Notes whether a check has found a quorum. A gap that is shorter than `longest_election` does not end it.
+    pub fn note_quorum_check(&self, has_quorum: bool, longest_election: Duration) {
         let mut inner = self.inner.lock();
-        inner.no_quorum_since = (!has_quorum).then(|| inner.no_quorum_since.unwrap_or_else(Instant::now));
-        if has_quorum {
-            inner.quorum_since.get_or_insert_with(Instant::now);
-        } else if inner.lacks_quorum() {
-            inner.quorum_since = None;
-        }
+        inner.quorum = inner.quorum.after_check(has_quorum, longest_election, Instant::now());
     }
 
-    /// True if the last check found no quorum, but it may still return. The next check is due after [`QUORUM_LOST_AFTER`].
+    /// True if the last check found no quorum, but the managers may only be electing a leader.
     pub fn is_quorum_in_doubt(&self) -> bool {
-        self.inner.lock().is_quorum_in_doubt()
+        self.inner.lock().quorum.is_in_doubt()
     }
 
     /// Called after all other managers were asked. Returns the later epoch to follow, if any.
@@ -178,8 +168,7 @@ impl OtherEpochs {
     ) -> Option<Lineage> {
         let mut inner = self.inner.lock();
         let asked_before = std::mem::replace(&mut inner.asked_before, true);
-        let is_in_doubt = inner.is_quorum_in_doubt();
-        let quorum_for = inner.quorum_since.filter(|_| !is_in_doubt).map(|since| since.elapsed());
+        let quorum_for = inner.quorum.held_for(Instant::now());
         if quorum_for.is_some_and(|long| long >= QUORUM_STABLE_AFTER)
             && inner.saved.is_withdrawn(current_answer)
         {
@@ -194,7 +183,7 @@ impl OtherEpochs {
         let LaterEpoch { lineage: later, node, manager } = inner.later.as_ref()?;
         if own.relation_to(later) != LineageRelation::Later
             || inner.saved.declined_epochs.contains(&later.epoch)
-            || (asked_before && is_in_doubt)
+            || (asked_before && inner.quorum.is_in_doubt())
         {
             return None;
         }
@@ -239,13 +228,12 @@ impl OtherEpochs {
     }
 
     pub fn has_quorum(&self) -> bool {
-        let inner = self.inner.lock();
-        inner.quorum_since.is_some() && inner.no_quorum_since.is_none()
+        matches!(self.inner.lock().quorum, QuorumHistory::Held { .. })
     }
 
-    /// Whether the quorum is lost for certain. False while it is not known yet.
+    /// True if the quorum has been missing for so long that callers should not wait for a leader.
     pub fn lacks_quorum(&self) -> bool {
-        self.inner.lock().lacks_quorum()
+        self.inner.lock().quorum.is_missing(Instant::now())
     }
 
     /// Warnings for the operator.
@@ -266,14 +254,6 @@ impl OtherEpochs {
 }
 
 impl Inner {
-    fn lacks_quorum(&self) -> bool {
-        self.no_quorum_since.is_some_and(|since| since.elapsed() >= QUORUM_LOST_AFTER)
-    }
-
-    fn is_quorum_in_doubt(&self) -> bool {
-        self.quorum_since.is_some() && self.no_quorum_since.is_some()
-    }
-
     fn add_report(&mut self, own: &Lineage, lineage: Lineage, manager: &str) {
         let last = Instant::now();
         if let Some(report) =

@@ -2,6 +2,8 @@
 
 use super::*;
 
+const SLOW_ELECTION: Duration = Duration::from_secs(3_600);
+
 fn epochs() -> (tempfile::TempDir, OtherEpochs) {
     let dir = tempfile::tempdir().unwrap();
     let epochs = OtherEpochs::load(dir.path().to_owned());
@@ -32,12 +34,12 @@ fn no_answer(_: NodeId) -> EpochAnswer {
 }
 
 fn set_stable_quorum(epochs: &OtherEpochs) {
-    epochs.inner.lock().quorum_since = Instant::now().checked_sub(QUORUM_STABLE_AFTER);
+    let since = Instant::now().checked_sub(QUORUM_STABLE_AFTER).unwrap();
+    epochs.inner.lock().quorum = QuorumHistory::Held { since };
 }
 
 fn lose_quorum(epochs: &OtherEpochs) {
-    epochs.inner.lock().no_quorum_since = Instant::now().checked_sub(QUORUM_LOST_AFTER);
-    epochs.set_has_quorum(false);
+    epochs.inner.lock().quorum = QuorumHistory::Lost { missing_since: Instant::now() };
 }
 
 #[test]
@@ -83,7 +85,7 @@ fn majority_in_doubt() -> (tempfile::TempDir, OtherEpochs) {
     let ((dir, epochs), own) = (epochs(), Lineage::default());
     assert_eq!(epochs.choose_epoch_to_follow(&own, &no_answer), None);
     set_stable_quorum(&epochs);
-    epochs.set_has_quorum(false);
+    epochs.note_quorum_check(false, SLOW_ELECTION);
     epochs.note_confirmed(&own, later(7), node(1), "h1");
     assert_eq!((epochs.choose_epoch_to_follow(&own, &no_answer), epochs.declined_epochs()), (None, vec![]));
     (dir, epochs)
@@ -92,7 +94,7 @@ fn majority_in_doubt() -> (tempfile::TempDir, OtherEpochs) {
 #[test]
 fn majority_stays_although_it_was_electing_a_leader() {
     let (_dir, epochs) = majority_in_doubt();
-    epochs.set_has_quorum(true);
+    epochs.note_quorum_check(true, SLOW_ELECTION);
     assert_eq!(epochs.choose_epoch_to_follow(&Lineage::default(), &no_answer), None);
     assert_eq!(epochs.declined_epochs(), [later(7).epoch]);
 }

@@ -38,9 +38,6 @@ pub use liveness::{GossipReport, GossipView, LocalGossip};
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// The longest time that an election takes, as a multiple of the longest election timeout. It covers the lost leader's
-/// lease, the pause before a manager becomes a candidate, and the voting.
-const ELECTION_TIMEOUTS: u32 = 4;
 /// How long to wait for a leader when there has been no quorum for a while. A leader that has just come back
 /// answers within this time.
 const NO_QUORUM_WAIT: Duration = Duration::from_millis(150);
@@ -110,7 +107,7 @@ impl ControlService {
     fn leader_wait(&self) -> Duration {
         match self.ctx.peers.other_epochs.lacks_quorum() {
             true => NO_QUORUM_WAIT,
-            false => Duration::from_millis(self.ctx.raft.timing().election_max_ms) * ELECTION_TIMEOUTS,
+            false => self.ctx.raft.timing().longest_election(),
         }
     }
 
