@@ -73,10 +73,8 @@ pub(crate) struct HostKernel {
     pub(crate) esp_target: watch::Sender<Option<Arc<EspTarget>>>,
     /// The obstacles that keep sandboxes from reaching the outside.
     pub(crate) obstacles: watch::Sender<Vec<Obstacle>>,
-    /// Held while the rules of other programs are checked.
-    pub(crate) firewalls_turn: tokio::sync::Mutex<()>,
-    /// The interfaces through which sandboxes' packets leave the host.
-    pub(crate) outbound_interfaces: Arc<Mutex<CachedReading<BTreeSet<String>>>>,
+    /// The interfaces through which sandboxes' packets leave the host. Locked while the rules of other programs are checked.
+    pub(crate) outbound_interfaces: Arc<tokio::sync::Mutex<CachedReading<BTreeSet<String>>>>,
     /// Held while the desired state is derived and submitted, so that the last submission has the newest state.
     pub(crate) last_submission: Mutex<LastSubmission>,
 }

@@ -61,10 +61,12 @@ pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) 
 /// Adds missing rules now, and sets what still keeps sandboxes from reaching the outside. One check runs at a time, because two
 /// would add the same rules.
 pub(crate) async fn check(kernel: &HostKernel) {
-    let _turn = kernel.firewalls_turn.lock().await;
-    let outbound = kernel.outbound_interfaces.clone();
-    let obstacles = tokio::task::spawn_blocking(move || add_missing_rules(&mut outbound.lock())).await;
-    let obstacles = obstacles.unwrap_or_else(|e| vec![Obstacle::Unreadable { error: e.to_string() }]);
+    let mut outbound = kernel.outbound_interfaces.clone().lock_owned().await;
+    // The lock is held until the result is published, so that an older result cannot replace a newer one.
+    let checked =
+        tokio::task::spawn_blocking(move || (add_missing_rules(&mut outbound), Some(outbound))).await;
+    let (obstacles, _lock) =
+        checked.unwrap_or_else(|e| (vec![Obstacle::Unreadable { error: e.to_string() }], None));
     let before = kernel.obstacles.send_replace(obstacles.clone());
     for news in obstacles.iter().filter(|obstacle| !before.contains(*obstacle)) {
         tracing::warn!("{news}");

@@ -98,7 +98,6 @@ async fn start_kernel(
         reconciler: Reconciler::start(ReconcileConfig::new(config.netns_dir())),
         facts: facts.map_err(WorkerError::Internal)?,
         obstacles: watch::Sender::default(),
-        firewalls_turn: tokio::sync::Mutex::default(),
         outbound_interfaces: Arc::default(),
         last_submission: Mutex::default(),
     })
