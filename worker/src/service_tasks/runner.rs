@@ -149,12 +149,19 @@ impl Runner {
             Some(known) => Some(known),
             None => last_container(&self.docker, task.id).await?,
         };
-        self.last = last.as_ref().map(|(_, details)| details.id.clone());
+        self.last = last.as_ref().map(|details| details.id.clone());
         let tasks = &self.host.task_board;
-        let outline = last.as_ref().and_then(|(_, details)| ContainerOutline::of_inspected(details));
+        let outline = last.as_ref().and_then(ContainerOutline::of_inspected);
         tasks.with(task.id, |known| known.inspected = outline);
-        let Some((mut found, details)) = last else { return Ok(None) };
-        found.lost_network = networks::lost(&self.host, task, &details);
+        let Some(details) = last else { return Ok(None) };
+        let last_check = details.state.health.log.last();
+        let mut found = Container {
+            id: details.id.clone(),
+            state: state(&details),
+            output: last_check.map(|check| last_lines(check.output.as_bytes(), true)).unwrap_or_default(),
+            ports: ports(&details),
+            lost_network: networks::lost(&self.host, task, &details),
+        };
         let is_new_end = tasks.with(task.id, |known| known.history.is_new_end(&found));
         if is_new_end && !matches!(found.state, ContainerState::Ended { exit_code: 0, .. }) {
             // If the output cannot be read, the failure is reported without it.
@@ -307,11 +314,10 @@ async fn free_container_name(docker: &DockerClient, task: TaskId, name: &str) ->
     Ok(())
 }
 
-/// The last container of a task, and the engine's description of it.
 async fn last_container(
     docker: &DockerClient,
     task: TaskId,
-) -> Result<Option<(Container, ContainerDetails)>, DockerError> {
+) -> Result<Option<ContainerDetails>, DockerError> {
     let Some(last) = containers_of(docker, task).await?.into_iter().find(|container| !is_previous(container))
     else {
         return Ok(None);
@@ -319,25 +325,10 @@ async fn last_container(
     inspect(docker, &last.id).await
 }
 
-async fn inspect(
-    docker: &DockerClient,
-    id: &str,
-) -> Result<Option<(Container, ContainerDetails)>, DockerError> {
+/// `None` for a container that is gone, or is being removed.
+async fn inspect(docker: &DockerClient, id: &str) -> Result<Option<ContainerDetails>, DockerError> {
     match docker.inspect_container(id).await {
-        Ok(found) => {
-            let checked =
-                found.state.health.log.last().map(|check| last_lines(check.output.as_bytes(), true));
-            let output = checked.unwrap_or_default();
-            let container = |state| Container {
-                id: found.id.clone(),
-                state,
-                output,
-                ports: ports(&found),
-                lost_network: None,
-            };
-            Ok(state(&found).map(container).map(|container| (container, found)))
-        }
-        // It was removed meanwhile.
+        Ok(found) => Ok((found.state.status != "removing").then_some(found)),
         Err(DockerError::Refused { status: 404, .. }) => Ok(None),
         Err(e) => Err(e),
     }
@@ -358,20 +349,15 @@ fn ports(found: &ContainerDetails) -> Vec<PublishedPort> {
     ports.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// `None` for a container that is being removed.
-fn state(found: &ContainerDetails) -> Option<ContainerState> {
+fn state(found: &ContainerDetails) -> ContainerState {
     let state = &found.state;
-    let ended = || ContainerState::Ended { exit_code: state.exit_code, error: state.error.clone() };
     match state.status.as_str() {
-        "removing" => None,
-        "created" if state.error.is_empty() => Some(ContainerState::Created),
-        "running" | "paused" | "restarting" => {
-            Some(ContainerState::Running(match state.health.status.as_str() {
-                "starting" => Health::Starting,
-                "unhealthy" => Health::Unhealthy,
-                _ => Health::Healthy,
-            }))
-        }
-        _ => Some(ended()),
+        "created" if state.error.is_empty() => ContainerState::Created,
+        "running" | "paused" | "restarting" => ContainerState::Running(match state.health.status.as_str() {
+            "starting" => Health::Starting,
+            "unhealthy" => Health::Unhealthy,
+            _ => Health::Healthy,
+        }),
+        _ => ContainerState::Ended { exit_code: state.exit_code, error: state.error.clone() },
     }
 }
