@@ -67,9 +67,13 @@ pub fn managers(rig: &Rig) -> Result<Vec<Row>> {
     Rig::dissolve(hosts)?;
     shares.sort_by(f64::total_cmp);
     let most = shares.last().copied().context("a manager")?;
-    let shown: Vec<String> = shares.iter().map(|share| short(*share)).collect();
-    let row = Row::new("processor time of three idle managers", format!("{} %", shown.join(" / ")));
+    let row = Row::new("processor time of three idle managers", percents(&shares));
     Ok(vec![row.at_most(most, GOAL_MANAGER, "% each")])
+}
+
+pub fn percents(shares: &[f64]) -> String {
+    let shown: Vec<String> = shares.iter().map(|share| short(*share)).collect();
+    format!("{} %", shown.join(" / "))
 }
 
 /// The share of a processor that each daemon needs, in percent.

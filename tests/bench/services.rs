@@ -6,7 +6,7 @@ use crate::interrupt;
 use crate::peers::http::ask;
 use crate::report::Row;
 use crate::rig::Rig;
-use crate::stats::{Sample, in_turn, short};
+use crate::stats::{Sample, in_turn};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -203,24 +203,19 @@ fn passed_on(ours: &Side<'_>) -> Result<Row> {
 
 pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
     let added = added_by_idle_services(rig, None)?;
-    let row = Row::new("… what 100 services add to it, all tasks on the first one", percents(&added));
+    let row = Row::new("… what 100 services add to it, all tasks on the first one", idle::percents(&added));
     Ok(vec![row.at_most(added.iter().copied().fold(0.0, f64::max), IDLE_GOAL, "% each")])
 }
 
 /// The first host also serves the network of a hundred containers here. That is a worker's job, so the goal is for the other managers.
 pub fn idle_on_network(rig: &Rig) -> Result<Vec<Row>> {
     let added = added_by_idle_services(rig, Some(NETWORK))?;
-    let row = Row::new("… the same with all services on one network", percents(&added));
+    let row = Row::new("… the same with all services on one network", idle::percents(&added));
     Ok(vec![row.at_most(
         added.iter().skip(1).copied().fold(0.0, f64::max),
         IDLE_GOAL,
         "% where no task runs",
     )])
-}
-
-fn percents(shares: &[f64]) -> String {
-    let shown: Vec<String> = shares.iter().map(|share| short(*share)).collect();
-    format!("{} %", shown.join(" / "))
 }
 
 /// Measures what a hundred services that run add to the processor time of each idle manager, in percent of a processor.
