@@ -297,9 +297,13 @@ impl<'a> Places<'a> {
         matches!(phase, Some(UpdatePhase::Paused | UpdatePhase::RollbackPaused))
     }
 
-    /// When the last task in this place has ended, or the service was changed.
+    /// When the last task in this place has ended or was lost with its node, or the service was changed.
     pub fn empty_since(&self, place: &Place) -> u64 {
-        let ended = self.tasks_in(place).iter().map(|task| task.status.since_ms).max();
+        let ended_ms = |task: &&Task| match self.state.node(&task.node) {
+            Some(node) if !task.status.state.is_final() && self.is_lost(task) => node.status.since_ms,
+            _ => task.status.since_ms,
+        };
+        let ended = self.tasks_in(place).iter().map(ended_ms).max();
         ended.unwrap_or_default().max(self.service.updated_ms)
     }
 

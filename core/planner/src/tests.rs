@@ -521,6 +521,20 @@ fn a_local_volume_ties_its_task_to_the_node() {
     assert_eq!(cluster.hosts(1), "h1");
 }
 
+/// Regression: the wait counted from the start of the lost task, so doctor also reported nodes that were only restarting.
+#[test]
+fn wait_for_a_node_begins_when_the_task_is_lost() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, constrained(replicated(1), "node.hostname == h2"));
+    cluster.settle();
+    cluster.now_ms += 300_000;
+    cluster.lose(2);
+    let lost_ms = cluster.now_ms;
+    cluster.settle();
+    let waiting = waiting(&cluster.state, &cluster.service(1), cluster.now_ms);
+    assert_eq!(waiting.iter().map(|task| task.since_ms).collect::<Vec<_>>(), [lost_ms]);
+}
+
 #[test]
 fn a_task_that_keeps_failing_is_tried_on_each_node_once() {
     let mut cluster = Cluster::new();
