@@ -124,6 +124,8 @@ pub struct TaskRow {
     /// The last output of the task's container before it failed.
     output: String,
     container: String,
+    /// How often its container has failed on this node since one last ran for five minutes.
+    failures: u32,
     #[serde(skip)]
     age_ms: u64,
 }
@@ -151,6 +153,21 @@ impl TaskRow {
             message: status.message,
             output: status.output,
             container: status.container,
+            failures: status.failures,
+        }
+    }
+
+    /// Says why the task does not run, or that it runs only after failures. Empty if nothing went wrong.
+    fn trouble(&self) -> String {
+        let message = match (self.message.as_str(), self.state.as_str(), self.failures) {
+            ("", "running", 1) => "started again after a failure".to_owned(),
+            ("", "running", failures @ 2..) => format!("started again after {failures} failures"),
+            (message, ..) => message.to_owned(),
+        };
+        if message.is_empty() || self.output.is_empty() {
+            message
+        } else {
+            format!("{message}: {}", self.output)
         }
     }
 }
@@ -165,19 +182,13 @@ impl Row for TaskRow {
     const HEADERS: &'static [&'static str] = &["ID", "NAME", "NODE", "STATE", "FOR", "MESSAGE"];
 
     fn cells(&self, full_ids: bool) -> Vec<String> {
-        let message = match (self.message.as_str(), self.output.as_str()) {
-            // Without a message nothing went wrong, so the output is not shown.
-            ("", _) => String::new(),
-            (message, "") => message.to_owned(),
-            (message, output) => format!("{message}: {output}"),
-        };
         vec![
             self.id(full_ids).to_owned(),
             self.name.clone(),
             self.node.clone(),
             self.state.clone(),
             duration(self.age_ms),
-            message,
+            self.trouble(),
         ]
     }
 
@@ -255,5 +266,25 @@ impl Row for FileRow {
 
     fn id(&self, full_ids: bool) -> &str {
         if full_ids { &self.id } else { short(&self.id) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn trouble(state: TaskState, message: &str, failures: u32) -> String {
+        let (state, message, output) = (state.into(), message.into(), "no licence".into());
+        let status = v1::TaskStatus { state, message, failures, output, ..Default::default() };
+        TaskRow::new(v1::Task { wanted: true, status: Some(status), ..Default::default() }, "h1", 0).trouble()
+    }
+
+    #[test]
+    fn running_task_shows_that_it_has_failed_before() {
+        assert_eq!(trouble(TaskState::Running, "", 0), "");
+        assert_eq!(trouble(TaskState::Running, "", 1), "started again after a failure: no licence");
+        assert_eq!(trouble(TaskState::Running, "", 3), "started again after 3 failures: no licence");
+        assert_eq!(trouble(TaskState::Starting, "unhealthy container", 3), "unhealthy container: no licence");
+        assert_eq!(trouble(TaskState::Complete, "", 3), "");
     }
 }
