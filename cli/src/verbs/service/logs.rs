@@ -112,7 +112,11 @@ fn print_line(channel: Channel, line: &[u8]) -> Result<bool, CliError> {
             out.write_all(line).and_then(|()| out.flush())
         }
         Channel::Stderr => std::io::stderr().write_all(line),
-        Channel::Server => return Err(CliError::Failed(String::from_utf8_lossy(line).into_owned())),
+        Channel::Server => {
+            // The socket uses Docker's words, which call this error a warning.
+            let message = String::from_utf8_lossy(line);
+            return Err(CliError::Failed(message.trim_start_matches("warning: ").to_owned()));
+        }
     };
     match written {
         Ok(()) => Ok(true),
