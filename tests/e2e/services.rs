@@ -144,7 +144,7 @@ fn disconnected_container_of_a_task_is_replaced() {
         all_run(h1, "web", 1)?;
         let first = container_of(h1, "web", "")?;
         let before = addresses(h1, &first)?;
-        h1.sh(&format!("/usr/bin/docker network disconnect back {first}"))?.ok()?;
+        swarm(h1, &format!("docker network disconnect back {first}"))?.ok()?;
         let second = container_of(h1, "web", &first)?;
         ensure!(addresses(h1, &second)? == before, "the task has other addresses");
         eventually("the service answers to its name", || {

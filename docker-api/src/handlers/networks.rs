@@ -201,7 +201,11 @@ pub async fn change_member(
     let Some(found) = find(&all, reference).ok().filter(|found| found.is_of_swarm()) else {
         return pass(api, asked, &asked.target).await;
     };
-    let engine_id = engine_id(api, found).await?;
+    let engine_id = match &found.engine_id {
+        // The containers of tasks are also on networks that are not attachable.
+        Some(id) if action == "disconnect" => id.clone(),
+        _ => engine_id(api, found).await?,
+    };
     pass(api, asked, &format!("{}/networks/{engine_id}/{action}", asked.version_prefix())).await
 }
 
