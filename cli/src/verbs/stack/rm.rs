@@ -6,11 +6,17 @@ use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::render::service::NAMESPACE;
 use crate::stdio::{ErrorReport, print, say};
+use crate::verbs::service::ps::hosts;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How often to say which containers are left.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// The most hosts that are named.
+const MAX_NAMED: usize = 3;
 /// How long to wait for the containers to end before the command fails.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -62,24 +68,36 @@ async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
 
 /// Waits until the containers of removed services have ended.
 async fn wait_for_tasks(client: &Client, services: &[&v1::Service]) -> Result<(), CliError> {
-    let (begun, mut has_announced) = (Instant::now(), false);
+    let (begun, mut next_report) = (Instant::now(), Duration::ZERO);
+    let hosts = hosts(client).await?;
     loop {
-        let tasks = call(client.control().list_tasks(v1::ListTasksRequest::default())).await?.tasks;
-        let left =
-            tasks.iter().filter(|task| services.iter().any(|service| service.id == task.service)).count();
-        if left == 0 {
+        let mut tasks = call(client.control().list_tasks(v1::ListTasksRequest::default())).await?.tasks;
+        tasks.retain(|task| services.iter().any(|service| service.id == task.service));
+        if tasks.is_empty() {
             return Ok(());
         }
+        let left = describe(&tasks, &hosts);
         if begun.elapsed() > STOP_TIMEOUT {
             let minutes = STOP_TIMEOUT.as_secs() / 60;
             return Err(CliError::Unavailable(format!(
-                "{left} containers have not ended within {minutes} min: their hosts may be down. They end when these return"
+                "{left} did not end within {minutes} min. Containers end when their host and its Docker engine are back; then run this command again"
             )));
         }
-        if !has_announced {
-            has_announced = true;
-            say(&format!("waiting for {left} container{} to end", if left == 1 { "" } else { "s" }));
+        if begun.elapsed() >= next_report {
+            next_report += REPORT_INTERVAL;
+            say(&format!("waiting for {left} to end"));
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// As in `3 containers on h1, h2`. `hosts`: the names of nodes by their ids.
+fn describe(tasks: &[v1::Task], hosts: &BTreeMap<String, String>) -> String {
+    let names: BTreeSet<&str> =
+        tasks.iter().map(|task| hosts.get(&task.node).unwrap_or(&task.node).as_str()).collect();
+    let places = match names.len() {
+        0..=MAX_NAMED => Vec::from_iter(names).join(", "),
+        count => format!("{count} hosts"),
+    };
+    format!("{} container{} on {places}", tasks.len(), if tasks.len() == 1 { "" } else { "s" })
 }
