@@ -15,6 +15,8 @@ pub const IN_SWARM_MODE: &str = "the Docker engine on this host is in its own sw
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EngineTrouble {
+    /// The engine hangs, or has stopped and left tasks behind.
+    NoAnswer,
     InSwarmMode {
         /// The engine is a manager of its swarm.
         is_manager: bool,
@@ -55,6 +57,14 @@ impl EngineTrouble {
             format!("Docker containers on {host} cannot join the cluster's network {network}.")
         };
         match self {
+            Self::NoAnswer => Finding {
+                what: format!("The Docker engine on {host} does not answer."),
+                breaks: format!(
+                    "No container starts or stops on {host}. Those of services move if another node can run them."
+                ),
+                cure: "Start the engine, or restart it if it hangs.".into(),
+                ..finding("docker-no-answer", "")
+            },
             Self::InSwarmMode { is_manager } => Finding {
                 what: format!(
                     "The Docker engine on {host} is in its own swarm mode, which uses the same ports as swarmd."
@@ -116,6 +126,10 @@ impl EngineTrouble {
 impl fmt::Display for EngineTrouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::NoAnswer => write!(
+                f,
+                "the Docker engine on this host does not answer: start it, or restart it if it hangs"
+            ),
             Self::InSwarmMode { is_manager } => write!(
                 f,
                 "{IN_SWARM_MODE}: `{}`. Until then its containers cannot join the cluster's networks",

@@ -31,19 +31,26 @@ const KEPT_AFTER_TASK: Duration = Duration::from_secs(15);
 /// The time for removing all networks from the engine when the host leaves the cluster.
 const WITHDRAW_WITHIN: Duration = Duration::from_secs(15);
 
-/// Serves the engine, and returns when it has ended.
+/// Serves the engine, and returns when it has ended, or a request to it has failed.
 pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, restarts: &Restarts) {
     let offered = watch::Sender::new(None);
     let ended = tokio::select! {
         ended = serve(host, engine, restarts, offered.subscribe()) => ended,
         () = offers::follow(&host.cluster, &offered) => Ok(()),
     };
+    let hangs = matches!(ended, Err(DockerError::Timeout(_)));
     match ended {
         // An engine that still runs is asked again after a pause.
         Err(e) if engine.listens() => tracing::debug!("a request to the Docker engine has failed: {e}"),
         _ => tracing::info!("the connection to the Docker engine has ended"),
     }
-    host.engine.set_troubles(Vec::new());
+    if host.engine.is_served() {
+        host.task_board.note_engine_ended();
+    }
+    if hangs {
+        host.task_board.note_no_engine();
+    }
+    host.engine.set_troubles(hangs.then_some(EngineTrouble::NoAnswer).into_iter().collect());
     host.engine.set_served(false);
     restarts.set_engine(None);
 }

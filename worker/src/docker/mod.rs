@@ -66,17 +66,13 @@ pub(crate) async fn run(host: Arc<WorkerContext>) {
                 (Some(engine), Some(Ok(()))) => {
                     let begun = Instant::now();
                     follow::follow(&host, &engine, &restarts).await;
-                    host.task_board.note_engine_ended();
                     if begun.elapsed() > RECHECK {
                         pause = RetryPause::default();
                     }
                     wait_while_it_runs(&engine, &mut pause).await;
                 }
                 (_, Some(Err(reason))) => host.engine.set_troubles(vec![EngineTrouble::NoPlugin { reason }]),
-                _ => {
-                    host.engine.set_troubles(Vec::new());
-                    host.task_board.note_no_engine();
-                }
+                _ => note_no_engine(&host),
             }
             tokio::time::sleep(SEARCH_PAUSE).await;
         }
@@ -86,6 +82,18 @@ pub(crate) async fn run(host: Arc<WorkerContext>) {
         () = host.engine.withdrawing.cancelled() => {}
         () = host.tasks.stop.cancelled() => {}
     }
+}
+
+/// A host need not have an engine. A missing one is a trouble only if it has left tasks behind.
+fn note_no_engine(host: &WorkerContext) {
+    host.task_board.note_no_engine();
+    let has_tasks = || {
+        host.cluster
+            .assignments
+            .read(|assigned| assigned.tasks.values().any(|task| !task.status.state.is_final()))
+    };
+    let is_missed = host.task_board.has_no_engine() && has_tasks();
+    host.engine.set_troubles(is_missed.then_some(EngineTrouble::NoAnswer).into_iter().collect());
 }
 
 /// Waits before an engine that has refused a request is asked again. An engine that was started again is served at once.

@@ -164,12 +164,17 @@ impl TaskBoard {
             let engine = known.as_mut().and_then(Option::as_mut);
             engine.is_some_and(|engine| !std::mem::replace(&mut engine.is_away, true))
         });
-        if self.engine_seen.lock().elapsed() >= ENGINE_GRACE && *self.engine.borrow() != Some(None) {
+        if self.engine_seen.lock().elapsed() >= ENGINE_GRACE && !self.has_no_engine() {
             self.set_no_engine();
         }
     }
 
-    /// Notes that the engine has just ended.
+    /// True if this node has reported that it has no engine for tasks.
+    pub(crate) fn has_no_engine(&self) -> bool {
+        *self.engine.borrow() == Some(None)
+    }
+
+    /// Notes that the engine has just ended, or has just stopped answering.
     pub(crate) fn note_engine_ended(&self) {
         *self.engine_seen.lock() = Instant::now();
     }
