@@ -193,7 +193,7 @@ impl<'a> Candidates<'a> {
         let nodes = tasks.iter().filter_map(|id| self.state.node(&self.state.task(id)?.node));
         nodes.into_iter().any(|node| {
             let is_open = node.status.state == NodeState::Ready && node.availability == Availability::Active;
-            is_open && cannot_stay(&self.service.spec, node).is_none()
+            is_open && node.engine.is_some() && cannot_stay(&self.service.spec, node).is_none()
         })
     }
 
@@ -214,13 +214,14 @@ impl<'a> Candidates<'a> {
         if let Some(obstacle) = cannot_stay(spec, node) {
             return Some(obstacle);
         }
+        let Some(engine) = &node.engine else { return Some(Obstacle::NoEngine) };
         if node.status.state != NodeState::Ready {
             return Some(Obstacle::State(node.status.state));
         }
         if node.availability != Availability::Active {
             return Some(Obstacle::Availability(node.availability));
         }
-        if node.engine.as_ref().is_some_and(|engine| engine.is_away) {
+        if engine.is_away {
             return Some(Obstacle::EngineAway);
         }
         let own = self.own.get(&node.id).copied().unwrap_or_default();

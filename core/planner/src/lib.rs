@@ -12,6 +12,7 @@
 extern crate alloc;
 
 mod choose;
+mod lost;
 mod obstacle;
 mod outcome;
 mod slots;
@@ -20,6 +21,7 @@ mod trial;
 use alloc::string::String;
 use alloc::vec::Vec;
 use choose::Candidates;
+pub use lost::is_task_lost;
 use slots::{Place, Places, Step};
 use swarm_model::{Id, NodeId, Revision, Service, ServiceMode, TaskId, TaskState};
 use swarm_state::{MAX_TASKS_PER_COMMAND, NewTask, State, Verdict, endpoints_of_task};
@@ -130,9 +132,11 @@ fn new_task(
     })
 }
 
-/// How many of the service's tasks are running and have not been told to stop.
-pub fn count_running(state: &State, service: &Service) -> usize {
-    state.tasks_of(&service.id).filter(|task| task.wanted && task.status.state == TaskState::Running).count()
+/// How many of the service's tasks are running, except those that have been told to stop, or are lost with their node.
+pub fn count_running(state: &State, service: &Service, now_ms: u64) -> usize {
+    let running =
+        state.tasks_of(&service.id).filter(|task| task.wanted && task.status.state == TaskState::Running);
+    running.filter(|task| !is_task_lost(state, task, now_ms)).count()
 }
 
 /// How many tasks the service should have.

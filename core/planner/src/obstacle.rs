@@ -34,7 +34,7 @@ impl Obstacle {
             Self::State(state) => is(state.as_str()),
             Self::Availability(Availability::Pause) => is("paused"),
             Self::Availability(_) => is("drained"),
-            Self::NoEngine => ("takes no tasks".to_string(), "take no tasks".to_string()),
+            Self::NoEngine => has("no Docker engine that takes tasks"),
             Self::EngineAway => has("a Docker engine that does not answer"),
             Self::HostRights => (
                 "refuses tasks with rights on the host".to_string(),
@@ -86,7 +86,8 @@ pub fn cannot_stay(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     if node.availability == Availability::Drain {
         return Some(Obstacle::Availability(node.availability));
     }
-    let Some(engine) = &node.engine else { return Some(Obstacle::NoEngine) };
+    // A node without an engine counts as lost. Its tasks may stay until it is known what the next engine can run.
+    let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {
         return Some(Obstacle::HostRights);
     }

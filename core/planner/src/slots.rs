@@ -1,5 +1,6 @@
 //! Decides which tasks a service should have, and the next step for each slot or node.
 
+use crate::lost::{awaited_until, is_node_lost, is_task_lost};
 use crate::obstacle::cannot_stay;
 use crate::outcome::{Outcome, outcome};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,10 @@ pub struct Place {
 impl Place {
     fn of(task: &Task) -> Self {
         Self { slot: task.slot, node: (task.slot == 0).then_some(task.node) }
+    }
+
+    fn on(node: &Node) -> Self {
+        Self { slot: 0, node: Some(node.id) }
     }
 }
 
@@ -45,8 +50,6 @@ pub struct LocalVolume<'a> {
     pub name: &'a str,
 }
 
-/// How long tasks stay on a Down node whose daemon has announced a restart.
-const ANNOUNCED_STOP_MS: u64 = 2 * 60_000;
 /// After this many failures of a task, another node is tried.
 pub const MANY_FAILURES: u32 = 5;
 
@@ -118,17 +121,30 @@ impl<'a> Places<'a> {
                 slots.filter(|place| !self.is_done(place)).take(concurrent as usize).collect()
             }
             ServiceMode::Global | ServiceMode::GlobalJob => {
-                let place = |node: &Node| Place { slot: 0, node: Some(node.id) };
-                let suitable = |node: &&Node| {
-                    // A paused node keeps its task and gets no new one.
-                    let takes_new = node.availability == Availability::Active;
-                    node.status.state != NodeState::Disconnected
-                        && cannot_stay(&self.service.spec, node).is_none()
-                        && (takes_new || self.tasks_in(&place(node)).iter().any(|task| task.is_live()))
-                };
-                self.state.nodes().filter(suitable).map(place).collect()
+                let nodes = self.state.nodes().filter(|node| self.wants_task_on(node));
+                nodes.map(Place::on).collect()
             }
         }
+    }
+
+    /// True if a service with a task on every node should have one on this node now.
+    fn wants_task_on(&self, node: &Node) -> bool {
+        let here = self.tasks_in(&Place::on(node));
+        if !self.suits(node) {
+            false
+        } else if is_node_lost(node, self.now_ms) {
+            // An update does not wait for a lost node. A job waits for a run that has begun there.
+            let is_current = |task: &&Task| task.wanted && task.version == self.service.version;
+            self.service.spec.mode.is_job() && here.iter().any(is_current)
+        } else {
+            // A paused node keeps its task and gets no new one.
+            node.availability == Availability::Active || here.iter().any(|task| task.is_live())
+        }
+    }
+
+    /// True if the node may keep a task of the service, whether it is lost or not.
+    fn suits(&self, node: &Node) -> bool {
+        node.status.state != NodeState::Disconnected && cannot_stay(&self.service.spec, node).is_none()
     }
 
     pub fn tasks_in(&self, place: &Place) -> &[&'a Task] {
@@ -166,7 +182,13 @@ impl<'a> Places<'a> {
         let wanted: BTreeSet<&Place> = self.wanted.iter().collect();
         // For a job, `wanted` lists only the next places. Tasks that have already started continue.
         let continues = |task: &Task| self.service.spec.mode.is_job() && task.version == self.service.version;
-        let unwanted = self.tasks.iter().filter(|(place, _)| !wanted.contains(place));
+        // A service with a task on every node keeps that of a lost node for its return.
+        let awaits_return = |place: &Place| {
+            let node = place.node.and_then(|node| self.state.node(&node));
+            node.is_some_and(|node| is_node_lost(node, self.now_ms) && self.suits(node))
+        };
+        let unwanted =
+            self.tasks.iter().filter(|(place, _)| !wanted.contains(place) && !awaits_return(place));
         let tasks = unwanted.flat_map(|(_, here)| here).filter(|task| task.is_live() && !continues(task));
         tasks.map(|task| task.id).collect()
     }
@@ -241,17 +263,8 @@ impl<'a> Places<'a> {
         !self.is_lost(task) && node.is_some_and(|node| cannot_stay(&self.service.spec, node).is_none())
     }
 
-    /// True if its node is down. A service with a task on every node waits for the node to come back.
     fn is_lost(&self, task: &Task) -> bool {
-        let is_down = |node: &Node| {
-            let is_back_soon = node.announced_stop && self.now_ms < self.awaited_until(node);
-            node.status.state == NodeState::Down && !is_back_soon
-        };
-        task.slot != 0 && self.state.node(&task.node).is_none_or(is_down)
-    }
-
-    fn awaited_until(&self, node: &Node) -> u64 {
-        node.status.since_ms.saturating_add(ANNOUNCED_STOP_MS)
+        is_task_lost(self.state, task, self.now_ms)
     }
 
     /// When the next wait ends: for a restarting daemon, or for the delay of an update.
@@ -259,8 +272,7 @@ impl<'a> Places<'a> {
         let tasks =
             || self.wanted.iter().flat_map(|place| self.tasks_in(place)).filter(|task| task.is_live());
         let nodes = tasks().filter_map(|task| self.state.node(&task.node));
-        let awaited = nodes.filter(|node| node.announced_stop && node.status.state == NodeState::Down);
-        let awaited = awaited.map(|node| self.awaited_until(node));
+        let awaited = nodes.filter_map(awaited_until);
         let settled = tasks().filter(|_| self.service.is_in_update()).map(|task| self.settled_at(task));
         awaited.chain(settled).filter(|due| *due > self.now_ms).min()
     }
@@ -300,7 +312,9 @@ impl<'a> Places<'a> {
     /// When the last task in this place has ended or was lost with its node, or the service was changed.
     pub fn empty_since(&self, place: &Place) -> u64 {
         let ended_ms = |task: &&Task| match self.state.node(&task.node) {
-            Some(node) if !task.status.state.is_final() && self.is_lost(task) => node.status.since_ms,
+            Some(node) if !task.status.state.is_final() && node.status.state == NodeState::Down => {
+                node.status.since_ms
+            }
             _ => task.status.since_ms,
         };
         let ended = self.tasks_in(place).iter().map(ended_ms).max();
@@ -356,10 +370,9 @@ impl<'a> Places<'a> {
         !task.wanted && self.is_open(task)
     }
 
-    /// True if the task has not ended, and is worth waiting for. A node without an engine cannot stop a task, or report that it has stopped.
+    /// True if the task has not ended, and is worth waiting for.
     fn is_open(&self, task: &Task) -> bool {
-        let has_engine = || self.state.node(&task.node).is_some_and(|node| node.engine.is_some());
-        !task.status.state.is_final() && !self.is_lost(task) && (task.wanted || has_engine())
+        !task.status.state.is_final() && !self.is_lost(task)
     }
 }
 

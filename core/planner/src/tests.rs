@@ -486,10 +486,55 @@ fn task_of_a_lost_engine_waits_with_a_reason_and_then_moves() {
     cluster.lose_engine(2);
     cluster.settle();
     let reasons = cluster.reasons(1);
-    assert!(matches!(reasons.as_slice(), [reason] if reason.contains("h2 takes no tasks")), "{reasons:?}");
+    assert!(
+        matches!(reasons.as_slice(), [reason] if reason.contains("h2 has no Docker engine")),
+        "{reasons:?}"
+    );
     cluster.set_availability(4, Availability::Active);
     cluster.settle();
     assert_eq!(cluster.live(1).len(), 4);
+}
+
+/// Regression: these tasks were stopped. So containers that had survived were replaced, and a job ran twice.
+#[test]
+fn tasks_that_cannot_move_stay_with_their_lost_engine() {
+    let job = ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 };
+    for mode in [ServiceMode::Replicated { replicas: 1 }, ServiceMode::Global, job, ServiceMode::GlobalJob] {
+        let mut cluster = Cluster::new();
+        cluster.create(1, constrained(spec("pinned", mode), "node.hostname == h2"));
+        cluster.settle();
+        let before = cluster.live(1);
+        let running = |cluster: &Cluster| count_running(&cluster.state, &cluster.service(1), cluster.now_ms);
+        cluster.lose_engine(2);
+        cluster.settle();
+        assert_eq!((cluster.live(1), running(&cluster)), (before.clone(), 0), "{mode:?}");
+        cluster.connect(2);
+        cluster.settle();
+        assert_eq!((cluster.live(1), running(&cluster)), (before, 1), "{mode:?}");
+    }
+}
+
+/// Regression: the update waited for the node, and failed after ten minutes.
+#[test]
+fn global_service_is_updated_on_a_lost_node_when_it_returns() {
+    for lose in [Cluster::lose, Cluster::lose_engine] {
+        let mut cluster = Cluster::new();
+        cluster.create(1, spec("agent", ServiceMode::Global));
+        cluster.settle();
+        lose(&mut cluster, 2);
+        cluster.update(1, |spec| spec.template = "new".into());
+        cluster.settle();
+        let service = cluster.service(1);
+        let outdated = |cluster: &Cluster| {
+            let tasks = cluster.live(1).into_iter().filter(|task| task.version != service.version);
+            tasks.map(|task| task.node).collect::<Vec<_>>()
+        };
+        assert_eq!(service.update.as_ref().unwrap().phase, swarm_model::UpdatePhase::Completed);
+        assert_eq!(outdated(&cluster), [id(2)]);
+        cluster.connect(2);
+        cluster.settle();
+        assert_eq!((outdated(&cluster), cluster.hosts(1).as_str()), (vec![], "h0 h1 h2 h3 h4"));
+    }
 }
 
 #[test]
@@ -601,6 +646,7 @@ enum Happening {
     Scale(u64, u32),
     Change(u64, u8),
     Lose(u64),
+    LoseEngine(u64),
     Return(u64),
     Availability(u64, bool),
     Remove(u64),
@@ -613,6 +659,7 @@ fn happening() -> impl Strategy<Value = Happening> {
         (1..4u64, 0..9u32).prop_map(|(n, replicas)| Happening::Scale(n, replicas)),
         (1..4u64, 0..3u8).prop_map(|(n, template)| Happening::Change(n, template)),
         (1..NODES).prop_map(Happening::Lose),
+        (1..NODES).prop_map(Happening::LoseEngine),
         (1..NODES).prop_map(Happening::Return),
         (0..NODES, any::<bool>()).prop_map(|(n, drains)| Happening::Availability(n, drains)),
         (1..4u64).prop_map(Happening::Remove),
@@ -647,6 +694,7 @@ proptest! {
                 }
                 Happening::Change(..) => {}
                 Happening::Lose(n) => cluster.lose(n),
+                Happening::LoseEngine(n) => cluster.lose_engine(n),
                 Happening::Return(n) => cluster.connect(n),
                 Happening::Availability(n, drains) => {
                     let availability = if drains { Availability::Drain } else { Availability::Active };

@@ -49,7 +49,7 @@ pub fn figures(ctx: &ManagerContext) -> Figures {
             }
         }
         let services = state.services().map(|service| {
-            let containers = [count_running(state, service), count_wanted(state, service, now_ms)];
+            let containers = [count_running(state, service, now_ms), count_wanted(state, service, now_ms)];
             (service.spec.name.to_string(), containers)
         });
         (state.networks().len(), state.endpoints().len(), services.collect())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use swarm_health::{ServiceFacts, ServiceTrouble};
 use swarm_model::{Service, ServiceMode, Task, TaskState, TaskStatus};
-use swarm_planner::{count_running, count_wanted, waiting};
+use swarm_planner::{count_running, count_wanted, is_task_lost, waiting};
 use swarm_services::RESET_FAILURES_AFTER;
 use swarm_state::State;
 
@@ -19,7 +19,7 @@ pub fn ill_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
         troubles.map(|trouble| ServiceFacts {
             name: service.spec.name.to_string(),
             wanted: count_wanted(state, service, now_ms),
-            running: count_running(state, service),
+            running: count_running(state, service, now_ms),
             trouble,
         })
     });
@@ -70,8 +70,10 @@ fn keeps_failing(status: &TaskStatus, earlier_failures: u32, now_ms: u64) -> boo
 }
 
 fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
-    let placed =
-        state.tasks_of(&service.id).filter(|task| task.is_live() || task.has_finished(service.version));
+    let is_placed = |task: &&Task| {
+        (task.is_live() && !is_task_lost(state, task, now_ms)) || task.has_finished(service.version)
+    };
+    let placed = state.tasks_of(&service.id).filter(is_placed);
     let is_complete = match service.spec.mode {
         ServiceMode::Replicated { replicas } => placed.count() >= replicas as usize,
         ServiceMode::ReplicatedJob { completions, .. } => placed.count() >= completions as usize,

@@ -8,7 +8,7 @@ use crate::services::{ManagerContext, request_id};
 use std::sync::Arc;
 use swarm_identity::random;
 use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec, TaskState, UpdateOrder};
-use swarm_planner::count_wanted;
+use swarm_planner::{count_running, count_wanted};
 use swarm_proto::v1;
 use swarm_services::{DocumentError, FoundNetwork, is_built_in_network, read_service, whole_document};
 use swarm_state::{Command, CreateService, Reply, ServiceChange, State, UpdateService, Verb};
@@ -143,13 +143,9 @@ pub fn list(
 
 fn to_message(state: &State, service: &Service) -> v1::Service {
     let spec = &service.spec;
-    // Running tasks count in any version, others only in the current one.
-    let count = |task_state: TaskState| {
-        let tasks = state.tasks_of(&service.id).filter(|task| task.status.state == task_state && task.wanted);
-        count_u32(
-            tasks.filter(|task| task_state == TaskState::Running || task.version == service.version).count(),
-        )
-    };
+    let completed = state.tasks_of(&service.id).filter(|task| {
+        task.wanted && task.status.state == TaskState::Complete && task.version == service.version
+    });
     let document = |spec: &Arc<ServiceSpec>| whole_document(spec);
     let address = |network| {
         let address = state.virtual_address(&network, &spec.name)?;
@@ -167,8 +163,8 @@ fn to_message(state: &State, service: &Service) -> v1::Service {
         ports: service.ports.iter().map(Into::into).collect(),
         addresses: spec.networks.iter().filter_map(|one| address(one.network)).collect(),
         wanted: count_u32(count_wanted(state, service, now_ms())),
-        running: count(TaskState::Running),
-        completed: count(TaskState::Complete),
+        running: count_u32(count_running(state, service, now_ms())),
+        completed: count_u32(completed.count()),
         update: service.update.as_ref().map(|update| v1::ServiceUpdate {
             phase: update.phase.to_string(),
             message: update.message.clone(),

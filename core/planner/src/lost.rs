@@ -1,0 +1,27 @@
+//! Says which nodes are lost: they cannot start a container, stop one, or report on one.
+//!
+//! The tasks of a lost node are replaced if another node can run them. Otherwise they stay, because their containers may still run, or may
+//! have done their work.
+
+use swarm_model::{Node, NodeState, Task};
+use swarm_state::State;
+
+/// How long tasks stay on a Down node whose daemon has announced a restart.
+const ANNOUNCED_STOP_MS: u64 = 2 * 60_000;
+
+/// True if the node is down, or has no engine. A daemon that is restarting gets some time first.
+pub fn is_node_lost(node: &Node, now_ms: u64) -> bool {
+    let is_back_soon = awaited_until(node).is_some_and(|until| now_ms < until);
+    node.engine.is_none() || (node.status.state == NodeState::Down && !is_back_soon)
+}
+
+/// True if the task's node is lost, or has been removed.
+pub fn is_task_lost(state: &State, task: &Task, now_ms: u64) -> bool {
+    state.node(&task.node).is_none_or(|node| is_node_lost(node, now_ms))
+}
+
+/// When the wait for a restarting daemon ends. `None` if the node is not restarting.
+pub fn awaited_until(node: &Node) -> Option<u64> {
+    let is_restarting = node.announced_stop && node.status.state == NodeState::Down;
+    is_restarting.then(|| node.status.since_ms.saturating_add(ANNOUNCED_STOP_MS))
+}
