@@ -41,6 +41,8 @@ pub struct EngineInfo {
     /// `KEY=VALUE`, from the engine's configuration.
     #[serde(deserialize_with = "null_as_default")]
     pub labels: Vec<String>,
+    /// True if containers keep running while the engine is stopped.
+    pub live_restore_enabled: bool,
 }
 
 impl EngineInfo {

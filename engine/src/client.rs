@@ -37,6 +37,7 @@ pub struct DockerClient {
     version: Version,
     /// The engine's oldest and newest version.
     offered: (Version, Version),
+    engine_run: Arc<str>,
 }
 
 impl DockerClient {
@@ -49,7 +50,12 @@ impl DockerClient {
         let version = choose_version(&offered)?;
         let [oldest, newest] =
             [&offered.oldest, &offered.newest].map(|text| parse_version(text).unwrap_or_default());
-        Ok(Self { transport, version, offered: (oldest, newest) })
+        Ok(Self { transport, version, offered: (oldest, newest), engine_run: engine.run.as_str().into() })
+    }
+
+    /// See [`EngineProcess::run`].
+    pub fn engine_run(&self) -> &str {
+        &self.engine_run
     }
 
     /// A client that uses this version of the API, or the nearest one that the engine has.

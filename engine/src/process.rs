@@ -9,12 +9,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use swarm_netns::{NetNs, NsId};
+use swarm_netns::{NetNs, NsId, Process, ProcessId};
 
 /// A running engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineProcess {
     pub socket: PathBuf,
+    /// Differs for each start of an engine on this host, also across reboots.
+    pub run: String,
     /// The engine's descriptor of the listening socket, as `/proc/PID/fd/N`.
     descriptor: PathBuf,
     /// The target of that path: `socket:[INODE]`.
@@ -60,7 +62,8 @@ impl EngineSearch {
             };
             let is_here = || NetNs::of_pid(pid).is_ok_and(|netns| netns.id() == own);
             let found = is_engine(pid) && sees_socket(pid, &path) && is_here();
-            found.then(|| EngineProcess { socket: path.clone(), descriptor, listener })
+            let run = found.then(|| run_id(pid))??;
+            Some(EngineProcess { socket: path.clone(), run, descriptor, listener })
         })
     }
 }
@@ -81,6 +84,13 @@ fn listeners(table: &str, path: &Path) -> BTreeSet<PathBuf> {
         is_match.then(|| format!("socket:[{inode}]").into())
     };
     table.lines().filter_map(listener).collect()
+}
+
+/// `None` if the process has ended.
+fn run_id(pid: i32) -> Option<String> {
+    let ProcessId { start_ticks, .. } = Process::open(pid).ok()?.id();
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    Some(format!("{}/{start_ticks}", boot.trim()))
 }
 
 fn running() -> BTreeSet<i32> {

@@ -57,6 +57,7 @@ mod repair;
 mod roles;
 mod runtimes;
 mod secrets;
+mod service_engines;
 mod service_files;
 mod service_updates;
 mod services;

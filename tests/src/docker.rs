@@ -69,6 +69,21 @@ impl<'h> Engine<'h> {
         self.end(Signal::SIGKILL)
     }
 
+    /// Suspends the engine with SIGSTOP, until `thaw`.
+    pub fn freeze(&self) -> Result<()> {
+        let daemon = self.daemon.lock();
+        let (_, pid) = daemon.as_ref().context("no engine runs here")?;
+        Ok(kill(Pid::from_raw(*pid), Signal::SIGSTOP)?)
+    }
+
+    /// Resumes the engine. `nsenter` suspends itself when its child is suspended, so both get SIGCONT.
+    pub fn thaw(&self) -> Result<()> {
+        let daemon = self.daemon.lock();
+        let (nsenter, pid) = daemon.as_ref().context("no engine runs here")?;
+        kill(Pid::from_raw(*pid), Signal::SIGCONT)?;
+        Ok(kill(Pid::from_raw(i32::try_from(nsenter.id())?), Signal::SIGCONT)?)
+    }
+
     fn end(&self, signal: Signal) -> Result<()> {
         let (mut child, pid) = self.daemon.lock().take().context("no engine runs here")?;
         kill(Pid::from_raw(pid), signal)?;

@@ -13,6 +13,9 @@ use swarm_model::{AssignedTask, FileKind, NodeId, Platform};
 /// The paths at which programs expect the engine's socket.
 const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 
+/// The label that holds [`Host::engine_run`].
+pub const ENGINE_RUN_LABEL: &str = "swarm.engine-run";
+
 /// The names that placeholders can use, besides the labels of the service.
 const PLACEHOLDERS: [&str; 9] = [
     ".Service.ID",
@@ -35,6 +38,8 @@ pub struct Host {
     /// The socket at which the cluster answers Docker's clients. A container that mounts the engine's socket gets this one, because it would
     /// see only one node otherwise. Empty: there is none.
     pub docker_socket: String,
+    /// Changes with each start of the engine. It shows later whether a container has ended with the engine that started it.
+    pub engine_run: String,
 }
 
 /// One of the engine's networks, with the addresses that the task has there.
@@ -208,6 +213,7 @@ fn container_config(
         ]
         .map(|(label, value)| (format!("com.docker.swarm.{label}"), value)),
     );
+    labels.insert(ENGINE_RUN_LABEL.to_owned(), host.engine_run.clone());
     let fields = [
         ("Image", spec.image.as_str().into()),
         ("Labels", json!(labels)),
@@ -388,6 +394,7 @@ mod tests {
             hostname: "h1".into(),
             platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
             docker_socket: "/run/swarmd/docker.sock".into(),
+            engine_run: "7".into(),
         }
     }
 
@@ -400,6 +407,7 @@ mod tests {
         let Value::Object(mut body) = request.body else { panic!("no object") };
         let labels = body.remove("Labels").unwrap();
         assert_eq!(labels["com.docker.swarm.service.name"], "web");
+        assert_eq!(labels[ENGINE_RUN_LABEL], "7");
         assert_eq!(
             Value::Object(body),
             json!({ "Image": "busybox", "Env": [], "HostConfig": { "Mounts": [], "NetworkMode": "bridge" } })

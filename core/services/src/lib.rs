@@ -21,8 +21,8 @@ mod testing;
 mod work;
 
 pub use container::{
-    ContainerFile, ContainerNetwork, ContainerRequest, Host, RequestError, container_request, fill_in,
-    is_built_in_network, task_name,
+    ContainerFile, ContainerNetwork, ContainerRequest, ENGINE_RUN_LABEL, Host, RequestError,
+    container_request, fill_in, is_built_in_network, task_name,
 };
 pub use document::{DocumentError, FoundNetwork, name_in, read_service, whole_document};
 pub use expand::ExpandError;
@@ -30,4 +30,4 @@ pub use files::{FileError, FileSpec, read_file};
 pub use output::last_lines;
 pub use restart::{AfterExit, Attempts, after_exit};
 pub use template::{ContainerSpec, RestartCondition, RestartPolicy, TaskTemplate, TemplateError};
-pub use work::{Action, Container, ContainerState, Health, RESET_FAILURES_AFTER, TaskHistory};
+pub use work::{Action, Container, ContainerState, Health, RESET_FAILURES_AFTER, TaskHistory, refuse_task};

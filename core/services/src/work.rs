@@ -150,7 +150,8 @@ impl TaskHistory {
             since_ms: task.status.since_ms,
         };
         if task.status.state.is_final() {
-            return (Action::Wait, task.status.clone());
+            // The engine may have completed a start that was cancelled.
+            return (stop_if_running(container), task.status.clone());
         }
         if let Some(end) = &self.end {
             return (Action::Wait, end.clone());
@@ -266,6 +267,26 @@ impl TaskHistory {
     }
 }
 
+/// The next action, and the status to report, on a node that takes no tasks. It ends those that it has, whatever the managers want.
+pub fn refuse_task(task: &AssignedTask, container: Option<&Container>) -> (Action, TaskStatus) {
+    let (action, status) = (stop_if_running(container), task.status.clone());
+    if status.state.is_final() {
+        return (action, status);
+    }
+    let state = if action == Action::Stop { status.state } else { TaskState::Shutdown };
+    (
+        action,
+        TaskStatus { state, message: "its node takes no tasks".to_string(), ports: Vec::new(), ..status },
+    )
+}
+
+fn stop_if_running(container: Option<&Container>) -> Action {
+    match container.map(|container| &container.state) {
+        Some(ContainerState::Running(_)) => Action::Stop,
+        _ => Action::Wait,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -304,6 +325,32 @@ mod tests {
         history.note_start(SECOND * 8);
         let (action, status) = history.next(&task, &policy, Some(&ended("b", 3)), SECOND * 9);
         assert_eq!((action, status.failures), (Action::WaitUntil(SECOND * 19), 2));
+    }
+
+    #[test]
+    fn container_of_an_ended_task_is_stopped() {
+        let status = TaskStatus { state: TaskState::Shutdown, ..task().status };
+        let task = AssignedTask { wanted: false, status: status.clone(), ..task() };
+        let next = |container| {
+            TaskHistory::default().next(&task, &RestartPolicy::default(), Some(&container), SECOND)
+        };
+        assert_eq!(
+            next(container("a", ContainerState::Running(Health::Healthy))),
+            (Action::Stop, status.clone())
+        );
+        assert_eq!(next(ended("a", 137)), (Action::Wait, status));
+    }
+
+    #[test]
+    fn node_that_takes_no_tasks_stops_them_and_starts_none() {
+        let next = |container: Option<Container>| {
+            let (action, status) = refuse_task(&task(), container.as_ref());
+            (action, status.state)
+        };
+        let running = container("a", ContainerState::Running(Health::Healthy));
+        assert_eq!(next(Some(running)), (Action::Stop, task().status.state));
+        assert_eq!(next(Some(ended("a", 137))), (Action::Wait, TaskState::Shutdown));
+        assert_eq!(next(None), (Action::Wait, TaskState::Shutdown));
     }
 
     #[test]

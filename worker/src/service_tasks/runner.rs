@@ -15,8 +15,8 @@ use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, EndpointId, NO_IMAGE, Platform, PublishedPort, TaskId, TaskStatus};
 use swarm_services::{
-    Action, Container, ContainerRequest, ContainerState, Health, Host, RestartPolicy, TaskTemplate,
-    container_request, last_lines,
+    Action, Container, ContainerRequest, ContainerState, ENGINE_RUN_LABEL, Health, Host, RestartPolicy,
+    TaskTemplate, container_request, last_lines, refuse_task,
 };
 use tokio::sync::{Notify, watch};
 
@@ -100,8 +100,10 @@ impl Runner {
         let found = self.current_container(task).await?;
         let policy = restart_policy(task);
         let now = tasks.now();
-        let (action, status) =
-            tasks.with(task.id, |known| known.history.next(task, &policy, found.as_ref(), now));
+        let (action, status) = match tasks.takes_tasks {
+            true => tasks.with(task.id, |known| known.history.next(task, &policy, found.as_ref(), now)),
+            false => refuse_task(task, found.as_ref()),
+        };
         tasks.set_status(task.id, status.clone());
         match (action, found) {
             (Action::WaitUntil(at), _) => Ok(at.saturating_sub(now)),
@@ -163,6 +165,13 @@ impl Runner {
             lost_network: networks::lost(&self.host, task, &details),
         };
         let is_new_end = tasks.with(task.id, |known| known.history.is_new_end(&found));
+        // Most programs exit with 0 when they are told to stop. That does not mean that their work is done.
+        if let ContainerState::Ended { exit_code: 0, error } = &mut found.state
+            && is_new_end
+            && has_ended_with_engine(&self.docker, &details).await?
+        {
+            *error = "its container was stopped with the Docker engine".to_owned();
+        }
         if is_new_end && !matches!(found.state, ContainerState::Ended { exit_code: 0, .. }) {
             // If the output cannot be read, the failure is reported without it.
             found.output =
@@ -187,6 +196,15 @@ async fn report_progress(host: &WorkerContext, task: TaskId, status: TaskStatus)
         host.task_board.set_status(task, TaskStatus { message, ..status.clone() });
     }
     std::future::pending().await
+}
+
+/// True if an earlier run of the engine has started the container, and the engine stops its containers when it stops.
+async fn has_ended_with_engine(
+    docker: &DockerClient,
+    container: &ContainerDetails,
+) -> Result<bool, DockerError> {
+    let started_by = container.config.labels.get(ENGINE_RUN_LABEL);
+    Ok(started_by.is_some_and(|run| run != docker.engine_run()) && !docker.info().await?.live_restore_enabled)
 }
 
 async fn read_output_tail(
@@ -223,7 +241,7 @@ async fn start(
     if host.task_board.refuses(&task.template) {
         return Err(StartError::Refused("this node refuses tasks with rights on the host".to_owned()));
     }
-    let here = this_host(host);
+    let here = this_host(host, docker);
     let files = files::provide(host, task, &here).await?;
     let request =
         container_request(task, &here, &networks, &files).map_err(|e| StartError::Refused(e.to_string()))?;
@@ -255,7 +273,7 @@ async fn start_container(
     Ok(container)
 }
 
-fn this_host(host: &WorkerContext) -> Host {
+fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
     let engine = host.task_board.engine.borrow().clone().flatten();
     let platform = engine.map(|engine| engine.platform);
     Host {
@@ -268,6 +286,7 @@ fn this_host(host: &WorkerContext) -> Host {
             .as_ref()
             .map(|socket| socket.display().to_string())
             .unwrap_or_default(),
+        engine_run: docker.engine_run().to_owned(),
     }
 }
 
@@ -302,8 +321,13 @@ fn is_previous(container: &ContainerSummary) -> bool {
 
 /// Frees `name` for a new container: renames the task's last container, and removes older ones.
 async fn free_container_name(docker: &DockerClient, task: TaskId, name: &str) -> Result<(), DockerError> {
-    let (previous, last): (Vec<_>, Vec<_>) =
-        containers_of(docker, task).await?.into_iter().partition(is_previous);
+    let (unstarted, started): (Vec<_>, Vec<_>) =
+        containers_of(docker, task).await?.into_iter().partition(|container| container.state == "created");
+    // The engine may still be starting such a container, which would then run beside the new one.
+    for container in unstarted {
+        docker.remove_container(&container.id).await?;
+    }
+    let (previous, last): (Vec<_>, Vec<_>) = started.into_iter().partition(is_previous);
     let mut last = last.into_iter();
     if let Some(kept) = last.next() {
         for old in previous.into_iter().chain(last) {
@@ -352,12 +376,33 @@ fn ports(found: &ContainerDetails) -> Vec<PublishedPort> {
 fn state(found: &ContainerDetails) -> ContainerState {
     let state = &found.state;
     match state.status.as_str() {
-        "created" if state.error.is_empty() => ContainerState::Created,
+        // A start that fails removes its container. So this start was interrupted, and an error of it says nothing about the task.
+        "created" => ContainerState::Created,
         "running" | "paused" | "restarting" => ContainerState::Running(match state.health.status.as_str() {
             "starting" => Health::Starting,
             "unhealthy" => Health::Unhealthy,
             _ => Health::Healthy,
         }),
         _ => ContainerState::Ended { exit_code: state.exit_code, error: state.error.clone() },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    /// Regression: the plugin refuses a start that no runner waits for, and that refusal paused good updates.
+    #[test]
+    fn interrupted_start_is_no_failure() {
+        let state_of = |status: &str| {
+            let shown = json!({ "State": { "Status": status, "ExitCode": 128, "Error": "not attachable" } });
+            state(&from_value(shown).unwrap())
+        };
+        assert_eq!(state_of("created"), ContainerState::Created);
+        assert_eq!(
+            state_of("exited"),
+            ContainerState::Ended { exit_code: 128, error: "not attachable".into() }
+        );
     }
 }

@@ -26,7 +26,7 @@ const STARTS_PER_PROCESSOR: usize = 2;
 const ENGINE_GRACE: Duration = Duration::from_secs(30);
 
 pub(crate) struct TaskBoard {
-    takes_tasks: bool,
+    pub(crate) takes_tasks: bool,
     refuses_host_rights: bool,
     begun: Instant,
     /// The engine on which this node takes tasks, for the managers; `Some(None)` if it takes none. `None` until that is known.
