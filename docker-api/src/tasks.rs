@@ -7,7 +7,7 @@ use crate::filter::Filters;
 use crate::moment;
 use crate::services::{document, is_job, published};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_proto::v1::{self as pb, PublishMode, TaskState};
 
 pub const FILTERS: [&str; 8] =
@@ -95,6 +95,38 @@ impl<'a> TaskContext<'a> {
             // Clients look for the tasks of a stack by the label of its services.
             && filters.allows_labels("label", at(self.service(task), "/Labels"))
     }
+}
+
+/// Stand-ins for the tasks that an update of a global service has not created yet.
+///
+/// Docker's client counts the nodes that have an up-to-date task, and reports success once all of these tasks run. Without the stand-ins,
+/// it would do so after the first node.
+pub fn coming_tasks(service: &pb::Service, tasks: &[pb::Task]) -> Vec<pb::Task> {
+    let phase = service.update.as_ref().map(|update| update.phase.as_str());
+    if !matches!(phase, Some("updating" | "rollback_started")) {
+        return Vec::new();
+    }
+    let is_open = |task: &&pb::Task| {
+        let state = task.status.as_ref().map(pb::TaskStatus::state);
+        matches!(state, Some(TaskState::Starting | TaskState::Running))
+    };
+    let global = tasks.iter().filter(|task| task.service == service.id && task.slot == 0);
+    let (current, earlier): (Vec<_>, Vec<_>) = global.partition(|task| task.version == service.version);
+    let updated: BTreeSet<&str> =
+        current.iter().filter(|task| task.wanted).map(|task| task.node.as_str()).collect();
+    let stand_in = |task: &pb::Task| pb::Task {
+        version: service.version,
+        wanted: true,
+        status: Some(pb::TaskStatus { state: TaskState::Pending.into(), ..Default::default() }),
+        addresses: Vec::new(),
+        ..task.clone()
+    };
+    earlier
+        .into_iter()
+        .filter(is_open)
+        .filter(|task| !updated.contains(task.node.as_str()))
+        .map(stand_in)
+        .collect()
 }
 
 /// The name that clients show, and that the task's container has.

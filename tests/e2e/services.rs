@@ -156,6 +156,23 @@ fn disconnected_container_of_a_task_is_replaced() {
 }
 
 #[test]
+fn docker_waits_for_all_nodes_of_a_global_update() {
+    scenario(Setup::hosts(2), |w| {
+        let _engines = form(w, 2)?;
+        let h1 = w.host(1);
+        // The client waits for the monitor time after the last task that it knows of. The delay makes the next node begin later than that.
+        let flags = "--mode global --update-monitor 1s --update-delay 4s --stop-grace-period 0s";
+        swarm(h1, &format!("docker service create --name agent {flags} {IMAGE} sleep 10000"))?.ok()?;
+        swarm(h1, "docker service update --container-label-add version=2 agent")?.ok()?;
+        for host in w.hosts() {
+            let updated = host.sh("/usr/bin/docker ps -q -f label=version=2")?.ok()?;
+            ensure!(updated.lines().count() == 1, "{}: {updated:?}", host.name);
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn tasks_of_a_lost_host_run_elsewhere_and_end_at_its_return() {
     scenario(Setup::hosts(3), |w| {
         let _engines = form(w, 3)?;

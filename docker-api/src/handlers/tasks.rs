@@ -6,7 +6,7 @@ use crate::asked::Asked;
 use crate::error::ApiError;
 use crate::filter::resolve;
 use crate::standing::require_manager;
-use crate::tasks::{TaskContext, read_filters};
+use crate::tasks::{TaskContext, coming_tasks, read_filters};
 use serde_json::Value;
 use swarm_proto::v1 as pb;
 
@@ -27,9 +27,14 @@ pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     let (found, (networks, _)) = (found?, networks?);
     let context = TaskContext::new(&services, &found.templates, &networks);
     let is_one_of = |ids: &[String], id: &String| ids.is_empty() || ids.contains(id);
+    let coming = match (filters.values("_up-to-date"), services.as_slice()) {
+        ([wanted], [service]) if wanted == "true" => coming_tasks(service, &found.tasks),
+        _ => Vec::new(),
+    };
     let tasks = found
         .tasks
         .iter()
+        .chain(&coming)
         .filter(|task| is_one_of(&of_services, &task.service) && is_one_of(&on_nodes, &task.node));
     let shown = tasks.map(|task| (task, context.show(task)));
     let listed = shown.filter(|(task, shown)| context.is_listed(task, shown, &filters));
