@@ -122,7 +122,13 @@ impl<'a> Places<'a> {
             }
             ServiceMode::Global | ServiceMode::GlobalJob => {
                 let nodes = self.state.nodes().filter(|node| self.wants_task_on(node));
-                nodes.map(Place::on).collect()
+                let places: Vec<Place> = nodes.map(Place::on).collect();
+                if !places.is_empty() {
+                    return places;
+                }
+                // A new version has to run somewhere before it counts as good. So if all nodes are lost, the service waits for them.
+                let has_task = |place: &Place| self.tasks_in(place).iter().any(|task| task.is_live());
+                self.state.nodes().filter(|node| self.suits(node)).map(Place::on).filter(has_task).collect()
             }
         }
     }
@@ -271,8 +277,10 @@ impl<'a> Places<'a> {
     pub fn due_ms(&self) -> Option<u64> {
         let tasks =
             || self.wanted.iter().flat_map(|place| self.tasks_in(place)).filter(|task| task.is_live());
-        let nodes = tasks().filter_map(|task| self.state.node(&task.node));
-        let awaited = nodes.filter_map(awaited_until);
+        // The service may also wait for a task to stop, or for a node that has no task yet.
+        let unfinished = self.tasks.values().flatten().filter(|task| !task.status.state.is_final());
+        let nodes = unfinished.map(|task| task.node).chain(self.wanted.iter().filter_map(|place| place.node));
+        let awaited = nodes.filter_map(|node| awaited_until(self.state.node(&node)?));
         let settled = tasks().filter(|_| self.service.is_in_update()).map(|task| self.settled_at(task));
         awaited.chain(settled).filter(|due| *due > self.now_ms).min()
     }

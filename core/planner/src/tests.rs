@@ -538,6 +538,35 @@ fn global_service_is_updated_on_a_lost_node_when_it_returns() {
 }
 
 #[test]
+fn version_that_no_node_has_run_is_not_good() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, constrained(spec("agent", ServiceMode::Global), "node.hostname == h2"));
+    cluster.settle();
+    cluster.lose(2);
+    cluster.update(1, |spec| spec.template = "new".into());
+    cluster.settle();
+    let service = cluster.service(1);
+    assert_eq!((service.is_good, service.update.unwrap().phase), (false, swarm_model::UpdatePhase::Paused));
+    assert!(cluster.reasons(1)[0].contains("h2 is down"), "{:?}", cluster.reasons(1));
+}
+
+/// Regression: the leader set no timer for a task that was told to stop, so the update stood still until it failed.
+#[test]
+fn update_goes_on_when_a_restarting_daemon_does_not_return() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, replicated(1));
+    cluster.settle();
+    cluster.update(1, |spec| spec.template = "new".into());
+    assert!(cluster.lead() && cluster.live(1).is_empty());
+    cluster.ask(Command::AnnounceStop(AnnounceStop { node: id(0), session: id(0) }));
+    cluster.lose(0);
+    assert!(!cluster.lead());
+    assert_eq!(cluster.due_ms.unwrap() - cluster.now_ms, 120_000);
+    cluster.settle();
+    assert_eq!(cluster.hosts(1), "h1");
+}
+
+#[test]
 fn update_does_not_wait_for_tasks_of_a_lost_engine() {
     let mut cluster = Cluster::new();
     cluster.create(1, replicated(5));
