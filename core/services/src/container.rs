@@ -1,5 +1,6 @@
 //! Describes the container of a task to the node's engine (`POST /containers/create`).
 
+use crate::engine_run::{ENGINE_RUN_LABEL, EngineRun};
 use crate::expand::{ExpandError, Values, expand, expand_with};
 use crate::template::{ContainerSpec, Privileges, TaskTemplate, TemplateError};
 use alloc::borrow::ToOwned;
@@ -12,9 +13,6 @@ use swarm_model::{AssignedTask, FileKind, NodeId, Platform};
 
 /// The paths at which programs expect the engine's socket.
 const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
-
-/// The label that holds [`Host::engine_run`].
-pub const ENGINE_RUN_LABEL: &str = "swarm.engine-run";
 
 /// The names that placeholders can use, besides the labels of the service.
 const PLACEHOLDERS: [&str; 9] = [
@@ -38,8 +36,7 @@ pub struct Host {
     /// The socket at which the cluster answers Docker's clients. A container that mounts the engine's socket gets this one, because it would
     /// see only one node otherwise. Empty: there is none.
     pub docker_socket: String,
-    /// Changes with each start of the engine. It shows later whether a container has ended with the engine that started it.
-    pub engine_run: String,
+    pub engine_run: EngineRun,
 }
 
 /// One of the engine's networks, with the addresses that the task has there.
@@ -213,7 +210,7 @@ fn container_config(
         ]
         .map(|(label, value)| (format!("com.docker.swarm.{label}"), value)),
     );
-    labels.insert(ENGINE_RUN_LABEL.to_owned(), host.engine_run.clone());
+    labels.insert(ENGINE_RUN_LABEL.to_owned(), host.engine_run.label());
     let fields = [
         ("Image", spec.image.as_str().into()),
         ("Labels", json!(labels)),
@@ -394,7 +391,7 @@ mod tests {
             hostname: "h1".into(),
             platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
             docker_socket: "/run/swarmd/docker.sock".into(),
-            engine_run: "7".into(),
+            engine_run: EngineRun { id: "7".into(), has_live_restore: false },
         }
     }
 

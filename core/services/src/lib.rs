@@ -11,6 +11,7 @@ extern crate alloc;
 
 mod container;
 mod document;
+mod engine_run;
 mod expand;
 mod files;
 mod output;
@@ -21,10 +22,11 @@ mod testing;
 mod work;
 
 pub use container::{
-    ContainerFile, ContainerNetwork, ContainerRequest, ENGINE_RUN_LABEL, Host, RequestError,
-    container_request, fill_in, is_built_in_network, task_name,
+    ContainerFile, ContainerNetwork, ContainerRequest, Host, RequestError, container_request, fill_in,
+    is_built_in_network, task_name,
 };
 pub use document::{DocumentError, FoundNetwork, name_in, read_service, whole_document};
+pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::ExpandError;
 pub use files::{FileError, FileSpec, read_file};
 pub use output::last_lines;

@@ -165,10 +165,9 @@ impl Runner {
             lost_network: networks::lost(&self.host, task, &details),
         };
         let is_new_end = tasks.with(task.id, |known| known.history.is_new_end(&found));
-        // Most programs exit with 0 when they are told to stop. That does not mean that their work is done.
+        let started_by = details.config.labels.get(ENGINE_RUN_LABEL);
         if let ContainerState::Ended { exit_code: 0, error } = &mut found.state
-            && is_new_end
-            && has_ended_with_engine(&self.docker, &details).await?
+            && started_by.is_some_and(|label| tasks.engine_run(&self.docker).has_outlived(label))
         {
             *error = "its container was stopped with the Docker engine".to_owned();
         }
@@ -196,15 +195,6 @@ async fn report_progress(host: &WorkerContext, task: TaskId, status: TaskStatus)
         host.task_board.set_status(task, TaskStatus { message, ..status.clone() });
     }
     std::future::pending().await
-}
-
-/// True if an earlier run of the engine has started the container, and the engine stops its containers when it stops.
-async fn has_ended_with_engine(
-    docker: &DockerClient,
-    container: &ContainerDetails,
-) -> Result<bool, DockerError> {
-    let started_by = container.config.labels.get(ENGINE_RUN_LABEL);
-    Ok(started_by.is_some_and(|run| run != docker.engine_run()) && !docker.info().await?.live_restore_enabled)
 }
 
 async fn read_output_tail(
@@ -286,7 +276,7 @@ fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
             .as_ref()
             .map(|socket| socket.display().to_string())
             .unwrap_or_default(),
-        engine_run: docker.engine_run().to_owned(),
+        engine_run: host.task_board.engine_run(docker),
     }
 }
 

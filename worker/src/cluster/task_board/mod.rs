@@ -12,13 +12,14 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 use swarm_engine::api::EngineInfo;
 use swarm_engine::client::DockerClient;
 use swarm_engine::outline::ContainerOutline;
 use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskStatus};
-use swarm_services::{TaskHistory, TaskTemplate};
+use swarm_services::{EngineRun, TaskHistory, TaskTemplate};
 use tokio::sync::{Notify, Semaphore, watch};
 
 const STARTS_PER_PROCESSOR: usize = 2;
@@ -32,6 +33,7 @@ pub(crate) struct TaskBoard {
     /// The engine on which this node takes tasks, for the managers; `Some(None)` if it takes none. `None` until that is known.
     pub(crate) engine: watch::Sender<Option<Option<Engine>>>,
     engine_seen: Mutex<Instant>,
+    has_live_restore: AtomicBool,
     /// A client of the engine that runs now, or ran last.
     client: Mutex<Option<DockerClient>>,
     tasks: Mutex<BTreeMap<TaskId, KnownTask>>,
@@ -68,6 +70,7 @@ impl TaskBoard {
             begun: Instant::now(),
             engine: watch::Sender::default(),
             engine_seen: Mutex::new(Instant::now()),
+            has_live_restore: AtomicBool::default(),
             client: Mutex::default(),
             tasks: Mutex::default(),
             changes: watch::Sender::default(),
@@ -129,6 +132,13 @@ impl TaskBoard {
         self.client.lock().clone()
     }
 
+    pub(crate) fn engine_run(&self, docker: &DockerClient) -> EngineRun {
+        EngineRun {
+            id: docker.engine_run().to_owned(),
+            has_live_restore: self.has_live_restore.load(Ordering::SeqCst),
+        }
+    }
+
     /// True if the container that this endpoint belongs to is being started.
     pub(crate) fn is_starting(&self, endpoint: EndpointId) -> bool {
         self.starting.lock().values().any(|endpoints| endpoints.contains(&endpoint))
@@ -148,6 +158,7 @@ impl TaskBoard {
     /// Notes that the engine runs.
     pub(crate) fn set_engine(&self, info: &EngineInfo) {
         *self.engine_seen.lock() = Instant::now();
+        self.has_live_restore.store(info.live_restore_enabled, Ordering::SeqCst);
         let engine = (self.takes_tasks && !info.is_in_swarm_mode())
             .then(|| Engine { refuses_host_rights: self.refuses_host_rights, ..engine_from_info(info) });
         self.engine.send_if_modified(|known| {
