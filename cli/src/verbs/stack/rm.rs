@@ -5,6 +5,7 @@ use crate::args::stack::StackRmArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::render::service::NAMESPACE;
+use crate::render::words::some_of;
 use crate::stdio::{ErrorReport, print, say};
 use crate::verbs::service::ps::hosts;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +16,6 @@ use tokio::time::{Instant, sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How often to say which containers are left.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
-/// The most hosts that are named.
-const MAX_NAMED: usize = 3;
 /// How long to wait for the containers to end before the command fails.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -93,11 +92,8 @@ async fn wait_for_tasks(client: &Client, services: &[&v1::Service]) -> Result<()
 
 /// As in `3 containers on h1, h2`. `hosts`: the names of nodes by their ids.
 fn describe(tasks: &[v1::Task], hosts: &BTreeMap<String, String>) -> String {
-    let names: BTreeSet<&str> =
-        tasks.iter().map(|task| hosts.get(&task.node).unwrap_or(&task.node).as_str()).collect();
-    let places = match names.len() {
-        0..=MAX_NAMED => Vec::from_iter(names).join(", "),
-        count => format!("{count} hosts"),
-    };
+    let names: BTreeSet<String> =
+        tasks.iter().map(|task| hosts.get(&task.node).unwrap_or(&task.node).clone()).collect();
+    let places = some_of(&Vec::from_iter(names));
     format!("{} container{} on {places}", tasks.len(), if tasks.len() == 1 { "" } else { "s" })
 }
