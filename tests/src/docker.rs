@@ -1,7 +1,7 @@
 //! Runs a Docker engine beside the daemon of a test host.
 
 use crate::host::Host;
-use crate::run::{Output, run, wait, wait_gone};
+use crate::run::{Output, resume, run, wait, wait_gone};
 use crate::space::only_child;
 use crate::{eventually, within};
 use anyhow::{Context, Result, anyhow, bail};
@@ -76,12 +76,11 @@ impl<'h> Engine<'h> {
         Ok(kill(Pid::from_raw(*pid), Signal::SIGSTOP)?)
     }
 
-    /// Resumes the engine. `nsenter` suspends itself when its child is suspended, so both get SIGCONT.
+    /// Resumes the engine.
     pub fn thaw(&self) -> Result<()> {
         let daemon = self.daemon.lock();
         let (nsenter, pid) = daemon.as_ref().context("no engine runs here")?;
-        kill(Pid::from_raw(*pid), Signal::SIGCONT)?;
-        Ok(kill(Pid::from_raw(i32::try_from(nsenter.id())?), Signal::SIGCONT)?)
+        resume(nsenter, *pid)
     }
 
     fn end(&self, signal: Signal) -> Result<()> {

@@ -1,7 +1,7 @@
 //! A test host: its namespaces, its daemon and its command line.
 
 use crate::control_group::ControlGroup;
-use crate::run::{COMMAND_LIMIT, Output, run, wait, wait_gone};
+use crate::run::{COMMAND_LIMIT, Output, resume, run, wait, wait_gone};
 use crate::space::{Space, only_child};
 use crate::{eventually, view};
 use anyhow::{Context, Result, anyhow, bail};
@@ -177,12 +177,11 @@ impl Host {
         Ok(kill(Pid::from_raw(self.daemon_pid()?), Signal::SIGSTOP)?)
     }
 
-    /// Resumes the daemon. `nsenter` suspends itself when its child is suspended, so both get SIGCONT.
+    /// Resumes the daemon.
     pub fn thaw(&self) -> Result<()> {
         let daemon = self.daemon.lock();
         let daemon = daemon.as_ref().context("no daemon runs here")?;
-        kill(Pid::from_raw(daemon.pid), Signal::SIGCONT)?;
-        Ok(kill(Pid::from_raw(i32::try_from(daemon.nsenter.id())?), Signal::SIGCONT)?)
+        resume(&daemon.nsenter, daemon.pid)
     }
 
     /// The daemon's process id outside of the host's namespaces.

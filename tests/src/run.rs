@@ -2,6 +2,8 @@
 
 use crate::poll::{pause, within};
 use anyhow::{Context, Result, bail};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::io::Read;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -106,6 +108,12 @@ pub fn wait(child: &mut Child, limit: Duration) -> Result<i32> {
         }
         pause(Duration::from_millis(if begun.elapsed() < Duration::from_millis(100) { 1 } else { 5 }));
     }
+}
+
+/// Resumes a process that runs below `nsenter`. That program suspends itself when its child is suspended, so both get SIGCONT.
+pub(crate) fn resume(nsenter: &Child, pid: i32) -> Result<()> {
+    kill(Pid::from_raw(pid), Signal::SIGCONT)?;
+    Ok(kill(Pid::from_raw(i32::try_from(nsenter.id())?), Signal::SIGCONT)?)
 }
 
 /// Waits until a process is gone. It need not be our child.
