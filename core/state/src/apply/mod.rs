@@ -21,6 +21,7 @@ mod role;
 mod service;
 mod size;
 mod task;
+mod task_endpoints;
 mod text;
 mod version;
 mod virtuals;

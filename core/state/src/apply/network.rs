@@ -1,6 +1,6 @@
 //! Rules for networks. Subnets, gateways and VNIs are allocated here. Only unused networks can be removed.
 
-use super::{Step, names, size, task};
+use super::{Step, names, size, task_endpoints};
 use crate::limits::{MAX_ENDPOINTS_NAMED, MAX_NETWORKS};
 use crate::pool::{Cursors, default_gateway, next_ipv4, next_ipv6, next_vni};
 use crate::{CreateNetwork, EndpointRef, Refusal, Reply};
@@ -215,7 +215,7 @@ pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
         users.truncate(MAX_ENDPOINTS_NAMED);
         return Err(Refusal::NetworkInUse { network: name, users, more });
     }
-    left_over.into_iter().for_each(|endpoint| task::release_endpoint(step, endpoint));
+    left_over.into_iter().for_each(|endpoint| task_endpoints::release_endpoint(step, endpoint));
     step.state.remove_network(id, &mut step.events);
     Ok(Reply::Removed { network: id, name })
 }

@@ -1,22 +1,13 @@
 //! Rules for tasks. The leader decides where tasks run. `apply` gives them their endpoints, refuses outdated decisions, and releases the
 //! endpoints once a task has ended.
 
-use super::{Step, endpoint, node, size};
+use super::{Step, node, size, task_endpoints};
 use crate::limits::{MAX_MESSAGE_BYTES, MAX_TASKS, MAX_TASKS_PER_COMMAND};
-use crate::query::services::publishes_on_ingress;
-use crate::{NewEndpoint, NewTask, NoteEngine, Refusal, Reply, ReportTasks, State, endpoints_of_task};
+use crate::{NewTask, NoteEngine, Refusal, Reply, ReportTasks, State, endpoints_of_task};
 use alloc::collections::BTreeSet;
-use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{
-    Alias, Availability, DnsName, EndpointId, NetworkId, Publication, Readiness, Service, ServiceId,
-    ServiceSpec, Task, TaskId, TaskState, TaskStatus,
-};
-
-/// The longest name of an endpoint, and the length of the shortened task id at its end.
-const MAX_NAME: usize = 63;
-const SHORT_ID: usize = 12;
+use swarm_model::{Availability, ServiceId, Task, TaskId, TaskState, TaskStatus};
 
 /// Places each task that can be placed. The reply names the others.
 pub fn place(step: &mut Step<'_>, tasks: &[NewTask]) -> Result<Reply, Refusal> {
@@ -55,8 +46,7 @@ fn place_one(step: &mut Step<'_>, new: &NewTask) -> Result<(), Refusal> {
     if step.state.tables.tasks.len() >= MAX_TASKS {
         return Err(Refusal::Limit { what: "tasks".into(), limit: MAX_TASKS });
     }
-    let endpoints = endpoints_for(step, &service, spec, new);
-    endpoint::create_for_task(step, new.node, &endpoints, spec.discovery)?;
+    task_endpoints::create(step, &service, spec, new)?;
     let status = TaskStatus {
         state: TaskState::Starting,
         message: String::new(),
@@ -88,66 +78,6 @@ fn place_one(step: &mut Step<'_>, new: &NewTask) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// One endpoint for each network of the service, then one on `ingress` if it publishes ports there.
-fn endpoints_for(step: &Step<'_>, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
-    let ingress = step.state.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
-    let networks = spec.networks.iter().map(|one| (one.network, one.aliases.as_slice(), Vec::new()));
-    // The task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too.
-    let is_in_spec = |open: &&Publication| {
-        spec.ports.iter().any(|port| (port.protocol, port.target) == (open.port.protocol, open.port.target))
-    };
-    let ports = service.ports.iter().filter(is_in_spec).map(|open| open.port).collect();
-    let networks = networks.chain(ingress.map(|id| (*id, &[][..], ports)));
-    let endpoint = |(id, (network, aliases, ports)): (_, (NetworkId, &[DnsName], _))| NewEndpoint {
-        id,
-        network,
-        sandbox: new.id.sandbox(),
-        name: endpoint_name(&spec.name, new),
-        aliases: names_of_task(&spec.name, aliases),
-        ip: None,
-        second_ip: None,
-        mac: None,
-        ports,
-        is_router: false,
-        existed: false,
-        readiness: Readiness::Starting,
-        virtuals: Vec::new(),
-    };
-    new.endpoints.iter().copied().zip(networks).map(endpoint).collect()
-}
-
-/// `web-2-4tk0qf1n8p0i`. Two tasks can have the same slot for a while, so the slot alone is not enough.
-fn endpoint_name(service: &DnsName, new: &NewTask) -> DnsName {
-    let id: String = new.id.as_str().chars().take(SHORT_ID).collect();
-    let end = if new.slot == 0 { format!("-{id}") } else { format!("-{}-{id}", new.slot) };
-    let begin: String = service.as_str().chars().take(MAX_NAME.saturating_sub(end.len())).collect();
-    format!("{begin}{end}").parse().unwrap_or_else(|_| service.clone())
-}
-
-/// The service's name and its aliases, and for each of them the name that always leads to the tasks.
-fn names_of_task(service: &DnsName, aliases: &[DnsName]) -> Vec<DnsName> {
-    let mut names: Vec<DnsName> = Vec::new();
-    for name in core::iter::once(service).chain(aliases) {
-        if !names.contains(name) {
-            names.push(name.clone());
-        }
-    }
-    let of_tasks = |name: &DnsName| format!("{}{name}", endpoint::TASKS_PREFIX).parse::<Alias>().ok();
-    let more: Vec<DnsName> = names.iter().filter_map(of_tasks).map(|alias| alias.0).collect();
-    names.extend(more);
-    names
-}
-
-/// Releases an endpoint before its task has ended.
-pub fn release_endpoint(step: &mut Step<'_>, id: EndpointId) {
-    let task = step.state.endpoint(&id).and_then(|endpoint| step.state.task_with(endpoint)).cloned();
-    step.state.remove_endpoint(id, &mut step.events);
-    if let Some(mut task) = task {
-        task.endpoints.retain(|endpoint| *endpoint != id);
-        step.state.put_task(task, &mut step.events);
-    }
-}
-
 /// These tasks have to stop. Tasks that have ended already are ignored.
 pub fn stop(step: &mut Step<'_>, tasks: &[TaskId]) -> Result<Reply, Refusal> {
     check_task_count(tasks.len())?;
@@ -159,9 +89,7 @@ fn stop_one(step: &mut Step<'_>, id: TaskId) {
     let Some(task) = step.state.task(&id).filter(|task| task.is_live()) else { return };
     let hands_over = step.state.has_successor(task);
     let task = Task { wanted: false, hands_over, revision: step.index, ..task.clone() };
-    for endpoint in &task.endpoints {
-        step.state.set_readiness(*endpoint, Readiness::Stopping, &mut step.events);
-    }
+    task_endpoints::mark_stopping(step, &task);
     step.state.put_task(task, &mut step.events);
 }
 
@@ -211,9 +139,7 @@ fn record_status(step: &mut Step<'_>, report: &ReportTasks, id: TaskId, status: 
     let mut task =
         Task { status, was_good, reported_ms: step.wall_ms, revision: step.index, ..before.clone() };
     if has_ended {
-        for endpoint in core::mem::take(&mut task.endpoints) {
-            step.state.remove_endpoint(endpoint, &mut step.events);
-        }
+        task_endpoints::release_all(step, &mut task);
     }
     let service = task.service;
     step.state.put_task(task, &mut step.events);

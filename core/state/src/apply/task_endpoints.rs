@@ -1,0 +1,100 @@
+//! Creates and releases the endpoints of tasks.
+
+use super::{Step, endpoint};
+use crate::query::services::publishes_on_ingress;
+use crate::{NewEndpoint, NewTask, Refusal};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{
+    Alias, DnsName, EndpointId, NetworkId, Publication, Readiness, Service, ServiceSpec, Task,
+};
+
+/// The longest name of an endpoint, and the length of the shortened task id at its end.
+const MAX_NAME: usize = 63;
+const SHORT_ID: usize = 12;
+
+/// Creates all endpoints of a task, or none.
+pub fn create(
+    step: &mut Step<'_>,
+    service: &Service,
+    spec: &ServiceSpec,
+    new: &NewTask,
+) -> Result<(), Refusal> {
+    let endpoints = endpoints_for(step, service, spec, new);
+    endpoint::create_for_task(step, new.node, &endpoints, spec.discovery)
+}
+
+/// Sends no new connections to a task that has to stop.
+pub fn mark_stopping(step: &mut Step<'_>, task: &Task) {
+    for endpoint in &task.endpoints {
+        step.state.set_readiness(*endpoint, Readiness::Stopping, &mut step.events);
+    }
+}
+
+/// Releases the endpoints of a task that has ended.
+pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
+    for endpoint in core::mem::take(&mut task.endpoints) {
+        step.state.remove_endpoint(endpoint, &mut step.events);
+    }
+}
+
+/// One endpoint for each network of the service, then one on `ingress` if it publishes ports there.
+fn endpoints_for(step: &Step<'_>, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
+    let ingress = step.state.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
+    let networks = spec.networks.iter().map(|one| (one.network, one.aliases.as_slice(), Vec::new()));
+    // The task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too.
+    let is_in_spec = |open: &&Publication| {
+        spec.ports.iter().any(|port| (port.protocol, port.target) == (open.port.protocol, open.port.target))
+    };
+    let ports = service.ports.iter().filter(is_in_spec).map(|open| open.port).collect();
+    let networks = networks.chain(ingress.map(|id| (*id, &[][..], ports)));
+    let endpoint = |(id, (network, aliases, ports)): (_, (NetworkId, &[DnsName], _))| NewEndpoint {
+        id,
+        network,
+        sandbox: new.id.sandbox(),
+        name: endpoint_name(&spec.name, new),
+        aliases: names_of_task(&spec.name, aliases),
+        ip: None,
+        second_ip: None,
+        mac: None,
+        ports,
+        is_router: false,
+        existed: false,
+        readiness: Readiness::Starting,
+        virtuals: Vec::new(),
+    };
+    new.endpoints.iter().copied().zip(networks).map(endpoint).collect()
+}
+
+/// `web-2-4tk0qf1n8p0i`. Two tasks can have the same slot for a while, so the slot alone is not enough.
+fn endpoint_name(service: &DnsName, new: &NewTask) -> DnsName {
+    let id: String = new.id.as_str().chars().take(SHORT_ID).collect();
+    let end = if new.slot == 0 { format!("-{id}") } else { format!("-{}-{id}", new.slot) };
+    let begin: String = service.as_str().chars().take(MAX_NAME.saturating_sub(end.len())).collect();
+    format!("{begin}{end}").parse().unwrap_or_else(|_| service.clone())
+}
+
+/// The service's name and its aliases, and for each of them the name that always leads to the tasks.
+fn names_of_task(service: &DnsName, aliases: &[DnsName]) -> Vec<DnsName> {
+    let mut names: Vec<DnsName> = Vec::new();
+    for name in core::iter::once(service).chain(aliases) {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    let of_tasks = |name: &DnsName| format!("{}{name}", endpoint::TASKS_PREFIX).parse::<Alias>().ok();
+    let more: Vec<DnsName> = names.iter().filter_map(of_tasks).map(|alias| alias.0).collect();
+    names.extend(more);
+    names
+}
+
+/// Releases an endpoint before its task has ended.
+pub fn release_endpoint(step: &mut Step<'_>, id: EndpointId) {
+    let task = step.state.endpoint(&id).and_then(|endpoint| step.state.task_with(endpoint)).cloned();
+    step.state.remove_endpoint(id, &mut step.events);
+    if let Some(mut task) = task {
+        task.endpoints.retain(|endpoint| *endpoint != id);
+        step.state.put_task(task, &mut step.events);
+    }
+}
