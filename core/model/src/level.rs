@@ -2,8 +2,10 @@
 
 /// The highest feature level this version knows. It rises with every release that adds commands to the log, because a manager
 /// below the cluster's level could not read them.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
+/// The first level with records of slots and local volumes, and with tasks that wait on their node for permission to start.
+pub const SLOTS_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual addresses.
