@@ -9,6 +9,7 @@
 
 extern crate alloc;
 
+mod compare;
 mod container;
 mod document;
 mod engine_run;
@@ -21,6 +22,7 @@ mod template;
 mod testing;
 mod work;
 
+pub use compare::{asks_for_stop_first, is_same_container};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, Host, RequestError, container_request, fill_in,
     is_built_in_network, task_name,
