@@ -3,6 +3,7 @@
 use hyper::StatusCode;
 use std::fmt;
 use swarm_engine::transport::DockerError;
+use swarm_proto::ErrorReason;
 use tonic::{Code, Status};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,27 +31,40 @@ impl ApiError {
 
     /// The error for an object that somebody else has changed since the client read it.
     pub fn out_of_sequence() -> Self {
-        let message = "rpc error: code = Unknown desc = update out of sequence";
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+        Self::rpc(Code::Unknown, "update out of sequence")
     }
 
-    /// The error for a failed change of a service, secret or config. It begins as in Docker, because scripts look for that prefix.
+    /// An error as Docker's engine passes it on from its manager.
+    pub fn rpc(code: Code, description: impl fmt::Display) -> Self {
+        Status::new(code, format!("rpc error: code = {code:?} desc = {description}")).into()
+    }
+
+    /// The error for a failed change of the cluster. It begins as in Docker, because scripts match on that.
     pub fn of_change(status: Status) -> Self {
-        let code = status.code();
-        let message = status.message();
-        if message.starts_with("update out of sequence") {
-            return Self::out_of_sequence();
-        }
-        if matches!(code, Code::NotFound | Code::Unavailable) {
-            return status.into();
-        }
-        // Docker's message does not include the id of the existing object.
-        let message = match message.split_once(" already exists (") {
-            Some((object, _)) if code == Code::AlreadyExists => format!("{object} already exists"),
-            _ => message.to_owned(),
+        let (code, message) = (status.code(), status.message());
+        let dockers = match ErrorReason::of(&status) {
+            Some(ErrorReason::OutOfSequence) => return Self::out_of_sequence(),
+            Some(ErrorReason::LastManager) => "attempting to demote the last manager of the swarm",
+            Some(ErrorReason::ServiceOnIngress) => {
+                r#"Service cannot be explicitly attached to the ingress network "ingress""#
+            }
+            Some(ErrorReason::IngressPortWithDnsrr) => {
+                "EndpointSpec: port published with ingress mode can't be used with dnsrr mode"
+            }
+            Some(ErrorReason::DuplicatePort) => "EndpointSpec: duplicate published ports provided",
+            _ if matches!(code, Code::NotFound | Code::Unavailable) => return status.into(),
+            _ => return Self::rpc(code, message),
         };
-        let message = format!("rpc error: code = {code:?} desc = {message}");
-        Self { message, ..status.into() }
+        Self::rpc(code, format!("{dockers} ({message})"))
+    }
+
+    /// Like [`Self::of_change`], for the removal of the node with this id.
+    pub fn of_node_removal(node: &str, status: Status) -> Self {
+        const IS_MANAGER: &str = "is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal";
+        match ErrorReason::of(&status) {
+            Some(ErrorReason::NodeIsManager) => Self::rpc(status.code(), format!("node {node} {IS_MANAGER}")),
+            _ => Self::of_change(status),
+        }
     }
 }
 
@@ -93,27 +107,31 @@ mod tests {
 
     #[test]
     fn refused_changes_have_dockers_words_and_statuses() {
-        let taken = "name conflicts with an existing object: service web already exists";
         for (status, code, message) in [
             (
-                Status::already_exists(format!("{taken} (t0ddon2wptmiu89677detnlj3)")),
+                Status::already_exists("secret s1 already exists"),
                 409,
-                format!("rpc error: code = AlreadyExists desc = {taken}"),
+                "rpc error: code = AlreadyExists desc = secret s1 already exists",
             ),
             (
-                Status::failed_precondition("update out of sequence: service web was changed meanwhile"),
+                ErrorReason::OutOfSequence.attach(Status::failed_precondition("node h1 has changed")),
                 500,
-                "rpc error: code = Unknown desc = update out of sequence".to_owned(),
+                "rpc error: code = Unknown desc = update out of sequence",
+            ),
+            (
+                ErrorReason::DuplicatePort.attach(Status::invalid_argument("port 81/tcp")),
+                400,
+                "rpc error: code = InvalidArgument desc = EndpointSpec: duplicate published ports provided (port 81/tcp)",
             ),
             (
                 Status::unimplemented("renaming services is not supported"),
                 501,
-                "rpc error: code = Unimplemented desc = renaming services is not supported".to_owned(),
+                "rpc error: code = Unimplemented desc = renaming services is not supported",
             ),
-            (Status::not_found("service web not found"), 404, "service web not found".to_owned()),
+            (Status::not_found("service web not found"), 404, "service web not found"),
         ] {
             let error = ApiError::of_change(status);
-            assert_eq!((error.status.as_u16(), error.message), (code, message));
+            assert_eq!((error.status.as_u16(), error.message.as_str()), (code, message));
         }
     }
 }

@@ -35,8 +35,7 @@ mod validity;
 
 pub use credentials::{Credentials, CredentialsError};
 pub use dial::{
-    Address, AddressError, CONNECT_DEADLINE, DialError, DialErrorKind, Dialler, EXPIRED_THERE, admission,
-    probe,
+    Address, AddressError, CONNECT_DEADLINE, DialError, DialErrorKind, Dialler, admission, probe,
 };
 pub use disk::{NodeKeySealing, StoreError};
 pub use given_file::{FileError, GivenFile, read_bounded, read_text, typed_path};

@@ -10,6 +10,7 @@ mod cluster;
 mod convert;
 mod endpoint;
 mod enums;
+mod error_reason;
 mod health;
 mod methods;
 mod network;
@@ -23,6 +24,7 @@ pub mod v1;
 pub use cluster::{lineage, past};
 pub use convert::{ConvertError, aliases, optional, parse, parse_all, required};
 pub use enums::{enum_field, enum_field_or, enum_field_or_none};
+pub use error_reason::ErrorReason;
 pub use methods::methods_on_2377;
 pub use pair::incarnation;
 /// What the cluster knows about a node that left.

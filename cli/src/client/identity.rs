@@ -64,7 +64,9 @@ fn failed(addr: &str, error: &DialError) -> CliError {
         DialError::OwnExpired { since_s } => format!(
             "the identity's certificate expired {since_s} s ago by this host's clock: ask an admin for another one"
         ),
-        DialError::Refused { why, .. } => format!("{addr} refused the identity's certificate: {why}"),
+        DialError::ExpiredThere { .. } => {
+            format!("{addr} refused the identity's certificate: it has expired by that manager's clock")
+        }
         other => other.to_string(),
     };
     match error.kind() {
@@ -104,7 +106,7 @@ mod tests {
             assert!(said.contains("replaced since") && said.contains("user create"), "{said}");
             assert!(!said.contains("PathLen"), "{said}");
         }
-        let expired = DialError::Refused { addr: addr(), why: swarm_identity::EXPIRED_THERE.into() };
+        let expired = DialError::ExpiredThere { addr: addr() };
         let said = failed("192.0.2.1:2377", &expired);
         assert!(said.to_string().contains("expired") && said.exit_code() == 5, "{said}");
     }

@@ -84,6 +84,8 @@ pub struct ServiceEntry {
     pub wanted: u32,
     /// As in `2/3`, or `1/1 completed` for a job.
     pub containers: String,
+    #[serde(skip)]
+    pub is_job: bool,
     pub image: String,
     /// Number of nodes that run it.
     pub nodes: usize,

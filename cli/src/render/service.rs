@@ -64,9 +64,13 @@ impl ServiceRow {
         }
     }
 
+    pub fn is_job(&self) -> bool {
+        matches!(self.mode.as_str(), "replicated-job" | "global-job")
+    }
+
     /// As in `2/3`, or `1/1 completed` for a job.
     pub fn containers(&self) -> String {
-        match self.mode.ends_with("job") {
+        match self.is_job() {
             true => format!("{}/{} completed", self.completed, self.wanted),
             false => format!("{}/{}", self.running, self.wanted),
         }

@@ -125,6 +125,7 @@ fn service_entry(service: &v1::Service, nodes: usize, sums: &HashMap<&str, Sum<'
         running: service.running,
         wanted: service.wanted,
         containers: row.containers(),
+        is_job: row.is_job(),
         nodes,
         per_second: sum.map_or_else(|| Some(Rate::default()), |sum| sum.per_second),
         name: row.name,

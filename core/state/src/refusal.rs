@@ -248,7 +248,7 @@ pub enum Refusal {
     ServiceNotFound(String),
     #[error("service id {0} exists already")]
     ServiceExists(ServiceId),
-    #[error("name conflicts with an existing object: service {name} already exists ({id})")]
+    #[error("name conflicts with an existing object: service {name} already exists")]
     ServiceNameTaken { name: DnsName, id: ServiceId },
     #[error(
         "update out of sequence: service {name} was changed meanwhile (revision {found}, not {expected}); look again before you change it"
@@ -282,7 +282,7 @@ pub enum Refusal {
     FileGone(FileId),
     #[error("a secret or config with id {0} exists already")]
     FileExists(FileId),
-    #[error("{kind} {name} already exists ({id})")]
+    #[error("{kind} {name} already exists")]
     FileNameTaken { kind: FileKind, name: String, id: FileId },
     #[error("{0} data must be larger than 0 and less than {limit} bytes", limit = .0.size_limit())]
     FileSize(FileKind),

@@ -90,11 +90,17 @@ pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     require_manager_for_network(&api.calls.info().await?)?;
     let is_ingress = spec.ingress;
     let spec = spec.into_spec()?;
-    if is_taken(&all(api).await?) {
+    let all = all(api).await?;
+    if is_taken(&all) {
         return Err(taken());
     }
+    if let Some(present) = all.iter().find(|one| is_ingress && *at(&one.shown, "/Ingress") == true) {
+        let description = format!("ingress network ({}) is already present", present.id());
+        return Err(ApiError::rpc(Code::AlreadyExists, description));
+    }
     let request = pb::CreateNetworkRequest { spec: Some((&spec).into()), is_ingress, ..Default::default() };
-    let created = api.calls.control().create_network(request).await?.into_inner();
+    let created =
+        api.calls.control().create_network(request).await.map_err(ApiError::of_change)?.into_inner();
     let id = created.network.unwrap_or_default().id;
     if spec.attachable {
         wait_until_offered(api, &id).await?;
@@ -138,7 +144,7 @@ async fn remove_unused(api: &Api, id: &str) -> Result<(), ApiError> {
             pb::RemoveNetworkRequest { reference: id.to_owned(), even_ingress: true, ..Default::default() };
         let Err(refused) = api.calls.control().remove_network(request).await else { return Ok(()) };
         if refused.code() != Code::FailedPrecondition || !is_stopping || Instant::now() >= deadline {
-            return Err(refused.into());
+            return Err(ApiError::of_change(refused));
         }
         sleep(STOP_CHECK_PAUSE).await;
     }

@@ -38,15 +38,18 @@ pub async fn inspect(api: &Api, reference: &str) -> Result<Answer, ApiError> {
 pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
     let (nodes, _) = read(api).await?;
     let request = difference(find(&nodes, reference)?, asked.query.version()?, &asked.body)?;
-    api.calls.control().update_node(request).await?;
+    api.calls.control().update_node(request).await.map_err(ApiError::of_change)?;
     Ok(answer::empty(StatusCode::OK))
 }
 
 pub async fn remove(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
     let (nodes, _) = read(api).await?;
-    let reference = find(&nodes, reference)?.id.clone();
-    let request =
-        pb::RemoveNodeRequest { reference, force: asked.query.is_set("force"), ..Default::default() };
-    api.calls.control().remove_node(request).await?;
+    let id = &find(&nodes, reference)?.id;
+    let request = pb::RemoveNodeRequest {
+        reference: id.clone(),
+        force: asked.query.is_set("force"),
+        ..Default::default()
+    };
+    api.calls.control().remove_node(request).await.map_err(|status| ApiError::of_node_removal(id, status))?;
     Ok(answer::empty(StatusCode::OK))
 }

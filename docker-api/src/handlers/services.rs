@@ -64,9 +64,13 @@ pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
     let version = asked.query.version()?;
     let rollback = is_rollback(asked.query.get("rollback"))?;
     require_manager(&api.calls.info().await?)?;
-    let service = api.calls.service(reference).await?;
+    let current = api.calls.service(reference).await?;
+    if rollback && at(&service(&current), "/PreviousSpec").is_null() {
+        let description = format!("service {} does not have a previous spec", current.id);
+        return Err(ApiError::rpc(tonic::Code::FailedPrecondition, description));
+    }
     let request = pb::UpdateServiceRequest {
-        reference: service.id,
+        reference: current.id,
         document: if rollback { String::new() } else { document(api, asked).await? },
         if_revision: Some(version),
         registry_login: asked.registry_login.clone(),

@@ -1,7 +1,7 @@
 //! Turns errors of rustls and of the socket into a `DialError`.
 
 use super::connect::{ClientMode, ExpectedPeer};
-use super::error::{DialError, EXPIRED_THERE};
+use super::error::DialError;
 use crate::tls::PeerMismatch;
 use rustls::{AlertDescription, CertificateError, Error};
 use std::io;
@@ -106,7 +106,7 @@ fn describe_worker(node: NodeId) -> String {
 fn alert_received(addr: String, alert: AlertDescription) -> DialError {
     use AlertDescription as A;
     let why = match alert {
-        A::CertificateExpired => EXPIRED_THERE,
+        A::CertificateExpired => return DialError::ExpiredThere { addr },
         A::UnknownCA | A::DecryptError => "it was not issued by that cluster's CA",
         A::CertificateRevoked => "it is revoked",
         A::BadCertificate | A::UnsupportedCertificate | A::CertificateUnknown | A::AccessDenied => {

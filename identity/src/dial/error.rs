@@ -7,9 +7,6 @@ use std::io;
 use swarm_model::{ClusterId, NodeId};
 use tonic::{Code, Status};
 
-/// The reason in `DialError::Refused` if a manager refuses a certificate only because of its validity period.
-pub const EXPIRED_THERE: &str = "it has expired by that manager's clock";
-
 /// `addr` is always the dialled address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
@@ -61,6 +58,8 @@ pub enum DialError {
     OwnExpired { since_s: u64 },
     #[error("{addr} refused this node's certificate: {why}")]
     Refused { addr: String, why: String },
+    #[error("{addr} refused this node's certificate: it has expired by that manager's clock")]
+    ExpiredThere { addr: String },
     #[error("TLS cannot be set up: {why}")]
     Tls { why: String },
 }
@@ -97,18 +96,16 @@ impl DialError {
             | Self::NotYetValid { .. }
             | Self::Expired { .. }
             | Self::BadCertificate { .. } => DialErrorKind::Untrusted,
-            Self::OwnExpired { .. } | Self::Refused { .. } => DialErrorKind::Refused,
+            Self::OwnExpired { .. } | Self::Refused { .. } | Self::ExpiredThere { .. } => {
+                DialErrorKind::Refused
+            }
         }
     }
 
     /// Returns whether the two sides seem to trust different root CAs. Either side may have refused the
     /// certificate of the other.
     pub fn has_other_root(&self) -> bool {
-        match self {
-            Self::ForeignCa { .. } | Self::BadCertificate { .. } => true,
-            Self::Refused { why, .. } => why != EXPIRED_THERE,
-            _ => false,
-        }
+        matches!(self, Self::ForeignCa { .. } | Self::BadCertificate { .. } | Self::Refused { .. })
     }
 
     /// Converts to the gRPC status INVALID_ARGUMENT, UNAVAILABLE or PERMISSION_DENIED, with the same message.

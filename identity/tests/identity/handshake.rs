@@ -154,7 +154,7 @@ async fn refused_client_certificate_fails_the_dial() {
     let identity = cluster.certify(&cluster.subject(Role::Worker), future);
     let dialler = Dialler::new(Credentials::new(identity).expect("credentials"));
     let error = dialler.to_manager(&manager.at()).await.expect_err("refused");
-    assert!(matches!(error, DialError::Refused { .. }), "{error}");
+    assert!(matches!(error, DialError::ExpiredThere { .. }), "{error}");
     assert_eq!(error.kind(), DialErrorKind::Refused);
 }
 

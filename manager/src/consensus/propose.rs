@@ -1,6 +1,6 @@
 //! Proposes commands to Raft: finds the leader, forwards to it, and retries while a new one is elected.
 
-use crate::access::{Authorized, FORWARDED, Method};
+use crate::access::{Authorized, FORWARDED};
 use crate::clock::now_ms;
 use crate::peers::{
     Leader, Links, NoLeaderReason, explain_missing_leader, leader_now, managers_below_level, survey,
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_codec::{CodecError, Encoded};
 use swarm_model::RequestId;
+use swarm_proto::ErrorReason;
 use swarm_proto::v1;
 use swarm_raft::{Member, ProposeError, RaftNode};
 use swarm_state::{Command, Entry, Refusal, Reply};
@@ -253,7 +254,7 @@ impl Proposer {
             Code::Aborted => Attempt::NotNow,
             // The leader's record says that this manager is a worker already. The change itself was not
             // checked.
-            Code::PermissionDenied if status.message().contains(Method::Propose.action()) => {
+            Code::PermissionDenied if ErrorReason::of(&status) == Some(ErrorReason::NotAManager) => {
                 Attempt::Failed(ProposeFailed::Denied(Status::unavailable(
                     "this manager has just been made a worker: try again in a moment",
                 )))

@@ -1,16 +1,17 @@
 //! Converts errors into gRPC statuses. The message is the whole sentence; `swarmctl` derives its exit code from the
-//! status code.
+//! status code, and other callers read the [`ErrorReason`].
 
-use crate::access::Denied;
+use crate::access::{Denied, Method};
 use crate::consensus::{LeaderProposeFailed, NotFresh, ProposeFailed};
 use swarm_codec::CodecError;
+use swarm_proto::ErrorReason;
 use swarm_raft::{MemberError, ProposeError};
 use swarm_state::{Refusal, RefusalKind, Reply};
 use tonic::Status;
 
 pub fn refusal(refusal: &Refusal) -> Status {
     let text = refusal.to_string();
-    match refusal.kind() {
+    let status = match refusal.kind() {
         // An ambiguous reference shares the exit code of one that is not found.
         RefusalKind::NotFound | RefusalKind::Ambiguous => Status::not_found(text),
         RefusalKind::AlreadyExists => Status::already_exists(text),
@@ -19,7 +20,25 @@ pub fn refusal(refusal: &Refusal) -> Status {
         RefusalKind::Exhausted => Status::resource_exhausted(text),
         RefusalKind::Denied => Status::permission_denied(text),
         RefusalKind::Unsupported => Status::unimplemented(text),
+    };
+    match reason(refusal) {
+        Some(reason) => reason.attach(status),
+        None => status,
     }
+}
+
+fn reason(refusal: &Refusal) -> Option<ErrorReason> {
+    Some(match refusal {
+        Refusal::NodeChanged { .. } | Refusal::ServiceChanged { .. } | Refusal::FileChanged { .. } => {
+            ErrorReason::OutOfSequence
+        }
+        Refusal::NodeIsManager(_) => ErrorReason::NodeIsManager,
+        Refusal::LastManager(_) => ErrorReason::LastManager,
+        Refusal::IngressOfService(_) => ErrorReason::ServiceOnIngress,
+        Refusal::PortsWithoutAddress => ErrorReason::IngressPortWithDnsrr,
+        Refusal::PortTwice(_) => ErrorReason::DuplicatePort,
+        _ => return None,
+    })
 }
 
 impl From<Denied> for Status {
@@ -27,10 +46,13 @@ impl From<Denied> for Status {
         let text = denied.to_string();
         match denied {
             Denied::NoCertificate { .. } => Self::unauthenticated(text),
+            Denied::NotMember { .. } => ErrorReason::NotAMember.attach(Self::permission_denied(text)),
+            Denied::NotPermitted { method: Method::Propose, .. } => {
+                ErrorReason::NotAManager.attach(Self::permission_denied(text))
+            }
             Denied::NotPermitted { .. }
             | Denied::RoleNotPermitted { .. }
             | Denied::QuestionNotPermitted { .. }
-            | Denied::NotMember { .. }
             | Denied::OtherCluster { .. }
             | Denied::NotAUser { .. } => Self::permission_denied(text),
         }

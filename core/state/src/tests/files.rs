@@ -80,7 +80,7 @@ fn names_are_unique_for_each_kind() {
     log.ask(file(5, FileKind::Secret, "tls.key", 1));
     assert_eq!(log.ask(file(6, FileKind::Config, "tls.key", 1)), Reply::File(id(6)));
     let refused = log.refused(file(7, FileKind::Secret, "tls.key", 1));
-    assert!(refused.to_string().starts_with("secret tls.key already exists ("), "{refused}");
+    assert_eq!(refused.to_string(), "secret tls.key already exists");
     assert!(log.refused(file(7, FileKind::Secret, "-", 1)).to_string().starts_with("invalid name"));
     for (kind, found) in [(FileKind::Secret, 5), (FileKind::Config, 6)] {
         let resolved = log.state.resolve_file(kind, "tls.key", Purpose::Change).map(|file| file.id);
