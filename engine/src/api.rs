@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
@@ -141,11 +142,22 @@ pub struct ContainerConfig {
     /// Empty: SIGTERM.
     #[serde(deserialize_with = "null_as_default")]
     pub stop_signal: String,
+    /// In seconds.
+    pub stop_timeout: Option<i64>,
     /// True if it has a terminal.
     pub tty: bool,
     /// From `--mac-address`. It applies on the network in [`HostConfig::network_mode`].
     #[serde(deserialize_with = "null_as_default")]
     pub mac_address: String,
+}
+
+impl ContainerConfig {
+    /// How long the engine waits between the stop signal and SIGKILL. Its default stands in for an unlimited time.
+    pub fn grace_period(&self) -> Duration {
+        const DEFAULT_SECONDS: u32 = 10;
+        let seconds = self.stop_timeout.and_then(|seconds| u32::try_from(seconds).ok());
+        Duration::from_secs(seconds.unwrap_or(DEFAULT_SECONDS).into())
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]

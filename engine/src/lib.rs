@@ -7,6 +7,7 @@
 
 pub mod api;
 pub mod client;
+pub mod failure;
 pub mod log;
 pub mod outline;
 pub mod process;

@@ -100,8 +100,9 @@ fn tasks_leave_an_engine_that_hangs() {
     });
 }
 
+/// O7
 #[test]
-fn node_whose_services_are_turned_off_ends_its_tasks() {
+fn node_stops_its_tasks_when_services_are_off_or_it_is_removed() {
     scenario(Setup::hosts(2), |w| {
         let (_engines, h1, h2) = (form(w, 2)?, w.host(1), w.host(2));
         create(h1, "web", "--constraint node.hostname==h2")?;
@@ -110,6 +111,17 @@ fn node_whose_services_are_turned_off_ends_its_tasks() {
         wait_for_tasks(h1, "web", &[":pending", "h2:shutdown"], STOP_NOTICED)?;
         let running = h2.sh("/usr/bin/docker ps -q")?.ok()?;
         ensure!(running.is_empty(), "{running}");
-        Ok(())
+
+        h2.stop()?;
+        h2.start()?;
+        wait_for_tasks(h1, "web", &["h2:running", "h2:shutdown"], STOP_NOTICED)?;
+        h2.stop()?;
+        h1.ctl("node rm --force h2")?.ok()?;
+        h2.start()?;
+        eventually("the removed node has no containers", || {
+            let left = h2.sh("/usr/bin/docker ps -aq")?.ok()?;
+            ensure!(left.is_empty(), "{left}");
+            Ok(())
+        })
     });
 }

@@ -101,6 +101,10 @@ impl WorkerConfig {
         self.state_dir.join("worker/assignment")
     }
 
+    pub(crate) fn departure_file(&self) -> PathBuf {
+        self.state_dir.join("worker/departure")
+    }
+
     pub(crate) fn gossip_keys_file(&self) -> PathBuf {
         self.run_dir.join("gossip-keys")
     }

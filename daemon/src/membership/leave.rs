@@ -1,7 +1,7 @@
 //! `leave`: takes this host out of its cluster.
 //!
-//! The order is: tell the cluster, remove the network objects from the kernel, remove the files. After a crash at any point the
-//! host is still a member and `leave` can be repeated.
+//! The order is: stop the tasks, tell the cluster, remove the network objects from the kernel, remove the files. After a crash at any
+//! point the host is still a member and `leave` can be repeated. If it has begun to stop tasks, the next daemon repeats it (`resume`).
 
 use crate::daemon::{Daemon, Phase};
 use crate::node::running::RunningNode;
@@ -34,6 +34,7 @@ pub async fn leave(daemon: &Arc<Daemon>, force: bool) -> Result<LeaveResponse, S
              `swarmctl leave --force`, and `swarmctl node demote` and `node rm` on another manager",
         )),
         Phase::Locked(locked) => {
+            locked.worker.stop_tasks().await;
             let left = locked.worker.leave().await?;
             forget(daemon)?;
             Ok(answer(left))
@@ -46,6 +47,21 @@ pub async fn leave(daemon: &Arc<Daemon>, force: bool) -> Result<LeaveResponse, S
             Ok(answer(left))
         }
     }
+}
+
+/// Finishes a `leave` that a restart of the daemon has interrupted. Otherwise the node would stay a member that runs none of its tasks.
+pub fn resume(daemon: &Arc<Daemon>) {
+    if !daemon.local_worker().is_ok_and(|worker| worker.is_leaving()) {
+        return;
+    }
+    tracing::info!("finishing an interrupted leave");
+    let daemon = daemon.clone();
+    tokio::spawn(async move {
+        let force = true;
+        if let Err(error) = leave(&daemon, force).await {
+            tracing::warn!("cannot finish the interrupted leave: {}", error.message());
+        }
+    });
 }
 
 /// Must be called before anything is stopped, so that a refused `leave` changes nothing.
@@ -61,6 +77,7 @@ fn check_may_leave(running: &RunningNode, force: bool) -> Result<(), Status> {
 }
 
 async fn leave_as_member(running: &RunningNode) -> Result<LeaveOutcome, Status> {
+    running.worker.stop_tasks().await;
     if running.is_manager() {
         running.leave_as_manager().await?;
     }

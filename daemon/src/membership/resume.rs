@@ -15,10 +15,10 @@ pub async fn resume(daemon: &Arc<Daemon>) -> anyhow::Result<()> {
     if let Some(member) = daemon.state.member()? {
         if member.role == Role::Manager && daemon.state.is_locked()? {
             daemon.set_phase(Phase::Locked(daemon.launcher.start_locked(member).await?));
-            return Ok(());
+        } else {
+            become_member(daemon, daemon.launcher.resume(member).await?);
         }
-        let running = daemon.launcher.resume(member).await?;
-        become_member(daemon, running);
+        super::leave::resume(daemon);
         return Ok(());
     }
     if let Some(pending) = daemon.state.pending()? {

@@ -3,6 +3,7 @@
 //! `session` talks to a manager. It fills `assignment`, and reports what `readiness` and `task_board` hold. `gossip` talks to other nodes.
 
 pub mod assignment;
+pub mod departure;
 pub mod dial;
 pub mod gossip;
 pub mod readiness;

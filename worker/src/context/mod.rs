@@ -7,6 +7,7 @@ mod program;
 pub(crate) use program::LastSubmission;
 
 use crate::cluster::assignment::Assignments;
+use crate::cluster::departure::DepartureRecord;
 use crate::cluster::gossip::Liveness;
 use crate::cluster::readiness::SandboxReadiness;
 use crate::cluster::session::{Calls, Managers, NodeReport, UnassignedEndpoints};
@@ -58,6 +59,7 @@ pub(crate) struct WorkerContext {
 pub(crate) struct ClusterLink {
     pub(crate) assignments: Arc<Assignments>,
     pub(crate) managers: Arc<Managers>,
+    pub(crate) departure: Arc<DepartureRecord>,
     pub(crate) calls: Calls,
     pub(crate) unassigned: UnassignedEndpoints,
     pub(crate) report: NodeReport,

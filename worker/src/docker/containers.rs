@@ -5,10 +5,9 @@ use super::api::{ContainerDetails, ContainerSummary};
 use super::client::DockerClient;
 use super::health::ContainerHealth;
 use super::names::{DEFAULT_NETWORK, names, names_of_starting, names_on_engine_networks, search_order};
-use super::plugin::NOT_YET;
 use super::ports::{self, publish};
 use super::transport::DockerError;
-use super::{DRIVER, RECHECK, RETRY};
+use super::{RECHECK, RETRY};
 use crate::concurrency::turns::in_turn;
 use crate::context::WorkerContext;
 use crate::context::engine_status::ContainerFiles;
@@ -20,6 +19,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_engine::failure::is_plugin_unavailable;
 use swarm_engine::outline::ContainerOutline;
 use swarm_model::{NetworkId, SandboxId};
 use swarm_overlay::resolv_conf::ResolvConf;
@@ -90,7 +90,7 @@ impl Containers {
         for ContainerSummary { id, .. } in self.docker.all_containers("status", &["exited"]).await? {
             let asked = timeout(ANSWER_DEADLINE, self.docker.inspect_container(&id)).await;
             let Ok(Ok(found)) = asked else { continue };
-            if found.restarts() && may_start_now(&found.state.error) {
+            if found.restarts() && is_plugin_unavailable(&found.state.error) {
                 let started = self.docker.start_container(&id).await;
                 let name = found.name;
                 match &started {
@@ -245,17 +245,12 @@ async fn name_starting(host: &Arc<WorkerContext>, docker: &DockerClient, network
     }
 }
 
-/// True if the error says that the plugin refused only for the moment, or that the engine did not find the plugin.
-fn may_start_now(error: &str) -> bool {
-    let not_found = [format!("plugin {DRIVER:?} not found"), format!("/{DRIVER}.sock: connect: ")];
-    error.contains(NOT_YET) || not_found.iter().any(|said| error.contains(said))
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::client_tests::{DEADLINE, MockEngine, whole};
     use super::*;
     use serde_json::json;
+    use swarm_engine::DRIVER;
 
     /// Engines since 28 list a container only some seconds after its interface has moved into it.
     #[tokio::test]
@@ -286,18 +281,5 @@ mod tests {
         assert!(!needs_naming(&listed(TASK_LABEL, "shop"), Some(&named)));
         assert!(needs_naming(&listed(TASK_LABEL, DEFAULT_NETWORK), Some(&named)));
         assert!(needs_naming(&listed("other", "shop"), Some(&named)));
-    }
-
-    #[test]
-    fn start_that_failed_for_lack_of_swarmd_is_repeated() {
-        let early = [
-            format!("failed to create endpoint web on network my_net: {NOT_YET}: no manager answered"),
-            r#"plugin "swarmd" not found"#.into(),
-            r#"legacy plugin: Post "http://%2Frun%2Fdocker%2Fplugins%2Fswarmd.sock/Plugin.Activate": dial unix /run/docker/plugins/swarmd.sock: connect: connection refused"#.into(),
-        ];
-        assert!(early.iter().all(|error| may_start_now(error)));
-        let others =
-            ["", r#"exec: "x": not found"#, r#"plugin "weave" not found"#, "network swarmd not found"];
-        assert!(!others.into_iter().any(may_start_now));
     }
 }

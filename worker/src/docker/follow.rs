@@ -80,7 +80,7 @@ async fn serve(
     let (mut networks_at, mut check_at, mut start_at) =
         (Instant::now(), Instant::now(), Some(Instant::now()));
     let mut networks_pause = RetryPause::default();
-    let running = service_tasks::run(host.clone(), docker.clone());
+    let running = service_tasks::run_while_member(host.clone(), docker.clone());
     let _running = AbortOnDropHandle::new(tokio::spawn(running));
     let (mut revisions, mut of_tasks) = (host.cluster.assignments.watch(), BTreeSet::<NetworkId>::new());
     loop {
@@ -243,10 +243,15 @@ impl Follower<'_> {
     }
 }
 
-/// Removes the containers of tasks, disconnects all others from the cluster's networks, and removes these from the engine. Returns the containers' names.
-pub(super) async fn withdraw(engine: &EngineProcess, node: NodeId) -> Vec<String> {
+/// Stops and removes the containers of this node's tasks.
+pub(super) async fn remove_tasks(engine: &EngineProcess, node: NodeId) -> Result<(), DockerError> {
+    service_tasks::remove_all(&DockerClient::connect(engine, DEADLINE).await?, node).await
+}
+
+/// Disconnects all containers from the cluster's networks, and removes these from the engine. Returns the containers' names.
+pub(super) async fn withdraw(engine: &EngineProcess) -> Vec<String> {
     let mut disconnected = BTreeSet::new();
-    match tokio::time::timeout(WITHDRAW_WITHIN, withdraw_all(engine, node, &mut disconnected)).await {
+    match tokio::time::timeout(WITHDRAW_WITHIN, withdraw_all(engine, &mut disconnected)).await {
         Ok(Ok(())) => {}
         Ok(Err(e)) => tracing::warn!("the Docker engine keeps networks of the cluster: {e}"),
         Err(_) => tracing::warn!("the Docker engine keeps networks of the cluster: it does not answer"),
@@ -256,11 +261,9 @@ pub(super) async fn withdraw(engine: &EngineProcess, node: NodeId) -> Vec<String
 
 async fn withdraw_all(
     engine: &EngineProcess,
-    node: NodeId,
     disconnected: &mut BTreeSet<String>,
 ) -> Result<(), DockerError> {
     let docker = DockerClient::connect(engine, DEADLINE).await?;
-    service_tasks::remove_all(&docker, node).await?;
     // Repeat, because a network may have been created meanwhile.
     while let ours @ [_, ..] = docker.list_our_networks().await?.as_slice() {
         for network in ours.iter().map(|network| network.id.as_str()) {

@@ -130,13 +130,23 @@ pub async fn swarm_mode_conflict(config: &DockerConfig) -> Option<&'static str> 
     info.is_in_swarm_mode().then_some(IN_SWARM_MODE)
 }
 
+/// Stops and removes the containers of this node's tasks, because the host leaves the cluster. An engine that fails does not prevent that.
+pub(crate) async fn remove_tasks(host: &WorkerContext) {
+    let Some(config) = &host.config.docker else { return };
+    if let Some(engine) = find(&mut EngineSearch::default(), config, host.sandboxes.live.own_netns).await
+        && let Err(e) = follow::remove_tasks(&engine, host.config.node).await
+    {
+        tracing::warn!("containers of this node's tasks may still run: {e}");
+    }
+}
+
 /// Removes the cluster's networks from the engine, because the host leaves the cluster. Returns the names of the containers that lose
 /// interfaces by this.
 pub(crate) async fn leave(host: &WorkerContext) -> Vec<String> {
     let Some(config) = &host.config.docker else { return Vec::new() };
     host.engine.withdrawing.cancel();
     let containers = match find(&mut EngineSearch::default(), config, host.sandboxes.live.own_netns).await {
-        Some(engine) => follow::withdraw(&engine, host.config.node).await,
+        Some(engine) => follow::withdraw(&engine).await,
         None => Vec::new(),
     };
     plugin_link::remove(&host.config.plugin_socket(), &config.plugins);

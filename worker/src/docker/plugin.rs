@@ -16,14 +16,12 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_engine::failure::NOT_YET;
 use tokio::net::UnixListener;
 
 /// The media type of the protocol. The engine itself may send none, or another one.
 const MEDIA: &str = "application/vnd.docker.plugins.v1.2+json";
 const MOST_BYTES: usize = 1 << 20;
-/// The beginning of errors after which a container may be started later. The engine stores the error with the container, and `containers`
-/// recognises it there by this text.
-pub(super) const NOT_YET: &str = "swarmd has no address to give yet";
 const MISSING_BODY: &str = "the engine repeated a request without its contents, as it does when swarmd is restarted \
                             meanwhile: start the container again";
 

@@ -2,6 +2,7 @@
 
 use super::leave::{self, LeaveOutcome};
 use super::shutdown::{Shutdown, remove_files};
+use crate::cluster::departure::Departure;
 use crate::cluster::gossip::NodeLiveness;
 use crate::config::data_path_source;
 use crate::context::WorkerContext;
@@ -236,8 +237,24 @@ impl WorkerHandle {
         self.host.cluster.managers.set_own_manager(addr);
     }
 
+    /// The first step of leaving: stops this node's tasks permanently, and returns when their containers are gone. Call it before the
+    /// managers learn that the node leaves, so that no task runs beside its replacement.
+    pub async fn stop_tasks(&self) {
+        self.host.cluster.departure.note_leaving(self.has_tasks());
+        docker::remove_tasks(&self.host).await;
+    }
+
+    /// True if [`Self::stop_tasks`] was called, even before the daemon restarted. The node must then finish leaving.
+    pub fn is_leaving(&self) -> bool {
+        self.host.cluster.departure.get() == Some(Departure::Leaving)
+    }
+
+    fn has_tasks(&self) -> bool {
+        self.host.cluster.assignments.read(|assigned| !assigned.tasks.is_empty())
+    }
+
     /// Ends every sandbox (commands started here are killed), tells the managers if one answers in time, and removes all kernel objects and
-    /// files of the worker. Afterwards the handle must not be used.
+    /// files of the worker. Call [`Self::stop_tasks`] first. Afterwards the handle must not be used.
     pub async fn leave(&self) -> Result<LeaveOutcome, WorkerError> {
         let (host, shutdown) = (self.host.clone(), self.shutdown.clone());
         let port = self.status().data_path_port;
@@ -272,7 +289,7 @@ impl WorkerHandle {
     /// Call this before `shutdown` if the daemon comes back soon. The cluster then leaves the tasks of services on this node for a while.
     pub async fn announce_stop(&self) {
         // Without tasks nobody would wait for this node.
-        if self.host.cluster.assignments.read(|assigned| !assigned.tasks.is_empty()) {
+        if self.has_tasks() {
             self.shutdown.announced.say().await;
         }
     }

@@ -3,6 +3,7 @@
 use super::handle::WorkerHandle;
 use super::shutdown::Shutdown;
 use crate::cluster::assignment::{self, Assignments};
+use crate::cluster::departure::DepartureRecord;
 use crate::cluster::dial::Dial;
 use crate::cluster::gossip;
 use crate::cluster::gossip::Liveness;
@@ -110,6 +111,7 @@ fn link_cluster(config: &WorkerConfig, dial: Arc<dyn Dial>, assignments: Arc<Ass
         calls: Calls::new(managers.clone()),
         unassigned: UnassignedEndpoints::default(),
         managers,
+        departure: Arc::new(DepartureRecord::load(config.departure_file())),
         report: NodeReport::new(config.addresses),
         liveness: Arc::<Liveness>::default(),
     }
@@ -172,6 +174,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
         findings: findings_of(host),
         answer: answerer.into_function(),
         announced: shutdown.announced.clone(),
+        departure: cluster.departure.clone(),
     };
     let session = shutdown.session.clone();
     tasks.spawn(session::follow(cluster.managers.clone(), assignments.clone(), registration, session));

@@ -10,8 +10,10 @@ mod log;
 mod networks;
 mod runner;
 mod supervisor;
+mod teardown;
 
 pub(crate) use consent::takes_tasks;
 pub(crate) use log::read_log;
 pub(crate) use networks::task_networks;
-pub(crate) use supervisor::{TASK_LABEL, remove_all, run};
+pub(crate) use supervisor::TASK_LABEL;
+pub(crate) use teardown::{remove_all, run_while_member};

@@ -56,8 +56,8 @@ impl From<DockerError> for StartError {
     fn from(error: DockerError) -> Self {
         match error {
             // The engine lacks a network. `crate::docker` creates it again soon.
-            DockerError::Refused { status: 404, message } if message.contains("network") => {
-                Self::NotYet(message)
+            DockerError::Refused { ref message, .. } if error.is_missing_network() => {
+                Self::NotYet(message.clone())
             }
             DockerError::Refused { message, .. } => Self::Refused(message),
             other => Self::Engine(other),

@@ -3,7 +3,6 @@
 use super::files;
 use super::runner::Runner;
 use crate::context::WorkerContext;
-use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +18,14 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) const TASK_LABEL: &str = "com.docker.swarm.task.id";
 pub(super) const NODE_LABEL: &str = "com.docker.swarm.node.id";
 /// The pause after a request to the engine has failed, and while the engine is in swarm mode.
-const RETRY: Duration = Duration::from_secs(3);
+pub(super) const RETRY: Duration = Duration::from_secs(3);
 /// How often the supervisor looks for images that no task needs any more.
 const IMAGES_CHECK: Duration = Duration::from_secs(600);
-/// How many containers are stopped at a time.
-const AT_ONCE: usize = 16;
 
 type Running = BTreeMap<TaskId, (watch::Sender<AssignedTask>, AbortOnDropHandle<()>)>;
 
-/// Runs the node's tasks until this future is dropped, because the engine is gone.
-pub(crate) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
+/// Runs the node's tasks until this future is dropped, because the engine is gone or the node has departed.
+pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
     let (mut revisions, mut engine) = (host.cluster.assignments.watch(), host.task_board.engine.subscribe());
     // `cleaned_up_for`: the tasks that were assigned when surplus containers were last removed. `None` if that must still be done.
     let (mut running, mut cleaned_up_for) = (Running::new(), None);
@@ -107,7 +104,10 @@ async fn remove_unneeded_images(host: &WorkerContext, docker: &DockerClient) {
     host.task_board.images.remove_unneeded(docker, &needed).await;
 }
 
-async fn containers_of(docker: &DockerClient, node: NodeId) -> Result<Vec<ContainerSummary>, DockerError> {
+pub(super) async fn containers_of(
+    docker: &DockerClient,
+    node: NodeId,
+) -> Result<Vec<ContainerSummary>, DockerError> {
     docker.all_containers("label", &[&format!("{NODE_LABEL}={node}")]).await
 }
 
@@ -137,12 +137,4 @@ async fn remove(docker: &DockerClient, container: &str) {
     if let Err(e) = removed.await {
         tracing::debug!("container {container} of a former task was not removed: {e}");
     }
-}
-
-/// Stops and removes the containers of all tasks, because the host leaves the cluster.
-pub(crate) async fn remove_all(docker: &DockerClient, node: NodeId) -> Result<(), DockerError> {
-    let found = containers_of(docker, node).await?;
-    let removing = |container: ContainerSummary| async move { remove(docker, &container.id).await };
-    futures::stream::iter(found).for_each_concurrent(AT_ONCE, removing).await;
-    Ok(())
 }

@@ -2,6 +2,7 @@
 //! change with each attempt.
 
 use std::time::{Duration, Instant};
+use swarm_proto::ErrorReason;
 
 /// How serious a failure is. A later failure at the same address replaces the earlier one, unless the earlier one is more serious.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,6 +13,8 @@ pub(crate) enum Severity {
     NotNow,
     /// A manager has refused this node.
     Refused,
+    /// A manager with up-to-date records has said that this node is not a member.
+    Removed,
 }
 
 /// Why a session has ended or could not begin. `reason` is a sentence.
@@ -68,6 +71,7 @@ pub fn failure_of(status: &tonic::Status) -> SessionFailure {
     use tonic::Code::{Aborted, Cancelled, DeadlineExceeded, ResourceExhausted, Unavailable, Unknown};
     let severity = match status.code() {
         _ if std::error::Error::source(status).is_some() => Severity::Unreachable,
+        _ if ErrorReason::of(status) == Some(ErrorReason::NotAMember) => Severity::Removed,
         Unavailable | DeadlineExceeded | Aborted | Cancelled | Unknown | ResourceExhausted => {
             Severity::NotNow
         }
@@ -105,6 +109,13 @@ mod tests {
         assert_eq!(reason(&failures).as_deref(), Some("h1 is silent"));
         failures.clear();
         assert_eq!(reason(&failures), None);
+    }
+
+    #[test]
+    fn only_an_explicit_reason_counts_as_a_removal() {
+        let denied = || tonic::Status::permission_denied("node x is not a member of this cluster");
+        assert_eq!(failure_of(&denied()).severity, Severity::Refused);
+        assert_eq!(failure_of(&ErrorReason::NotAMember.attach(denied())).severity, Severity::Removed);
     }
 
     #[test]

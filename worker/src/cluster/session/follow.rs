@@ -1,6 +1,7 @@
 //! Keeps a session with one manager at a time, and moves to another manager when it ends.
 
 use super::attempts::Attempts;
+use super::failures::Severity;
 use super::managers::Managers;
 use super::registration::Registration;
 use super::stream::Session;
@@ -49,6 +50,9 @@ pub(crate) async fn follow(
             return managers.set_no_session("the worker is stopping".into());
         }
         tracing::info!("no session: {}", why.reason);
+        if why.severity == Severity::Removed {
+            registration.departure.note_removed();
+        }
         match &addr {
             Some(addr) => managers.note_failure(addr, why),
             None => managers.set_no_session(why.reason),

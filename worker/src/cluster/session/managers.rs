@@ -224,7 +224,7 @@ impl Managers {
 
     /// True if a manager has refused this node.
     pub(crate) fn is_refused(&self) -> bool {
-        self.failures.lock().most_serious().is_some_and(|failure| failure.severity == Severity::Refused)
+        self.failures.lock().most_serious().is_some_and(|failure| failure.severity >= Severity::Refused)
     }
 
     /// The node id of the session's manager: as the manager sent it, or that of the node with the session's address in the assignment.

@@ -1,6 +1,7 @@
 //! Gives a session the information that it reports to the manager about this node.
 
 use crate::WorkerConfig;
+use crate::cluster::departure::DepartureRecord;
 use crate::cluster::readiness::Outdated;
 use crate::cluster::task_board;
 use crate::config::NodeAddresses;
@@ -43,6 +44,8 @@ pub(crate) struct Registration {
     /// Answers a manager's question.
     pub(crate) answer: AnswerQuestion,
     pub(crate) announced: Arc<AnnouncedStop>,
+    /// The session records here whether the managers count this node as a member.
+    pub(crate) departure: Arc<DepartureRecord>,
 }
 
 /// Tells the managers that this daemon stops and comes back soon, so that this node's tasks are not started elsewhere.

@@ -256,6 +256,7 @@ impl Session<'_> {
         }
         // Only a session that brought an assignment counts as one that worked. Otherwise the next manager is tried.
         self.backoff.reset();
+        self.registration.departure.note_member();
         Ok(())
     }
 

@@ -1,0 +1,38 @@
+//! Classifies the failures that the engine reports only as text. No other crate interprets the engine's messages.
+
+use crate::DRIVER;
+use crate::transport::DockerError;
+
+/// The plugin begins a temporary refusal with these words. The engine keeps them in the error of the container.
+pub const NOT_YET: &str = "swarmd has no address to give yet";
+
+/// True if a container failed to start only because the plugin refused for the moment, or was not running. `error`: from its state.
+pub fn is_plugin_unavailable(error: &str) -> bool {
+    let not_found = [format!("plugin {DRIVER:?} not found"), format!("/{DRIVER}.sock: connect: ")];
+    error.contains(NOT_YET) || not_found.iter().any(|words| error.contains(words))
+}
+
+impl DockerError {
+    /// True if the request names a network that the engine does not have.
+    pub fn is_missing_network(&self) -> bool {
+        matches!(self, Self::Refused { status: 404, message } if message.contains("network"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn start_without_swarmd_is_told_from_other_failures() {
+        let early = [
+            format!("failed to create endpoint web on network my_net: {NOT_YET}: no manager answered"),
+            r#"plugin "swarmd" not found"#.into(),
+            r#"legacy plugin: Post "http://%2Frun%2Fdocker%2Fplugins%2Fswarmd.sock/Plugin.Activate": dial unix /run/docker/plugins/swarmd.sock: connect: connection refused"#.into(),
+        ];
+        assert!(early.iter().all(|error| is_plugin_unavailable(error)));
+        let others =
+            ["", r#"exec: "x": not found"#, r#"plugin "weave" not found"#, "network swarmd not found"];
+        assert!(!others.into_iter().any(is_plugin_unavailable));
+    }
+}

@@ -1,0 +1,121 @@
+//! Records that this node is leaving the cluster or was removed from it. Such a node runs no tasks (O7).
+//!
+//! The record is on disk, because the saved assignment still lists the tasks: a daemon that restarts without a manager would start them
+//! again. Losing contact with the managers is never a departure.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use tokio::sync::watch;
+
+/// Why this node runs no tasks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Departure {
+    /// A manager has said that this node is not a member.
+    Removed,
+    /// `leave` has begun.
+    Leaving,
+}
+
+const LEAVING: &str = "leaving\n";
+const REMOVED: &str = "removed\n";
+
+pub(crate) struct DepartureRecord {
+    file: PathBuf,
+    current: watch::Sender<Option<Departure>>,
+}
+
+impl DepartureRecord {
+    /// Unknown contents count as a removal, which the next assignment clears if it is wrong.
+    pub(crate) fn load(file: PathBuf) -> Self {
+        let current = match fs::read(&file) {
+            Ok(contents) if contents == LEAVING.as_bytes() => Some(Departure::Leaving),
+            Err(e) if e.kind() == ErrorKind::NotFound => None,
+            Ok(_) | Err(_) => Some(Departure::Removed),
+        };
+        Self { file, current: watch::Sender::new(current) }
+    }
+
+    pub(crate) fn get(&self) -> Option<Departure> {
+        *self.current.borrow()
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<Option<Departure>> {
+        self.current.subscribe()
+    }
+
+    /// Nothing takes this back. Without tasks, an interrupted `leave` has stopped none, so a restarted daemon need not know about it.
+    pub(crate) fn note_leaving(&self, has_tasks: bool) {
+        self.current.send_modify(|current| {
+            *current = Some(Departure::Leaving);
+            if has_tasks {
+                self.save(LEAVING);
+            }
+        });
+    }
+
+    pub(crate) fn note_removed(&self) {
+        self.current.send_if_modified(|current| {
+            let is_new = current.is_none();
+            if is_new {
+                tracing::warn!("this node was removed from the cluster: stopping its tasks");
+                self.save(REMOVED);
+                *current = Some(Departure::Removed);
+            }
+            is_new
+        });
+    }
+
+    /// Clears a removal, because a manager has sent an assignment. A backup from before the removal makes the node a member again.
+    pub(crate) fn note_member(&self) {
+        self.current.send_if_modified(|current| {
+            let was_removed = current.take_if(|departure| *departure == Departure::Removed).is_some();
+            if was_removed && let Err(e) = fs::remove_file(&self.file) {
+                tracing::warn!("cannot remove {}: {e}", self.file.display());
+            }
+            was_removed
+        });
+    }
+
+    /// The tasks stop even if the disk fails.
+    fn save(&self, contents: &str) {
+        if let Err(e) = write_durably(&self.file, contents) {
+            tracing::warn!("cannot write {}: {e}", self.file.display());
+        }
+    }
+}
+
+fn write_durably(path: &Path, contents: &str) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(contents.as_bytes())?;
+    file.sync_all()?;
+    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removal_survives_a_restart_until_a_manager_accepts_the_node() {
+        let dir = tempfile::tempdir().unwrap();
+        let load = || DepartureRecord::load(dir.path().join("departure"));
+        assert_eq!(load().get(), None);
+        load().note_removed();
+        let restarted = load();
+        assert_eq!(restarted.get(), Some(Departure::Removed));
+        restarted.note_member();
+        assert_eq!((restarted.get(), load().get()), (None, None));
+    }
+
+    #[test]
+    fn managers_cannot_take_back_a_leave() {
+        let dir = tempfile::tempdir().unwrap();
+        let load = || DepartureRecord::load(dir.path().join("departure"));
+        let record = load();
+        record.note_leaving(true);
+        record.note_removed();
+        record.note_member();
+        assert_eq!([record.get(), load().get()], [Some(Departure::Leaving); 2]);
+    }
+}

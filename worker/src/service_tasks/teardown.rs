@@ -1,0 +1,109 @@
+//! Stops and removes the containers of all tasks when the node leaves the cluster or was removed from it (O7).
+
+use super::supervisor::{self, RETRY, containers_of};
+use crate::cluster::departure::Departure;
+use crate::context::WorkerContext;
+use futures::{StreamExt, stream};
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_engine::client::DockerClient;
+use swarm_engine::transport::DockerError;
+use swarm_model::NodeId;
+
+/// Stopping mostly waits for the grace period, so the limit only protects the file descriptors.
+const MAX_STOPPING: usize = 256;
+/// Removing keeps the engine busy.
+const MAX_REMOVING: usize = 16;
+/// How long the engine may take to stop a container after its grace period.
+const KILL_DEADLINE: Duration = Duration::from_secs(30);
+/// A second pass finds containers that the engine was still creating during the first one.
+const MAX_PASSES: usize = 3;
+
+/// Runs the node's tasks while it is a member, and removes them when it no longer is. `leave` removes them itself, because it has to wait
+/// for that.
+pub(crate) async fn run_while_member(host: Arc<WorkerContext>, docker: DockerClient) {
+    let mut departures = host.cluster.departure.watch();
+    loop {
+        let departure = *departures.borrow_and_update();
+        let work = async {
+            match departure {
+                None => supervisor::run(host.clone(), docker.clone()).await,
+                Some(Departure::Removed) => remove_after_removal(&host, &docker).await,
+                Some(Departure::Leaving) => {}
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            () = host.tasks.stop.cancelled() => return,
+            Ok(()) = departures.changed() => {}
+            () = work => {}
+        }
+    }
+}
+
+async fn remove_after_removal(host: &WorkerContext, docker: &DockerClient) {
+    while let Err(e) = remove_all(docker, host.config.node).await {
+        tracing::warn!("cannot stop the tasks of this removed node yet: {e}");
+        tokio::time::sleep(RETRY).await;
+    }
+    let secrets = host.config.task_files_dir();
+    if let Err(e) = std::fs::remove_dir_all(&secrets)
+        && e.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!("cannot remove {}: {e}", secrets.display());
+    }
+}
+
+/// Returns when the node's containers are gone. All of them get their whole grace period, at the same time.
+pub(crate) async fn remove_all(docker: &DockerClient, node: NodeId) -> Result<(), DockerError> {
+    let mut result = Ok(());
+    for _ in 0..MAX_PASSES {
+        let ids: Vec<String> = containers_of(docker, node).await?.into_iter().map(|found| found.id).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let stopping = |id: String| async move {
+            // Removing the container kills it.
+            if let Err(e) = stop(docker, &id).await {
+                tracing::debug!("container {id} did not stop: {e}");
+            }
+            id
+        };
+        let stopped: Vec<String> =
+            stream::iter(ids).map(stopping).buffer_unordered(MAX_STOPPING).collect().await;
+        let removing = |id: String| async move { docker.remove_container(&id).await };
+        let removed: Vec<_> =
+            stream::iter(stopped).map(removing).buffer_unordered(MAX_REMOVING).collect().await;
+        result = removed.into_iter().collect();
+    }
+    result
+}
+
+async fn stop(docker: &DockerClient, container: &str) -> Result<(), DockerError> {
+    let deadline = docker.inspect_container(container).await?.config.grace_period() + KILL_DEADLINE;
+    let stopping = tokio::time::timeout(deadline, docker.stop_container(container));
+    stopping.await.map_err(|_| DockerError::Timeout(deadline))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarm_engine_mock::{DEADLINE, MockEngine, whole};
+
+    #[tokio::test]
+    async fn container_that_is_created_during_the_teardown_is_removed_too() {
+        let pass = |id: &str, stop_status: &str| {
+            let listed = whole("200 OK", &format!(r#"[{{"Id":"{id}"}}]"#));
+            [listed, whole("200 OK", "{}"), whole(stop_status, ""), whole("204 No Content", "")]
+        };
+        let passes = [pass("first", "500 Internal Server Error"), pass("late", "204 No Content")];
+        let engine = MockEngine::start(passes.into_iter().flatten().chain([whole("200 OK", "[]")]).collect());
+        remove_all(&engine.client(DEADLINE).await, NodeId::from_random([1; 16])).await.unwrap();
+        let requests = engine.requests.lock().clone();
+        let changes = requests.iter().filter(|request| !request.starts_with("GET"));
+        let changes: Vec<_> = changes.map(|request| request.split(' ').nth(1).unwrap()).collect();
+        let expected = ["first/stop", "first?force=true&v=true", "late/stop", "late?force=true&v=true"];
+        assert_eq!(changes, expected.map(|rest| format!("/v1.41/containers/{rest}")));
+    }
+}
