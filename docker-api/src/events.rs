@@ -3,6 +3,7 @@
 use crate::body::at;
 use crate::filter::Filters;
 use serde_json::{Map, Value, json};
+use std::collections::VecDeque;
 use swarm_engine::DRIVER;
 use swarm_proto::v1::ClusterEvent;
 
@@ -60,6 +61,36 @@ pub fn filters(text: &str) -> Filters {
     Filters::parse(text, &FILTERS).unwrap_or_default()
 }
 
+/// The parameters `since` and `until`, in milliseconds since the epoch.
+#[derive(Debug, Clone, Copy)]
+pub struct Period {
+    pub since: Option<i64>,
+    pub until: Option<i64>,
+}
+
+impl Period {
+    /// As in Docker, either parameter asks for past events.
+    pub fn includes_past(self) -> bool {
+        self.since.is_some() || self.until.is_some()
+    }
+
+    pub fn contains(self, event: &ClusterEvent) -> bool {
+        let at = i64::try_from(event.at_ms).unwrap_or(i64::MAX);
+        self.since.is_none_or(|since| since <= at) && self.until.is_none_or(|until| at <= until)
+    }
+}
+
+/// Takes the cluster's past events that happened before this event of the engine.
+pub fn take_earlier(past: &mut VecDeque<ClusterEvent>, engine_line: &[u8]) -> Vec<ClusterEvent> {
+    if past.is_empty() {
+        return Vec::new();
+    }
+    let event = serde_json::from_slice::<Value>(engine_line).unwrap_or_default();
+    let at_ms = at(&event, "/timeNano").as_u64().unwrap_or_default() / NS_PER_MS;
+    let earlier = past.iter().take_while(|event| event.at_ms <= at_ms).count();
+    past.drain(..earlier).collect()
+}
+
 /// `None` for events that Docker's swarm does not have, and for those that the filters leave out.
 pub fn of_cluster(event: &ClusterEvent, filters: &Filters) -> Option<Value> {
     let (kind, action) = (event.r#type.as_str(), event.action.as_str());
@@ -114,6 +145,19 @@ mod tests {
             assert_eq!(classify(event(action, driver).as_bytes()), expected, "{action} {driver}");
         }
         assert_eq!(classify(b"swarmd {"), EngineEvent::Unchanged);
+    }
+
+    #[test]
+    fn past_events_are_limited_to_the_period_and_merged_by_time() {
+        let period = Period { since: Some(2_000), until: Some(4_000) };
+        let events = (1..=5).map(|second| ClusterEvent { at_ms: second * 1_000, ..Default::default() });
+        let mut past: VecDeque<_> = events.filter(|event| period.contains(event)).collect();
+        let mut before = |line: &str| -> Vec<u64> {
+            take_earlier(&mut past, line.as_bytes()).iter().map(|event| event.at_ms).collect()
+        };
+        assert!(before(r#"{"timeNano":1500000000}"#).is_empty());
+        assert_eq!(before(r#"{"timeNano":3500000000}"#), [2_000, 3_000]);
+        assert_eq!(before(r#"{"timeNano":9000000000}"#), [4_000]);
     }
 
     #[test]

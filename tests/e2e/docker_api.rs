@@ -76,6 +76,10 @@ fn docker_swarm_and_docker_node_manage_the_cluster() {
         ensure!(log.contains("Local/Init") && log.contains("local uid 0"), "{log}");
         through(h1, "service ls")?.ok()?;
         fails_with(through(h1, "secret inspect token")?, "No such secret: token")?;
+        let is_manager = "is a cluster manager and is a member of the raft cluster";
+        fails_with(through(h1, "node rm h1")?, is_manager)?;
+        let past = script(h1, "docker events --since 0 --until $(date +%s.%N) --filter node=h2")?.ok()?;
+        ensure!(past.contains("node create"), "{past}");
         fails_with(through(h1, "swarm leave")?, "Use `--force`")?;
         through(h2, "swarm leave --force")?.ok()?;
         through(h1, "swarm leave --force")?.ok()?;

@@ -36,7 +36,8 @@ impl Follower {
     pub async fn start(target: &Target, model: &Arc<SharedModel>) -> Result<Self, CliError> {
         let client = Client::connect(target).await?;
         // Subscribe to the events before reading the state, so that no change is missed in between.
-        let events = answer(client.control().watch_events(v1::WatchEventsRequest {})).await?.into_inner();
+        let events =
+            answer(client.control().watch_events(v1::WatchEventsRequest::default())).await?.into_inner();
         model.set_client(client.clone());
         let follower = Self { client, events, model: model.clone() };
         follower.ask(Questions::everything()).await?;

@@ -1,37 +1,50 @@
-//! `/events`: sends the events of the engine and of the cluster in one stream, as they happen.
+//! `/events`: sends the events of the engine and of the cluster in one stream: the past ones in the order of their times, then
+//! the new ones as they happen.
 
 use super::Api;
 use super::networks::all;
 use crate::answer::{self, Answer};
 use crate::asked::Asked;
 use crate::error::ApiError;
-use crate::events::{EngineEvent, classify, filters, of_cluster};
+use crate::events::{EngineEvent, Period, classify, filters, of_cluster, take_earlier};
 use crate::filter::Filters;
 use crate::moment;
 use crate::networks::show_cluster_ids;
 use crate::standing::is_manager;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::transport::Lines;
-use swarm_proto::v1::{WatchEventsRequest, WatchEventsResponse};
+use swarm_proto::v1::{ClusterEvent, WatchEventsRequest, WatchEventsResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 /// How many events are queued for a slow client.
 const QUEUED: usize = 64;
+/// The engine sends its past events at once, and does not mark their end. After this pause it has no more.
+const END_OF_PAST: Duration = Duration::from_millis(100);
 
 /// The stream ends at the time in the parameter `until`. Without an engine, a manager shows the cluster's events.
 pub async fn follow(api: &Arc<Api>, asked: &Asked) -> Result<Answer, ApiError> {
     let filters = filters(asked.query.get("filters"));
-    let cluster = match is_manager(&api.calls.info().await?) {
-        true => Some(api.calls.control().watch_events(WatchEventsRequest {}).await?.into_inner()),
-        false => None,
-    };
+    let time = |key| moment::parse(asked.query.get(key), moment::now_ms());
+    let period = Period { since: time("since"), until: time("until") };
+    let mut cluster = None;
+    let mut past = VecDeque::new();
+    if is_manager(&api.calls.info().await?) {
+        let with_history = period.includes_past();
+        let watching = api.calls.control().watch_events(WatchEventsRequest { with_history }).await?;
+        let stream = cluster.insert(watching.into_inner());
+        if with_history {
+            let history = stream.message().await?.unwrap_or_default().history;
+            past.extend(history.into_iter().filter(|event| period.contains(event)));
+        }
+    }
     let engine = match api.engine.lines(&asked.target).await {
         Ok(lines) => Some(lines),
         Err(error) if cluster.is_none() || error.status != StatusCode::SERVICE_UNAVAILABLE => {
@@ -39,44 +52,68 @@ pub async fn follow(api: &Arc<Api>, asked: &Asked) -> Result<Answer, ApiError> {
         }
         Err(_) => None,
     };
-    let until = moment::parse(asked.query.get("until"), moment::now_ms());
     let (events, stream) = mpsc::channel(QUEUED);
-    let merging = Merging { api: api.clone(), filters, until, events };
-    tokio::spawn(merging.run(engine, cluster));
+    let merging = Merging { api: api.clone(), filters, period, events };
+    tokio::spawn(merging.run(engine, cluster, past));
     Ok(answer::stream("application/json", ReceiverStream::new(stream)))
 }
 
 struct Merging {
     api: Arc<Api>,
     filters: Filters,
-    /// In milliseconds since the epoch.
-    until: Option<i64>,
+    period: Period,
     events: mpsc::Sender<Result<Frame<Bytes>, Infallible>>,
 }
 
 impl Merging {
-    async fn run(self, mut engine: Option<Lines>, mut cluster: Option<Streaming<WatchEventsResponse>>) {
-        let mut end = pin!(wait_until(self.until.filter(|_| engine.is_none())));
+    /// Returns `None` once the client has gone.
+    async fn run(
+        self,
+        mut engine: Option<Lines>,
+        mut cluster: Option<Streaming<WatchEventsResponse>>,
+        mut past: VecDeque<ClusterEvent>,
+    ) -> Option<()> {
+        let mut end = pin!(wait_until(self.period.until.filter(|_| engine.is_none())));
         loop {
-            let line = tokio::select! {
-                () = self.events.closed() => return,
-                () = &mut end => return,
-                line = next_line(&mut engine) => match line {
-                    Some(line) => self.translate_engine_event(line).await,
-                    None => return,
+            tokio::select! {
+                biased;
+                () = self.events.closed() => return None,
+                response = next(&mut cluster), if past.is_empty() => match response {
+                    Some(response) => {
+                        // `since` must not hide a new event from a manager whose clock is behind.
+                        let period = Period { since: None, ..self.period };
+                        self.send_of_cluster(response.event.filter(|event| period.contains(event))).await?;
+                    }
+                    // This manager has stopped, or was demoted. The engine's events continue.
+                    None => cluster = None,
                 },
-                answer = next(&mut cluster) => match answer {
-                    Some(answer) => answer.event.and_then(|event| of_cluster(&event, &self.filters)).map(|e| e.to_string().into()),
-                    // This manager has stopped, or was demoted. The engine's events go on.
-                    None => { cluster = None; None }
-                },
-            };
-            let Some(line) = line else { continue };
-            let line: Bytes = [line.as_ref(), b"\n"].concat().into();
-            if self.events.send(Ok(Frame::data(line))).await.is_err() {
-                return;
+                line = next_line(&mut engine) => {
+                    let Some(line) = line else { break };
+                    self.send_of_cluster(take_earlier(&mut past, &line)).await?;
+                    if let Some(line) = self.translate_engine_event(line).await {
+                        self.send(&line).await?;
+                    }
+                }
+                () = tokio::time::sleep(END_OF_PAST), if !past.is_empty() => {
+                    self.send_of_cluster(std::mem::take(&mut past)).await?;
+                }
+                () = &mut end => break,
             }
         }
+        self.send_of_cluster(past).await
+    }
+
+    async fn send_of_cluster(&self, events: impl IntoIterator<Item = ClusterEvent>) -> Option<()> {
+        for event in events {
+            if let Some(shown) = of_cluster(&event, &self.filters) {
+                self.send(shown.to_string().as_bytes()).await?;
+            }
+        }
+        Some(())
+    }
+
+    async fn send(&self, line: &[u8]) -> Option<()> {
+        self.events.send(Ok(Frame::data([line, b"\n"].concat().into()))).await.ok()
     }
 
     async fn translate_engine_event(&self, line: Bytes) -> Option<Bytes> {

@@ -1,13 +1,14 @@
 //! Turns changes of the replicated state into events for `swarmctl events`.
 //!
-//! Every manager makes the events while it applies entries, so any of them can serve a watcher. Events are made
-//! only while somebody watches, and none is stored.
+//! Every manager makes the events while it applies entries, so any of them can serve a watcher. The latest ones
+//! stay in memory for `docker events --since`. Events about endpoints are too many for that: they are made only while
+//! somebody watches.
 //!
 //! A node reports its own trouble, such as a certificate that is not renewed, in its session. The report is written
 //! into the node's record, at most every ten seconds, so that every manager can turn it into an event.
 
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use swarm_model::{
     Endpoint, EndpointId, FileId, FileKind, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision,
@@ -23,6 +24,11 @@ use tokio_util::sync::CancellationToken;
 const BUFFERED_EVENTS: usize = 1024;
 /// The number is limited, because each watcher is a stream that this manager serves.
 const MAX_WATCHERS: usize = 64;
+const MAX_HISTORY: usize = 1000;
+const ENDPOINT: &str = "endpoint";
+
+/// The latest events, oldest first.
+pub type History = VecDeque<Arc<ClusterEvent>>;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum FeedItem {
@@ -31,11 +37,13 @@ pub enum FeedItem {
     Gap,
 }
 
-/// The feed of all events. Without watchers it stores nothing and makes no events.
+/// The feed of all events.
 pub struct EventFeed {
     /// The objects as they were last reported. An event about a removed object needs its name, which is no longer
     /// in the state.
-    known: Mutex<Option<KnownObjects>>,
+    known: Mutex<KnownObjects>,
+    /// Locked after `known`.
+    history: Mutex<History>,
     sender: broadcast::Sender<FeedItem>,
     slots: Arc<Semaphore>,
     stopped: CancellationToken,
@@ -53,6 +61,7 @@ impl Default for EventFeed {
     fn default() -> Self {
         Self {
             known: Mutex::default(),
+            history: Mutex::default(),
             sender: broadcast::Sender::new(BUFFERED_EVENTS),
             slots: Arc::new(Semaphore::new(MAX_WATCHERS)),
             stopped: CancellationToken::new(),
@@ -61,13 +70,13 @@ impl Default for EventFeed {
 }
 
 impl EventFeed {
-    /// Starts to watch after the given state. `None`: there are too many watchers already.
-    pub fn watch(&self, state: &State) -> Option<Watcher> {
+    /// Starts to watch after the given state, where the history ends. `None`: there are too many watchers already.
+    pub fn watch(&self, state: &State) -> Option<(Watcher, History)> {
         let slot = self.slots.clone().try_acquire_owned().ok()?;
         let mut known = self.known.lock();
         let items = self.sender.subscribe();
-        known.get_or_insert_with(|| KnownObjects::of(state));
-        Some(Watcher { items, stopped: self.stopped.clone(), _slot: slot })
+        known.endpoints.get_or_insert_with(|| known_endpoints(state));
+        Some((Watcher { items, stopped: self.stopped.clone(), _slot: slot }, self.history.lock().clone()))
     }
 
     /// Sends events to the watchers. Must be called in order, under the state's lock, with the state after
@@ -75,21 +84,27 @@ impl EventFeed {
     pub fn publish(&self, state: &State, at_ms: u64, events: &[Event]) {
         let mut known = self.known.lock();
         if self.sender.receiver_count() == 0 {
-            *known = None;
+            known.endpoints = None;
         }
-        let Some(known) = &mut *known else { return };
         for event in events.iter().filter_map(|event| known.make_event(state, event)) {
-            let _ = self.sender.send(FeedItem::Event(Arc::new(ClusterEvent { at_ms, ..event })));
+            let event = Arc::new(ClusterEvent { at_ms, ..event });
+            if event.r#type != ENDPOINT {
+                let mut history = self.history.lock();
+                if history.len() >= MAX_HISTORY {
+                    history.pop_front();
+                }
+                history.push_back(event.clone());
+            }
+            let _ = self.sender.send(FeedItem::Event(event));
         }
     }
 
     /// Reports a gap: a snapshot replaced the state, and the changes in between are unknown.
     pub fn reset(&self, state: &State) {
         let mut known = self.known.lock();
-        if known.is_some() {
-            *known = Some(KnownObjects::of(state));
-            let _ = self.sender.send(FeedItem::Gap);
-        }
+        let endpoints = known.endpoints.is_some().then(|| known_endpoints(state));
+        *known = KnownObjects { endpoints, ..KnownObjects::of(state) };
+        let _ = self.sender.send(FeedItem::Gap);
     }
 
     pub fn stop(&self) {
@@ -122,13 +137,21 @@ impl KnownService {
     }
 }
 
+/// Name and addresses of each endpoint.
+type KnownEndpoints = BTreeMap<EndpointId, (String, String)>;
+
+fn known_endpoints(state: &State) -> KnownEndpoints {
+    state.endpoints().map(|endpoint| (endpoint.id, endpoint_details(endpoint))).collect()
+}
+
+#[derive(Default)]
 struct KnownObjects {
     nodes: BTreeMap<NodeId, Node>,
     networks: BTreeMap<NetworkId, String>,
-    /// Name and addresses of each endpoint.
-    endpoints: BTreeMap<EndpointId, (String, String)>,
+    /// `None` while nobody watches.
+    endpoints: Option<KnownEndpoints>,
     services: BTreeMap<ServiceId, KnownService>,
-    files: BTreeMap<FileId, (FileKind, String)>,
+    files: BTreeMap<FileId, (FileKind, String, Revision)>,
 }
 
 impl KnownObjects {
@@ -136,9 +159,12 @@ impl KnownObjects {
         Self {
             nodes: state.nodes().map(|node| (node.id, node.clone())).collect(),
             networks: state.networks().map(|network| (network.id, network.name().to_string())).collect(),
-            endpoints: state.endpoints().map(|endpoint| (endpoint.id, endpoint_details(endpoint))).collect(),
+            endpoints: None,
             services: state.services().map(|service| (service.id, KnownService::of(service))).collect(),
-            files: state.files().map(|file| (file.id, (file.kind, file.name.clone()))).collect(),
+            files: state
+                .files()
+                .map(|file| (file.id, (file.kind, file.name.clone(), file.revision)))
+                .collect(),
         }
     }
 
@@ -166,24 +192,20 @@ impl KnownObjects {
                 Some(event("network", "remove", id.as_str(), &name, []))
             }
             Event::EndpointCreated { endpoint, network, node } => {
-                let known = endpoint_details(state.endpoint(&endpoint)?);
-                let made = self.endpoint_event("create", endpoint, &known, (network, node));
-                self.endpoints.insert(endpoint, known);
-                Some(made)
+                let known = self.remember_endpoint(state, endpoint)?;
+                Some(self.endpoint_event("create", endpoint, &known, (network, node)))
             }
             Event::EndpointNamed { endpoint, network, node } => {
-                let known = endpoint_details(state.endpoint(&endpoint)?);
-                let made = self.endpoint_event("rename", endpoint, &known, (network, node));
-                self.endpoints.insert(endpoint, known);
-                Some(made)
+                let known = self.remember_endpoint(state, endpoint)?;
+                Some(self.endpoint_event("rename", endpoint, &known, (network, node)))
             }
             Event::EndpointReadinessChanged { endpoint, network, node } => {
                 let readiness = state.endpoint(&endpoint)?.readiness.as_str();
-                let known = self.endpoints.get(&endpoint).cloned().unwrap_or_default();
+                let known = self.endpoints.as_ref()?.get(&endpoint).cloned().unwrap_or_default();
                 Some(self.endpoint_event(readiness, endpoint, &known, (network, node)))
             }
             Event::EndpointReleased { endpoint, network, node } => {
-                let known = self.endpoints.remove(&endpoint).unwrap_or_default();
+                let known = self.endpoints.as_mut()?.remove(&endpoint).unwrap_or_default();
                 Some(self.endpoint_event("remove", endpoint, &known, (network, node)))
             }
             Event::ServiceChanged(id) => self.service_event(state, id),
@@ -201,12 +223,23 @@ impl KnownObjects {
         }
     }
 
+    fn remember_endpoint(&mut self, state: &State, id: EndpointId) -> Option<(String, String)> {
+        let endpoints = self.endpoints.as_mut()?;
+        let details = endpoint_details(state.endpoint(&id)?);
+        endpoints.insert(id, details.clone());
+        Some(details)
+    }
+
     fn file_event(&mut self, state: &State, id: FileId) -> Option<ClusterEvent> {
         let Some(now) = state.file(&id) else {
-            let (kind, name) = self.files.remove(&id)?;
+            let (kind, name, _) = self.files.remove(&id)?;
             return Some(event(kind.as_str(), "remove", id.as_str(), &name, []));
         };
-        let before = self.files.insert(id, (now.kind, now.name.clone()));
+        let before = self.files.insert(id, (now.kind, now.name.clone(), now.revision));
+        // Dropping earlier versions keeps the revision, and is internal.
+        if before.as_ref().is_some_and(|(.., revision)| *revision == now.revision) {
+            return None;
+        }
         let action = if before.is_some() { "update" } else { "create" };
         Some(event(now.kind.as_str(), action, id.as_str(), &now.name, []))
     }
@@ -236,7 +269,7 @@ impl KnownObjects {
         let network = self.networks.get(&network).cloned().unwrap_or_else(|| network.to_string());
         let host = self.nodes.get(&node).map_or_else(|| node.to_string(), |node| node.hostname.clone());
         let attributes = [("addresses", addresses.clone()), ("network", network), ("node", host)];
-        event("endpoint", action, id.as_str(), name, attributes)
+        event(ENDPOINT, action, id.as_str(), name, attributes)
     }
 }
 
@@ -420,12 +453,23 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_stored_without_watchers_and_a_snapshot_is_a_gap() {
+    fn history_has_the_latest_events_from_before_the_watch() {
+        let state = crate::testing::with_managers(&[1]);
+        let feed = EventFeed::default();
+        let last = MAX_HISTORY as u64 + 2;
+        (1..=last).for_each(|at_ms| feed.publish(&state, at_ms, &[Event::SettingsChanged]));
+        let (mut watcher, history) = feed.watch(&state).unwrap();
+        assert!(history.iter().map(|event| event.at_ms).eq(3..=last));
+        assert!(watcher.items.try_recv().is_err());
+    }
+
+    #[test]
+    fn endpoints_are_tracked_only_for_watchers_and_a_snapshot_is_a_gap() {
         let mut state = crate::testing::with_managers(&[1]);
         let feed = EventFeed::default();
-        feed.publish(&state, 1, &[Event::SettingsChanged]);
-        assert!(feed.known.lock().is_none());
-        let mut watcher = feed.watch(&state).unwrap();
+        feed.reset(&state);
+        assert!(feed.known.lock().endpoints.is_none());
+        let (mut watcher, _) = feed.watch(&state).unwrap();
         let node = state.nodes().next().unwrap().id;
         let index = state.revision() + 1;
         let command = Command::SetNodeStatus {
@@ -442,7 +486,7 @@ mod tests {
         assert_eq!(watcher.items.try_recv(), Ok(FeedItem::Gap));
         drop(watcher);
         feed.publish(&state, 8, &[Event::SettingsChanged]);
-        assert!(feed.known.lock().is_none());
+        assert!(feed.known.lock().endpoints.is_none());
         let slots: Vec<_> = (0..MAX_WATCHERS).map(|_| feed.watch(&state).unwrap()).collect();
         assert!(feed.watch(&state).is_none());
         drop(slots);

@@ -2220,12 +2220,19 @@ pub struct AskNodeResponse {
     pub answer: ::core::option::Option<Answer>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WatchEventsRequest {}
+pub struct WatchEventsRequest {
+    /// the first response has only `history`
+    #[prost(bool, tag = "1")]
+    pub with_history: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchEventsResponse {
     /// absent: events are missing, because the caller was too slow or this manager installed a snapshot
     #[prost(message, optional, tag = "1")]
     pub event: ::core::option::Option<ClusterEvent>,
+    /// the latest events before the watch, oldest first; none about endpoints, findings or leaders
+    #[prost(message, repeated, tag = "2")]
+    pub history: ::prost::alloc::vec::Vec<ClusterEvent>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterEvent {

@@ -21,7 +21,7 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
     let printer = Printer::<EventObject>::one(&OneOutput { format: args.format })?;
     let client = Client::connect(target).await?;
     let filters = with_names(&client, args.filters).await?;
-    let mut stream = call(client.control().watch_events(v1::WatchEventsRequest {})).await?;
+    let mut stream = call(client.control().watch_events(v1::WatchEventsRequest::default())).await?;
     while let Some(message) = stream.message().await.map_err(ended)? {
         let Some(event) = message.event else {
             say(

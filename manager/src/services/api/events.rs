@@ -9,7 +9,7 @@ use crate::services::health::FindingList;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::{ClusterFinding, new_findings};
-use swarm_proto::v1::{ClusterEvent, WatchEventsResponse};
+use swarm_proto::v1::{ClusterEvent, WatchEventsRequest, WatchEventsResponse};
 use swarm_raft::Status as RaftStatus;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{mpsc, watch};
@@ -23,15 +23,20 @@ const MESSAGES_IN_FLIGHT: usize = 16;
 const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts a watch. It includes everything that happens after the caller has received the first byte of the answer.
-pub fn watch<R: Send + 'static>(
+pub fn watch(
     ctx: &Arc<ManagerContext>,
-    permit: Authorized<R>,
+    permit: Authorized<WatchEventsRequest>,
 ) -> Result<EventStream, Status> {
-    let watcher = ctx.replica.watch().ok_or_else(|| {
+    let (watcher, history) = ctx.replica.watch().ok_or_else(|| {
         Status::resource_exhausted("this manager already has too many event watchers: ask another one")
     })?;
     let (out, stream) = mpsc::channel(MESSAGES_IN_FLIGHT);
-    let (permit, _) = permit.split();
+    let (permit, request) = permit.split();
+    if request.with_history {
+        let history = history.iter().map(|event| ClusterEvent::clone(event)).collect();
+        // The channel is empty, so this cannot fail.
+        let _ = out.try_send(Ok(WatchEventsResponse { event: None, history }));
+    }
     let findings = ctx.health.watch();
     let watch =
         Watch { ctx: ctx.clone(), permit, status: ctx.raft.watch_status(), leader: None, findings, out };
@@ -80,7 +85,7 @@ impl Watch {
                     let now = self.findings.borrow_and_update().clone();
                     for event in finding_events(&known, &now, now_ms()) {
                         // If the watcher has gone, the next event notices it.
-                        let _ = self.out.send(Ok(WatchEventsResponse { event: Some(event) })).await;
+                        let _ = self.out.send(Ok(WatchEventsResponse { event: Some(event), history: Vec::new() })).await;
                     }
                     known = now;
                     continue;
@@ -91,7 +96,7 @@ impl Watch {
                     (Ok(()), None) => continue,
                 },
             };
-            if self.out.send(Ok(WatchEventsResponse { event })).await.is_err() {
+            if self.out.send(Ok(WatchEventsResponse { event, history: Vec::new() })).await.is_err() {
                 return Status::cancelled("nobody listens");
             }
         }
