@@ -31,6 +31,8 @@ mod published;
 mod reasons;
 mod report;
 mod rig;
+mod rolling_update;
+mod scale_down;
 mod service_moves;
 mod services;
 mod stacks;
@@ -49,6 +51,7 @@ use std::time::Instant;
 type Measure = fn(&Rig) -> Result<Vec<Row>>;
 
 /// The rows in the order in which they are measured and shown. Rows that restart the daemons come first.
+/// `scale-down` is last, because it may leave Docker's swarm busy.
 const ROWS: &[(&str, &str, Measure)] = &[
     ("lifecycle", "init, a worker's join, a manager's join", lifecycle::rows),
     ("failover", "a leader killed, a leader stopped, a promotion, a worker lost", failover::rows),
@@ -82,6 +85,7 @@ const ROWS: &[(&str, &str, Measure)] = &[
         "a lost host, a drained one and an update beside Docker's own swarm",
         service_moves::rows,
     ),
+    ("update", "a rolling update with default settings beside Docker's own swarm", rolling_update::rows),
     ("planning", "what the leader's decisions about services cost", planning::rows),
     ("tcp", "TCP and round trips beside an overlay made by hand", throughput::rows),
     (
@@ -91,6 +95,7 @@ const ROWS: &[(&str, &str, Measure)] = &[
     ),
     ("lost", "a host with a published port is cut off", host_failure::rows),
     ("tables", "100,000 forwarding and as many neighbour entries", kernel_tables::rows),
+    ("scale-down", "10,000 tasks are scaled down to 1 beside Docker's own swarm", scale_down::rows),
 ];
 /// Programs that the measurements need. They are checked before anything begins.
 const PROGRAMS: &[&str] =

@@ -227,6 +227,11 @@ const METHOD: &str = "
 - Idle services: the same managers before and after the services were created. A second cluster without services is measured at the same
   times, and the earlier figures are scaled by its change. Runs differ by some hundredths of a percent. In the first row the services have
   no network. In the second, the first host also renews the DNS rule of each container and checks its tables, as any worker does.
+- Rolling update: from the start of `docker service update` until it has returned and the update's status is `completed`. The service has
+  no network.
+- Scaling down: all tasks are on one worker and wait for a registry that does not respond. A client creates or removes a config every
+  50 ms. The measurement ends when the manager has used less than a tenth of a CPU for 2 s, or after 120 s. The CPU time includes that
+  client's writes.
 - `doctor`: all hosts have a sandbox on the same network, and three of them are managers. A host is cut off by its interface going down.
   The next command is measured, before the cluster knows about it.
 - Table entries: the worker's reconciler brings a kernel to a desired state. It is compared with the same messages, made beforehand and sent

@@ -40,6 +40,11 @@ pub fn version() -> Result<String> {
     Ok(format!("Docker Engine {}", number.unwrap_or("of unknown version")))
 }
 
+/// Names Docker's swarm in a row that may come from another run than the page's description of the machine.
+pub fn swarm_with_version() -> Result<String> {
+    Ok(format!("swarm of {}", version()?))
+}
+
 impl Engine {
     /// A host on the world's wire. The engine is not started yet.
     pub fn new(world: &World, number: usize) -> Result<Self> {
