@@ -1,9 +1,10 @@
 //! Conversions of assignments and their parts.
 
 use crate::cluster::{lineage, past};
-use crate::convert::{ConvertError, ID, IP, SOCKET, each, inner, narrow, parse, required};
+use crate::convert::{ConvertError, ID, IP, NAME, SOCKET, each, inner, narrow, parse, required};
 use crate::enums::{enum_field, enum_field_or_none};
 use crate::v1;
+use std::net::Ipv4Addr;
 use swarm_model as model;
 use v1::change::Change as WireChange;
 use v1::manager_message::Message;
@@ -110,8 +111,29 @@ impl TryFrom<v1::DriverDefaults> for model::WorkerSettings {
     }
 }
 
+const IPV4: &str = "an IPv4 address";
+
+fn retired_address(network: &model::NetworkId, ip: &Ipv4Addr, service: &str) -> v1::RetiredAddress {
+    v1::RetiredAddress { network: network.to_string(), ip: ip.to_string(), service: service.into() }
+}
+
+impl TryFrom<v1::RetiredAddress> for model::RetiredAddress {
+    type Error = ConvertError;
+
+    fn try_from(retired: v1::RetiredAddress) -> Result<Self, ConvertError> {
+        Ok(Self {
+            network: parse("network", &retired.network, ID)?,
+            ip: parse("ip", &retired.ip, IPV4)?,
+            service: parse("service", &retired.service, NAME)?,
+        })
+    }
+}
+
 impl From<&model::NodeAssignment> for v1::CompleteAssignment {
     fn from(assigned: &model::NodeAssignment) -> Self {
+        let retired = assigned.retired.iter().flat_map(|(network, all)| {
+            all.iter().map(|(ip, service)| retired_address(network, ip, service.as_str()))
+        });
         Self {
             revision: assigned.revision,
             defaults: Some((&assigned.settings).into()),
@@ -122,6 +144,7 @@ impl From<&model::NodeAssignment> for v1::CompleteAssignment {
             members: assigned.members.values().map(Into::into).collect(),
             pairs: assigned.pairs.values().map(Into::into).collect(),
             tasks: assigned.tasks.values().map(Into::into).collect(),
+            retired: retired.collect(),
             role: assigned.role.map_or(v1::Role::Unspecified, v1::Role::from).into(),
         }
     }
@@ -137,7 +160,8 @@ impl TryFrom<v1::CompleteAssignment> for model::NodeAssignment {
         let members: Vec<model::Member> = each("members", whole.members)?;
         let pairs: Vec<model::Pair> = each("pairs", whole.pairs)?;
         let tasks: Vec<model::AssignedTask> = each("tasks", whole.tasks)?;
-        Ok(Self {
+        let retired: Vec<model::RetiredAddress> = each("retired", whole.retired)?;
+        let mut assigned = Self {
             revision: whole.revision,
             settings: inner("defaults", whole.defaults)?,
             role: enum_field_or_none("role", whole.role)?,
@@ -148,7 +172,10 @@ impl TryFrom<v1::CompleteAssignment> for model::NodeAssignment {
             members: members.into_iter().map(|m| (m.node, m)).collect(),
             pairs: pairs.into_iter().map(|p| (p.node, p)).collect(),
             tasks: tasks.into_iter().map(|t| (t.id, t)).collect(),
-        })
+            retired: Default::default(),
+        };
+        retired.into_iter().for_each(|retired| assigned.put_retired(retired));
+        Ok(assigned)
     }
 }
 
@@ -173,6 +200,10 @@ impl From<&model::Change> for v1::Change {
             Change::DropPair(id) => WireChange::DropPair(id.to_string()),
             Change::PutTask(task) => WireChange::PutTask(task.as_ref().into()),
             Change::DropTask(id) => WireChange::DropTask(id.to_string()),
+            Change::PutRetired(model::RetiredAddress { network, ip, service }) => {
+                WireChange::PutRetired(retired_address(network, ip, service.as_str()))
+            }
+            Change::DropRetired(network, ip) => WireChange::DropRetired(retired_address(network, ip, "")),
         };
         Self { change: Some(change) }
     }
@@ -200,6 +231,10 @@ impl TryFrom<v1::Change> for model::Change {
             WireChange::DropPair(id) => Self::DropPair(parse("drop_pair", &id, ID)?),
             WireChange::PutTask(task) => Self::PutTask(Box::new(inner("put_task", Some(task))?)),
             WireChange::DropTask(id) => Self::DropTask(parse("drop_task", &id, ID)?),
+            WireChange::PutRetired(retired) => Self::PutRetired(inner("put_retired", Some(retired))?),
+            WireChange::DropRetired(v1::RetiredAddress { network, ip, .. }) => {
+                Self::DropRetired(parse("network", &network, ID)?, parse("ip", &ip, IPV4)?)
+            }
         })
     }
 }

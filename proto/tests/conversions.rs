@@ -251,13 +251,20 @@ fn change() -> impl Strategy<Value = Change> {
         id().prop_map(Change::DropPair),
         task().prop_map(|task| Change::PutTask(Box::new(task))),
         id().prop_map(Change::DropTask),
+        retired().prop_map(Change::PutRetired),
+        retired().prop_map(|retired| Change::DropRetired(retired.network, retired.ip)),
     ]
+}
+prop_compose! {
+    fn retired()(network in id(), ip: std::net::Ipv4Addr, service in name()) -> RetiredAddress {
+        RetiredAddress { network, ip, service }
+    }
 }
 prop_compose! {
     fn assigned()(revision: u64, settings in worker_settings(), managers in vec(manager_peer(), 0..3),
         networks in vec(network(), 0..3), endpoints in vec(endpoint(), 0..3), peers in vec(peer(), 0..3),
         members in vec(member(), 0..3), pairs in vec(pair(), 0..3), role in option::of(role()),
-        tasks in vec(task(), 0..3)) -> NodeAssignment {
+        tasks in vec(task(), 0..3), retired in vec(retired(), 0..3)) -> NodeAssignment {
         NodeAssignment {
             revision, settings, managers, role,
             networks: networks.into_iter().map(|n| (n.id, n)).collect(),
@@ -266,6 +273,7 @@ prop_compose! {
             members: members.into_iter().map(|m| (m.node, m)).collect(),
             pairs: pairs.into_iter().map(|p| (p.node, p)).collect(),
             tasks: tasks.into_iter().map(|t| (t.id, t)).collect(),
+            retired: retired.into_iter().map(|r| (r.network, [(r.ip, r.service)].into())).collect(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests updates of services with the real `docker` command: what clients are told, and what happens to connections and containers.
 
 use crate::events::Watch;
-use crate::services::{all_run, form, swarm};
+use crate::services::{all_run, container_of, form, swarm};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use swarm_tests::docker::IMAGE;
@@ -10,6 +10,13 @@ use swarm_tests::{Host, Setup, eventually, scenario};
 /// Answers with its release once it has warmed up, and finishes its answers when it has to stop.
 const API: &str = "mkdir -p /www; sleep 1; echo $RELEASE > /www/release; trap \"sleep 1; exit 0\" TERM; \
                    httpd -f -p 80 -h /www & wait $!";
+
+/// Like a proxy, it looks up the addresses of the tasks once and keeps using them.
+const PROXY: &str = "set -e; touch /asking; \
+    addresses=$(for n in 1 2 3; do nslookup -type=a api-$n.shop | grep -o \"10\\.[0-9.]*$\"; done); \
+    test $(echo $addresses | wc -w) = 3; \
+    while [ -e /asking ]; do for ip in $addresses; do timeout 3 wget -qO- http://$ip/release || echo LOST; done; \
+    sleep 0.1; done > /answers 2>&1 &";
 
 fn update_status(host: &Host, service: &str) -> Result<Value> {
     let shown =
@@ -28,7 +35,11 @@ fn update_loses_no_request() {
     scenario(Setup::hosts(3), |w| {
         let _engines = form(w, 3)?;
         let (h1, h3) = (w.host(1), w.host(3));
+        swarm(h1, "docker network create -d overlay back")?.ok()?;
+        let flags = "--network back --constraint node.hostname==h3 --stop-grace-period 0s";
+        swarm(h1, &format!("docker service create -d --name proxy {flags} {IMAGE} sleep 1000"))?.ok()?;
         let flags = "--replicas 3 -p 8080:80 --update-order start-first --update-monitor 2s \
+                     --network back --hostname 'api-{{.Task.Slot}}.shop' \
                      --health-cmd 'test -e /www/release' --health-interval 1s --health-retries 9";
         swarm(
             h1,
@@ -39,12 +50,22 @@ fn update_loses_no_request() {
         let ask = "touch asking; while [ -e asking ]; do timeout 3 wget -qO- http://127.0.0.1:8080/release || echo LOST; \
                    sleep 0.02; done > answers 2>&1 & echo";
         h3.sh(ask)?.ok()?;
+        let proxy = container_of(h3, "proxy", "")?;
+        let in_proxy = |script: &str| h3.sh(&format!("/usr/bin/docker exec {proxy} sh -c '{script}'"))?.ok();
+        in_proxy(PROXY)?;
         let events = Watch::start(w, h1, "--format {{.Action}}/{{.ID}}/{{.Name}}")?;
         swarm(h1, "docker service update -q --env-add RELEASE=2 api")?.ok()?;
-        let answers = h3.sh("sleep 1; rm asking; cat answers")?.ok()?;
-        let count = |wanted: &str| answers.lines().filter(|answer| *answer == wanted).count();
-        ensure!(count("1") > 10 && count("2") > 10, "{} and {}", count("1"), count("2"));
-        ensure!(count("1") + count("2") == answers.lines().count(), "{} were lost: {answers}", count("LOST"));
+        for answers in
+            [h3.sh("sleep 1; rm asking; cat answers")?.ok()?, in_proxy("rm /asking; cat /answers")?]
+        {
+            let count = |wanted: &str| answers.lines().filter(|answer| *answer == wanted).count();
+            ensure!(count("1") > 10 && count("2") > 10, "{} and {}", count("1"), count("2"));
+            ensure!(
+                count("1") + count("2") == answers.lines().count(),
+                "{} were lost: {answers}",
+                count("LOST")
+            );
+        }
         let events = events.text()?;
         let stopping: Vec<&str> =
             events.lines().filter_map(|event| event.strip_prefix("stopping/")).collect();

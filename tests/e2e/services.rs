@@ -82,7 +82,7 @@ fn docker_service_runs_on_all_nodes() {
 }
 
 /// Waits until the service has a container on this host whose id is not `other_than`, and returns the id.
-fn container_of(host: &Host, service: &str, other_than: &str) -> Result<String> {
+pub fn container_of(host: &Host, service: &str, other_than: &str) -> Result<String> {
     let words = format!("/usr/bin/docker ps -q --no-trunc -f label=com.docker.swarm.service.name={service}");
     eventually("the service has a new container", || {
         let found = host.sh(&words)?.ok()?;

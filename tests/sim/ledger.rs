@@ -62,6 +62,7 @@ impl Ledger {
                 | Event::EndpointNamed { .. }
                 | Event::EndpointReadinessChanged { .. }
                 | Event::PresenceChanged { .. }
+                | Event::RetirementChanged { .. }
                 | Event::ServiceChanged(_)
                 | Event::TaskChanged { .. }
                 | Event::FileChanged(_) => {}

@@ -5,15 +5,15 @@
 //! continue from there.
 
 use crate::{
-    AssignedTask, Endpoint, EndpointId, GossipKey, Lineage, Network, NetworkId, NodeId, Pair, Revision, Role,
-    TaskId,
+    AssignedTask, DnsName, Endpoint, EndpointId, GossipKey, Lineage, Network, NetworkId, NodeId, Pair,
+    RetiredAddress, Revision, Role, TaskId,
 };
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use core::net::{IpAddr, SocketAddr};
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 /// One node's assignment: its networks, every endpoint on them, and the nodes of those endpoints.
@@ -39,6 +39,9 @@ pub struct NodeAssignment {
     /// The node's tasks, with the last ones that have ended. Since `SERVICES_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tasks: BTreeMap<TaskId, AssignedTask>,
+    /// The [`RetiredAddress`]es of each network, with the names of their services. No empty maps. Since `HAND_OVER_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, DnsName>>,
 }
 
 /// Cluster settings that a worker needs.
@@ -100,7 +103,7 @@ pub struct Member {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     PutNetwork(Network),
-    /// Also removes the endpoints on it.
+    /// Also removes the endpoints and retired addresses on it.
     DropNetwork(NetworkId),
     PutEndpoint(Endpoint),
     DropEndpoint(EndpointId),
@@ -116,6 +119,9 @@ pub enum Change {
     /// This variant and the next exist since `SERVICES_LEVEL`.
     PutTask(Box<AssignedTask>),
     DropTask(TaskId),
+    /// This variant and the next exist since `HAND_OVER_LEVEL`.
+    PutRetired(RetiredAddress),
+    DropRetired(NetworkId, Ipv4Addr),
 }
 
 #[expect(clippy::large_enum_variant, reason = "only a few of these messages exist at a time")]
@@ -178,11 +184,26 @@ impl NodeAssignment {
             Change::DropPair(id) => drop(self.pairs.remove(&id)),
             Change::PutTask(task) => drop(self.tasks.insert(task.id, *task)),
             Change::DropTask(id) => drop(self.tasks.remove(&id)),
+            Change::PutRetired(retired) => self.put_retired(retired),
+            Change::DropRetired(network, ip) => self.drop_retired(network, ip),
+        }
+    }
+
+    pub fn put_retired(&mut self, RetiredAddress { network, ip, service }: RetiredAddress) {
+        self.retired.entry(network).or_default().insert(ip, service);
+    }
+
+    fn drop_retired(&mut self, network: NetworkId, ip: Ipv4Addr) {
+        let Some(retired) = self.retired.get_mut(&network) else { return };
+        retired.remove(&ip);
+        if retired.is_empty() {
+            self.retired.remove(&network);
         }
     }
 
     fn drop_network(&mut self, id: NetworkId) {
         self.networks.remove(&id);
+        self.retired.remove(&id);
         self.endpoints.retain(|_, endpoint| endpoint.network != id);
     }
 }

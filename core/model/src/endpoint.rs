@@ -90,6 +90,15 @@ pub struct VirtualAddress {
     pub ip: Ipv4Addr,
 }
 
+/// The address of a task that stops, or has stopped within the last minute. Proxies and DNS caches still use it, so new connections to
+/// it are load-balanced like those to the virtual IP of its service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetiredAddress {
+    pub network: NetworkId,
+    pub ip: Ipv4Addr,
+    pub service: DnsName,
+}
+
 impl Endpoint {
     pub fn ips(&self) -> impl Iterator<Item = IpAddr> + '_ {
         self.addresses.iter().map(IpNet::addr)

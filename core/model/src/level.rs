@@ -6,6 +6,10 @@ pub const FEATURE_LEVEL: u32 = 10;
 
 /// The first level with records of slots and local volumes, and with tasks that wait on their node for permission to start.
 pub const SLOTS_LEVEL: u32 = 10;
+/// The first level with retired addresses, and at which nodes acknowledge their load-balancing rules.
+pub const HAND_OVER_LEVEL: u32 = 10;
+/// The first level at which tasks have the names of their containers, and services have a virtual IP on `ingress`.
+pub const DISCOVERY_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual addresses.

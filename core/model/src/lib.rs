@@ -61,7 +61,7 @@ pub use assignment::{
 pub use backoff::Backoff;
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError};
-pub use endpoint::{Endpoint, Readiness, VirtualAddress};
+pub use endpoint::{Endpoint, Readiness, RetiredAddress, VirtualAddress};
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
@@ -71,8 +71,9 @@ pub use id::{
     SessionId, TaskId, TokenId, UserId,
 };
 pub use level::{
-    DATA_PATH_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, LOWEST_LEVEL,
-    NAMES_LEVEL, OUTDATED_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL, SLOTS_LEVEL, TEXT_LEVEL,
+    DATA_PATH_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL,
+    HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL,
+    SERVICES_LEVEL, SLOTS_LEVEL, TEXT_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;

@@ -28,7 +28,7 @@ pub struct Zone {
 /// The names and addresses of an endpoint, for removing them again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct EndpointNames {
-    /// The endpoint's own name first, then its aliases.
+    /// The name and the aliases. Reverse lookups return the first: the container's name for a task, as in Docker, else the endpoint's name.
     names: Vec<String>,
     ips: Vec<IpAddr>,
     readiness: Readiness,
@@ -61,7 +61,7 @@ impl Zone {
     pub fn put(&mut self, endpoint: &Endpoint) {
         self.drop_endpoint(endpoint.id);
         let mut names = Vec::with_capacity(1 + endpoint.aliases.len());
-        for name in core::iter::once(&endpoint.name).chain(&endpoint.aliases) {
+        for name in container_name(endpoint).into_iter().chain(endpoint.names()) {
             let key = name.key();
             if !names.contains(&key) {
                 names.push(key);
@@ -142,6 +142,14 @@ impl Zone {
             }
         }
     }
+}
+
+/// The alias `SERVICE.SLOT.TASK` of a task's endpoint.
+fn container_name(endpoint: &Endpoint) -> Option<&DnsName> {
+    let task = endpoint.sandbox.task();
+    let ends_with_task =
+        |alias: &&DnsName| alias.as_str().rsplit_once('.').is_some_and(|(_, id)| id == task.as_str());
+    endpoint.aliases.iter().find(ends_with_task)
 }
 
 /// Keeps the list sorted, so that the order of answers does not depend on the order in which endpoints were added.

@@ -335,3 +335,15 @@ fn alias_with_a_virtual_address_resolves_to_it_alone() {
     zone.drop_endpoint(two.id);
     assert_eq!(ask(&zone, "db", Kind::A), Answer::Unknown);
 }
+
+#[test]
+fn address_of_a_task_resolves_to_its_container_name() {
+    let task = endpoint(1, "web-1-abc", &[], &["10.0.1.5/24"]).sandbox.task();
+    let container = format!("web.1.{task}");
+    let mut named = endpoint(1, "web-1-abc", &["web"], &["10.0.1.5/24"]);
+    named.aliases.extend(["tasks.web", &container].map(|name| name.parse::<Alias>().unwrap().0));
+    let zone = zone("net", &[named]);
+    let name = format!("{container}.net");
+    assert_eq!(answer([&zone], &name, Kind::A, order()), ips(&["10.0.1.5"]));
+    assert_eq!(answer([&zone], "5.1.0.10.in-addr.arpa", Kind::Ptr, order()), Answer::Names(vec![name]));
+}

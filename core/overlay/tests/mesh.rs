@@ -325,6 +325,39 @@ fn endpoint_that_stops_is_a_target_less() {
     assert!(!table(&world).only_adds_targets_to(&two));
 }
 
+#[test]
+fn retired_address_is_another_address_of_its_service() {
+    let mut world = world();
+    let alias = VirtualAddress { alias: "web".parse().unwrap(), ip: Ipv4Addr::new(10, 0, 1, 200) };
+    world.endpoint(1, 1, 5);
+    world.endpoint(2, 1, 6).virtuals.push(alias.clone());
+    world.endpoint(2, 1, 6).readiness = Readiness::Stopping;
+    let ip = Ipv4Addr::new(10, 0, 1, 6);
+    world.assigned.put_retired(RetiredAddress { network: id(2, 1), ip, service: alias.alias.clone() });
+    let table = |world: &World| world.tables(&[]).inside[&id(3, 5)].clone();
+    let is_redirected = |world: &World| table(world).text().contains("10.0.1.6 : goto to10.0.1.200");
+    let outdated = |world: &World, to: &str| {
+        connection(to, "10.0.1.6:80").map(|flow| flow.is_outdated(Some(&table(world)), None, &|_| false))
+    };
+    assert!(!is_redirected(&world), "no other task could answer");
+
+    world.endpoint(3, 1, 7).virtuals.push(alias);
+    assert!(is_redirected(&world));
+    assert_eq!(outdated(&world, "10.0.1.6:80"), [false, false], "the container still shuts down");
+
+    world.assigned.endpoints.remove(&id(5, 6));
+    assert!(is_redirected(&world));
+    assert_eq!(outdated(&world, "10.0.1.6:80"), [true, true]);
+    assert_eq!(outdated(&world, "10.0.1.200:80"), [true, true]);
+    let before = table(&world);
+    let moved = connection("10.0.1.6:80", "10.0.1.7:80");
+    assert!(!moved.iter().any(|flow| flow.is_outdated(Some(&before), None, &|_| false)));
+
+    world.assigned.retired.clear();
+    assert!(!table(&world).only_adds_targets_to(&before), "another endpoint may have the address now");
+    assert!(!moved[1].is_outdated(Some(&table(&world)), Some(&before), &|_| false));
+}
+
 /// A UDP flow that has been answered.
 fn flow(to: &str, answered_by: &str) -> Flow {
     let [from, to, answered_by] = ["198.51.100.7:5000", to, answered_by].map(|end| end.parse().unwrap());

@@ -1,7 +1,7 @@
 //! Derives a node's assignment from the state: complete, or as the changes that a range of events caused.
 //!
-//! A node is assigned the networks on which it has endpoints, every endpoint on these networks, and the nodes of those
-//! endpoints. It is also assigned the predefined networks, which every node lists, and its own tasks.
+//! A node is assigned the networks on which it has endpoints, every endpoint and retired address on these networks, and the nodes
+//! of those endpoints. It is also assigned the predefined networks, which every node lists, and its own tasks.
 
 use crate::pairs::{may_be_encrypted, pair, partners};
 use crate::state::member;
@@ -9,7 +9,10 @@ use crate::{Event, State};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{Change, Endpoint, EndpointId, NetworkId, NodeAssignment, NodeId, TaskId, WorkerSettings};
+use core::net::Ipv4Addr;
+use swarm_model::{
+    Change, Endpoint, EndpointId, NetworkId, NodeAssignment, NodeId, RetiredAddress, TaskId, WorkerSettings,
+};
 
 /// The nodes whose assignment a range of events may change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +28,12 @@ impl State {
         let networks: BTreeSet<NetworkId> = self.assigned_networks(node).collect();
         let endpoints = || networks.iter().flat_map(|id| self.endpoints_on(id));
         let peers: BTreeSet<NodeId> = endpoints().map(|endpoint| endpoint.node).collect();
+        let retired = |network: &NetworkId| {
+            let all: BTreeMap<_, _> = self.retired_on(network).map(|(ip, name)| (ip, name.clone())).collect();
+            (!all.is_empty()).then_some((*network, all))
+        };
         NodeAssignment {
+            retired: networks.iter().filter_map(retired).collect(),
             revision: self.revision(),
             settings: self.settings(),
             role: self.node(node).map(|node| node.role),
@@ -57,7 +65,7 @@ impl State {
 
     /// The nodes for which `changes_for` needs to be called. The cost grows with the number of nodes on the networks concerned.
     pub fn affected_nodes(&self, events: &[Event]) -> AffectedNodes {
-        let mut nodes = BTreeSet::new();
+        let (mut nodes, mut networks) = (BTreeSet::new(), BTreeSet::new());
         for event in events {
             match event {
                 Event::SettingsChanged
@@ -80,11 +88,11 @@ impl State {
                 | Event::NetworkRemoved { was_predefined: false, .. } => {}
                 Event::RoleChanged(node) | Event::TaskChanged { node, .. } => drop(nodes.insert(*node)),
                 Event::PeerChanged(peer) | Event::IncarnationChanged(peer) => {
-                    let networks = self.indices.networks_of.get(peer).into_iter().flatten();
-                    if networks.clone().any(|network| self.indices.predefined.contains(network)) {
+                    let of_peer = self.indices.networks_of.get(peer).into_iter().flatten();
+                    if of_peer.clone().any(|network| self.indices.predefined.contains(network)) {
                         return AffectedNodes::All;
                     }
-                    networks.for_each(|network| nodes.extend(self.nodes_on(network)));
+                    networks.extend(of_peer.copied());
                 }
                 Event::EndpointCreated { network, node, .. }
                 | Event::EndpointNamed { network, node, .. }
@@ -95,10 +103,17 @@ impl State {
                         return AffectedNodes::All;
                     }
                     nodes.insert(*node);
-                    nodes.extend(self.nodes_on(network));
+                    networks.insert(*network);
+                }
+                Event::RetirementChanged { network, .. } => {
+                    if self.indices.predefined.contains(network) {
+                        return AffectedNodes::All;
+                    }
+                    networks.insert(*network);
                 }
             }
         }
+        nodes.extend(networks.iter().flat_map(|network| self.nodes_on(network)));
         AffectedNodes::Nodes(nodes)
     }
 
@@ -126,7 +141,7 @@ impl State {
         self.indices.presence.get(network).is_some_and(|nodes| nodes.contains_key(node))
     }
 
-    fn nodes_on(&self, network: &NetworkId) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn nodes_on(&self, network: &NetworkId) -> impl Iterator<Item = NodeId> {
         self.indices.presence.get(network).into_iter().flat_map(BTreeMap::keys).copied()
     }
 
@@ -155,6 +170,7 @@ struct AffectedObjects {
     members: BTreeSet<NodeId>,
     pairs: BTreeSet<NodeId>,
     tasks: BTreeSet<TaskId>,
+    retired: BTreeSet<(NetworkId, Ipv4Addr)>,
 }
 
 impl AffectedObjects {
@@ -177,6 +193,7 @@ impl AffectedObjects {
             }
             if state.is_assigned(node, &network) {
                 self.endpoints.extend(state.endpoints_on(&network).map(|endpoint| endpoint.id));
+                self.retired.extend(state.retired_on(&network).map(|(ip, _)| (network, ip)));
             }
         }
     }
@@ -223,6 +240,11 @@ impl AffectedObjects {
                     self.endpoints.insert(*endpoint);
                 }
             }
+            Event::RetirementChanged { network, ip } => {
+                if state.is_assigned(node, network) {
+                    self.retired.insert((*network, *ip));
+                }
+            }
             Event::PresenceChanged { network, node: who } => {
                 // Also for a network that the node has left, because the node may no longer share a network with `who`.
                 if state.is_assigned(node, network) || self.networks.contains(network) {
@@ -261,6 +283,12 @@ impl AffectedObjects {
         changes.extend(self.endpoints.iter().map(|id| match state.endpoint(id).filter(needed) {
             Some(endpoint) => Change::PutEndpoint(endpoint.clone()),
             None => Change::DropEndpoint(*id),
+        }));
+        changes.extend(self.retired.into_iter().map(|(network, ip)| {
+            match state.service_of_retired(&network, ip).cloned() {
+                Some(service) => Change::PutRetired(RetiredAddress { network, ip, service }),
+                None => Change::DropRetired(network, ip),
+            }
         }));
         changes.extend(self.members.iter().map(|id| match state.node(id).and_then(member) {
             Some(member) => Change::PutMember(member),

@@ -21,6 +21,15 @@ impl Clock {
         self.ms = self.ms.saturating_add(step);
         self.seen_ms = now_ms;
     }
+
+    /// The time that an entry with this wall clock would set. `None` if the wall clock has gone back: then this clock stands still
+    /// until the next entry.
+    pub fn peek(mut self, now_ms: u64) -> Option<u64> {
+        (now_ms >= self.seen_ms).then(|| {
+            self.advance(now_ms);
+            self.ms
+        })
+    }
 }
 
 #[cfg(test)]

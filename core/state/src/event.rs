@@ -3,6 +3,7 @@
 //! So events of several entries can be passed to `State::changes_for` together, as long as they begin at the revision that the
 //! receiver has and end at the state's own.
 
+use core::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use swarm_model::{EndpointId, FileId, NetworkId, NodeId, ServiceId, TaskId};
 
@@ -72,5 +73,10 @@ pub enum Event {
     PresenceChanged {
         network: NetworkId,
         node: NodeId,
+    },
+    /// The address was retired, or is no longer.
+    RetirementChanged {
+        network: NetworkId,
+        ip: Ipv4Addr,
     },
 }

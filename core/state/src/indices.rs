@@ -39,6 +39,8 @@ pub struct Indices {
     pub tasks_on: BTreeMap<NodeId, BTreeSet<TaskId>>,
     /// How many tasks run or will run on each node. No zeros.
     pub live_tasks: BTreeMap<NodeId, usize>,
+    /// The tasks that wait for the nodes to acknowledge rules without them.
+    pub handing_over: BTreeSet<TaskId>,
     pub file_names: BTreeMap<(FileKind, String), FileId>,
 }
 
@@ -63,6 +65,9 @@ impl Indices {
     pub fn add_task(&mut self, task: &Task) {
         self.tasks_of.entry(task.service).or_default().insert(task.id);
         self.tasks_on.entry(task.node).or_default().insert(task.id);
+        if task.hands_over && !task.status.state.is_final() {
+            self.handing_over.insert(task.id);
+        }
         if task.is_live() {
             *self.live_tasks.entry(task.node).or_default() += 1;
         }
@@ -71,6 +76,7 @@ impl Indices {
     pub fn remove_task(&mut self, task: &Task) {
         remove_from_set(&mut self.tasks_of, task.service, task.id);
         remove_from_set(&mut self.tasks_on, task.node, task.id);
+        self.handing_over.remove(&task.id);
         if let Some(live) = self.live_tasks.get_mut(&task.node).filter(|_| task.is_live()) {
             *live = live.saturating_sub(1);
             if *live == 0 {

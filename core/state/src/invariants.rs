@@ -5,7 +5,7 @@ use crate::limits::{
     MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_FILES, MAX_NETWORKS, MAX_NODES, MAX_SERVICES, MAX_TASKS,
     MAX_TOKENS, MAX_USERS,
 };
-use crate::pool::{KeptAddress, Leases, is_reserved};
+use crate::pool::{KeptAddress, Leases, Retirement, UNTIL_RELEASED, is_reserved};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -256,7 +256,7 @@ impl State {
     }
 
     fn check_leases(&self, network: &Network, problems: &mut Problems) {
-        let Some(Leases { last, resting, kept }) =
+        let Some(Leases { last, resting, kept, retired }) =
             self.tables.leases.get(&network.id).map(|leases| &**leases)
         else {
             return;
@@ -285,6 +285,16 @@ impl State {
         if !kept.is_consistent() || kept.iter().any(is_wrong) {
             problems.push(format!(
                 "aliases of network {} keep addresses that are in use or outside of its subnets",
+                network.id
+            ));
+        }
+        let is_wrong = |one: &Retirement| {
+            let ip = one.ip.into();
+            held(ip) != (one.until_ms == UNTIL_RELEASED) || foreign(ip) || kept.contains(ip)
+        };
+        if retired.iter().any(is_wrong) {
+            problems.push(format!(
+                "network {} has retired addresses that are in use or never expire",
                 network.id
             ));
         }

@@ -35,10 +35,17 @@ pub const MAX_RELEASES_PER_COMMAND: usize = 256;
 pub const MAX_READINESS_PER_COMMAND: usize = 256;
 /// Aliases of one network that keep their virtual address without having an endpoint.
 pub const MAX_KEPT_ADDRESSES: usize = 10_000;
+/// Retired addresses of one network. Each is in the rules of every sandbox there.
+pub const MAX_RETIRED_ADDRESSES: usize = 4_096;
+/// Tasks whose hand-over one command can finish.
+pub const MAX_HAND_OVERS_PER_COMMAND: usize = 256;
 
 /// How long a released address rests, that is, is not allocated automatically. This is thirty times as long as other hosts may
 /// take to learn that the address has moved. It is short enough to start eighty short-lived sandboxes a second in a /24.
 pub const REST_MS: u64 = 3_000;
+/// How long the address of a task stays retired after its release: four of Traefik's polling intervals. At most `MAX_STEP_MS`, or it
+/// would not expire in an idle cluster.
+pub const RETIRED_MS: u64 = 60_000;
 /// How many replies are kept for requests that are sent again.
 pub const MAX_REMEMBERED: usize = 10_000;
 /// How long a reply is kept.

@@ -126,13 +126,17 @@ impl State {
         }
     }
 
+    fn take_address(&mut self, network: NetworkId, ip: IpAddr, events: &mut Vec<Event>) {
+        self.end_retirement(network, ip, events);
+        if let Some(leases) = self.tables.leases.get_mut(&network) {
+            Arc::make_mut(leases).take(ip, self.tables.clock.ms);
+        }
+    }
+
     pub(crate) fn insert_endpoint(&mut self, endpoint: Arc<Endpoint>, events: &mut Vec<Event>) {
         let (id, network, node) = (endpoint.id, endpoint.network, endpoint.node);
-        if let Some(leases) = self.tables.leases.get_mut(&network) {
-            let now_ms = self.tables.clock.ms;
-            let virtuals = endpoint.virtuals.iter().map(|one| one.ip.into());
-            endpoint.ips().chain(virtuals).for_each(|ip| Arc::make_mut(leases).take(ip, now_ms));
-        }
+        let virtuals = endpoint.virtuals.iter().map(|one| one.ip.into());
+        endpoint.ips().chain(virtuals).for_each(|ip| self.take_address(network, ip, events));
         let first = self.indices.add(&endpoint);
         let placed = EndpointRow { endpoint, revision: self.tables.applied };
         self.tables.endpoints.insert(id, Arc::new(placed));
@@ -150,10 +154,7 @@ impl State {
         };
         self.indices.remove(&before);
         self.indices.add(&endpoint);
-        if let Some(leases) = self.tables.leases.get_mut(&network) {
-            let (leases, now_ms) = (Arc::make_mut(leases), self.tables.clock.ms);
-            endpoint.virtuals.iter().for_each(|one| leases.take(one.ip.into(), now_ms));
-        }
+        endpoint.virtuals.iter().for_each(|one| self.take_address(network, one.ip.into(), events));
         self.free_virtuals(&before);
         let placed = EndpointRow { endpoint, revision: self.tables.applied };
         self.tables.endpoints.insert(id, Arc::new(placed));
@@ -179,6 +180,7 @@ impl State {
             endpoint.ips().for_each(|ip| leases.rest(ip, now_ms, now_ms.saturating_add(REST_MS)));
         }
         self.free_virtuals(endpoint);
+        self.retire_released(endpoint, events);
         events.push(Event::EndpointReleased { endpoint: id, network, node });
         if last {
             events.push(Event::PresenceChanged { network, node });

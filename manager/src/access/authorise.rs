@@ -185,10 +185,12 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             Worker | Anonymous | User(Viewer | Operator) => false,
         },
         JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose | Greet | PassQuestion
-        | CollectFindings | Append | Vote | PreVote | InstallSnapshot | TransferLeader => match caller_role {
-            Manager => true,
-            LocalOperator | Worker | Anonymous | User(_) => false,
-        },
+        | CollectFindings | AwaitProgrammed | Append | Vote | PreVote | InstallSnapshot | TransferLeader => {
+            match caller_role {
+                Manager => true,
+                LocalOperator | Worker | Anonymous | User(_) => false,
+            }
+        }
     }
 }
 
@@ -226,9 +228,8 @@ fn needs_certificate_only(method: Method) -> bool {
         | Backup | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens | RevokeJoinToken
         | CreateUser | ListUsers | RemoveUser | Examine | AskNode | WatchEvents | Session | Leave
         | CreateEndpoints | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets | FetchFile
-        | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose | PassQuestion | CollectFindings => {
-            false
-        }
+        | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose | PassQuestion | CollectFindings
+        | AwaitProgrammed => false,
     }
 }
 

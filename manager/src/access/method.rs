@@ -40,7 +40,7 @@ methods! {
     Dispatcher { Session, Leave }
     Attachments { CreateEndpoints, ReleaseEndpoints, NameEndpoint, OfferNetworks, FollowPackets, FetchFile }
     Membership { JoinRaft, LeaveRaft, ReadIndex, Heard, Weigh, Propose, Greet }
-    Recovery { Survey, PassQuestion, CollectFindings }
+    Recovery { Survey, PassQuestion, CollectFindings, AwaitProgrammed }
     Raft { Append, Vote, PreVote, InstallSnapshot, TransferLeader }
 }
 
@@ -105,6 +105,7 @@ impl Method {
             | Self::Survey
             | Self::PassQuestion
             | Self::CollectFindings
+            | Self::AwaitProgrammed
             | Self::Append
             | Self::Vote
             | Self::PreVote

@@ -14,7 +14,7 @@ pub use other_manager::as_local_operator;
 use crate::access::ApiListener;
 use crate::audit::Audit;
 use crate::config::{ManagerConfig, NewCluster};
-use crate::leader::{end_stale_sessions, log_leader_changes, plan_services, run_rounds};
+use crate::leader::{end_stale_sessions, log_leader_changes, plan_services, run_hand_overs, run_rounds};
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
     self, LastAnswers, Links, OtherEpochs, Peers, Quorum, addresses, check_files, collect_findings, epochs,
@@ -135,6 +135,7 @@ impl Manager {
         ctx.tasks.spawn(check_files(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(plan_services(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(greet_others(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(end_stale_sessions(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(watch_cluster(ctx.clone(), stop.clone()));

@@ -219,6 +219,7 @@ impl KnownObjects {
             | Event::TaskChanged { .. }
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)
+            | Event::RetirementChanged { .. }
             | Event::PresenceChanged { .. } => None,
         }
     }

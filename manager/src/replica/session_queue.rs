@@ -51,6 +51,12 @@ impl Queue {
         self.sent
     }
 
+    /// The revision that the node must acknowledge to show that it has all its changes up to `revision`. A node learns only of
+    /// revisions that change something for it.
+    pub fn revision_covering(&self, revision: Revision) -> Revision {
+        if self.has_overflowed || !self.changes.is_empty() { revision } else { revision.min(self.sent) }
+    }
+
     /// Returns all waiting changes as one message, which leads to the state's present revision. `members`: the changes of gossip members
     /// after the revision `sent`. `even_if_empty`: the node must learn the revision although nothing has changed for it.
     pub fn take(&mut self, revision: Revision, members: Vec<Change>, even_if_empty: bool) -> Next {
@@ -112,6 +118,16 @@ mod tests {
         }
         assert_eq!(queue.take(0, Vec::new(), false), Next::StartOver);
         assert!(queue.changes.capacity() == 0);
+    }
+
+    #[test]
+    fn node_need_not_acknowledge_revisions_that_it_never_gets() {
+        let mut queue = Queue::starting_at(10);
+        assert_eq!(queue.revision_covering(20), 10);
+        queue.push(15, vec![drop_peer(1)]);
+        assert_eq!(queue.revision_covering(20), 20, "the change is still queued");
+        queue.take(25, Vec::new(), false);
+        assert_eq!((queue.revision_covering(20), queue.revision_covering(30)), (20, 25));
     }
 
     #[test]

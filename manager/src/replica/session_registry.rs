@@ -61,6 +61,8 @@ pub struct Outbox {
     news: Notify,
     node_changed: Notify,
     ended: watch::Sender<Option<EndReason>>,
+    /// The revision that the node's kernel matches.
+    programmed: watch::Sender<Revision>,
 }
 
 impl Outbox {
@@ -72,6 +74,7 @@ impl Outbox {
             news: Notify::new(),
             node_changed: Notify::new(),
             ended: watch::Sender::new(None),
+            programmed: watch::Sender::new(0),
         }
     }
 
@@ -82,6 +85,17 @@ impl Outbox {
 
     pub fn restart_at(&self, revision: Revision) {
         *self.queue.lock() = Queue::starting_at(revision);
+    }
+
+    pub fn set_programmed(&self, revision: Revision) {
+        self.programmed.send_replace(revision);
+    }
+
+    /// Waits until the node has acknowledged all its changes up to this revision, which this manager must have applied.
+    pub async fn wait_programmed(&self, revision: Revision) {
+        let needed = self.queue.lock().revision_covering(revision);
+        // Cannot fail: `self` has the sender.
+        let _ = self.programmed.subscribe().wait_for(|programmed| *programmed >= needed).await;
     }
 
     /// Sends a question to the node and waits for the answer. `None`: the session has ended.

@@ -26,6 +26,8 @@ pub struct StateReplica {
     locks: watch::Sender<u64>,
     /// A revision at or after the last change of a network.
     networks: watch::Sender<u64>,
+    /// Notified when a task may have begun its hand-over.
+    hand_overs: watch::Sender<()>,
     /// How often Raft makes snapshots, from the cluster's settings.
     snapshot_settings: watch::Sender<SnapshotSettings>,
 }
@@ -66,10 +68,14 @@ impl StateReplica {
         self.address_refusals.note(&state, &outcome.reply, entry.now_ms);
         let changes_roles = outcome.events.iter().any(|event| concerns_managers(&state, event));
         let settings = snapshot_settings(&state).filter(|_| outcome.events.contains(&Event::SettingsChanged));
+        let has_hand_overs = state.tasks_handing_over().next().is_some();
         // Sending waits for receivers that borrow the old value, and one of them may be waiting for the state.
         drop(state);
         if changes_roles {
             self.roles.send_modify(|count| *count += 1);
+        }
+        if has_hand_overs {
+            self.hand_overs.send_replace(());
         }
         if outcome.events.iter().any(concerns_networks) {
             self.networks.send_replace(index);
@@ -110,6 +116,11 @@ impl StateReplica {
     /// Changes whenever the lock of the managers' files may have changed.
     pub fn watch_locks(&self) -> watch::Receiver<u64> {
         self.locks.subscribe()
+    }
+
+    /// Changes when a task may have begun its hand-over.
+    pub fn watch_hand_overs(&self) -> watch::Receiver<()> {
+        self.hand_overs.subscribe()
     }
 
     /// A revision at or after the last change of a network.

@@ -2,6 +2,7 @@
 //! `recovery` and `lifecycle`.
 
 mod access_control;
+pub mod acknowledgements;
 mod address_hold;
 pub mod api;
 pub mod attachments;

@@ -3,11 +3,13 @@
 use crate::access::{CallOrigin, Denied, Method};
 use crate::peers::{addresses, epochs, stays_manager, survey};
 use crate::services::ManagerContext;
+use crate::services::acknowledgements::{self, ACKNOWLEDGE_WITHIN};
 use crate::services::questions::{self, AskFailed};
 use std::sync::Arc;
 use std::time::Instant;
 use swarm_proto::v1::recovery_server::Recovery;
-use swarm_proto::{parse, required, v1};
+use swarm_proto::{parse, parse_all, required, v1};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 #[derive(Clone)]
@@ -77,6 +79,19 @@ impl Recovery for RecoveryService {
     ) -> Result<Response<v1::CollectFindingsResponse>, Status> {
         self.ctx.access.authorise_by_records(Method::CollectFindings, &request)?;
         Ok(Response::new(self.ctx.findings.collected(request.get_ref().seen).await))
+    }
+
+    async fn await_programmed(
+        &self,
+        request: Request<v1::AwaitProgrammedRequest>,
+    ) -> Result<Response<v1::AwaitProgrammedResponse>, Status> {
+        self.ctx.access.authorise_by_records(Method::AwaitProgrammed, &request)?;
+        let v1::AwaitProgrammedRequest { revision, nodes } = request.into_inner();
+        let nodes = parse_all("nodes", &nodes, "an id: 25 characters of 0-9a-z")?;
+        let waited =
+            timeout(ACKNOWLEDGE_WITHIN, acknowledgements::wait_here(&self.ctx, revision, &nodes)).await;
+        waited.map_err(|_| Status::deadline_exceeded("a node has not acknowledged its assignment"))??;
+        Ok(Response::new(v1::AwaitProgrammedResponse {}))
     }
 }
 

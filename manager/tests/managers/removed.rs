@@ -126,6 +126,13 @@ impl Recovery for FalseAnswers {
         Err(Status::unimplemented("only surveys are answered"))
     }
 
+    async fn await_programmed(
+        &self,
+        _request: Request<v1::AwaitProgrammedRequest>,
+    ) -> Result<Response<v1::AwaitProgrammedResponse>, Status> {
+        Err(Status::unimplemented("only surveys are answered"))
+    }
+
     async fn collect_findings(
         &self,
         _request: Request<v1::CollectFindingsRequest>,

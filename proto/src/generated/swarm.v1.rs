@@ -6015,6 +6015,7 @@ pub struct Heartbeat {
     #[prost(uint64, tag = "2")]
     pub interval_ms: u64,
 }
+/// The kernel matches this revision. From nodes of feature level 10, this includes the load-balancing rules.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Programmed {
     #[prost(uint64, tag = "1")]
@@ -6087,6 +6088,20 @@ pub struct CompleteAssignment {
     /// since feature level 9
     #[prost(message, repeated, tag = "60")]
     pub tasks: ::prost::alloc::vec::Vec<AssignedTask>,
+    /// since feature level 10
+    #[prost(message, repeated, tag = "70")]
+    pub retired: ::prost::alloc::vec::Vec<RetiredAddress>,
+}
+/// The address of a task that stops or has stopped. New connections to it go to the virtual IP of its service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetiredAddress {
+    #[prost(string, tag = "1")]
+    pub network: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub ip: ::prost::alloc::string::String,
+    /// its name; empty in drop_retired
+    #[prost(string, tag = "3")]
+    pub service: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DriverDefaults {
@@ -6224,7 +6239,7 @@ pub struct IncrementalAssignment {
 pub struct Change {
     #[prost(
         oneof = "change::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 60, 61"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 60, 61, 70, 71"
     )]
     pub change: ::core::option::Option<change::Change>,
 }
@@ -6264,6 +6279,12 @@ pub mod change {
         /// since feature level 9
         #[prost(string, tag = "61")]
         DropTask(::prost::alloc::string::String),
+        /// since feature level 10
+        #[prost(message, tag = "70")]
+        PutRetired(super::RetiredAddress),
+        /// since feature level 10
+        #[prost(message, tag = "71")]
+        DropRetired(super::RetiredAddress),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9938,6 +9959,15 @@ pub struct SnapshotChunk {
     pub piece: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitProgrammedRequest {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    #[prost(string, repeated, tag = "2")]
+    pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitProgrammedResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PassQuestionRequest {
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
@@ -10846,6 +10876,32 @@ pub mod recovery_client {
                 .insert(GrpcMethod::new("swarm.v1.Recovery", "CollectFindings"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns when these nodes have acknowledged their assignments up to this revision. Fails if one of them has no session
+        /// here, or takes too long. Since feature level 10.
+        pub async fn await_programmed(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitProgrammedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitProgrammedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Recovery/AwaitProgrammed",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Recovery", "AwaitProgrammed"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -10883,6 +10939,15 @@ pub mod recovery_server {
             request: tonic::Request<super::CollectFindingsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CollectFindingsResponse>,
+            tonic::Status,
+        >;
+        /// Returns when these nodes have acknowledged their assignments up to this revision. Fails if one of them has no session
+        /// here, or takes too long. Since feature level 10.
+        async fn await_programmed(
+            &self,
+            request: tonic::Request<super::AwaitProgrammedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitProgrammedResponse>,
             tonic::Status,
         >;
     }
@@ -11081,6 +11146,51 @@ pub mod recovery_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CollectFindingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Recovery/AwaitProgrammed" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitProgrammedSvc<T: Recovery>(pub Arc<T>);
+                    impl<
+                        T: Recovery,
+                    > tonic::server::UnaryService<super::AwaitProgrammedRequest>
+                    for AwaitProgrammedSvc<T> {
+                        type Response = super::AwaitProgrammedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitProgrammedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Recovery>::await_programmed(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitProgrammedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -20,6 +20,7 @@ fn virtual_addresses(endpoints: &[u32]) -> Table {
     let service = |(number, count): (u32, &u32)| VirtualService {
         ip: Ipv4Addr::from_bits(0x0a01_0001 + number),
         endpoints: (1..=*count).map(|host| (standing, Ipv4Addr::from_bits(0x0a02_0000 + host))).collect(),
+        retired: vec![Ipv4Addr::from_bits(0x0a03_0001 + number)],
     };
     let sandbox = Id::from_random([2; 16]);
     let balanced = [(sandbox, (0..).zip(endpoints).map(service).collect::<Arc<[_]>>())].into();

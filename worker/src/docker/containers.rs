@@ -167,7 +167,7 @@ fn needs_naming(listed: &ContainerSummary, named: Option<&ContainerOutline>) -> 
     // Publishing may have failed.
     listed.labels.contains_key(ports::LABEL)
         || match named {
-            // The cluster gives a task its names. Other containers can be renamed without a change of their outline.
+            // A task keeps its names. Other containers can be renamed without a change of their outline.
             Some(named) => {
                 !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed)
             }
@@ -237,6 +237,8 @@ async fn name_starting(host: &Arc<WorkerContext>, docker: &DockerClient, network
     let Ok(Ok(found)) = asked else { return };
     let there = found.containers.get(container);
     if let Some((address, called)) = there.and_then(|there| names_of_starting(container, there))
+        // Without the host name, these names would take it from a task that restarts.
+        && !sandbox::is_task_address(host, address)
         // The container's health is not known yet. If other endpoints have its name, only they should get connections for now.
         && !sandbox::shares_name(host, address, &called)
         && let Err(e) = sandbox::name_container(host, address, called).await

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_kernel::reconcile::Submitted;
 use swarm_model::{EndpointId, Revision};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// How long a starting worker waits for a manager before it changes the kernel. The stored assignment may be slightly older than the
@@ -26,7 +26,9 @@ pub(crate) async fn apply_assignments(host: Arc<WorkerContext>) {
     let (mut revisions, mut facts) = (host.cluster.assignments.watch(), host.kernel.facts.facts.clone());
     revisions.mark_changed();
     let newest = Arc::new(NewestSubmission::default());
-    host.tasks.spawn(report_applied_revisions(host.clone(), newest.clone()));
+    let (reconciled, to_acknowledge) = watch::channel(Reconciled::default());
+    host.tasks.spawn(report_applied_revisions(host.clone(), newest.clone(), reconciled));
+    host.tasks.spawn(acknowledge_revisions(host.clone(), to_acknowledge));
     let mut manager_wait = std::pin::pin!(tokio::time::sleep(MANAGER_WAIT));
     loop {
         tokio::select! {
@@ -44,7 +46,8 @@ pub(crate) async fn apply_assignments(host: Arc<WorkerContext>) {
         release_unknown(&host);
         local::keep_gateway_clear(&host);
         if let (Some(revision), Some(submitted)) = (revision, host.submit()) {
-            *newest.submitted.lock() = Some((revision, submitted));
+            let goal = Reconciled { revision, mesh_target: host.balancer.target_number() };
+            *newest.submitted.lock() = Some((goal, submitted));
             newest.news.notify_one();
         }
     }
@@ -77,20 +80,45 @@ fn release_unknown(host: &WorkerContext) {
 /// The newest submission that is not awaited yet. It covers all older ones.
 #[derive(Default)]
 struct NewestSubmission {
-    submitted: Mutex<Option<(Revision, Submitted)>>,
+    submitted: Mutex<Option<(Reconciled, Submitted)>>,
     news: Notify,
 }
 
-async fn report_applied_revisions(host: Arc<WorkerContext>, newest: Arc<NewestSubmission>) {
+/// A revision whose networks are in the kernel. Its load-balancing rules may not be loaded yet.
+#[derive(Clone, Copy, Default)]
+struct Reconciled {
+    revision: Revision,
+    /// The number of a target of the routing mesh that includes the revision.
+    mesh_target: u64,
+}
+
+/// Tells the manager which revision the kernel matches. Stopping tasks get their signal when all nodes have done that. This runs apart
+/// from [`report_applied_revisions`], so that new names do not wait for load-balancing rules.
+async fn acknowledge_revisions(host: Arc<WorkerContext>, mut reconciled: watch::Receiver<Reconciled>) {
+    let work = async {
+        while reconciled.changed().await.is_ok() {
+            let Reconciled { revision, mesh_target } = *reconciled.borrow_and_update();
+            host.balancer.wait_loaded(mesh_target).await;
+            host.cluster.report.programmed.send_replace(revision);
+        }
+    };
+    host.tasks.stop.run_until_cancelled(work).await;
+}
+
+async fn report_applied_revisions(
+    host: Arc<WorkerContext>,
+    newest: Arc<NewestSubmission>,
+    reconciled: watch::Sender<Reconciled>,
+) {
     loop {
         let next = newest.submitted.lock().take();
         let working = async {
             match next {
                 None => newest.news.notified().await,
-                Some((revision, submitted)) => match submitted.wait_all().await {
+                Some((goal @ Reconciled { revision, .. }, submitted)) => match submitted.wait_all().await {
                     Ok(()) => {
                         host.cluster.assignments.zones.reveal(revision);
-                        host.cluster.report.programmed.send_replace(revision);
+                        reconciled.send_replace(goal);
                     }
                     Err(e) => {
                         // The endpoints may be reachable in spite of this error. So the name servers begin to answer their names.

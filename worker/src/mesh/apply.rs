@@ -12,7 +12,7 @@ use swarm_kernel::{
 use swarm_netns::NetNs;
 use swarm_overlay::GATEWAY_BRIDGE;
 use swarm_overlay::mesh::{
-    Flow, HOST_TABLE, INSIDE_TABLE, Redirect, SOURCE_PORTS_TABLE, TIMEOUTS_TABLE, Table, timeouts,
+    Flow, HOST_TABLE, INSIDE_TABLE, SOURCE_PORTS_TABLE, TIMEOUTS_TABLE, Table, timeouts,
 };
 
 /// Connections to a former target are forgotten if it has not answered within this time. Longer than a packet takes to another host and back,
@@ -69,15 +69,7 @@ fn delete_flows_if_changed(
     held: Option<&Table>,
     changed: bool,
 ) -> Result<BTreeSet<Flow>, KernelError> {
-    if changed || redirects(wanted) != redirects(held) {
-        delete_outdated_flows(wanted, held)
-    } else {
-        Ok(BTreeSet::new())
-    }
-}
-
-fn redirects(table: Option<&Table>) -> &[Redirect] {
-    table.map_or(&[], |table| &table.redirects)
+    if changed || wanted != held { delete_outdated_flows(wanted, held) } else { Ok(BTreeSet::new()) }
 }
 
 /// Forgets the connections after [`ANSWER_WITHIN`], except those that are answered by then. `netns`: `None` for the host's own namespace.

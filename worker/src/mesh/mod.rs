@@ -57,6 +57,8 @@ impl MeshTarget {
 struct MeshStatus {
     /// The number of the last target that was applied.
     number: u64,
+    /// That target needs a router, and there is none yet.
+    lacks_router: bool,
     /// Why published ports do not work on this host; empty if they do.
     trouble: String,
     /// A problem in a sandbox; empty if none.
@@ -85,6 +87,18 @@ impl Balancer {
             }
             changed
         });
+    }
+
+    /// The number of the current target, for [`Self::wait_loaded`].
+    pub(crate) fn target_number(&self) -> u64 {
+        self.target.borrow().number
+    }
+
+    /// Waits until new connections follow the target with this number, or a later one.
+    pub(crate) async fn wait_loaded(&self, number: u64) {
+        let mut status = self.status.subscribe();
+        // Cannot fail: `self` has the sender.
+        let _ = status.wait_for(|status| status.number >= number && !status.lacks_router).await;
     }
 
     /// Changes with the wanted state.

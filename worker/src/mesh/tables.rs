@@ -82,9 +82,10 @@ pub(crate) async fn keep_tables(
         if target.number > 0 {
             wanted.update(&target.mesh, liveness.doubted().keys().copied().collect());
             let (trouble, inside) = held.apply(&live, &target, &wanted.tables).await;
+            let lacks_router = target.mesh.router.is_none() && target.needs_router();
             balancer.status.send_modify(|status| {
                 let no_router = std::mem::take(&mut status.no_router);
-                *status = MeshStatus { number: target.number, trouble, inside, no_router };
+                *status = MeshStatus { number: target.number, lacks_router, trouble, inside, no_router };
             });
         }
         tokio::select! {

@@ -27,9 +27,9 @@ pub(crate) use command::restore as restore_commands;
 pub(crate) use connect::{connect, disconnect};
 pub(crate) use container::{
     ContainerNames, EndpointRef, confirm_endpoint, engine_ids_in_containers, find_container, hand_out,
-    has_unnamed_containers, make_interface, name_container, publish_container, refused_if_new,
-    release_endpoint, release_interface, renew_dns_rules, replace_endpoint, reserve_endpoint, shares_name,
-    starting_endpoint,
+    has_unnamed_containers, is_task_address, make_interface, name_container, publish_container,
+    refused_if_new, release_endpoint, release_interface, renew_dns_rules, replace_endpoint, reserve_endpoint,
+    shares_name, starting_endpoint,
 };
 pub(crate) use end::{detach, end_all, remove, remove_without_waiting};
 pub(crate) use files::RESOLV_CONF;

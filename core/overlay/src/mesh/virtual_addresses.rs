@@ -2,18 +2,21 @@
 //!
 //! A connection gets its target where it begins, in the caller's namespace. So no other namespace on the way has to
 //! remember the target, and a sandbox can be its own target.
+//!
+//! The retired addresses of a service's tasks are redirected like its virtual address. Only the first packet of a connection passes
+//! these rules, so connections that a stopping task already has stay with it.
 
 use super::eligible::{Standing, choose};
 use super::{Destination, INSIDE_TABLE, Table};
 use crate::rules::false_resets;
-use crate::table::{Action, Hook, Stage};
+use crate::table::{Action, Condition, Hook, Retired, Rule, Stage};
 use crate::{IndexedAssignment, LocalSandbox, SandboxKind};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, SocketAddrV4};
-use swarm_model::{Endpoint, NetworkId, NodeAssignment, NodeId, SandboxId};
+use swarm_model::{DnsName, Endpoint, NetworkId, NodeAssignment, NodeId, SandboxId};
 
 const OWN: Hook = Hook::nat(Stage::Output, -100);
 const ANSWERS: Hook = Hook::filter(Stage::Output, 0);
@@ -23,6 +26,8 @@ const ANSWERS: Hook = Hook::filter(Stage::Output, 0);
 pub struct VirtualService {
     pub ip: Ipv4Addr,
     pub endpoints: Vec<(Standing, Ipv4Addr)>,
+    /// The addresses of its tasks that stop or have stopped.
+    pub retired: Vec<Ipv4Addr>,
 }
 
 /// The virtual addresses that each sandbox of this host can call: those of its networks. Sandboxes on the same networks share one list.
@@ -31,16 +36,26 @@ pub fn derive(
     sandboxes: &[Arc<LocalSandbox>],
 ) -> BTreeMap<SandboxId, Arc<[VirtualService]>> {
     let mut networks: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, VirtualService>> = BTreeMap::new();
+    let mut by_alias: BTreeMap<(NetworkId, &DnsName), Ipv4Addr> = BTreeMap::new();
     for endpoint in assigned.balanced_endpoints() {
         for one in &endpoint.virtuals {
             let all = networks.entry(endpoint.network).or_default();
-            let held =
-                all.entry(one.ip).or_insert_with(|| VirtualService { ip: one.ip, endpoints: Vec::new() });
+            let held = all.entry(one.ip).or_insert_with(|| {
+                by_alias.insert((endpoint.network, &one.alias), one.ip);
+                VirtualService { ip: one.ip, endpoints: Vec::new(), retired: Vec::new() }
+            });
             held.endpoints.extend(balanced_endpoint(assigned, endpoint));
         }
     }
     if networks.is_empty() {
         return BTreeMap::new();
+    }
+    for (network, all) in &mut networks {
+        for (ip, name) in assigned.retired.get(network).into_iter().flatten() {
+            if let Some(service) = by_alias.get(&(*network, name)).and_then(|ip| all.get_mut(ip)) {
+                service.retired.push(*ip);
+            }
+        }
     }
     let mut lists: BTreeMap<BTreeSet<NetworkId>, Arc<[VirtualService]>> = BTreeMap::new();
     let callable_from = |sandbox: &Arc<LocalSandbox>| {
@@ -51,10 +66,10 @@ pub fn derive(
         });
         (!list.is_empty()).then(|| (sandbox.id, list.clone()))
     };
-    // A virtual machine has no namespace of its own in which its connections could be redirected.
+    // A virtual machine has no namespace of its own in which its connections could be redirected. The router has another table.
     sandboxes
         .iter()
-        .filter(|sandbox| sandbox.kind != SandboxKind::VirtualMachine)
+        .filter(|sandbox| !matches!(sandbox.kind, SandboxKind::VirtualMachine | SandboxKind::Router))
         .filter_map(callable_from)
         .collect()
 }
@@ -78,11 +93,19 @@ pub fn tables(
 
 fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Table {
     let name = |ip: Ipv4Addr| format!("to{ip}");
-    let dispatch = Action::GotoByDestination(balanced.iter().map(|one| (one.ip, name(one.ip))).collect());
-    let mut table =
-        Table::new(INSIDE_TABLE).hooked("own", OWN, [dispatch]).hooked("answers", ANSWERS, [false_resets()]);
-    for one in balanced {
-        let eligible = choose(&one.endpoints, doubted);
+    let chosen: Vec<_> = balanced.iter().map(|one| (one, choose(&one.endpoints, doubted))).collect();
+    let retired: BTreeMap<Ipv4Addr, Retired> =
+        chosen.iter().flat_map(|(one, eligible)| one.redirected(&eligible.new)).collect();
+    let virtuals = balanced.iter().map(|one| (one.ip, one.ip));
+    let all = virtuals.chain(retired.iter().map(|(ip, retired)| (*ip, retired.service)));
+    let dispatch = Action::GotoByDestination(all.map(|(ip, service)| (ip, name(service))).collect());
+    // A stopping task must still reach itself at its own address, for example from a shutdown script.
+    let to_itself = Rule::Typed(Vec::from([Condition::OutputInterface("lo")]), Action::Accept);
+    let mut table = Table::new(INSIDE_TABLE)
+        .hooked("own", OWN, [to_itself, dispatch.into()])
+        .hooked("answers", ANSWERS, [false_resets()])
+        .with_retired(retired);
+    for (one, eligible) in chosen {
         // The choice is random, because all sandboxes have this table. If each chose the targets in order, all would begin with the same.
         let rule = (!eligible.new.is_empty()).then(|| Action::DnatToAny(eligible.new.clone()));
         table = table.chain(name(one.ip), rule).with_new_connections(one.ip, &eligible.new).with_redirect(
@@ -91,4 +114,18 @@ fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Tabl
         );
     }
     table
+}
+
+impl VirtualService {
+    /// The retired addresses to redirect. A stopping task is left alone if it is among the `targets` of new connections: then no
+    /// other task could answer better.
+    fn redirected(&self, targets: &[Ipv4Addr]) -> Vec<(Ipv4Addr, Retired)> {
+        if self.retired.is_empty() {
+            return Vec::new();
+        }
+        let targets: BTreeSet<&Ipv4Addr> = targets.iter().collect();
+        let existing: BTreeSet<&Ipv4Addr> = self.endpoints.iter().map(|(_, ip)| ip).collect();
+        let redirected = self.retired.iter().filter(|ip| !targets.contains(ip));
+        redirected.map(|ip| (*ip, Retired { service: self.ip, has_exited: !existing.contains(ip) })).collect()
+    }
 }

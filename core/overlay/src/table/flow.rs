@@ -4,7 +4,8 @@
 //! follow. For datagrams this means that a caller that always sends from the same port would never reach an endpoint
 //! that was added or moved since. For TCP it means that all attempts of a caller to connect go to the same endpoint,
 //! even if that endpoint's host has failed meanwhile. So such flows are deleted from connection tracking. A TCP
-//! connection that was answered is never forgotten, because it would end.
+//! connection that was answered would end, so it is forgotten only after its task has exited. Its next segment then
+//! goes to another task, which resets it. Otherwise the caller would retransmit for a quarter of an hour.
 
 use super::Table;
 use alloc::collections::BTreeSet;
@@ -55,12 +56,15 @@ impl Flow {
     ) -> bool {
         // Whether the first redirect that covers this flow has the flow's target. `None` if no redirect covers it.
         let has_target = |table: Option<&Table>| {
-            let all = table.into_iter().flat_map(|table| &table.redirects);
-            let mut covering = all.filter(|redirect| redirect.to.covers(self, is_local));
-            covering.next().map(|redirect| redirect.has_target(self.answered_by))
+            let table = table?;
+            let ip = table.retired.get(self.to.ip()).map_or(*self.to.ip(), |retired| retired.service);
+            let port = HostPort { protocol: self.protocol, port: self.to.port() };
+            let covering = table.redirects.iter().find(|redirect| redirect.to.covers(ip, port, is_local));
+            covering.map(|redirect| redirect.has_target(self.answered_by))
         };
+        let retired = wanted.and_then(|table| table.retired.get(self.answered_by.ip()));
         // If no rule applies any more, only flows that an earlier rule redirected are outdated.
-        self.can_be_forgotten()
+        (self.can_be_forgotten() || retired.is_some_and(|retired| retired.has_exited))
             && has_target(wanted).map_or_else(|| has_target(held) == Some(true), |is_target| !is_target)
     }
 
@@ -98,8 +102,7 @@ impl Destination {
         }
     }
 
-    fn covers(&self, flow: &Flow, is_local: &dyn Fn(Ipv4Addr) -> bool) -> bool {
-        let (ip, port) = (*flow.to.ip(), HostPort { protocol: flow.protocol, port: flow.to.port() });
+    fn covers(&self, ip: Ipv4Addr, port: HostPort, is_local: &dyn Fn(Ipv4Addr) -> bool) -> bool {
         match self {
             Self::Port(published) => *published == port && is_local(ip),
             Self::Socket(at, published) => *published == port && *at == ip,

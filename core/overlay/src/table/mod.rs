@@ -6,7 +6,7 @@ pub mod flow;
 pub use crate::typed_rule::{Action, Condition, FlowState, Hook, Object, Rule, Stage};
 
 use crate::rules::{Expected, Fnv, RulesDigest, comment, table_removal};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt::Write;
@@ -20,8 +20,18 @@ pub struct Table {
     pub redirects: Vec<Redirect>,
     /// Virtual addresses, and the targets of new connections to them.
     new_connections: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
+    retired: BTreeMap<Ipv4Addr, Retired>,
     pub objects: Vec<Object>,
     pub chains: Vec<Chain>,
+}
+
+/// A task's retired address that the rules redirect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Retired {
+    /// The virtual address whose targets get the new connections.
+    pub service: Ipv4Addr,
+    /// The task's container has exited, so its connections are dead.
+    pub has_exited: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +48,7 @@ impl Table {
             name,
             redirects: Vec::new(),
             new_connections: BTreeSet::new(),
+            retired: BTreeMap::new(),
             objects: Vec::new(),
             chains: Vec::new(),
         }
@@ -69,10 +80,18 @@ impl Table {
         self
     }
 
+    /// Notes the retired addresses that the rules redirect.
+    pub fn with_retired(mut self, retired: BTreeMap<Ipv4Addr, Retired>) -> Self {
+        self.retired = retired;
+        self
+    }
+
     /// True if both tables redirect the same destinations, and new connections can still get every target that they had
     /// with `other`.
     pub fn only_adds_targets_to(&self, other: &Self) -> bool {
+        let redirect = |(ip, retired): (&Ipv4Addr, &Retired)| (*ip, retired.service);
         self.new_connections.is_superset(&other.new_connections)
+            && other.retired.iter().map(redirect).eq(self.retired.iter().map(redirect))
             && other.redirects.iter().map(|one| one.to).eq(self.redirects.iter().map(|one| one.to))
     }
 

@@ -1,7 +1,7 @@
 //! Rules for endpoints. All endpoints of a command are planned first (addresses, MACs, names); then either all or none are
 //! created.
 
-use super::{Step, names, network, ports, size};
+use super::{Step, names, network, ports, size, task_names};
 use crate::limits::{
     MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_RELEASES_PER_COMMAND,
 };
@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
-    Availability, Discovery, DnsName, ENCRYPTION_LEVEL, Endpoint, EndpointId, FIRST_RELEASED_LEVEL, MacAddr,
-    Network, Node, NodeId, NodeState, Subnet, VirtualAddress, mac_for_ip,
+    Availability, DISCOVERY_LEVEL, Discovery, DnsName, ENCRYPTION_LEVEL, Endpoint, EndpointId,
+    FIRST_RELEASED_LEVEL, MacAddr, Network, Node, NodeId, NodeState, Subnet, VirtualAddress, mac_for_ip,
 };
 
 /// One endpoint of a command, in the order asked for.
@@ -204,7 +204,9 @@ impl Placement<'_> {
             None => self.network.spec.gives_virtual_addresses(),
             Some(Discovery::Tasks) => false,
             Some(Discovery::VirtualAddress) => {
-                !self.network.predefined && !alias.as_str().starts_with(TASKS_PREFIX)
+                let has_virtuals =
+                    !self.network.predefined || self.step.state.feature_level() >= DISCOVERY_LEVEL;
+                has_virtuals && !alias.as_str().starts_with(TASKS_PREFIX)
             }
         }
     }
@@ -370,8 +372,8 @@ impl Placement<'_> {
 }
 
 /// Gives an endpoint other names and another sandbox, because a container engine asks for an endpoint before it says which
-/// container the endpoint is for. Its addresses and its MAC stay. Repeating the command changes nothing. The endpoint of a task has its
-/// names from the beginning.
+/// container the endpoint is for. Its addresses and its MAC stay. Repeating the command changes nothing. The endpoint of a task keeps
+/// its name and its sandbox.
 pub fn rename(step: &mut Step<'_>, named: &NameEndpoint) -> Result<Reply, Refusal> {
     let placed = step.state.tables.endpoints.get(&named.endpoint);
     let placed = placed.ok_or_else(|| Refusal::EndpointNotFound(named.endpoint.to_string()))?;
@@ -380,7 +382,7 @@ pub fn rename(step: &mut Step<'_>, named: &NameEndpoint) -> Result<Reply, Refusa
         return Err(Refusal::EndpointElsewhere { endpoint: existing.id });
     }
     if step.state.task_with(&existing).is_some() {
-        return Ok(Reply::Endpoints { endpoints: Vec::from([existing]), revision: placed.revision });
+        return task_names::set(step, named, existing, placed.revision);
     }
     let (virtuals, found) = renamed_virtuals(step, named, &existing)?;
     let new = Endpoint {

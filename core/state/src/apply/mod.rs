@@ -9,6 +9,7 @@ mod cluster;
 mod endpoint;
 mod eviction;
 mod file;
+mod hand_over;
 mod key_generations;
 mod lock;
 mod names;
@@ -22,6 +23,7 @@ mod service;
 mod size;
 mod task;
 mod task_endpoints;
+mod task_names;
 mod text;
 mod version;
 mod virtuals;
@@ -121,6 +123,8 @@ impl Step<'_> {
             Command::RemoveFile { file } => file::remove(self, *file),
             Command::JudgeVersion(judge) => version::record_verdict(self, judge),
             Command::AnnounceStop(stop) => node::announce_stop(self, stop),
+            Command::FinishHandOvers(tasks) => hand_over::finish(self, tasks),
+            Command::ExpireRetiredAddresses => Ok(hand_over::expire_addresses(self)),
         }
     }
 

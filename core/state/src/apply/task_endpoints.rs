@@ -25,10 +25,11 @@ pub fn create(
     endpoint::create_for_task(step, new.node, &endpoints, spec.discovery)
 }
 
-/// Sends no new connections to a task that has to stop.
+/// Sends no new connections to a task that has to stop, not even those to its own addresses.
 pub fn mark_stopping(step: &mut Step<'_>, task: &Task) {
     for endpoint in &task.endpoints {
         step.state.set_readiness(*endpoint, Readiness::Stopping, &mut step.events);
+        step.state.retire_stopping(*endpoint, &mut step.events);
     }
 }
 
@@ -75,7 +76,7 @@ fn endpoint_name(service: &DnsName, new: &NewTask) -> DnsName {
     format!("{begin}{end}").parse().unwrap_or_else(|_| service.clone())
 }
 
-/// The service's name and its aliases, and for each of them the name that always leads to the tasks.
+/// The service's name and its aliases, then for each of them the name that always resolves to the tasks. `task_names` relies on this order.
 fn names_of_task(service: &DnsName, aliases: &[DnsName]) -> Vec<DnsName> {
     let mut names: Vec<DnsName> = Vec::new();
     for name in core::iter::once(service).chain(aliases) {

@@ -171,6 +171,10 @@ pub enum Command {
     JudgeVersion(JudgeVersion),
     /// From the dispatcher. → `Done`.
     AnnounceStop(AnnounceStop),
+    /// From the leader: no node sends new connections to these tasks any more. At most `MAX_HAND_OVERS_PER_COMMAND`. → `Done`.
+    FinishHandOvers(Vec<TaskId>),
+    /// From the leader. → `Done`.
+    ExpireRetiredAddresses,
 }
 
 /// Endpoints that do not exist, or that belong to another node, are ignored: they were released meanwhile.

@@ -2,7 +2,9 @@
 
 use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
-use swarm_model::{FIRST_RELEASED_LEVEL, LOWEST_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL};
+use swarm_model::{
+    FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL,
+};
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +53,8 @@ pub enum Verb {
     RemoveFile,
     JudgeVersion,
     AnnounceStop,
+    FinishHandOvers,
+    ExpireRetiredAddresses,
 }
 
 impl Command {
@@ -120,6 +124,7 @@ impl Command {
             | Self::RemoveFile { .. }
             | Self::JudgeVersion(_)
             | Self::AnnounceStop(_) => SERVICES_LEVEL,
+            Self::FinishHandOvers(_) | Self::ExpireRetiredAddresses => HAND_OVER_LEVEL,
         }
     }
 
@@ -168,6 +173,8 @@ impl Command {
             Self::RemoveFile { .. } => Verb::RemoveFile,
             Self::JudgeVersion(_) => Verb::JudgeVersion,
             Self::AnnounceStop(_) => Verb::AnnounceStop,
+            Self::FinishHandOvers(_) => Verb::FinishHandOvers,
+            Self::ExpireRetiredAddresses => Verb::ExpireRetiredAddresses,
         }
     }
 }

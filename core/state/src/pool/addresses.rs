@@ -1,6 +1,6 @@
 //! Allocates addresses of one network.
 
-use super::{KeptAddresses, Resting};
+use super::{KeptAddresses, Resting, RetiredAddresses};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use ipnet::IpNet;
@@ -17,6 +17,9 @@ pub struct Leases {
     /// Only filled from `READINESS_LEVEL` on.
     #[serde(default, skip_serializing_if = "KeptAddresses::is_empty")]
     pub kept: KeptAddresses,
+    /// Only filled from `HAND_OVER_LEVEL` on.
+    #[serde(default, skip_serializing_if = "RetiredAddresses::is_empty")]
+    pub retired: RetiredAddresses,
 }
 
 /// A free address with its subnet's prefix length, and the subnet's index in the network.
@@ -41,6 +44,7 @@ impl Leases {
             last: network.subnets.iter().map(|_| None).collect(),
             resting: Resting::default(),
             kept: KeptAddresses::default(),
+            retired: RetiredAddresses::default(),
         }
     }
 
@@ -63,8 +67,8 @@ impl Leases {
     }
 }
 
-/// Finds the next free address of one family. If there is none, takes back the address of an alias without endpoints. `taken` is true for
-/// addresses that must not be used.
+/// Finds the next free address of one family. If there is none, reclaims a retired address, or else the address of an alias without
+/// endpoints. `taken` is true for addresses that must not be used.
 pub fn find_address(
     network: &Network,
     leases: &Leases,
@@ -72,21 +76,25 @@ pub fn find_address(
     now_ms: u64,
     taken: &dyn Fn(IpAddr) -> bool,
 ) -> Result<FreeAddress, NoFreeAddress> {
-    let is_kept = |ip| leases.kept.contains(ip);
-    find_unused_address(network, leases, ipv4, now_ms, &|ip| is_kept(ip) || taken(ip)).or_else(|mut full| {
-        let unused = leases.kept.unused(now_ms).filter(|ip| ipv4 && !taken((*ip).into()));
-        let in_subnet = |ip: IpAddr| {
-            let (number, subnet) =
-                network.subnets.iter().enumerate().find(|(_, subnet)| subnet.cidr.contains(&ip))?;
-            let address = IpNet::new(ip, subnet.cidr.prefix_len()).ok()?;
-            Some(FreeAddress { address, subnet: number })
-        };
-        unused.map(IpAddr::V4).find_map(in_subnet).ok_or_else(|| {
-            let resting = leases.kept.resting(now_ms).filter(|(ip, _)| ipv4 && !taken((*ip).into()));
-            resting.for_each(|(_, until_ms)| full.add_one(until_ms));
-            full
-        })
-    })
+    let is_spared = |ip| leases.kept.contains(ip) || leases.retired.contains(ip);
+    find_unused_address(network, leases, ipv4, now_ms, &|ip| is_spared(ip) || taken(ip)).or_else(
+        |mut full| {
+            let retired = leases.retired.by_expiry().map(|(_, ip)| ip);
+            let retired = retired.filter(|ip| !leases.resting.is_resting((*ip).into(), now_ms));
+            let unused = retired.chain(leases.kept.unused(now_ms)).filter(|ip| ipv4 && !taken((*ip).into()));
+            let in_subnet = |ip: IpAddr| {
+                let (number, subnet) =
+                    network.subnets.iter().enumerate().find(|(_, subnet)| subnet.cidr.contains(&ip))?;
+                let address = IpNet::new(ip, subnet.cidr.prefix_len()).ok()?;
+                Some(FreeAddress { address, subnet: number })
+            };
+            unused.map(IpAddr::V4).find_map(in_subnet).ok_or_else(|| {
+                let resting = leases.kept.resting(now_ms).filter(|(ip, _)| ipv4 && !taken((*ip).into()));
+                resting.for_each(|(_, until_ms)| full.add_one(until_ms));
+                full
+            })
+        },
+    )
 }
 
 /// Uses the first subnet with a free address, and starts behind the address that was allocated last there.

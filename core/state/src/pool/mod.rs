@@ -3,6 +3,7 @@
 mod addresses;
 mod kept;
 mod resting;
+mod retired;
 mod routes;
 mod subnets;
 mod vnis;
@@ -10,6 +11,7 @@ mod vnis;
 pub use addresses::{FreeAddress, Leases, find_address};
 pub use kept::{KeptAddress, KeptAddresses};
 pub use resting::Resting;
+pub use retired::{RetiredAddresses, Retirement, UNTIL_RELEASED};
 pub use routes::routes_to_avoid;
 pub use subnets::{next_ipv4, next_ipv6};
 pub use swarm_model::{default_gateway, is_reserved};

@@ -1,6 +1,7 @@
 //! Reads the state: objects by id, by name or by the reference that a user types.
 
 pub mod files;
+mod hand_overs;
 pub mod root;
 pub mod services;
 
@@ -72,6 +73,10 @@ impl State {
         let Some(leases) = self.tables.leases.get(&network.id) else { return false };
         let found = find_address(network, leases, true, self.tables.clock.ms, &taken);
         found.is_err_and(|full| full.resting == 0)
+    }
+
+    pub fn ingress(&self) -> Option<&Network> {
+        self.network(self.indices.predefined.first()?)
     }
 
     pub fn network_named(&self, name: &DnsName) -> Option<&Network> {

@@ -157,6 +157,11 @@ impl Log {
         applied.reply
     }
 
+    /// Continues as a cluster of this feature level, also a lower one.
+    pub fn set_level(&mut self, level: u32) {
+        Arc::make_mut(self.state.tables.cluster.as_mut().unwrap()).feature_level = level;
+    }
+
     pub fn network(&mut self, n: u64, spec: NetworkSpec) -> Arc<Network> {
         match self.ask(network(n, spec)) {
             Reply::Network(network) => network,

@@ -151,6 +151,8 @@ fn to_message(state: &State, service: &Service) -> v1::Service {
         let address = state.virtual_address(&network, &spec.name)?;
         Some(v1::ServiceAddress { network: network.to_string(), address: address.to_string() })
     };
+    let ingress = state.ingress().filter(|_| !service.ports.is_empty()).map(|network| network.id);
+    let networks = ingress.into_iter().chain(spec.networks.iter().map(|one| one.network));
     v1::Service {
         id: service.id.to_string(),
         name: spec.name.to_string(),
@@ -161,7 +163,7 @@ fn to_message(state: &State, service: &Service) -> v1::Service {
         created_ms: service.created_ms,
         updated_ms: service.updated_ms,
         ports: service.ports.iter().map(Into::into).collect(),
-        addresses: spec.networks.iter().filter_map(|one| address(one.network)).collect(),
+        addresses: networks.filter_map(address).collect(),
         wanted: count_u32(count_wanted(state, service, now_ms())),
         running: count_u32(count_running(state, service, now_ms())),
         completed: count_u32(completed.count()),

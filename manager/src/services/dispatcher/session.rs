@@ -15,7 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::{NodeRef, accept_report};
 use swarm_identity::CaDigest;
-use swarm_model::{Assignment, Change, NodeId, NodeState, SERVICES_LEVEL, SessionId, Silence};
+use swarm_model::{
+    Assignment, Change, HAND_OVER_LEVEL, NodeId, NodeState, SERVICES_LEVEL, SessionId, Silence,
+};
 use swarm_proto::v1::manager_message::Message;
 use swarm_proto::v1::{self, worker_message};
 use swarm_state::{AnnounceStop, Command, NoteIncarnation, State};
@@ -125,10 +127,14 @@ impl LiveSession {
 
     fn to_message(&self, mut assignment: Assignment) -> v1::ManagerMessage {
         // An older node would end its session whenever it received a change that it cannot read.
-        if self.registration.features < SERVICES_LEVEL
-            && let Assignment::Incremental { changes, .. } = &mut assignment
-        {
-            changes.retain(|change| !matches!(change, Change::PutTask(_) | Change::DropTask(_)));
+        if let Assignment::Incremental { changes, .. } = &mut assignment {
+            changes.retain(|change| match change {
+                Change::PutTask(_) | Change::DropTask(_) => self.registration.features >= SERVICES_LEVEL,
+                Change::PutRetired(_) | Change::DropRetired(..) => {
+                    self.registration.features >= HAND_OVER_LEVEL
+                }
+                _ => true,
+            });
         }
         let ring = self.ctx.replica.read(|state| state.cluster().map(|cluster| cluster.ring.clone()));
         pairs::add_secrets(&mut assignment, self.registration.node, &ring.unwrap_or_default());
@@ -235,6 +241,7 @@ impl LiveSession {
                 self.trusted_root = trust.root_digest.as_slice().try_into().ok().map(CaDigest::from_bytes);
                 self.note_renewed();
             }
+            Some(worker_message::Message::Programmed(ack)) => self.outbox.set_programmed(ack.revision),
             Some(worker_message::Message::Answer(answer)) => self.outbox.questions.answer(answer),
             Some(worker_message::Message::Findings(findings)) => {
                 let node =

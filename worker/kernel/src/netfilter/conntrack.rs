@@ -68,10 +68,11 @@ pub fn delete_outdated_flows(
     let is_local = |ip: Ipv4Addr| own.iter().any(|net| net.contains(&IpAddr::V4(ip)));
     delete_flows(selection, |flow| {
         let is_outdated = flow.is_outdated(wanted, held, &is_local);
-        if is_outdated && flow.protocol == Protocol::Tcp {
+        let may_be_answered = flow.protocol == Protocol::Tcp && !flow.is_answered;
+        if is_outdated && may_be_answered {
             unanswered.insert(*flow);
         }
-        is_outdated && flow.protocol == Protocol::Udp
+        is_outdated && !may_be_answered
     })?;
     Ok(unanswered)
 }

@@ -65,7 +65,9 @@ impl Zones {
                 | Change::PutPair(_)
                 | Change::DropPair(_)
                 | Change::PutTask(_)
-                | Change::DropTask(_) => {}
+                | Change::DropTask(_)
+                | Change::PutRetired(_)
+                | Change::DropRetired(..) => {}
             }
         }
     }

@@ -11,7 +11,7 @@ pub(crate) struct NodeReport {
     pub(crate) trusted: watch::Sender<Option<[u8; 32]>>,
     /// A problem of this node; empty if none.
     pub(crate) trouble: watch::Sender<String>,
-    /// The revision that the kernel matches; 0 if none yet.
+    /// The revision that the kernel matches, with its load-balancing rules; 0 if none yet.
     pub(crate) programmed: watch::Sender<Revision>,
 }
 

@@ -15,7 +15,7 @@ mod task;
 
 pub(super) use arrival::{release_if_unused, watch_arrival};
 pub(crate) use dns_rules::renew_dns_rules;
-pub(crate) use naming::{ContainerNames, name_container, shares_name};
+pub(crate) use naming::{ContainerNames, is_task_address, name_container, shares_name};
 pub(crate) use publish::publish_container;
 pub(crate) use release::{EndpointRef, release_endpoint, release_interface};
 pub(crate) use task::{hand_out, starting_endpoint};

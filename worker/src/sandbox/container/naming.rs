@@ -30,15 +30,13 @@ pub(crate) async fn name_container(
     new: ContainerNames,
 ) -> Result<(), WorkerError> {
     let Some((id, endpoint)) = find_endpoint(host, &EndpointRef::ByAddress(address)) else { return Ok(()) };
-    let sandbox = host.sandboxes.store.get(id);
-    if sandbox.is_some_and(|sandbox| sandbox.link(endpoint).is_some_and(|link| link.is_of_task)) {
-        // The managers have already named this endpoint.
-        return Ok(());
-    }
     let Some(endpoint) = host.cluster.assignments.read(|a| a.endpoints.get(&endpoint).cloned()) else {
         return Ok(());
     };
     let new = without_reserved(new);
+    if is_task_address(host, address) {
+        return name_task(host, &endpoint, &new).await;
+    }
     if keeps_earlier_name(&endpoint, id, &new) {
         return Ok(());
     }
@@ -57,6 +55,31 @@ pub(crate) async fn name_container(
         }
         named => named.map(drop),
     }
+}
+
+/// True if the managers have allocated this address for a task.
+pub(crate) fn is_task_address(host: &WorkerContext, address: IpAddr) -> bool {
+    find_endpoint(host, &EndpointRef::ByAddress(address)).is_some_and(|(id, endpoint)| {
+        let sandbox = host.sandboxes.store.get(id);
+        sandbox.is_some_and(|sandbox| sandbox.link(endpoint).is_some_and(|link| link.is_of_task))
+    })
+}
+
+/// The endpoint of a task keeps the names that it has from its service. The managers add those of the container, except on `ingress`.
+async fn name_task(
+    host: &WorkerContext,
+    endpoint: &Endpoint,
+    new: &ContainerNames,
+) -> Result<(), WorkerError> {
+    let is_ingress = host
+        .cluster
+        .assignments
+        .read(|assigned| assigned.networks.get(&endpoint.network).is_some_and(|network| network.predefined));
+    let is_known = |name| endpoint.names().any(|known| known == name);
+    if is_ingress || [&new.name].into_iter().chain(&new.aliases).all(is_known) {
+        return Ok(());
+    }
+    host.cluster.calls.name_endpoint(request(endpoint, endpoint.sandbox, new)).await.map(drop)
 }
 
 /// True if another endpoint on the network of this address has one of the names.

@@ -1,0 +1,40 @@
+//! Says which tasks wait for their stop signal, and which nodes must first acknowledge load-balancing rules without them.
+
+use crate::State;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use swarm_model::{HAND_OVER_LEVEL, NetworkId, Node, NodeId, NodeState, TaskId};
+
+impl State {
+    /// The tasks that wait for `Command::FinishHandOvers`. Empty below `HAND_OVER_LEVEL`, where their nodes wait for a fixed time.
+    pub fn tasks_handing_over(&self) -> impl Iterator<Item = TaskId> {
+        let is_enabled = self.feature_level() >= HAND_OVER_LEVEL;
+        self.indices.handing_over.iter().copied().take_while(move |_| is_enabled)
+    }
+
+    /// The nodes that may send connections to these tasks, by the manager that has their session. Nodes that are down are left out.
+    /// `None` if a node cannot acknowledge its rules, because it runs an older release or has just lost its session.
+    pub fn nodes_to_acknowledge(&self, tasks: &[TaskId]) -> Option<BTreeMap<NodeId, Vec<NodeId>>> {
+        let endpoints = tasks.iter().filter_map(|id| self.task(id)).flat_map(|task| &task.endpoints);
+        let networks: BTreeSet<NetworkId> =
+            endpoints.filter_map(|id| self.endpoint(id)).map(|endpoint| endpoint.network).collect();
+        // Every node forwards connections to published ports.
+        let nodes: Vec<&Node> = if networks.is_disjoint(&self.indices.predefined) {
+            let ids: BTreeSet<NodeId> = networks.iter().flat_map(|network| self.nodes_on(network)).collect();
+            ids.iter().filter_map(|id| self.node(id)).collect()
+        } else {
+            self.nodes().collect()
+        };
+        let mut by_manager: BTreeMap<NodeId, Vec<NodeId>> = BTreeMap::new();
+        for node in nodes {
+            match node.status.state {
+                NodeState::Pending | NodeState::Down | NodeState::Disconnected => {}
+                NodeState::Ready if node.features >= HAND_OVER_LEVEL => {
+                    by_manager.entry(self.session(&node.id)?.manager).or_default().push(node.id);
+                }
+                NodeState::Ready | NodeState::Unknown => return None,
+            }
+        }
+        Some(by_manager)
+    }
+}

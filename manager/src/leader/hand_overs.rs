@@ -1,0 +1,107 @@
+//! Lets tasks stop once no node sends them new connections, and expires their retired addresses a minute later.
+
+use crate::clock::now_ms;
+use crate::peers::{Leader, leader_now};
+use crate::services::ManagerContext;
+use crate::services::acknowledgements::{self, ACKNOWLEDGE_WITHIN};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_model::TaskId;
+use swarm_state::{Command, MAX_HAND_OVERS_PER_COMMAND};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+/// How many batches of tasks wait at a time, so that a slow node does not delay tasks on other networks. Further tasks join the next batch.
+const MAX_BATCHES: usize = 8;
+/// The pause after a batch could not be written.
+const RETRY: Duration = Duration::from_secs(1);
+/// Addresses that expire within this time share one write.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs until stopped.
+pub async fn run_hand_overs(ctx: Arc<ManagerContext>, stop: CancellationToken) {
+    stop.run_until_cancelled(async { tokio::join!(finish_hand_overs(&ctx), expire_addresses(&ctx)) }).await;
+}
+
+async fn finish_hand_overs(ctx: &ManagerContext) {
+    let mut changes = ctx.replica.watch_hand_overs();
+    let (mut batches, mut in_batches) = (FuturesUnordered::new(), BTreeSet::new());
+    loop {
+        tokio::select! {
+            Ok(()) = changes.changed() => {}
+            Some(finished) = batches.next() => {
+                let finished: Vec<TaskId> = finished;
+                for task in &finished {
+                    in_batches.remove(task);
+                }
+            }
+            else => return,
+        }
+        if batches.len() < MAX_BATCHES && leader_now(&ctx.raft) == Leader::Here {
+            let is_new = |task: &TaskId| !in_batches.contains(task);
+            let tasks: Vec<TaskId> =
+                ctx.replica.read(|state| state.tasks_handing_over().filter(is_new).collect());
+            if !tasks.is_empty() {
+                in_batches.extend(tasks.iter().copied());
+                batches.push(finish_batch(ctx, tasks));
+            }
+        }
+    }
+}
+
+/// Returns the tasks.
+async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
+    wait_for_nodes(ctx, &tasks).await;
+    for tasks in tasks.chunks(MAX_HAND_OVERS_PER_COMMAND) {
+        if let Err(reason) = write(ctx, Command::FinishHandOvers(tasks.to_vec())).await {
+            tracing::debug!(reason, "the hand-over of tasks was not recorded yet");
+            sleep(RETRY).await;
+            break;
+        }
+    }
+    tasks
+}
+
+/// Waits for the acknowledgements of the nodes. If one is missing, the wait takes the full time, in which that node probably loads its rules.
+async fn wait_for_nodes(ctx: &ManagerContext, tasks: &[TaskId]) {
+    let (begun, deadline) = (Instant::now(), Instant::now() + ACKNOWLEDGE_WITHIN);
+    let (revision, nodes) = ctx.replica.read(|state| (state.revision(), state.nodes_to_acknowledge(tasks)));
+    let Some(nodes) = nodes else { return sleep_until(deadline).await };
+    match timeout_at(deadline, acknowledgements::wait_for_all(ctx, revision, nodes)).await {
+        Ok(Ok(())) => {
+            tracing::debug!(tasks = tasks.len(), after = ?begun.elapsed(), "all nodes have rules without stopping tasks")
+        }
+        Ok(Err(status)) => {
+            tracing::debug!(
+                reason = status.message(),
+                "a node cannot acknowledge rules without stopping tasks"
+            );
+            sleep_until(deadline).await;
+        }
+        Err(_) => tracing::info!(
+            tasks = tasks.len(),
+            "a node has not acknowledged rules without stopping tasks in time"
+        ),
+    }
+}
+
+async fn expire_addresses(ctx: &ManagerContext) {
+    loop {
+        sleep(EXPIRY_INTERVAL).await;
+        if leader_now(&ctx.raft) == Leader::Here
+            && ctx.replica.read(|state| state.has_expired_addresses(now_ms()))
+            && let Err(reason) = write(ctx, Command::ExpireRetiredAddresses).await
+        {
+            tracing::debug!(reason, "retired addresses were not expired yet");
+        }
+    }
+}
+
+async fn write(ctx: &ManagerContext, command: Command) -> Result<(), String> {
+    let done = ctx.propose_own(command).await.map_err(|e| e.to_string())?;
+    // Otherwise the same changes would be found and written again.
+    ctx.linearizer.applied_here(done.index).await.map_err(|e| e.to_string())
+}
