@@ -1,5 +1,6 @@
 //! Compares a rolling update with default settings on our cluster and on Docker's own swarm.
 
+use crate::docker_cli::CLIENT;
 use crate::peers::docker::swarm_with_version;
 use crate::peers::http::ask;
 use crate::report::Row;
@@ -8,10 +9,12 @@ use crate::services::{Side, end, sides, wait_for};
 use crate::stats::{Sample, in_turn};
 use anyhow::Result;
 use serde_json::json;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use swarm_tests::run::run;
 
 const SERVICE: &str = "rolled";
 const REPLICAS: usize = 3;
+const LIMIT: Duration = Duration::from_secs(120);
 
 /// The row's name, the shell script of the containers, and the number of updates.
 const CASES: [(&str, &str, usize); 2] = [
@@ -51,8 +54,10 @@ fn create(side: &Side<'_>, script: &str) -> Result<()> {
 /// Measures until `docker service update` has returned and the update's status is `completed`.
 fn update(side: &Side<'_>, round: usize, times: &mut Sample) -> Result<()> {
     let begun = Instant::now();
-    side.cli
-        .docker(&format!("service update --quiet --no-resolve-image --env-add ROUND={round} {SERVICE}"))?;
+    let mut command = side.cli.space.limited(LIMIT, CLIENT);
+    command.args(["-H", &side.cli.socket, "service", "update", "--quiet", "--no-resolve-image"]);
+    command.args(["--env-add", &format!("ROUND={round}"), SERVICE]);
+    run(command, LIMIT)?.ok()?;
     wait_for("the update is complete", || {
         let service = ask(&side.swarm, "GET", &format!("/services/{SERVICE}"), None)?;
         Ok(service["UpdateStatus"]["State"] == "completed")

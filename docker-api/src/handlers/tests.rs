@@ -2,6 +2,7 @@
 
 use crate::mock::{MockCluster, Served};
 use serde_json::{Value, json};
+use swarm_proto::ErrorReason;
 use swarm_proto::v1 as pb;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
@@ -82,12 +83,21 @@ async fn new_service_reaches_the_cluster_with_its_login_and_networks() {
 
 #[tokio::test]
 async fn update_names_the_version_that_the_client_has_read() {
-    let outdated = Status::failed_precondition("update out of sequence: service web was changed meanwhile");
+    let outdated = ErrorReason::OutOfSequence.attach(Status::failed_precondition("service web has changed"));
+    let updated =
+        pb::Service { id: WEB.into(), name: "web".into(), previous: "{}".into(), ..Default::default() };
     let cluster = cluster()
+        .with("ListServices", pb::ListServicesResponse { services: vec![updated] })
         .with("UpdateService", pb::UpdateServiceResponse::default())
         .refusing("UpdateService", outdated);
     let served = Served::without_engine(&cluster);
     let update = "POST /v1.41/services/web/update?version=38&rollback=previous";
+    // The first response of the cluster lists the service without a previous spec.
+    let (status, body) = served.call(update, "{}").await;
+    assert!(
+        status == 400 && body.contains(&format!("service {WEB} does not have a previous spec")),
+        "{body}"
+    );
     assert_eq!(served.call(update, "{}").await, (200, r#"{"Warnings":null}"#.to_owned()));
     let request: pb::UpdateServiceRequest = cluster.last("UpdateService");
     assert_eq!((request.reference.as_str(), request.if_revision, request.rollback), (WEB, Some(38), true));
