@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 wrong=0
 complain() { echo "$1" >&2; wrong=1; }
-for root in core/{model,state,overlay,gossip,health} proto identity engine manager manager/{codec,raft} worker worker/{kernel,netns,fast-path} docker-api daemon cli cni; do
+for root in core/{model,state,overlay,gossip,health,spec,services,planner,stack} proto identity engine manager manager/{codec,raft} worker worker/{kernel,netns,fast-path} docker-api daemon cli cni; do
   file=$root/src/lib.rs
   [ -f "$file" ] || file=$root/src/main.rs
   for lint in unwrap_used expect_used panic unreachable indexing_slicing string_slice; do

@@ -5,6 +5,7 @@ use crate::filter::Query;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Request, StatusCode};
+use swarm_engine::client::{NEWEST, Version};
 
 /// The size limit of a body, in bytes. The largest bodies are those that describe a container.
 const MAX_BODY: usize = 16 << 20;
@@ -33,6 +34,11 @@ impl Asked {
             registry_login: login.and_then(|login| login.to_str().ok()).unwrap_or_default().to_owned(),
             body: body.to_bytes(),
         })
+    }
+
+    /// The API version that the client speaks. A path without one means the newest.
+    pub fn api_version(&self) -> Version {
+        crate::version::split(&self.target).0.unwrap_or(NEWEST)
     }
 
     /// The version in the path, as in `/v1.41`; empty if there is none.

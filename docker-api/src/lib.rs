@@ -17,7 +17,6 @@ mod connection;
 mod engine;
 mod error;
 mod events;
-mod field_names;
 mod files;
 mod filter;
 mod handlers;

@@ -3,30 +3,17 @@
 use crate::error::ApiError;
 use crate::networks::{Listed, find};
 use hyper::StatusCode;
-use serde_json::Value;
-
-/// The networks that every engine has and that a service can be on.
-const BUILT_IN_NETWORKS: [&str; 3] = ["host", "bridge", "none"];
-/// Where a description lists its networks. The path outside the task template is the older one.
-const NETWORK_LIST_PATHS: [&str; 2] = ["/TaskTemplate/Networks", "/Networks"];
+use swarm_spec::{ServiceSpec, is_built_in_network};
 
 /// True for an engine's built-in network. Clients may look for it among the swarm's networks.
 pub fn is_of_engines(network: &Listed) -> bool {
-    !network.is_of_swarm() && BUILT_IN_NETWORKS.contains(&network.name())
-}
-
-pub fn names_networks(spec: &Value) -> bool {
-    let lists = NETWORK_LIST_PATHS.iter().filter_map(|place| spec.pointer(place)?.as_array());
-    lists.into_iter().any(|networks| !networks.is_empty())
+    !network.is_of_swarm() && is_built_in_network(network.name())
 }
 
 /// Names each network as the cluster knows it: the cluster's networks by id, the engines' networks by name.
-pub fn resolve_networks(spec: &mut Value, all: &[Listed]) -> Result<(), ApiError> {
-    for place in NETWORK_LIST_PATHS {
-        let networks = spec.pointer_mut(place).and_then(Value::as_array_mut);
-        for target in networks.into_iter().flatten().filter_map(|network| network.get_mut("Target")) {
-            *target = known_as(target.as_str().unwrap_or_default(), all)?.into();
-        }
+pub fn resolve_networks(spec: &mut ServiceSpec, all: &[Listed]) -> Result<(), ApiError> {
+    for network in spec.networks_mut() {
+        network.target = known_as(&network.target, all)?;
     }
     Ok(())
 }
@@ -44,7 +31,7 @@ fn known_as(reference: &str, all: &[Listed]) -> Result<String, ApiError> {
             ),
         )),
         // This manager may have no engine.
-        Err(_) if BUILT_IN_NETWORKS.contains(&reference) => Ok(reference.to_owned()),
+        Err(_) if is_built_in_network(reference) => Ok(reference.to_owned()),
         Err(error) if error.status == StatusCode::NOT_FOUND => {
             Err(ApiError { status: StatusCode::INTERNAL_SERVER_ERROR, ..error })
         }
@@ -76,12 +63,11 @@ mod tests {
             ("mine", Err(403)),
             ("back", Err(500)),
         ] {
-            let mut spec = json!({ "TaskTemplate": { "Networks": [{ "Target": given, "Aliases": ["a"] }] } });
-            assert!(names_networks(&spec));
+            let mut spec =
+                ServiceSpec::parse(&json!({ "Networks": [{ "Target": given }] }).to_string()).unwrap();
             let resolved = resolve_networks(&mut spec, &all).map_err(|e| e.status.as_u16());
-            let target = resolved.map(|()| spec["TaskTemplate"]["Networks"][0]["Target"].as_str().unwrap());
+            let target = resolved.map(|()| spec.legacy_networks[0].target.as_str());
             assert_eq!(target, expected, "{given}");
         }
-        assert!(!names_networks(&json!({ "Networks": [] })));
     }
 }

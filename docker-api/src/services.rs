@@ -1,30 +1,35 @@
 //! Services as Docker shows them.
 
-use crate::body::{at, set};
+use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
 use crate::moment;
 use serde_json::{Value, json};
+use swarm_model::{ServiceMode, UpdateOrder};
 use swarm_proto::v1::{self as pb, Protocol, PublishMode};
+use swarm_spec::{Port, ServiceSpec};
 
 pub const FILTERS: [&str; 5] = ["id", "name", "label", "mode", "runtime"];
-const SECOND_NS: u64 = 1_000_000_000;
 
 /// The cluster returns documents as JSON text.
 pub fn document(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_default()
 }
 
-pub fn service(service: &pb::Service) -> Value {
-    let spec = document(&service.document);
+/// Managers only return specs that parse.
+pub fn spec_of(service: &pb::Service) -> ServiceSpec {
+    ServiceSpec::parse(&service.document).unwrap_or_default()
+}
+
+pub fn service(service: &pb::Service, spec: &ServiceSpec) -> Value {
     let mut shown = json!({
         "ID": service.id,
         "Version": { "Index": service.revision },
         "CreatedAt": moment::show(service.created_ms),
         "UpdatedAt": moment::show(service.updated_ms),
-        "Endpoint": endpoint(service, &spec),
+        "Endpoint": endpoint(service, spec),
     });
-    if is_job(&spec) {
+    if spec.mode.is_job() {
         let job = json!({
             "JobIteration": { "Index": service.version }, "LastExecution": moment::show(service.updated_ms)
         });
@@ -36,7 +41,7 @@ pub fn service(service: &pb::Service) -> Value {
     if let Some(update) = &service.update {
         set(&mut shown, "UpdateStatus", update_status(update));
     }
-    set(&mut shown, "Spec", spec);
+    set(&mut shown, "Spec", spec.to_json());
     shown
 }
 
@@ -50,42 +55,22 @@ fn update_status(update: &pb::ServiceUpdate) -> Value {
     status
 }
 
-/// The task counts that service lists show. `spec` is the service's document.
-pub fn status(service: &pb::Service, spec: &Value) -> Value {
+/// The task counts that service lists show.
+pub fn status(service: &pb::Service, spec: &ServiceSpec) -> Value {
     let left = service.wanted.saturating_sub(service.completed);
-    let desired = match mode(spec) {
-        "replicated-job" => {
-            let concurrent = at(spec, "/Mode/ReplicatedJob/MaxConcurrent").as_u64().unwrap_or(1);
-            concurrent.min(left.into())
-        }
-        "global-job" => left.into(),
-        _ => service.wanted.into(),
+    let desired = match spec.mode.resolve() {
+        Some(ServiceMode::ReplicatedJob { concurrent, .. }) => concurrent.min(left),
+        Some(ServiceMode::GlobalJob) => left,
+        _ => service.wanted,
     };
     json!({ "RunningTasks": service.running, "DesiredTasks": desired, "CompletedTasks": service.completed })
 }
 
-pub fn is_job(spec: &Value) -> bool {
-    matches!(mode(spec), "replicated-job" | "global-job")
-}
-
-/// The mode's name in filters.
-fn mode(spec: &Value) -> &'static str {
-    let modes = [
-        ("ReplicatedJob", "replicated-job"),
-        ("GlobalJob", "global-job"),
-        ("Global", "global"),
-        ("Replicated", "replicated"),
-    ];
-    let has = |key: &str| spec.get("Mode").and_then(|mode| mode.get(key)).is_some_and(|mode| !mode.is_null());
-    modes.into_iter().find(|(key, _)| has(key)).map_or("", |(_, word)| word)
-}
-
 /// How clients reach the service.
-fn endpoint(service: &pb::Service, spec: &Value) -> Value {
-    let asked = spec.get("EndpointSpec").cloned().unwrap_or_else(|| json!({}));
+fn endpoint(service: &pb::Service, spec: &ServiceSpec) -> Value {
     let mut ports: Vec<Value> = service.ports.iter().map(published).collect();
     ports.extend(host_ports(spec));
-    let mut endpoint = json!({ "Spec": asked });
+    let mut endpoint = json!({ "Spec": spec.endpoint.to_json() });
     if !ports.is_empty() {
         set(&mut endpoint, "Ports", ports);
     }
@@ -107,52 +92,29 @@ pub fn published(publication: &pb::Publication) -> Value {
 }
 
 /// The ports that only the nodes of the service's tasks open.
-fn host_ports(spec: &Value) -> impl Iterator<Item = Value> {
-    let ports = at(spec, "/EndpointSpec/Ports").as_array().into_iter().flatten();
-    ports.filter(|port| at(port, "/PublishMode") == "host").cloned()
+fn host_ports(spec: &ServiceSpec) -> impl Iterator<Item = Value> {
+    spec.endpoint
+        .ports
+        .iter()
+        .filter(|port| port.mode == Some(swarm_model::PublishMode::Host))
+        .map(Port::to_json)
 }
 
-/// Adds the values that are in force where the client has set none.
-pub fn add_defaults(spec: &mut Value) {
-    let update = json!({
-        "Parallelism": 1,
-        "FailureAction": "pause",
-        "Monitor": 5 * SECOND_NS,
-        "MaxFailureRatio": 0,
-        "Order": "stop-first",
-    });
-    let defaults = json!({
-        "TaskTemplate": {
-            "ContainerSpec": { "StopGracePeriod": 10 * SECOND_NS, "DNSConfig": {} },
-            "Resources": { "Limits": {}, "Reservations": {} },
-            "RestartPolicy": { "Condition": "any", "Delay": 5 * SECOND_NS, "MaxAttempts": 0 },
-            "Placement": {},
-        },
-        "UpdateConfig": update,
-        "RollbackConfig": update,
-    });
-    fill(spec, &defaults);
-}
-
-fn fill(object: &mut Value, defaults: &Value) {
-    let (Some(fields), Some(defaults)) = (object.as_object_mut(), defaults.as_object()) else { return };
-    for (key, default) in defaults {
-        match fields.get_mut(key).filter(|set| !set.is_null()) {
-            Some(set) => fill(set, default),
-            None => drop(fields.insert(key.clone(), default.clone())),
-        }
+/// The spec for `insertDefaults`, with the values that apply where the client has set none.
+pub fn with_inserted_defaults(spec: ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.with_defaults();
+    for config in [&mut spec.update, &mut spec.rollback] {
+        config.order.get_or_insert(UpdateOrder::StopFirst);
     }
+    spec
 }
 
-pub fn is_listed(shown: &Value, filters: &Filters) -> bool {
-    let begins =
-        |path: &'static str| move |value: &str| at(shown, path).as_str().unwrap_or("").starts_with(value);
-    let spec = at(shown, "/Spec");
-    filters.allows("id", begins("/ID"))
-        && filters.allows("name", begins("/Spec/Name"))
-        && filters.allows("mode", |value| mode(spec) == value)
+pub fn is_listed(service: &pb::Service, spec: &ServiceSpec, filters: &Filters) -> bool {
+    filters.allows("id", |value| service.id.starts_with(value))
+        && filters.allows("name", |value| spec.name.starts_with(value))
+        && filters.allows("mode", |value| spec.mode.name() == value)
         && filters.allows("runtime", |value| value == "container")
-        && filters.allows_labels("label", at(spec, "/Labels"))
+        && filters.allows_labels("label", &json!(spec.labels))
 }
 
 /// True if the parameter `rollback` is `previous`, the only value that asks for a rollback.
@@ -167,6 +129,12 @@ pub fn is_rollback(parameter: &str) -> Result<bool, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const SECOND_NS: u64 = 1_000_000_000;
+
+    fn service(one: &pb::Service) -> Value {
+        super::service(one, &spec_of(one))
+    }
 
     fn web() -> pb::Service {
         let document = json!({
@@ -238,7 +206,8 @@ mod tests {
             (json!({ "ReplicatedJob": { "MaxConcurrent": 9, "TotalCompletions": 5 } }), 4),
             (json!({ "GlobalJob": {} }), 4),
         ] {
-            assert_eq!(status(&service, &json!({ "Mode": mode }))["DesiredTasks"], expected, "{mode}");
+            let spec = ServiceSpec::parse(&json!({ "Mode": mode }).to_string()).unwrap();
+            assert_eq!(status(&service, &spec)["DesiredTasks"], expected, "{mode}");
         }
     }
 
@@ -252,8 +221,7 @@ mod tests {
 
     #[test]
     fn defaults_are_added_only_where_nothing_was_set() {
-        let mut spec = document(&web().document);
-        add_defaults(&mut spec);
+        let spec = with_inserted_defaults(spec_of(&web())).to_json();
         assert_eq!(
             spec["TaskTemplate"]["RestartPolicy"],
             json!({ "Condition": "none", "Delay": 5 * SECOND_NS, "MaxAttempts": 0 })
@@ -264,7 +232,7 @@ mod tests {
 
     #[test]
     fn filters_select_services() {
-        let shown = service(&web());
+        let (web, spec) = (web(), spec_of(&web()));
         for (filters, expected) in [
             (r#"{"id":["t0dd"]}"#, true),
             (r#"{"name":["we"]}"#, true),
@@ -275,7 +243,11 @@ mod tests {
             (r#"{"label":{"com.docker.stack.namespace=app":true}}"#, true),
             (r#"{"label":["com.docker.stack.namespace=other"]}"#, false),
         ] {
-            assert_eq!(is_listed(&shown, &Filters::parse(filters, &FILTERS).unwrap()), expected, "{filters}");
+            assert_eq!(
+                is_listed(&web, &spec, &Filters::parse(filters, &FILTERS).unwrap()),
+                expected,
+                "{filters}"
+            );
         }
     }
 }

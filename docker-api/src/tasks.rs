@@ -5,7 +5,7 @@ use crate::body::{at, set};
 use crate::error::ApiError;
 use crate::filter::Filters;
 use crate::moment;
-use crate::services::{document, is_job, published};
+use crate::services::{document, published, spec_of};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_proto::v1::{self as pb, PublishMode, TaskState};
@@ -17,10 +17,15 @@ const DESIRED_STATES: [&str; 6] = ["ready", "running", "complete", "shutdown", "
 
 /// The services, templates and networks that are needed to show tasks.
 pub struct TaskContext<'a> {
-    /// The version and the document of each service.
-    services: BTreeMap<&'a str, (u64, Value)>,
+    services: BTreeMap<&'a str, ServiceSummary>,
     templates: BTreeMap<(&'a str, u64), Value>,
     networks: NetworkObjects<'a>,
+}
+
+struct ServiceSummary {
+    version: u64,
+    is_job: bool,
+    labels: Value,
 }
 
 impl<'a> TaskContext<'a> {
@@ -29,7 +34,17 @@ impl<'a> TaskContext<'a> {
         templates: &'a [pb::TaskTemplate],
         networks: &'a [pb::Network],
     ) -> Self {
-        let service = |one: &'a pb::Service| (one.id.as_str(), (one.version, document(&one.document)));
+        let service = |one: &'a pb::Service| {
+            let spec = spec_of(one);
+            (
+                one.id.as_str(),
+                ServiceSummary {
+                    version: one.version,
+                    is_job: spec.mode.is_job(),
+                    labels: json!(spec.labels),
+                },
+            )
+        };
         let template =
             |one: &'a pb::TaskTemplate| ((one.service.as_str(), one.version), document(&one.document));
         Self {
@@ -39,14 +54,13 @@ impl<'a> TaskContext<'a> {
         }
     }
 
-    /// `null` once the service has been removed.
-    fn service(&self, task: &pb::Task) -> &Value {
-        self.services.get(task.service.as_str()).map_or(&Value::Null, |(_, spec)| spec)
+    /// `None` once the service has been removed.
+    fn service(&self, task: &pb::Task) -> Option<&ServiceSummary> {
+        self.services.get(task.service.as_str())
     }
 
     pub fn show(&self, task: &pb::Task) -> Value {
-        let spec = self.service(task);
-        let is_job = is_job(spec);
+        let is_job = self.service(task).is_some_and(|service| service.is_job);
         let status = task.status.clone().unwrap_or_default();
         let template = self.templates.get(&(task.service.as_str(), task.version)).cloned();
         // Docker's client reads the image without looking whether there is one. The service may be gone already.
@@ -81,7 +95,7 @@ impl<'a> TaskContext<'a> {
     }
 
     fn is_up_to_date(&self, task: &pb::Task) -> bool {
-        self.services.get(task.service.as_str()).is_some_and(|(version, _)| *version == task.version)
+        self.service(task).is_some_and(|service| service.version == task.version)
     }
 
     /// Applies all filters except `service` and `node`, whose values have to be resolved first.
@@ -93,7 +107,7 @@ impl<'a> TaskContext<'a> {
             && filters.allows("runtime", |value| value == "container")
             && filters.allows("_up-to-date", |value| value == up_to_date)
             // Clients look for the tasks of a stack by the label of its services.
-            && filters.allows_labels("label", at(self.service(task), "/Labels"))
+            && filters.allows_labels("label", self.service(task).map_or(&Value::Null, |service| &service.labels))
     }
 }
 

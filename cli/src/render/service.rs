@@ -4,18 +4,16 @@ use super::time::{duration, rfc3339};
 use super::words::short;
 use super::{Row, View};
 use serde::Serialize;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use swarm_proto::v1::{self, TaskState};
+use swarm_spec::{ServiceSpec, image};
 
 /// The label by which the objects of a stack are found.
 pub const NAMESPACE: &str = "com.docker.stack.namespace";
 
-/// The labels in a document of Docker's API.
+/// The labels in the spec of a service, secret or config. All three have them in the same field.
 pub fn labels(document: &str) -> BTreeMap<String, String> {
-    let document: Value = serde_json::from_str(document).unwrap_or_default();
-    let labels = document.get("Labels").cloned().unwrap_or_default();
-    serde_json::from_value(labels).unwrap_or_default()
+    ServiceSpec::parse(document).map(|spec| spec.labels).unwrap_or_default()
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -39,21 +37,11 @@ pub struct ServiceRow {
 
 impl ServiceRow {
     pub fn new(service: v1::Service) -> Self {
-        let document: Value = serde_json::from_str(&service.document).unwrap_or_default();
-        let mode = document.get("Mode").and_then(Value::as_object).and_then(|mode| mode.keys().next());
-        let mode = match mode.map(String::as_str) {
-            Some("Global") => "global",
-            Some("ReplicatedJob") => "replicated-job",
-            Some("GlobalJob") => "global-job",
-            _ => "replicated",
-        };
-        let image = document.pointer("/TaskTemplate/ContainerSpec/Image").and_then(Value::as_str);
-        // Leave out the digest, which people do not read.
-        let image = image.unwrap_or_default().split('@').next().unwrap_or_default().to_owned();
+        let spec = ServiceSpec::parse(&service.document).unwrap_or_default();
         Self {
-            mode: mode.to_owned(),
-            labels: labels(&service.document),
-            image,
+            mode: spec.mode.name().to_owned(),
+            image: image::without_digest(&spec.task.container.image).to_owned(),
+            labels: spec.labels,
             running: service.running,
             wanted: service.wanted,
             completed: service.completed,

@@ -1,25 +1,147 @@
 //! Compares two versions of a service.
 
-use crate::template::without_nulls;
-use alloc::string::ToString;
-use serde_json::Value;
-use swarm_model::ServiceSpec;
+use crate::container::{ContainerConfig, container_config, driver_options};
+use crate::placeholders::Placeholders;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{DnsName, FileUse, NetworkId, ServicePort, ServiceSpec as StoredSpec, UpdateOrder};
+use swarm_spec::{Field, ServiceSpec, Style, TaskTemplate, capability_name, image};
 
-/// True if the tasks of both specs have the same container. The versions of secrets and configs do not count.
-pub fn is_same_container(a: &ServiceSpec, b: &ServiceSpec) -> bool {
-    let container = |spec: &ServiceSpec| {
-        let mut template = without_nulls(serde_json::from_str(&spec.template).unwrap_or_default());
-        if let Value::Object(fields) = &mut template {
-            fields.remove("Placement");
-            fields.remove("RestartPolicy");
+/// True if the tasks of both specs have the same container, with the same networks, ports, secrets and configs.
+///
+/// The contents of secrets and configs (`FileUse::version`) do not count, because only the replicated state knows the current ones.
+pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
+    a.discovery == b.discovery
+        && networks(a) == networks(b)
+        && ports(a) == ports(b)
+        && files(a) == files(b)
+        && match (NormalizedContainer::of(a), NormalizedContainer::of(b)) {
+            (Some(a), Some(b)) => a == b,
+            _ => a.template == b.template,
         }
-        template.to_string()
-    };
-    (container(a), &a.networks, &a.ports, a.discovery) == (container(b), &b.networks, &b.ports, b.discovery)
 }
 
 /// True if the service sets `stop-first` itself, instead of getting it by default.
-pub fn asks_for_stop_first(spec: &ServiceSpec) -> bool {
-    let document: Value = serde_json::from_str(&spec.document).unwrap_or_default();
-    document.pointer("/UpdateConfig/Order").is_some_and(|order| order == "stop-first")
+pub fn asks_for_stop_first(spec: &StoredSpec) -> bool {
+    ServiceSpec::parse(&spec.document).is_ok_and(|spec| spec.update.order == Some(UpdateOrder::StopFirst))
+}
+
+fn networks(spec: &StoredSpec) -> BTreeMap<NetworkId, BTreeSet<&DnsName>> {
+    spec.networks.iter().map(|one| (one.network, one.aliases.iter().collect())).collect()
+}
+
+fn ports(spec: &StoredSpec) -> Vec<ServicePort> {
+    let mut ports = spec.ports.clone();
+    ports.sort_by_key(|port| (port.target, port.published, port.protocol, port.mode));
+    ports
+}
+
+fn files(spec: &StoredSpec) -> BTreeMap<&str, FileUse> {
+    let without_contents = |used: &FileUse| FileUse { version: 0, is_template: false, ..used.clone() };
+    spec.files.iter().map(|used| (used.target.as_str(), without_contents(used))).collect()
+}
+
+#[derive(PartialEq)]
+struct NormalizedContainer {
+    /// The request to the engine. It has no unknown fields.
+    config: serde_json::Value,
+    /// By network.
+    driver_options: BTreeMap<String, BTreeMap<String, String>>,
+    force_update: u64,
+}
+
+impl NormalizedContainer {
+    fn of(spec: &StoredSpec) -> Option<Self> {
+        let template = TaskTemplate::parse(&spec.template).ok()?.with_defaults();
+        let mut config = container_config(&template, &Placeholders::symbolic(&spec.labels)).ok()?;
+        normalize(&mut config);
+        let options = template.networks.iter().map(|one| (one.target.clone(), driver_options(one)));
+        Some(Self {
+            config: config.write(Style::Minimal),
+            driver_options: options.filter(|(_, options)| !options.is_empty()).collect(),
+            force_update: template.force_update,
+        })
+    }
+}
+
+/// Removes differences in spelling and order that have no effect. The sorts are stable, because order matters among entries of one name.
+fn normalize(config: &mut ContainerConfig) {
+    let name_before = |separator: char| move |entry: &String| entry.split(separator).next().map(String::from);
+    config.image = image::canonical(&config.image);
+    config.env.sort_by_cached_key(name_before('='));
+    let host = &mut config.host;
+    host.extra_hosts.sort_by_cached_key(name_before(':'));
+    host.group_add.sort();
+    host.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
+    host.devices.sort_by(|a, b| a.path_in_container.cmp(&b.path_in_container));
+    for capabilities in [&mut host.cap_add, &mut host.cap_drop] {
+        let names: BTreeSet<String> = capabilities.iter().map(|one| capability_name(one)).collect();
+        *capabilities = names.into_iter().collect();
+    }
+    host.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+    for mount in &mut host.mounts {
+        if mount.volume.driver.name == "local" {
+            mount.volume.driver.name.clear();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::tests::read;
+    use serde_json::{Value, json};
+
+    fn with_container(mut container: Value) -> StoredSpec {
+        container.as_object_mut().unwrap().entry("Image").or_insert("busybox".into());
+        read(&json!({ "TaskTemplate": { "ContainerSpec": container } })).unwrap()
+    }
+
+    #[test]
+    fn spelling_and_order_count_only_where_they_have_an_effect() {
+        let [a, b] = ["/a", "/b"].map(|target| json!({ "Type": "tmpfs", "Target": target }));
+        let id = swarm_model::FileId::from_random([7; 16]);
+        let [x, y] = ["x", "y"].map(|name| json!({ "SecretID": id, "File": { "Name": name } }));
+        for (key, one, other, is_same) in [
+            ("Image", json!("busybox"), json!("docker.io/library/busybox:latest"), true),
+            ("Image", json!("busybox"), json!("busybox:latest@sha256:ab"), false),
+            ("Env", json!(["A=1", "B=2"]), json!(["B=2", "A=1"]), true),
+            ("Env", json!(["A=1", "A=2"]), json!(["A=2", "A=1"]), false),
+            ("Env", json!([]), Value::Null, true),
+            ("Hostname", json!("{{.Task.Slot}}"), json!("{{ .Task.Slot }}"), true),
+            ("Hostname", json!("{{.Task.Slot}}"), json!("{{.Task.ID}}"), false),
+            ("Mounts", json!([a, b]), json!([b, a]), true),
+            ("Secrets", json!([x, y]), json!([y, x]), true),
+            ("Secrets", json!([x, y]), json!([x]), false),
+            ("CapabilityAdd", json!(["net_admin", "KILL"]), json!(["CAP_KILL", "CAP_NET_ADMIN"]), true),
+            ("Args", json!(["a", "b"]), json!(["b", "a"]), false),
+            ("StopGracePeriod", Value::Null, json!(10_000_000_000_u64), true),
+            ("Healthcheck", json!({ "Retries": 0, "Unknown": 1 }), Value::Null, true),
+        ] {
+            let specs = [&one, &other].map(|value| with_container(json!({ key: value })));
+            assert_eq!(is_same_container(&specs[0], &specs[1]), is_same, "{key}: {one} {other}");
+        }
+    }
+
+    #[test]
+    fn service_label_counts_only_if_a_template_uses_it() {
+        let labeled = |name: &str| StoredSpec {
+            labels: [(name.into(), "1".into())].into(),
+            ..with_container(json!({ "Env": ["A={{.Service.Labels.used}}"] }))
+        };
+        assert!(is_same_container(&labeled("a"), &labeled("b")));
+        assert!(!is_same_container(&labeled("a"), &labeled("used")));
+    }
+
+    #[test]
+    fn order_of_networks_and_ports_does_not_count() {
+        let spec = |networks: [&str; 2], ports: [u16; 2]| {
+            let networks = networks.map(|name| json!({ "Target": name }));
+            let task = json!({ "ContainerSpec": { "Image": "busybox" }, "Networks": networks });
+            let ports = ports.map(|port| json!({ "TargetPort": port }));
+            read(&json!({ "TaskTemplate": task, "EndpointSpec": { "Ports": ports } })).unwrap()
+        };
+        assert!(is_same_container(&spec(["front", "back"], [1, 2]), &spec(["back", "front"], [2, 1])));
+    }
 }

@@ -1,88 +1,104 @@
-//! Replaces `{{.Node.Hostname}}` and the like in a service's settings, as Docker Swarm does.
+//! Replaces `{{…}}` in a text, as Go's templates do. Supports values, string literals, comments and trim markers, but no `if`, `range` or
+//! pipelines.
 
-use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
-
-/// Values by their names, as in `.Service.Name`.
-pub type Values = BTreeMap<&'static str, String>;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{{{{{given}}}}} is not known: use .Service.ID, .Service.Name, .Node.ID, .Node.Hostname, .Node.Platform.OS, \
-     .Node.Platform.Architecture, .Task.ID, .Task.Name, .Task.Slot, or index .Service.Labels \"NAME\""
+     .Node.Platform.Architecture, .Task.ID, .Task.Name, .Task.Slot, index .Service.Labels \"NAME\", or {{{{\"{{{{\"}}}} for \
+     literal braces"
 )]
 pub struct ExpandError {
     pub given: String,
 }
 
-/// `labels`: the service's labels.
-pub fn expand(text: &str, values: &Values, labels: &BTreeMap<String, String>) -> Result<String, ExpandError> {
-    expand_with(text, values, labels, &|_, _| None)
-}
-
-/// As `expand`. `call` answers functions such as `secret "NAME"`.
-pub fn expand_with(
-    text: &str,
-    values: &Values,
-    labels: &BTreeMap<String, String>,
-    call: &dyn Fn(&str, &str) -> Option<String>,
-) -> Result<String, ExpandError> {
+/// `evaluate` returns the value of an expression that is neither a string literal nor a comment.
+pub fn expand(text: &str, evaluate: &dyn Fn(&str) -> Option<String>) -> Result<String, ExpandError> {
     let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, begun)) = rest.split_once("{{") {
-        let Some((expression, after)) = begun.split_once("}}") else { break };
-        // As in Go's templates, `{{-` and `-}}` remove the white space beside them.
-        expanded.push_str(if expression.starts_with('-') { before.trim_end() } else { before });
-        rest = if expression.ends_with('-') { after.trim_start() } else { after };
-        let expression = expression.trim_matches('-').trim();
-        let called = || {
-            let (function, name) = expression.split_once(char::is_whitespace)?;
-            call(function, unquoted(name)?)
-        };
-        let value = value_of(expression, values, labels).or_else(called);
-        expanded.push_str(&value.ok_or_else(|| ExpandError { given: expression.to_string() })?);
+        let Some((action, after)) = split_action(begun) else { break };
+        // `{{-` and `-}}` remove the white space beside them.
+        expanded.push_str(if action.starts_with('-') { before.trim_end() } else { before });
+        rest = if action.ends_with('-') { after.trim_start() } else { after };
+        let expression = action.trim_matches('-').trim();
+        if !(expression.starts_with("/*") && expression.ends_with("*/")) {
+            let value = string_literal(expression).or_else(|| evaluate(expression));
+            expanded.push_str(&value.ok_or_else(|| ExpandError { given: expression.to_string() })?);
+        }
     }
     expanded.push_str(rest);
     Ok(expanded)
 }
 
-fn value_of(expression: &str, values: &Values, labels: &BTreeMap<String, String>) -> Option<String> {
-    if let Some(value) = values.get(expression) {
-        return Some(value.clone());
-    }
-    let label = match expression.strip_prefix("index") {
-        Some(indexed) => unquoted(indexed.trim().strip_prefix(".Service.Labels")?)?,
-        None => expression.strip_prefix(".Service.Labels.")?,
-    };
-    // As in Go's templates, a missing label is empty.
-    Some(labels.get(label).cloned().unwrap_or_default())
+/// Splits at the `}}` that closes an action. `text` begins after the `{{`.
+fn split_action(text: &str) -> Option<(&str, &str)> {
+    let is_comment = text.trim_start_matches('-').trim_start().starts_with("/*");
+    let closing = if is_comment { closing_of_comment(text) } else { closing_outside_quotes(text) };
+    // If a quote or comment is not closed, the action ends at the first braces and is reported as unknown.
+    let (action, rest) = text.split_at_checked(closing.or_else(|| text.find("}}"))?)?;
+    Some((action, rest.strip_prefix("}}")?))
 }
 
-fn unquoted(text: &str) -> Option<&str> {
+fn closing_of_comment(text: &str) -> Option<usize> {
+    let end = text.find("*/")?;
+    Some(end + text.get(end..)?.find("}}")?)
+}
+
+fn closing_outside_quotes(text: &str) -> Option<usize> {
+    let mut open_quote = None;
+    let mut bytes = text.bytes().enumerate().peekable();
+    while let Some((at, byte)) = bytes.next() {
+        match (open_quote, byte) {
+            (None, b'}') if bytes.peek().is_some_and(|(_, next)| *next == b'}') => return Some(at),
+            (None, b'"' | b'`') => open_quote = Some(byte),
+            (Some(b'"'), b'\\') => drop(bytes.next()),
+            (Some(quote), _) if byte == quote => open_quote = None,
+            _ => {}
+        }
+    }
+    None
+}
+
+/// The value of `"text"`, which may have escapes, or of a raw string in backticks.
+pub fn string_literal(text: &str) -> Option<String> {
     let text = text.trim();
-    let quote = text.chars().next().filter(|quote| matches!(quote, '"' | '`'))?;
-    text.strip_prefix(quote)?.strip_suffix(quote)
+    match text.strip_prefix('`') {
+        Some(raw) => raw.strip_suffix('`').filter(|raw| !raw.contains('`')).map(String::from),
+        None => serde_json::from_str(text).ok(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn expanded(text: &str) -> Result<String, ExpandError> {
+        expand(text, &|name| (name == ".Slot").then(|| "2".into()))
+    }
+
     #[test]
-    fn placeholders_are_replaced_wherever_they_stand() {
-        let values = Values::from([(".Node.Hostname", "h1".to_string()), (".Task.Slot", "2".to_string())]);
-        let labels = BTreeMap::from([("my.team".to_string(), "db".to_string())]);
+    fn values_literals_and_comments_are_replaced() {
         for (text, expected) in [
-            ("NODE={{.Node.Hostname}}", "NODE=h1"),
-            ("{{ .Node.Hostname }}-{{.Task.Slot}}", "h1-2"),
-            (r#"{{index .Service.Labels "my.team"}}"#, "db"),
-            ("{{.Service.Labels.other}}", ""),
-            ("a \n{{- .Task.Slot }} b {{ .Task.Slot -}}\n c", "a2 b 2c"),
+            ("{{ .Slot }}-{{.Slot}}", "2-2"),
+            ("a \n{{- .Slot }} b {{ .Slot -}}\n c", "a2 b 2c"),
             ("no placeholder {{", "no placeholder {{"),
+            (r#"{{"{{"}} .Name {{"}}"}}"#, "{{ .Name }}"),
+            ("{{`{{ .Name }}`}}{{.Slot}}", "{{ .Name }}2"),
+            ("{{ `a\\\n\"b` }}", "a\\\n\"b"),
+            (r#"{{ "\"}}\"\n" }}"#, "\"}}\"\n"),
+            (r#"a {{- "-" -}} b"#, "a-b"),
+            ("a{{/* it's \" }} */}}b", "ab"),
         ] {
-            assert_eq!(expand(text, &values, &labels).unwrap(), expected, "{text}");
+            assert_eq!(expanded(text).unwrap(), expected, "{text}");
         }
-        let error = expand("{{.Node.Name}}", &values, &labels).unwrap_err().to_string();
-        assert!(error.starts_with("{{.Node.Name}} is not known"), "{error}");
+    }
+
+    #[test]
+    fn unknown_expression_is_named() {
+        for (text, given) in [("{{.Name}}", ".Name"), (r#"{{"a}} b"#, r#""a"#), ("{{`a` `b`}}", "`a` `b`")] {
+            assert_eq!(expanded(text).unwrap_err().given, given);
+        }
     }
 }

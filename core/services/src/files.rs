@@ -1,15 +1,13 @@
 //! Reads Docker's secrets and configs, and how services use them.
 
-use crate::template::{ContainerSpec, FileReference, without_nulls};
 use alloc::borrow::ToOwned;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarm_model::{FileKind, FileUse};
-
-/// Everybody in the container can read the file.
-const DEFAULT_MODE: u32 = 0o444;
+use swarm_spec::{ContainerSpec, Driver, Field, FileTarget};
 
 /// The texts are those of Docker where it has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,57 +34,83 @@ pub struct FileSpec {
     pub is_template: bool,
 }
 
+swarm_spec::object! {
+    /// Docker's `SecretSpec` or `ConfigSpec`.
+    FileDocument {
+        name: String = "Name",
+        labels: BTreeMap<String, String> = "Labels",
+        data: Option<Value> = "Data",
+        driver: Option<Value> = "Driver",
+        templating: Driver = "Templating",
+    }
+}
+
 /// Reads Docker's `SecretSpec` or `ConfigSpec`.
 pub fn read_file(kind: FileKind, document: &str) -> Result<FileSpec, FileError> {
-    let invalid = |reason: &str| FileError::Invalid(kind, reason.to_owned());
-    let parsed = serde_json::from_str(document).map_err(|e| invalid(&e.to_string()))?;
-    let Value::Object(mut spec) = without_nulls(parsed) else { return Err(invalid("expected an object")) };
-    spec.remove("Data");
-    if spec.contains_key("Driver") {
+    let invalid = |reason: String| FileError::Invalid(kind, reason);
+    let parsed = serde_json::from_str(document).map_err(|e| invalid(e.to_string()))?;
+    let mut spec = FileDocument::read(&parsed).map_err(|expected| invalid(format!("expected {expected}")))?;
+    let mut unparsed = Vec::new();
+    spec.collect_unparsed("", &mut unparsed);
+    if let Some((path, expected)) = unparsed.iter().find_map(|(path, field)| Some((path, field.expected?))) {
+        return Err(invalid(format!("invalid {path}: expected {expected}")));
+    }
+    if spec.driver.is_some() {
         return Err(FileError::NotSupported("drivers for secrets are not supported: give the secret's data"));
     }
-    // Clients write the key in either case.
-    let engine = spec.get("Templating").and_then(|given| given.get("Name").or_else(|| given.get("name")));
-    let is_template = match engine.and_then(Value::as_str) {
-        None => false,
-        Some(name) if name.eq_ignore_ascii_case("golang") => {
-            spec.insert("Templating".into(), json!({ "Name": "golang" }));
-            true
-        }
-        Some(_) => return Err(FileError::NotSupported("the only template driver is golang")),
+    spec.templating.name.make_ascii_lowercase();
+    let is_template = match spec.templating.name.as_str() {
+        "" => false,
+        "golang" => true,
+        _ => return Err(FileError::NotSupported("the only template driver is golang")),
     };
-    let name = spec.get("Name").and_then(Value::as_str).unwrap_or_default().to_owned();
-    if !spec.entry("Labels").or_insert_with(|| json!({})).is_object() {
-        return Err(invalid("expected an object as Labels"));
-    }
-    Ok(FileSpec { name, document: Value::Object(spec).to_string(), is_template })
+    spec.data = None;
+    spec.show(&["Labels"]);
+    Ok(FileSpec { document: spec.to_json().to_string(), name: spec.name, is_template })
+}
+
+/// A secret or config in a container.
+struct Reference<'c> {
+    kind: FileKind,
+    id: &'c str,
+    name: &'c str,
+    file: &'c FileTarget,
 }
 
 /// The secrets and configs of a service's containers.
 pub(crate) fn read_uses(container: &ContainerSpec) -> Result<Vec<FileUse>, FileError> {
-    let secrets = container.secrets.iter().map(|one| (FileKind::Secret, one));
-    let references = || secrets.clone().chain(container.configs.iter().map(|one| (FileKind::Config, one)));
-    let mut uses: Vec<FileUse> = Vec::new();
-    for (kind, reference) in references() {
-        let used = read_use(kind, reference)?;
-        if let Some(at) = uses.iter().position(|other| other.target == used.target) {
-            let first = references().nth(at).map(|(_, other)| other.name.clone()).unwrap_or_default();
-            let (second, target) = (reference.name.clone(), used.target);
-            return Err(FileError::TargetTwice { kind, first, second, target });
+    let secrets = container.secrets.iter().map(|one| Reference {
+        kind: FileKind::Secret,
+        id: &one.id,
+        name: &one.name,
+        file: &one.file,
+    });
+    let configs = container.configs.iter().map(|one| Reference {
+        kind: FileKind::Config,
+        id: &one.id,
+        name: &one.name,
+        file: &one.file,
+    });
+    let (mut uses, mut names_by_target) = (Vec::new(), BTreeMap::new());
+    for reference in secrets.chain(configs) {
+        let used = read_use(&reference)?;
+        if let Some(first) = names_by_target.insert(used.target.clone(), reference.name) {
+            let (first, second) = (first.to_owned(), reference.name.to_owned());
+            return Err(FileError::TargetTwice { kind: used.kind, first, second, target: used.target });
         }
         uses.push(used);
     }
     Ok(uses)
 }
 
-fn read_use(kind: FileKind, reference: &FileReference) -> Result<FileUse, FileError> {
-    let file = reference.id.parse().map_err(|_| FileError::Reference(kind))?;
-    let given = reference.file.as_ref().filter(|file| !file.name.is_empty());
-    let given = given.ok_or(FileError::Reference(kind))?;
+fn read_use(reference: &Reference<'_>) -> Result<FileUse, FileError> {
+    let (kind, given) = (reference.kind, reference.file);
+    let file =
+        reference.id.parse().ok().filter(|_| !given.name.is_empty()).ok_or(FileError::Reference(kind))?;
     let owner = |id: &str| match id {
         "" => Ok(0),
         id => id.parse().map_err(|_| {
-            let (name, given) = (reference.name.clone(), id.to_owned());
+            let (name, given) = (reference.name.to_owned(), id.to_owned());
             FileError::Owner { kind, name, given }
         }),
     };
@@ -95,7 +119,7 @@ fn read_use(kind: FileKind, reference: &FileReference) -> Result<FileUse, FileEr
         (FileKind::Secret, false) => format!("/run/secrets/{}", given.name),
         (FileKind::Config, false) => format!("/{}", given.name),
     };
-    let mode = given.mode.unwrap_or(DEFAULT_MODE) & 0o777;
+    let mode = given.mode.unwrap_or(FileTarget::DEFAULT_MODE) & 0o777;
     Ok(FileUse {
         kind,
         file,
@@ -111,10 +135,11 @@ fn read_use(kind: FileKind, reference: &FileReference) -> Result<FileUse, FileEr
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
     use swarm_model::{FileId, Id};
 
     fn container(spec: &Value) -> ContainerSpec {
-        serde_json::from_value(without_nulls(spec.clone())).unwrap()
+        ContainerSpec::read(spec).unwrap()
     }
 
     #[test]

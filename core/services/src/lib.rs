@@ -16,8 +16,8 @@ mod engine_run;
 mod expand;
 mod files;
 mod output;
+mod placeholders;
 mod restart;
-mod template;
 #[cfg(test)]
 mod testing;
 mod work;
@@ -25,13 +25,13 @@ mod work;
 pub use compare::{asks_for_stop_first, is_same_container};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, Host, RequestError, container_request, fill_in,
-    is_built_in_network, task_name,
+    task_name,
 };
-pub use document::{DocumentError, FoundNetwork, name_in, read_service, whole_document};
+pub use document::{AcceptedService, DocumentError, FoundNetwork, name_in, read_service, whole_document};
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::ExpandError;
 pub use files::{FileError, FileSpec, read_file};
 pub use output::last_lines;
 pub use restart::{AfterExit, Attempts, after_exit};
-pub use template::{ContainerSpec, RestartCondition, RestartPolicy, TaskTemplate, TemplateError};
+pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network};
 pub use work::{Action, Container, ContainerState, Health, RESET_FAILURES_AFTER, TaskHistory, refuse_task};

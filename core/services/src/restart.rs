@@ -1,7 +1,7 @@
 //! Decides whether and when a task's container restarts after it has ended.
 
-use crate::template::{RestartCondition, RestartPolicy};
 use core::time::Duration;
+use swarm_spec::{RestartCondition, RestartPolicy};
 
 /// The longest pause before a container that keeps failing starts again.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);

@@ -1,13 +1,13 @@
 //! Decides what a node does next for one of its tasks, from what its engine says about the task's last container.
 
 use crate::restart::{AfterExit, Attempts, after_exit};
-use crate::template::RestartPolicy;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 use swarm_model::{AssignedTask, PublishedPort, TaskState, TaskStatus};
+use swarm_spec::RestartPolicy;
 
 /// After a container has run this long, its earlier failures no longer count.
 pub const RESET_FAILURES_AFTER: Duration = Duration::from_secs(300);
@@ -290,7 +290,7 @@ fn stop_if_running(container: Option<&Container>) -> Action {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::template::RestartCondition;
+    use swarm_spec::RestartCondition;
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,6 +1,6 @@
 //! Builds Docker's `ContainerSpec` from the fields of a service.
 
-use crate::fields::{Fields, Findings};
+use crate::fields::Fields;
 use crate::inputs::{decode, optional_text};
 use crate::objects::with_namespace;
 use crate::scope::Scope;
@@ -12,67 +12,52 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use serde_json::{Map, Value as Json, json};
 use swarm_model::FileKind;
+use swarm_spec::{
+    AppArmorMode, ConfigReference, ContainerSpec, Device, DnsConfig, FileTarget, Healthcheck, Mount,
+    Privileges, SeccompMode, SecretReference, Ulimit, capability_name,
+};
 
 const DURATION: &str = "a duration, as 10s or 1m30s";
 
-type Files = Vec<(FileKind, String)>;
-
-pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> (Map<String, Json>, Files) {
-    let findings = fields.findings;
-    let mut spec = Map::new();
-    let mut set = |key: &str, value: Json| {
-        let is_set = match &value {
-            Json::Null => false,
-            // `Init: false` has a meaning: the engine may start an init process by default.
-            Json::Bool(set) => *set || key == "Init",
-            Json::String(text) => !text.is_empty(),
-            Json::Array(items) => !items.is_empty(),
-            Json::Object(fields) => !fields.is_empty(),
-            Json::Number(_) => true,
-        };
-        if is_set {
-            spec.insert(key.to_owned(), value);
-        }
-    };
-    set("Image", image.into());
-    set("Labels", json!(with_namespace(fields.labels("labels"), scope.inputs.stack)));
-    set("Command", json!(command("entrypoint", fields)));
-    set("Args", json!(command("command", fields)));
-    set("Env", json!(environment(fields, scope)));
-    for (key, name) in
-        [("hostname", "Hostname"), ("working_dir", "Dir"), ("user", "User"), ("stop_signal", "StopSignal")]
-    {
-        set(name, fields.text(key).unwrap_or_default().into());
-    }
-    for (key, name) in
-        [("tty", "TTY"), ("stdin_open", "OpenStdin"), ("read_only", "ReadOnly"), ("privileged", "Privileged")]
-    {
-        set(name, fields.flag(key).unwrap_or_default().into());
-    }
-    set("Init", json!(fields.flag("init")));
-    set("StopGracePeriod", json!(fields.read("stop_grace_period", DURATION, values::duration)));
-    set("Healthcheck", healthcheck(fields).into());
-    set("Hosts", json!(hosts(fields)));
-    set("DNSConfig", dns(fields).into());
-    set("Sysctls", json!(fields.labels("sysctls")));
-    set("Ulimits", ulimits(fields).into());
-    set("CapabilityAdd", json!(capabilities(&fields.texts("cap_add"))));
-    set("CapabilityDrop", json!(capabilities(&fields.texts("cap_drop"))));
-    set("Groups", json!(fields.texts("group_add")));
-    set("Devices", devices(fields).into());
-    set("OomScoreAdj", json!(fields.read("oom_score_adj", "a number", |text| text.parse::<i64>().ok())));
-    set("Mounts", all_mounts(fields, scope).into());
-    let (secrets, mut files) = file_uses(FileKind::Secret, "secrets", fields, scope);
-    let (configs, more) = file_uses(FileKind::Config, "configs", fields, scope);
-    files.extend(more);
-    set("Secrets", secrets.into());
-    set("Configs", configs.into());
+pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> ContainerSpec {
+    let text = |key| fields.text(key).unwrap_or_default();
+    let flag = |key| fields.flag(key).unwrap_or_default();
+    let secret = |(name, file)| SecretReference { name, file, ..SecretReference::showing(&["SecretID"]) };
+    let config = |(name, file)| ConfigReference { name, file, ..ConfigReference::showing(&["ConfigID"]) };
     fields.accept("credential_spec");
-    let privileges = privileges(&fields.texts("security_opt"), fields, findings);
-    spec.insert("Privileges".into(), privileges);
-    (spec, files)
+    ContainerSpec {
+        image: image.to_owned(),
+        labels: with_namespace(fields.labels("labels"), scope.inputs.stack),
+        command: command("entrypoint", fields),
+        args: command("command", fields),
+        env: environment(fields, scope).into_iter().collect(),
+        hostname: text("hostname"),
+        dir: text("working_dir"),
+        user: text("user"),
+        stop_signal: text("stop_signal"),
+        tty: flag("tty"),
+        open_stdin: flag("stdin_open"),
+        read_only: flag("read_only"),
+        privileged: flag("privileged"),
+        init: fields.flag("init"),
+        stop_grace_period: fields.read("stop_grace_period", DURATION, values::duration),
+        healthcheck: healthcheck(fields),
+        hosts: hosts(fields),
+        dns: dns(fields),
+        sysctls: fields.labels("sysctls"),
+        ulimits: ulimits(fields),
+        capability_add: capabilities(&fields.texts("cap_add")),
+        capability_drop: capabilities(&fields.texts("cap_drop")),
+        groups: fields.texts("group_add"),
+        devices: fields.texts("devices").iter().map(|text| device(text)).collect(),
+        oom_score_adj: fields.read("oom_score_adj", "a number", |text| text.parse().ok()).unwrap_or_default(),
+        mounts: all_mounts(fields, scope),
+        secrets: file_uses(FileKind::Secret, "secrets", fields, scope).into_iter().map(secret).collect(),
+        configs: file_uses(FileKind::Config, "configs", fields, scope).into_iter().map(config).collect(),
+        privileges: privileges(fields),
+        ..ContainerSpec::showing(&["Privileges"])
+    }
 }
 
 /// A list of words, or a line that is split as a shell does.
@@ -131,9 +116,8 @@ fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
     all.into_iter().map(to_line).collect()
 }
 
-fn healthcheck(fields: &Fields<'_>) -> Map<String, Json> {
-    let mut check = Map::new();
-    let Some(node) = fields.take("healthcheck") else { return check };
+fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
+    let Some(node) = fields.take("healthcheck") else { return Healthcheck::default() };
     let fields = Fields::new(node, "healthcheck", fields.findings);
     let test = match fields.take("test").map(|node| &node.value) {
         Some(Value::Text(line)) => ["CMD-SHELL".to_owned(), line.clone()].into(),
@@ -143,22 +127,16 @@ fn healthcheck(fields: &Fields<'_>) -> Map<String, Json> {
     if test.first().is_some_and(|first| !matches!(first.as_str(), "CMD" | "CMD-SHELL" | "NONE")) {
         fields.findings.error(fields.at, "test begins with CMD, CMD-SHELL or NONE if it is a list");
     }
-    if !test.is_empty() {
-        check.insert("Test".into(), json!(test));
-    }
-    for (key, name) in [
-        ("interval", "Interval"),
-        ("timeout", "Timeout"),
-        ("start_period", "StartPeriod"),
-        ("start_interval", "StartInterval"),
-    ] {
-        if let Some(time) = fields.read(key, DURATION, values::duration) {
-            check.insert(name.into(), time.into());
-        }
-    }
-    if let Some(retries) = fields.read("retries", "a number", |text| text.parse::<u64>().ok()) {
-        check.insert("Retries".into(), retries.into());
-    }
+    let duration = |key| fields.read(key, DURATION, values::duration).unwrap_or_default();
+    let check = Healthcheck {
+        test,
+        interval: duration("interval"),
+        timeout: duration("timeout"),
+        start_period: duration("start_period"),
+        start_interval: duration("start_interval"),
+        retries: fields.read("retries", "a number", |text| text.parse().ok()).unwrap_or_default(),
+        ..Healthcheck::default()
+    };
     fields.finish();
     check
 }
@@ -182,25 +160,19 @@ fn address_then_name(host: &str) -> Option<String> {
     Some(format!("{} {}", address.trim_matches(['[', ']']), name))
 }
 
-fn dns(fields: &Fields<'_>) -> Map<String, Json> {
-    let mut dns = Map::new();
-    for (key, name) in [("dns", "Nameservers"), ("dns_search", "Search"), ("dns_opt", "Options")] {
-        let given = fields.texts(key);
-        if !given.is_empty() {
-            dns.insert(name.into(), json!(given));
-        }
-    }
-    dns
+fn dns(fields: &Fields<'_>) -> DnsConfig {
+    let [nameservers, search, options] = ["dns", "dns_search", "dns_opt"].map(|key| fields.texts(key));
+    DnsConfig { nameservers, search, options, ..DnsConfig::default() }
 }
 
-fn ulimits(fields: &Fields<'_>) -> Vec<Json> {
+fn ulimits(fields: &Fields<'_>) -> Vec<Ulimit> {
     let Some(node) = fields.take("ulimits") else { return Vec::new() };
     let Value::Map(entries) = &node.value else {
         fields.findings.error(node.at, "ulimits needs keys and values");
         return Vec::new();
     };
     let number = |text: &str| text.parse::<i64>().ok();
-    let mut limits: Vec<(&String, i64, i64)> = Vec::new();
+    let mut limits = Vec::new();
     for entry in entries {
         let (soft, hard) = match &entry.node.value {
             Value::Map(_) => {
@@ -215,54 +187,56 @@ fn ulimits(fields: &Fields<'_>) -> Vec<Json> {
             }
         };
         match (soft, hard) {
-            (Some(soft), Some(hard)) => limits.push((&entry.key, soft, hard)),
+            (Some(soft), Some(hard)) => limits.push(Ulimit {
+                name: entry.key.clone(),
+                soft,
+                hard,
+                ..Ulimit::showing(&["Soft", "Hard"])
+            }),
             _ => fields.findings.error(entry.at, "a limit needs a number, or soft and hard"),
         }
     }
-    limits.sort();
-    limits.iter().map(|(name, soft, hard)| json!({ "Name": name, "Soft": soft, "Hard": hard })).collect()
+    limits.sort_by(|one, other| one.name.cmp(&other.name));
+    limits
 }
 
-/// `net_admin` and `CAP_NET_ADMIN` are the same.
-fn capabilities(given: &[String]) -> BTreeSet<String> {
-    let name = |given: &String| {
-        let upper = given.trim().to_ascii_uppercase();
-        if upper == "ALL" || upper.starts_with("CAP_") { upper } else { format!("CAP_{upper}") }
-    };
-    given.iter().map(name).collect()
+fn capabilities(given: &[String]) -> Vec<String> {
+    let sorted: BTreeSet<String> = given.iter().map(|one| capability_name(one)).collect();
+    sorted.into_iter().collect()
 }
 
-/// `HOST[:CONTAINER[:RIGHTS]]`
-fn devices(fields: &Fields<'_>) -> Vec<Json> {
-    let one = |device: &String| {
-        let mut parts = device.split(':');
-        let host = parts.next().unwrap_or_default();
-        let (inside, rights) = (parts.next().unwrap_or(host), parts.next().unwrap_or("rwm"));
-        json!({ "PathOnHost": host, "PathInContainer": inside, "CgroupPermissions": rights })
-    };
-    fields.texts("devices").iter().map(one).collect()
+/// `HOST[:CONTAINER[:PERMISSIONS]]`
+fn device(text: &str) -> Device {
+    let mut parts = text.split(':');
+    let host = parts.next().unwrap_or_default();
+    Device {
+        path_on_host: host.to_owned(),
+        path_in_container: parts.next().unwrap_or(host).to_owned(),
+        cgroup_permissions: parts.next().unwrap_or("rwm").to_owned(),
+        ..Device::default()
+    }
 }
 
-fn all_mounts(fields: &Fields<'_>, scope: &Scope<'_>) -> Vec<Json> {
+fn all_mounts(fields: &Fields<'_>, scope: &Scope<'_>) -> Vec<Mount> {
     let read = |item: &Node| mounts::read(item, scope, fields.findings);
-    let mut all: Vec<Json> = fields.items("volumes").iter().filter_map(read).collect();
+    let mut all: Vec<Mount> = fields.items("volumes").iter().filter_map(read).collect();
     for path in fields.texts("tmpfs") {
-        all.push(mounts::in_memory(path.split(':').next().unwrap_or_default(), None));
+        all.push(mounts::tmpfs(path.split(':').next().unwrap_or_default(), 0));
     }
     if let Some(bytes) = fields.read("shm_size", "a size, as 64M", values::bytes) {
-        all.push(mounts::in_memory("/dev/shm", Some(bytes)));
+        all.push(mounts::tmpfs("/dev/shm", bytes));
     }
     all
 }
 
-/// Docker's `Secrets` or `Configs`, without ids, and their names in the cluster.
+/// The secrets or configs of a service, by their names in the cluster.
 fn file_uses(
     kind: FileKind,
     key: &'static str,
     fields: &Fields<'_>,
     scope: &Scope<'_>,
-) -> (Vec<Json>, Files) {
-    let (mut uses, mut files) = (Vec::new(), Files::new());
+) -> Vec<(String, FileTarget)> {
+    let mut uses = Vec::new();
     for item in fields.items(key) {
         let long_form = match &item.value {
             Value::Map(_) => Some(Fields::new(item, key, fields.findings)),
@@ -283,42 +257,29 @@ fn file_uses(
             fields.findings.error(item.at, format!("{kind} {source} is not defined: add it under {key}"));
             continue;
         };
-        files.push((kind, file.name.clone()));
-        let (name_field, id_field) =
-            if kind == FileKind::Secret { ("SecretName", "SecretID") } else { ("ConfigName", "ConfigID") };
-        uses.push((
-            file.name.clone(),
-            json!({
-                "File": {
-                    "Name": target.unwrap_or(source),
-                    "UID": uid.unwrap_or_else(|| "0".to_owned()),
-                    "GID": gid.unwrap_or_else(|| "0".to_owned()),
-                    "Mode": mode.unwrap_or(0o444),
-                },
-                name_field: file.name,
-                id_field: "",
-            }),
-        ));
+        let target = FileTarget {
+            name: target.unwrap_or(source),
+            uid: uid.unwrap_or_else(|| "0".to_owned()),
+            gid: gid.unwrap_or_else(|| "0".to_owned()),
+            mode: Some(mode.unwrap_or(FileTarget::DEFAULT_MODE)),
+            ..FileTarget::default()
+        };
+        uses.push((file.name.clone(), target));
     }
     uses.sort_by(|(one, _), (other, _)| one.cmp(other));
-    (uses.into_iter().map(|(_, used)| used).collect(), files)
+    uses
 }
 
-fn privileges(options: &[String], fields: &Fields<'_>, findings: &Findings) -> Json {
-    let mut privileges = json!({ "NoNewPrivileges": false });
-    let mut set = |key: &str, value: Json| {
-        if let Json::Object(privileges) = &mut privileges {
-            privileges.insert(key.to_owned(), value);
-        }
-    };
-    for option in options {
+fn privileges(fields: &Fields<'_>) -> Privileges {
+    let mut privileges = Privileges::showing(&["NoNewPrivileges"]);
+    for option in fields.texts("security_opt") {
         match option.replace('=', ":").as_str() {
-            "no-new-privileges" | "no-new-privileges:true" => set("NoNewPrivileges", true.into()),
-            "seccomp:unconfined" => set("Seccomp", json!({ "Mode": "unconfined" })),
-            "apparmor:unconfined" => set("AppArmor", json!({ "Mode": "disabled" })),
-            "label:disable" => set("SELinuxContext", json!({ "Disable": true })),
+            "no-new-privileges" | "no-new-privileges:true" => privileges.no_new_privileges = true,
+            "seccomp:unconfined" => privileges.seccomp.mode = SeccompMode::Unconfined,
+            "apparmor:unconfined" => privileges.app_armor.mode = AppArmorMode::Disabled,
+            "label:disable" => privileges.selinux.disable = true,
             "no-new-privileges:false" => {}
-            _ => findings.note(fields.at, format!("security_opt {option} has no effect in services")),
+            _ => fields.findings.note(fields.at, format!("security_opt {option} has no effect in services")),
         }
     }
     privileges

@@ -128,6 +128,12 @@ impl<'n> Fields<'n> {
         value
     }
 
+    /// One of the words that `expected` lists. An empty value counts as missing.
+    pub fn keyword<T: core::str::FromStr>(&self, key: &'static str, expected: &str) -> Option<T> {
+        let parse = |text: &str| if text.is_empty() { Some(None) } else { text.parse().ok().map(Some) };
+        self.read(key, expected, parse).flatten()
+    }
+
     /// A list of texts, or a single one.
     pub fn texts(&self, key: &'static str) -> Vec<String> {
         self.take(key).map(|node| texts(node, self.findings)).unwrap_or_default()

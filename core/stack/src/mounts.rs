@@ -7,26 +7,12 @@ use crate::yaml::{Node, Value};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
-use serde_json::{Map, Value as Json, json};
+use swarm_spec::{Mount, MountType, VolumeOptions};
 
-/// A mount, read from either form.
-#[derive(Default)]
-struct Mount {
-    kind: String,
-    source: String,
-    target: String,
-    is_read_only: bool,
-    propagation: Option<String>,
-    no_copy: bool,
-    subpath: Option<String>,
-    tmpfs_bytes: Option<u64>,
-}
-
-/// Docker's `Mount`.
-pub fn read(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Json> {
+pub fn read(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> {
     let mount = match &item.value {
         Value::Text(text) => short(text),
-        Value::Map(_) => long(item, findings),
+        Value::Map(_) => long(item, findings)?,
         Value::Null | Value::List(_) => Mount::default(),
     };
     // A placeholder in braces may expand to the beginning of the path.
@@ -34,7 +20,7 @@ pub fn read(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Json>
         findings.error(item.at, "a volume needs an absolute path in the container, as in data:/var/lib/data");
         return None;
     }
-    describe(&mount, scope).map_err(|error| findings.error(item.at, error)).ok()
+    resolve(mount, scope).map_err(|error| findings.error(item.at, error)).ok()
 }
 
 /// `[SOURCE:]TARGET[:OPTIONS]`
@@ -45,19 +31,14 @@ fn short(text: &str) -> Mount {
         (Some(source), Some(target)) => (source, target),
         (only, _) => ("", only.unwrap_or_default()),
     };
-    let kind = if source.starts_with(['/', '.', '~']) { "bind" } else { "volume" };
-    let mut mount = Mount {
-        kind: kind.to_owned(),
-        source: source.to_owned(),
-        target: target.to_owned(),
-        ..Mount::default()
-    };
+    let kind = Some(if source.starts_with(['/', '.', '~']) { MountType::Bind } else { MountType::Volume });
+    let mut mount = Mount { kind, source: source.to_owned(), target: target.to_owned(), ..Mount::default() };
     for option in options.split(',') {
         match option {
-            "ro" => mount.is_read_only = true,
-            "nocopy" => mount.no_copy = true,
+            "ro" => mount.read_only = true,
+            "nocopy" => mount.volume.no_copy = true,
             "shared" | "rshared" | "slave" | "rslave" | "private" | "rprivate" => {
-                mount.propagation = Some(option.to_owned());
+                mount.bind.propagation = option.to_owned();
             }
             // Other options are ignored: `rw` is the default, and services have no labels for SELinux.
             _ => {}
@@ -66,88 +47,73 @@ fn short(text: &str) -> Mount {
     mount
 }
 
-fn long(item: &Node, findings: &Findings) -> Mount {
+fn long(item: &Node, findings: &Findings) -> Option<Mount> {
     let fields = Fields::new(item, "volumes", findings);
+    let kind = fields.text("type").unwrap_or_else(|| "volume".to_owned());
     let mut mount = Mount {
-        kind: fields.text("type").unwrap_or_else(|| "volume".to_owned()),
+        kind: kind.parse().ok(),
         source: fields.text("source").unwrap_or_default(),
         target: fields.text("target").unwrap_or_default(),
-        is_read_only: fields.flag("read_only").unwrap_or_default(),
+        read_only: fields.flag("read_only").unwrap_or_default(),
         ..Mount::default()
     };
     fields.accept("consistency");
     if let Some(bind) = fields.take("bind") {
         let bind = Fields::new(bind, "bind", findings);
-        mount.propagation = bind.text("propagation");
+        mount.bind.propagation = bind.text("propagation").unwrap_or_default();
         bind.accept("create_host_path");
         bind.accept("selinux");
         bind.finish();
     }
     if let Some(volume) = fields.take("volume") {
         let volume = Fields::new(volume, "volume", findings);
-        mount.no_copy = volume.flag("nocopy").unwrap_or_default();
-        mount.subpath = volume.text("subpath");
+        mount.volume.no_copy = volume.flag("nocopy").unwrap_or_default();
+        mount.volume.subpath = volume.text("subpath").unwrap_or_default();
         volume.finish();
     }
     if let Some(tmpfs) = fields.take("tmpfs") {
         let tmpfs = Fields::new(tmpfs, "tmpfs", findings);
-        mount.tmpfs_bytes = tmpfs.read("size", "a size, as 64M", values::bytes);
+        mount.tmpfs.size_bytes = tmpfs.read("size", "a size, as 64M", values::bytes).unwrap_or_default();
         tmpfs.accept("mode");
         tmpfs.finish();
     }
     fields.finish();
-    mount
+    if !matches!(mount.kind, Some(MountType::Volume | MountType::Bind | MountType::Tmpfs)) {
+        findings
+            .error(item.at, format!("a mount of type {kind} is not supported: use volume, bind or tmpfs"));
+        return None;
+    }
+    Some(mount)
 }
 
-fn describe(mount: &Mount, scope: &Scope<'_>) -> Result<Json, String> {
-    let mut fields = Map::new();
-    fields.insert("Type".into(), mount.kind.as_str().into());
-    fields.insert("Target".into(), mount.target.as_str().into());
-    if mount.is_read_only {
-        fields.insert("ReadOnly".into(), true.into());
+/// Replaces the source by the volume's name or an absolute path, and keeps only the options for the mount's type.
+fn resolve(given: Mount, scope: &Scope<'_>) -> Result<Mount, String> {
+    let mut mount =
+        Mount { kind: given.kind, target: given.target, read_only: given.read_only, ..Mount::default() };
+    match (given.kind, given.source.as_str()) {
+        (Some(MountType::Tmpfs), _) => mount.tmpfs = given.tmpfs,
+        (Some(MountType::Bind), "") => {
+            return Err("a bind mount needs source: the path on the host".to_owned());
+        }
+        (Some(MountType::Bind), path) => {
+            (mount.source, mount.bind) = ((scope.inputs.absolute)(path), given.bind)
+        }
+        (_, "") => {}
+        (_, key) => {
+            let undefined = || format!("volume {key} is not defined: add it under volumes, as `{key}:`");
+            let volume = scope.volumes.get(key).ok_or_else(undefined)?;
+            let VolumeOptions { no_copy, subpath, .. } = given.volume;
+            mount.source.clone_from(&volume.name);
+            mount.volume = VolumeOptions { no_copy, subpath, ..volume.options.clone() };
+            mount.show(&["VolumeOptions"]);
+        }
     }
-    match mount.kind.as_str() {
-        "volume" if mount.source.is_empty() => {}
-        "volume" => {
-            let volume = scope.volumes.get(&mount.source).ok_or_else(|| {
-                format!("volume {0} is not defined: add it under volumes, as `{0}:`", mount.source)
-            })?;
-            fields.insert("Source".into(), volume.name.as_str().into());
-            let mut options = volume.options.clone();
-            if let Json::Object(options) = &mut options {
-                if mount.no_copy {
-                    options.insert("NoCopy".into(), true.into());
-                }
-                if let Some(subpath) = &mount.subpath {
-                    options.insert("Subpath".into(), subpath.as_str().into());
-                }
-            }
-            fields.insert("VolumeOptions".into(), options);
-        }
-        "bind" => {
-            if mount.source.is_empty() {
-                return Err("a bind mount needs source: the path on the host".to_owned());
-            }
-            fields.insert("Source".into(), (scope.inputs.absolute)(&mount.source).into());
-            if let Some(propagation) = &mount.propagation {
-                fields.insert("BindOptions".into(), json!({ "Propagation": propagation }));
-            }
-        }
-        "tmpfs" => {
-            if let Some(bytes) = mount.tmpfs_bytes {
-                fields.insert("TmpfsOptions".into(), json!({ "SizeBytes": bytes }));
-            }
-        }
-        other => return Err(format!("a mount of type {other} is not supported: use volume, bind or tmpfs")),
-    }
-    Ok(fields.into())
+    Ok(mount)
 }
 
-/// A tmpfs mount at this path.
-pub fn in_memory(target: &str, bytes: Option<u64>) -> Json {
-    let mut mount = json!({ "Type": "tmpfs", "Target": target });
-    if let (Json::Object(mount), Some(bytes)) = (&mut mount, bytes) {
-        mount.insert("TmpfsOptions".into(), json!({ "SizeBytes": bytes }));
-    }
+/// `size_bytes`: 0 for the engine's default.
+pub fn tmpfs(target: &str, size_bytes: u64) -> Mount {
+    let mut mount = Mount { kind: Some(MountType::Tmpfs), target: target.to_owned(), ..Mount::default() };
+    mount.tmpfs.size_bytes = size_bytes;
     mount
 }

@@ -10,16 +10,15 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use serde_json::{Value as Json, json};
 use swarm_model::{Driver, FileKind, IpamConfig, NetworkSpec};
+use swarm_spec::VolumeOptions;
 
 /// The network of services that name none.
 pub const DEFAULT: &str = "default";
 
 pub struct Volume {
     pub name: String,
-    /// Docker's `VolumeOptions`.
-    pub options: Json,
+    pub options: VolumeOptions,
 }
 
 fn entries<'n>(top: &Fields<'n>, key: &'static str) -> &'n [Entry] {
@@ -142,21 +141,17 @@ pub fn read_volumes(top: &Fields<'_>, stack: &str) -> BTreeMap<String, Volume> {
         let fields = Fields::new(&entry.node, "volumes", top.findings);
         let (name, is_external) = name_of(&fields, &entry.key, stack);
         let labels = with_namespace(fields.labels("labels"), stack);
-        let (driver, driver_opts) = (fields.text("driver"), fields.labels("driver_opts"));
+        let driver = swarm_spec::Driver {
+            name: fields.text("driver").unwrap_or_default(),
+            options: fields.labels("driver_opts"),
+            ..swarm_spec::Driver::showing(&["Name"])
+        };
         fields.finish();
-        let mut options = json!({});
-        if !is_external && let Json::Object(options) = &mut options {
-            options.insert("Labels".into(), json!(labels));
-            if driver.is_some() || !driver_opts.is_empty() {
-                let mut config = json!({ "Name": driver.unwrap_or_default() });
-                if !driver_opts.is_empty()
-                    && let Json::Object(config) = &mut config
-                {
-                    config.insert("Options".into(), json!(driver_opts));
-                }
-                options.insert("DriverConfig".into(), config);
-            }
-        }
+        let options = if is_external {
+            VolumeOptions::default()
+        } else {
+            VolumeOptions { labels, driver, ..Default::default() }
+        };
         (entry.key.clone(), Volume { name, options })
     };
     entries(top, "volumes").iter().map(read).collect()

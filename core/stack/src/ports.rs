@@ -2,38 +2,21 @@
 
 use crate::fields::{Fields, Findings};
 use crate::yaml::{Node, Value};
-use alloc::borrow::ToOwned;
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
-use serde_json::{Map, Value as Json};
+use swarm_model::PublishMode;
+use swarm_spec::{Port, PortProtocol};
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Port {
-    protocol: String,
-    target: u16,
-    /// 0 for any.
-    published: u16,
-    mode: String,
-}
-
-/// Docker's `Ports`, in the order in which its client sends them.
-pub fn read(items: &[Node], findings: &Findings) -> Vec<Json> {
+/// The ports in the order in which Docker's client sends them.
+pub fn read(items: &[Node], findings: &Findings) -> Vec<Port> {
     let mut ports: Vec<Port> = items.iter().flat_map(|item| read_item(item, findings)).collect();
     ports.sort_by_key(|port| port.published);
-    ports.iter().map(describe).collect()
+    ports
 }
 
-fn describe(port: &Port) -> Json {
-    let mut fields = Map::new();
-    fields.insert("Protocol".into(), port.protocol.as_str().into());
-    fields.insert("TargetPort".into(), port.target.into());
-    if port.published > 0 {
-        fields.insert("PublishedPort".into(), port.published.into());
-    }
-    fields.insert("PublishMode".into(), port.mode.as_str().into());
-    fields.into()
+fn ingress_port(protocol: PortProtocol, published: u16, target: u16) -> Port {
+    Port { protocol, published, target, mode: Some(PublishMode::Ingress), ..Port::showing(&["Protocol"]) }
 }
 
 fn read_item(item: &Node, findings: &Findings) -> Vec<Port> {
@@ -44,12 +27,9 @@ fn read_item(item: &Node, findings: &Findings) -> Vec<Port> {
             let target =
                 fields.read("target", number, |text| text.parse().ok().filter(|port: &u16| *port > 0));
             let published = fields.read("published", "a port", |text| text.parse().ok());
-            let port = Port {
-                protocol: fields.text("protocol").unwrap_or_else(|| "tcp".to_owned()),
-                target: target.unwrap_or_default(),
-                published: published.unwrap_or_default(),
-                mode: fields.text("mode").unwrap_or_else(|| "ingress".to_owned()),
-            };
+            let protocol = fields.keyword("protocol", "tcp or udp").unwrap_or_default();
+            let mut port = ingress_port(protocol, published.unwrap_or_default(), target.unwrap_or_default());
+            port.mode = fields.keyword("mode", "ingress or host").or(port.mode);
             fields.accept("name");
             fields.accept("app_protocol");
             fields.ignore("host_ip", ON_ALL);
@@ -101,12 +81,9 @@ fn short(text: &str) -> Option<(Vec<Port>, bool)> {
         return None;
     }
     let first = published.map(|published| *published.start());
-    let port = |(nth, target): (u16, u16)| Port {
-        protocol: protocol.to_ascii_lowercase(),
-        target,
-        published: first.map_or(0, |first| first.saturating_add(nth)),
-        mode: "ingress".to_owned(),
-    };
+    let protocol = if protocol.is_empty() { PortProtocol::default() } else { protocol.parse().ok()? };
+    let port =
+        |(nth, target)| ingress_port(protocol, first.map_or(0, |first| first.saturating_add(nth)), target);
     Some(((0..=u16::MAX).zip(target).map(port).collect(), has_address))
 }
 
@@ -134,6 +111,6 @@ mod tests {
         for wrong in ["", "x", "0", "80:", "70000", "1-2:3", "3-1"] {
             assert_eq!(ports(wrong), None, "{wrong}");
         }
-        assert_eq!(describe(&short("53/udp").unwrap().0[0])["Protocol"], "udp");
+        assert_eq!(short("53/udp").unwrap().0[0].protocol, PortProtocol::Udp);
     }
 }

@@ -1,19 +1,18 @@
 //! Converts one service of a stack file to Docker's `ServiceSpec`.
 
 use crate::container::container_spec;
-use crate::deploy::Deploy;
 use crate::fields::{Fields, Findings};
 use crate::objects::{DEFAULT, with_namespace};
 use crate::scope::Scope;
 use crate::stack::{Condition, Dependency, IMAGE, StackService};
 use crate::yaml::{Entry, Node, Value};
-use crate::{At, ports};
+use crate::{At, deploy, ports};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use serde_json::{Map, Value as Json, json};
 use swarm_model::DnsName;
+use swarm_spec::{Driver, NetworkAttachment, ServiceSpec, TaskTemplate, is_built_in_network};
 
 const NAMED_BY_CLUSTER: &str = "several containers may run, so the cluster names them";
 const FOUND_BY_NAME: &str = "services find each other by name";
@@ -39,21 +38,17 @@ pub fn read_service(
         return None;
     };
     let stack = scope.inputs.stack;
-    let deploy = Deploy::read(&fields);
-    let (networks, attached) = networks(key, &fields, scope);
-    let (container, files) = container_spec(&image, &fields, scope);
-    let published = ports::read(fields.items("ports"), findings);
-    let log = log_driver(&fields);
+    let task = TaskTemplate::showing(&["Networks", "Placement", "Resources"]);
+    let mut spec = ServiceSpec { task, ..ServiceSpec::showing(&["EndpointSpec"]) };
+    deploy::read(&fields, &mut spec);
+    spec.task.networks = networks(key, &fields, scope);
+    spec.task.container = container_spec(&image, &fields, scope);
+    spec.endpoint.ports = ports::read(fields.items("ports"), findings);
+    spec.task.log_driver = log_driver(&fields).unwrap_or_default();
     let depends_on = depends_on(&fields);
     fields.finish();
-    let mut template = deploy.template();
-    template.insert("ContainerSpec".into(), container.into());
-    template.insert("Networks".into(), attached.into());
-    if let Some(log) = log {
-        template.insert("LogDriver".into(), log);
-    }
-    let mut labels = with_namespace(deploy.labels.clone(), stack);
-    labels.insert(IMAGE.to_owned(), image.clone());
+    spec.labels = with_namespace(spec.labels, stack);
+    spec.labels.insert(IMAGE.to_owned(), image.clone());
     let name = format!("{stack}_{key}");
     if name.parse::<DnsName>().is_err() {
         findings.error(
@@ -61,20 +56,8 @@ pub fn read_service(
             format!("the service would be called {name:?}: expected at most 63 letters, digits, '-' and '_'"),
         );
     }
-    let mut document = deploy.spec();
-    document.insert("Name".into(), name.as_str().into());
-    document.insert("Labels".into(), json!(labels));
-    document.insert("TaskTemplate".into(), template.into());
-    let mut endpoint = Map::new();
-    if let Some(mode) = &deploy.endpoint_mode {
-        endpoint.insert("Mode".into(), mode.as_str().into());
-    }
-    if !published.is_empty() {
-        endpoint.insert("Ports".into(), published.into());
-    }
-    document.insert("EndpointSpec".into(), endpoint.into());
-    let key = key.to_owned();
-    Some(StackService { at, key, name, image, document: document.into(), depends_on, networks, files })
+    spec.name.clone_from(&name);
+    Some(StackService { at, key: key.to_owned(), name, image, spec, depends_on })
 }
 
 /// Keys that have no effect in services.
@@ -121,12 +104,12 @@ fn ignore_others(fields: &Fields<'_>) {
     }
 }
 
-/// The names of the service's networks in the cluster, and Docker's `Networks`.
-fn networks(key: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> (Vec<String>, Vec<Json>) {
+/// The service's networks, by their names in the cluster.
+fn networks(key: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> Vec<NetworkAttachment> {
     if let Some(mode) = fields.text("network_mode").filter(|mode| !mode.is_empty()) {
-        if matches!(mode.as_str(), "host" | "bridge" | "none") {
+        if is_built_in_network(&mode) {
             fields.accept("networks");
-            return (Vec::new(), [json!({ "Target": mode })].into());
+            return [NetworkAttachment { target: mode, ..NetworkAttachment::default() }].into();
         }
         fields.findings.error(
             fields.at,
@@ -146,7 +129,7 @@ fn networks(key: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> (Vec<String>, 
                 .collect::<Vec<_>>()
         }
     };
-    let mut found: Vec<(String, Json)> = Vec::new();
+    let mut found = Vec::new();
     for Attachment { network: name, at, mut aliases } in attached {
         let Some(network) = scope.networks.get(&name) else {
             fields
@@ -155,10 +138,14 @@ fn networks(key: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> (Vec<String>, 
             continue;
         };
         aliases.push(key.to_owned());
-        found.push((network.name.clone(), json!({ "Target": network.name, "Aliases": aliases })));
+        found.push(NetworkAttachment {
+            target: network.name.clone(),
+            aliases,
+            ..NetworkAttachment::default()
+        });
     }
-    found.sort_by(|(one, _), (other, _)| one.cmp(other));
-    found.into_iter().unzip()
+    found.sort_by(|one, other| one.target.cmp(&other.target));
+    found
 }
 
 /// An entry under `networks` of a service.
@@ -182,16 +169,11 @@ fn attachment(entry: &Entry, findings: &Findings) -> Attachment {
     Attachment { network: entry.key.clone(), at: entry.at, aliases }
 }
 
-fn log_driver(fields: &Fields<'_>) -> Option<Json> {
+fn log_driver(fields: &Fields<'_>) -> Option<Driver> {
     let logging = Fields::new(fields.take("logging")?, "logging", fields.findings);
     let (driver, options) = (logging.text("driver"), logging.labels("options"));
     logging.finish();
-    let mut log = Map::new();
-    log.insert("Name".into(), driver.unwrap_or_default().into());
-    if !options.is_empty() {
-        log.insert("Options".into(), json!(options));
-    }
-    Some(log.into())
+    Some(Driver { name: driver.unwrap_or_default(), options, ..Driver::showing(&["Name"]) })
 }
 
 fn depends_on(fields: &Fields<'_>) -> Vec<Dependency> {

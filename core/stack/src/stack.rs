@@ -5,8 +5,8 @@ use crate::problem::Problem;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use serde_json::Value as Json;
 use swarm_model::{FileKind, NetworkSpec};
+use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct StackService {
@@ -16,13 +16,23 @@ pub struct StackService {
     /// With the stack's name.
     pub name: String,
     pub image: String,
-    /// Docker's `ServiceSpec`. Networks, secrets and configs are named, and have no ids yet.
-    pub document: Json,
+    /// Networks, secrets and configs are named, and have no IDs yet.
+    pub spec: ServiceSpec,
     pub depends_on: Vec<Dependency>,
-    /// The names of its networks in the cluster.
-    pub networks: Vec<String>,
+}
+
+impl StackService {
+    /// The names of its networks.
+    pub(crate) fn networks(&self) -> impl Iterator<Item = &String> {
+        self.spec.task.networks.iter().map(|attachment| &attachment.target)
+    }
+
     /// The names of its secrets and configs in the cluster.
-    pub files: Vec<(FileKind, String)>,
+    pub(crate) fn files(&self) -> impl Iterator<Item = (FileKind, &String)> {
+        let container = &self.spec.task.container;
+        let secrets = container.secrets.iter().map(|secret| (FileKind::Secret, &secret.name));
+        secrets.chain(container.configs.iter().map(|config| (FileKind::Config, &config.name)))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

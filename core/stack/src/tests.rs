@@ -189,7 +189,7 @@ fn service_is_described_as_by_dockers_client() {
             }
         }
     });
-    let found = &stack.services[0].document;
+    let found = &stack.services[0].spec.to_json();
     for (key, value) in expected["TaskTemplate"]["ContainerSpec"].as_object().unwrap() {
         assert_eq!(&found["TaskTemplate"]["ContainerSpec"][key], value, "{key}");
     }
@@ -217,7 +217,7 @@ fn smallest_service_has_what_dockers_client_sends() {
             "RestartPolicy": { "Condition": "any" }
         }
     });
-    assert_eq!(stack.services[0].document, expected);
+    assert_eq!(stack.services[0].spec.to_json(), expected);
 }
 
 #[test]
@@ -237,10 +237,10 @@ fn old_file_in_two_parts_says_what_it_does_not_use() {
         assert!(lines[1].starts_with("compose.yml:9:5: container_name"), "{notes}");
         assert!(lines[2].starts_with("compose.yml:11:5: links"), "{notes}");
         let [web, cache] = stack.services.as_slice() else { panic!("{:?}", stack.services) };
-        assert_eq!(web.document["Mode"]["Replicated"]["Replicas"], 2);
-        assert_eq!(web.networks, ["company_net"]);
+        assert_eq!(web.spec.to_json()["Mode"]["Replicated"]["Replicas"], 2);
+        assert_eq!(web.networks().collect::<Vec<_>>(), ["company_net"]);
         assert!(stack.networks.iter().all(|network| network.spec.is_none()));
-        let shm = &cache.document["TaskTemplate"]["ContainerSpec"]["Mounts"][0];
+        let shm = &cache.spec.to_json()["TaskTemplate"]["ContainerSpec"]["Mounts"][0];
         assert_eq!(
             (&shm["Target"], &shm["TmpfsOptions"]["SizeBytes"]),
             (&json!("/dev/shm"), &json!(32 << 20))
@@ -292,7 +292,7 @@ fn services_extend_others_also_of_other_files() {
     let stack = one(
         "services: {web: {extends: {service: base, file: base.yml}, environment: {Y: 2}}, two: {extends: web}}",
     );
-    let env = |at: usize| stack.services[at].document["TaskTemplate"]["ContainerSpec"]["Env"].clone();
+    let env = |at: usize| stack.services[at].spec.to_json()["TaskTemplate"]["ContainerSpec"]["Env"].clone();
     assert_eq!((env(0), env(1)), (json!(["X=1", "Y=2"]), json!(["X=1", "Y=2"])));
     assert_eq!(stack.services[0].image, "nginx:1.5");
 }
@@ -307,11 +307,11 @@ fn services_come_after_those_that_they_depend_on() {
     assert_eq!(keys, ["migrate", "app", "web"]);
     assert_eq!(stack.services[1].depends_on[0].condition, Condition::Completed);
     assert_eq!(
-        stack.services[0].document["Mode"],
+        stack.services[0].spec.to_json()["Mode"],
         json!({ "ReplicatedJob": { "MaxConcurrent": 1, "TotalCompletions": 1 } })
     );
     let host = one("services: {a: {image: a, network_mode: host}}");
-    assert_eq!(host.services[0].document["TaskTemplate"]["Networks"], json!([{ "Target": "host" }]));
+    assert_eq!(host.services[0].spec.to_json()["TaskTemplate"]["Networks"], json!([{ "Target": "host" }]));
     assert!(host.networks.is_empty());
 }
 
@@ -320,7 +320,7 @@ fn unset_variables_are_named() {
     let stack = one("services: {web: {image: 'a${NO}'}}");
     assert_eq!(notes(&stack), "compose.yml:1:25: variable NO is not set, and counts as empty");
     assert_eq!(
-        stack.services[0].document["TaskTemplate"]["ContainerSpec"]["Image"],
+        stack.services[0].spec.to_json()["TaskTemplate"]["ContainerSpec"]["Image"],
         Value::from("a".to_string())
     );
 }
@@ -332,7 +332,7 @@ fn included_files_keep_their_folder_and_their_variables() {
     let stack = one(text);
     let found = |name: &str, path: &str| {
         let service = stack.services.iter().find(|service| service.key == name).unwrap();
-        service.document.pointer(path).cloned().unwrap_or_default()
+        service.spec.to_json().pointer(path).cloned().unwrap_or_default()
     };
     let container = "/TaskTemplate/ContainerSpec";
     assert_eq!(found("web", &format!("{container}/Image")), "w:1.5");
@@ -364,7 +364,7 @@ fn common_part_may_be_included_twice() {
 fn init_that_is_turned_off_reaches_the_container() {
     let init = |line: &str| {
         let stack = one(&format!("services:\n  web:\n    image: nginx\n    {line}\n"));
-        stack.services[0].document["TaskTemplate"]["ContainerSpec"]["Init"].as_bool()
+        stack.services[0].spec.to_json()["TaskTemplate"]["ContainerSpec"]["Init"].as_bool()
     };
     assert_eq!(["init: false", "init: true", ""].map(init), [Some(false), Some(true), None]);
 }

@@ -5,21 +5,20 @@ use super::node_logs::NodeLogs;
 use super::tasks::find;
 use crate::answer::{self, Answer};
 use crate::asked::Asked;
-use crate::body::at;
 use crate::error::ApiError;
 use crate::logs::{LogOptions, LogSource, LoggedTask, Merge, start_reading};
-use crate::services::{document, is_job};
+use crate::services::spec_of;
 use crate::standing::require_manager;
 use crate::tasks::container_name;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::log::{Channel, frame};
 use swarm_proto::v1 as pb;
+use swarm_spec::TaskTemplate;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::{Instant, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
@@ -36,8 +35,8 @@ pub async fn of_service(api: &Arc<Api>, reference: &str, asked: &Asked) -> Resul
     let options = LogOptions::read(&asked.query)?;
     require_manager(&api.calls.info().await?)?;
     let service = api.calls.service(reference).await?;
-    let document = document(&service.document);
-    let kind = Kind { is_terminal: has_terminal(at(&document, "/TaskTemplate")), is_job: is_job(&document) };
+    let spec = spec_of(&service);
+    let kind = Kind { is_terminal: spec.task.container.tty, is_job: spec.mode.is_job() };
     let tasks = pb::ListTasksRequest { service: service.id, ..Default::default() };
     stream(api, tasks, options, kind).await
 }
@@ -46,16 +45,15 @@ pub async fn of_task(api: &Arc<Api>, reference: &str, asked: &Asked) -> Result<A
     let options = LogOptions::read(&asked.query)?;
     require_manager(&api.calls.info().await?)?;
     let (found, task) = find(api, reference).await?;
-    let is_terminal = found.templates.iter().any(|template| has_terminal(&document(&template.document)));
+    let is_terminal = found.templates.iter().any(has_terminal);
     let service = api.calls.service(&task.service).await;
-    let kind =
-        Kind { is_terminal, is_job: service.is_ok_and(|service| is_job(&document(&service.document))) };
+    let kind = Kind { is_terminal, is_job: service.is_ok_and(|service| spec_of(&service).mode.is_job()) };
     let tasks = pb::ListTasksRequest { reference: task.id, ..Default::default() };
     stream(api, tasks, options, kind).await
 }
 
-fn has_terminal(template: &Value) -> bool {
-    *at(template, "/ContainerSpec/TTY") == true
+fn has_terminal(template: &pb::TaskTemplate) -> bool {
+    TaskTemplate::parse(&template.document).is_ok_and(|template| template.container.tty)
 }
 
 async fn stream(
@@ -144,7 +142,7 @@ impl<S: LogSource> Reading<S> {
         let terminals: BTreeMap<(&str, u64), bool> = found
             .templates
             .iter()
-            .map(|one| ((one.service.as_str(), one.version), has_terminal(&document(&one.document))))
+            .map(|one| ((one.service.as_str(), one.version), has_terminal(one)))
             .collect();
         for task in &found.tasks {
             let container = task.status.as_ref().map(|status| status.container.clone()).unwrap_or_default();

@@ -4,29 +4,29 @@ use super::Api;
 use super::networks::all;
 use crate::answer::{self, Answer};
 use crate::asked::Asked;
-use crate::body::{at, parse, set};
+use crate::body::set;
 use crate::error::ApiError;
-use crate::field_names::correct_case;
 use crate::filter::Filters;
-use crate::service_networks::{names_networks, resolve_networks};
-use crate::services::{FILTERS, add_defaults, is_listed, is_rollback, service, status};
+use crate::service_networks::resolve_networks;
+use crate::services::{FILTERS, is_listed, is_rollback, service, spec_of, status, with_inserted_defaults};
 use crate::standing::require_manager;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use swarm_proto::v1 as pb;
+use swarm_spec::ServiceSpec;
 
 pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     require_manager(&api.calls.info().await?)?;
     let mut listed = Vec::new();
     for one in api.calls.services("").await? {
-        let mut shown = service(&one);
-        if !is_listed(&shown, &filters) {
+        let spec = spec_of(&one);
+        if !is_listed(&one, &spec, &filters) {
             continue;
         }
+        let mut shown = service(&one, &spec);
         if asked.query.is_set("status") {
-            let status = status(&one, at(&shown, "/Spec"));
-            set(&mut shown, "ServiceStatus", status);
+            set(&mut shown, "ServiceStatus", status(&one, &spec));
         }
         listed.push(shown);
     }
@@ -35,19 +35,18 @@ pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
 
 pub async fn inspect(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
     require_manager(&api.calls.info().await?)?;
-    let mut shown = service(&api.calls.service(reference).await?);
-    if asked.query.is_set("insertDefaults")
-        && let Some(spec) = shown.get_mut("Spec")
-    {
-        add_defaults(spec);
+    let found = api.calls.service(reference).await?;
+    let mut spec = spec_of(&found);
+    if asked.query.is_set("insertDefaults") {
+        spec = with_inserted_defaults(spec);
     }
-    Ok(answer::ok(&shown))
+    Ok(answer::ok(&service(&found, &spec)))
 }
 
 pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let request = pb::CreateServiceRequest {
-        document: document(api, asked).await?,
+        document: read_spec(api, asked).await?.to_json().to_string(),
         registry_login: asked.registry_login.clone(),
         ..Default::default()
     };
@@ -65,13 +64,20 @@ pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
     let rollback = is_rollback(asked.query.get("rollback"))?;
     require_manager(&api.calls.info().await?)?;
     let current = api.calls.service(reference).await?;
-    if rollback && at(&service(&current), "/PreviousSpec").is_null() {
+    if rollback && current.previous.is_empty() {
         let description = format!("service {} does not have a previous spec", current.id);
         return Err(ApiError::rpc(tonic::Code::FailedPrecondition, description));
     }
+    let (document, restored) = if rollback {
+        Default::default()
+    } else {
+        let mut spec = read_spec(api, asked).await?;
+        let restored = restore_unknown_fields(&mut spec, &current, asked);
+        (spec.to_json().to_string(), restored)
+    };
     let request = pb::UpdateServiceRequest {
         reference: current.id,
-        document: if rollback { String::new() } else { document(api, asked).await? },
+        document,
         if_revision: Some(version),
         registry_login: asked.registry_login.clone(),
         rollback,
@@ -79,18 +85,29 @@ pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
     };
     let response =
         api.calls.control().update_service(request).await.map_err(ApiError::of_change)?.into_inner();
-    let warnings = if response.warnings.is_empty() { Value::Null } else { response.warnings.into() };
+    let warnings: Vec<String> = response.warnings.into_iter().chain(restored).collect();
+    let warnings = if warnings.is_empty() { Value::Null } else { warnings.into() };
     Ok(answer::ok(&json!({ "Warnings": warnings })))
 }
 
-/// The service's description, with its networks named as the cluster knows them.
-async fn document(api: &Api, asked: &Asked) -> Result<String, ApiError> {
-    let mut spec: Value = parse(&asked.body)?;
-    correct_case(&mut spec);
-    if names_networks(&spec) {
+/// The spec in the request, with its networks named as the cluster knows them.
+async fn read_spec(api: &Api, asked: &Asked) -> Result<ServiceSpec, ApiError> {
+    let parsed = ServiceSpec::parse(&String::from_utf8_lossy(&asked.body));
+    let mut spec =
+        parsed.map_err(|e| ApiError::bad_request(format!("the request's body is not valid: {e}")))?;
+    if spec.networks_mut().next().is_some() {
         resolve_networks(&mut spec, &all(api).await?)?;
     }
-    Ok(spec.to_string())
+    Ok(spec)
+}
+
+/// Returns a warning if fields were kept, because the user may have meant to remove one, such as `Privileged`.
+fn restore_unknown_fields(spec: &mut ServiceSpec, current: &pb::Service, asked: &Asked) -> Option<String> {
+    let restored = spec.task.restore_fields_unknown_to(asked.api_version(), &spec_of(current).task);
+    let names = Vec::from_iter(restored).join(", ");
+    (!names.is_empty()).then(|| {
+        format!("kept {names}, which this client does not know; use `swarmctl stack deploy` to change that")
+    })
 }
 
 pub async fn remove(api: &Api, reference: &str) -> Result<Answer, ApiError> {

@@ -82,6 +82,22 @@ async fn new_service_reaches_the_cluster_with_its_login_and_networks() {
 }
 
 #[tokio::test]
+async fn update_keeps_fields_that_the_client_does_not_know() {
+    let privileged =
+        json!({ "TaskTemplate": { "ContainerSpec": { "Image": "busybox", "Privileged": true } } });
+    let services =
+        vec![pb::Service { id: WEB.into(), document: privileged.to_string(), ..Default::default() }];
+    let cluster = MockCluster::manager()
+        .with("ListServices", pb::ListServicesResponse { services })
+        .with("UpdateService", pb::UpdateServiceResponse::default());
+    let served = Served::without_engine(&cluster);
+    let sent = json!({ "TaskTemplate": { "ContainerSpec": { "Image": "busybox" } } });
+    let (status, body) = served.call("POST /v1.41/services/web/update?version=1", &sent.to_string()).await;
+    assert!(status == 200 && body.contains("kept Privileged"), "{body}");
+    assert_eq!(json(&cluster.last::<pb::UpdateServiceRequest>("UpdateService").document), privileged);
+}
+
+#[tokio::test]
 async fn update_names_the_version_that_the_client_has_read() {
     let outdated = ErrorReason::OutOfSequence.attach(Status::failed_precondition("service web has changed"));
     let updated =

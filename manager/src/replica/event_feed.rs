@@ -319,9 +319,7 @@ fn service_changes(before: &KnownService, now: &KnownService) -> BTreeMap<String
         ServiceMode::Replicated { replicas } => replicas.to_string(),
         ServiceMode::Global | ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => String::new(),
     };
-    let image = |spec: &ServiceSpec| {
-        TaskTemplate::parse(&spec.template).ok()?.container_spec.map(|container| container.image)
-    };
+    let image = |spec: &ServiceSpec| Some(TaskTemplate::parse(&spec.template).ok()?.container.image);
     let each = |known: &KnownService| {
         [
             ("replicas", replicas(&known.spec)),

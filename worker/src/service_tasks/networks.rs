@@ -40,7 +40,7 @@ pub(super) async fn find(
             let network = network.ok_or_else(|| format!("the engine has no network {} yet", name()))?;
             let ipv4 = endpoint.ips().find_map(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None });
             let ipv6 = endpoint.ips().find_map(|ip| if let IpAddr::V6(ip) = ip { Some(ip) } else { None });
-            Ok(ContainerNetwork { network, ipv4, ipv6 })
+            Ok(ContainerNetwork { id: endpoint.network, network, ipv4, ipv6 })
         });
         container_networks.collect()
     }))

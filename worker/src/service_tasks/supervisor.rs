@@ -98,8 +98,7 @@ async fn remove_unneeded_images(host: &WorkerContext, docker: &DockerClient) {
     if !assignments.is_from_manager() {
         return;
     }
-    let image =
-        |task: &AssignedTask| TaskTemplate::parse(&task.template).ok()?.container_spec.map(|spec| spec.image);
+    let image = |task: &AssignedTask| Some(TaskTemplate::parse(&task.template).ok()?.container.image);
     let needed = assignments.read(|assigned| assigned.tasks.values().filter_map(image).collect());
     host.task_board.images.remove_unneeded(docker, &needed).await;
 }

@@ -5,10 +5,12 @@ use crate::error::CliError;
 use crate::stdio::say;
 use crate::verbs::service::docker_socket;
 use http::{Request, header};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use swarm_engine::transport::{DockerError, Transport};
+use swarm_spec::image::with_tag;
+use swarm_spec::{Platform, TaskTemplate};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -21,7 +23,7 @@ pub struct Images(BTreeMap<String, Found>);
 
 struct Found {
     digest: String,
-    platforms: Vec<Value>,
+    platforms: Vec<Platform>,
 }
 
 impl Images {
@@ -51,17 +53,12 @@ impl Images {
         Ok(Self(found))
     }
 
-    /// Pins the image in a service's document to its digest, and adds the platforms on which it runs. Does nothing if the image was not
-    /// found.
-    pub fn fix(&self, document: &mut Value, image: &str) {
-        let Some(found) = self.0.get(image) else { return };
-        let Some(Value::Object(task)) = document.get_mut("TaskTemplate") else { return };
-        if let Some(Value::Object(container)) = task.get_mut("ContainerSpec") {
-            container.insert("Image".into(), format!("{}@{}", with_tag(image), found.digest).into());
-        }
-        let placement = task.entry("Placement").or_insert_with(|| json!({}));
-        if let (Value::Object(placement), false) = (placement, found.platforms.is_empty()) {
-            placement.insert("Platforms".into(), found.platforms.clone().into());
+    /// Pins the image to its digest, and adds the platforms on which it runs. Does nothing if the image was not found.
+    pub fn pin(&self, task: &mut TaskTemplate) {
+        let Some(found) = self.0.get(&task.container.image) else { return };
+        task.container.image = format!("{}@{}", with_tag(&task.container.image), found.digest);
+        if !found.platforms.is_empty() {
+            task.placement.platforms.clone_from(&found.platforms);
         }
     }
 }
@@ -91,17 +88,14 @@ async fn ask(transport: &Transport, image: &str, login: &str) -> Result<Found, S
 }
 
 /// The platform as services describe it. The architecture `arm` is left out, because nodes name it more exactly than images do.
-fn platform(found: &Value) -> Value {
+fn platform(found: &Value) -> Platform {
     let part = |key: &str| found.get(key).and_then(Value::as_str).unwrap_or_default();
     let architecture = Some(part("architecture")).filter(|one| *one != "arm").unwrap_or_default();
-    json!({ "Architecture": architecture, "OS": part("os") })
-}
-
-/// The image's name and tag, without its digest.
-pub fn with_tag(image: &str) -> String {
-    let name = image.split_once('@').map_or(image, |(name, _)| name);
-    let has_tag = name.rsplit_once('/').map_or(name, |(_, last)| last).contains(':');
-    if has_tag { name.to_owned() } else { format!("{name}:latest") }
+    Platform {
+        architecture: architecture.into(),
+        os: part("os").into(),
+        ..Platform::showing(&["Architecture", "OS"])
+    }
 }
 
 #[cfg(test)]
@@ -110,18 +104,16 @@ mod tests {
 
     #[test]
     fn image_is_named_by_its_digest_and_keeps_its_tag() {
-        let found = Found { digest: "sha256:ab".into(), platforms: vec![json!({ "OS": "linux" })] };
+        let platforms = vec![Platform { os: "linux".into(), ..Platform::default() }];
+        let found = Found { digest: "sha256:ab".into(), platforms: platforms.clone() };
         let images = Images(BTreeMap::from([("registry:5000/web".to_owned(), found)]));
-        let document = json!({ "TaskTemplate": { "ContainerSpec": { "Image": "registry:5000/web" } } });
-        let fixed = |image: &str| {
-            let mut fixed = document.clone();
-            images.fix(&mut fixed, image);
-            fixed
+        let pinned = |image: &str| {
+            let mut task = TaskTemplate::default();
+            task.container.image = image.into();
+            images.pin(&mut task);
+            (task.container.image, task.placement.platforms)
         };
-        let known = fixed("registry:5000/web");
-        assert_eq!(known["TaskTemplate"]["ContainerSpec"]["Image"], "registry:5000/web:latest@sha256:ab");
-        assert_eq!(known["TaskTemplate"]["Placement"]["Platforms"], json!([{ "OS": "linux" }]));
-        assert_eq!(fixed("other"), document, "no registry knows it");
-        assert_eq!(with_tag("web:1@sha256:ab"), "web:1");
+        assert_eq!(pinned("registry:5000/web"), ("registry:5000/web:latest@sha256:ab".into(), platforms));
+        assert_eq!(pinned("other"), ("other".into(), Vec::new()), "no registry knows it");
     }
 }

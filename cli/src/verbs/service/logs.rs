@@ -1,12 +1,11 @@
 //! `service logs`: prints what the containers of a service have written, from all nodes.
 
-use super::docker_socket;
 use super::ps::hosts;
+use super::{docker_socket, spec_of};
 use crate::args::service::LogsArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::render::service::task_name;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write};
 use swarm_engine::log::{Channel, Splitter, split_word};
@@ -28,8 +27,7 @@ pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
     let request = v1::ListServicesRequest { reference: args.service.clone() };
     let service = call(client.control().list_services(request)).await?.services.into_iter().next();
     let service = service.ok_or_else(|| CliError::NotFound(format!("no service {}", args.service)))?;
-    let document: Value = serde_json::from_str(&service.document).unwrap_or_default();
-    let has_terminal = document.pointer("/TaskTemplate/ContainerSpec/TTY") == Some(&Value::Bool(true));
+    let has_terminal = spec_of(&service)?.task.container.tty;
     let path = format!(
         "/services/{}/logs?stdout=1&stderr=1&details=1&follow={}&timestamps={}&tail={}",
         service.id,

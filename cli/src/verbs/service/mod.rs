@@ -14,9 +14,11 @@ pub mod wait;
 use crate::args::service::ServiceCommand;
 use crate::client::{Client, DEADLINE, Target, call};
 use crate::error::CliError;
+use crate::stdio::say;
 use std::path::Path;
 use swarm_engine::transport::{self, Transport};
 use swarm_proto::v1;
+use swarm_spec::ServiceSpec;
 
 pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), CliError> {
     match command {
@@ -28,6 +30,15 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
         ServiceCommand::Rollback(args) => scale::rollback(target, args).await,
         ServiceCommand::Rm(args) => rm::run(target, args).await,
     }
+}
+
+pub fn spec_of(service: &v1::Service) -> Result<ServiceSpec, CliError> {
+    let parsed = ServiceSpec::parse(&service.document);
+    parsed.map_err(|e| CliError::Failed(format!("cannot read the spec of service {}: {e}", service.name)))
+}
+
+pub fn print_warnings(warnings: &[String]) {
+    warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
 }
 
 /// The local daemon's socket for Docker's clients. `None` if there is none, or if the command talks to another host.

@@ -1,11 +1,12 @@
 //! `service scale` and `service rollback`.
 
 use super::wait::{Outcome, Watch};
+use super::{print_warnings, spec_of};
 use crate::args::service::{ScaleArgs, ServiceArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit};
-use serde_json::Value;
 use swarm_proto::v1;
+use swarm_spec::Mode;
 
 pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
     let numbers = args.services.iter().map(|(name, number)| match number.trim().parse::<u32>() {
@@ -21,27 +22,27 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
         if services.iter().any(|other: &v1::Service| other.id == service.id) {
             return Err(CliError::Usage(format!("service {} is named twice", service.name)));
         }
-        let mut document: Value = serde_json::from_str(&service.document).unwrap_or_default();
-        set_replicas(&mut document, number)
+        let mut spec = spec_of(&service)?;
+        set_replicas(&mut spec.mode, number)
             .map_err(|reason| CliError::Failed(format!("service {} {reason}", service.name)))?;
-        let (document, if_revision) = (document.to_string(), Some(service.revision));
+        let (document, if_revision) = (spec.to_json().to_string(), Some(service.revision));
         let update = v1::UpdateServiceRequest { document, if_revision, ..request(&service)? };
         updates.push(update);
         services.push(service);
     }
     for update in updates {
-        call(client.control().update_service(update)).await?;
+        print_warnings(&call(client.control().update_service(update)).await?.warnings);
     }
     wait(&client, &services, args.detach).await
 }
 
 /// Sets the number of containers, or of a job's completions. The error text is printed after "service NAME".
-pub fn set_replicas(document: &mut Value, number: u32) -> Result<(), &'static str> {
-    let place = match document.pointer("/Mode/ReplicatedJob") {
-        Some(Value::Object(_)) => "/Mode/ReplicatedJob/TotalCompletions",
-        _ => "/Mode/Replicated/Replicas",
-    };
-    *document.pointer_mut(place).ok_or("has no number of containers to change")? = number.into();
+pub fn set_replicas(mode: &mut Mode, number: u32) -> Result<(), &'static str> {
+    match (&mut mode.replicated, &mut mode.replicated_job) {
+        (Some(replicated), _) => replicated.replicas = Some(number),
+        (_, Some(job)) => job.total_completions = Some(number),
+        (None, None) => return Err("has no number of containers to change"),
+    }
     Ok(())
 }
 

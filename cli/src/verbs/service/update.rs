@@ -3,13 +3,13 @@
 use super::images::Images;
 use super::logins::Logins;
 use super::scale::{find, request, set_replicas, wait};
+use super::{print_warnings, spec_of};
 use crate::args::service::UpdateArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
-use crate::stdio::say;
-use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use swarm_proto::v1;
+use swarm_spec::ServiceSpec;
 
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     let has_changes = args.image.is_some() || args.replicas.is_some() || args.force;
@@ -22,67 +22,58 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     }
     let client = Client::connect(target).await?;
     let service = find(&client, &args.service).await?;
-    let mut document: Value = serde_json::from_str(&service.document).unwrap_or_default();
+    let mut spec = spec_of(&service)?;
     let mut registry_login = String::new();
-    change(&mut document, &args)
+    change(&mut spec, &args)
         .map_err(|reason| CliError::Failed(format!("service {} {reason}", service.name)))?;
     if let Some(image) = &args.image {
         if args.with_registry_auth {
             registry_login = Logins::read()?.of(image)?;
         }
         let wanted = BTreeMap::from([(image.clone(), registry_login.clone())]);
-        Images::look_up(&client, wanted).await?.fix(&mut document, image);
+        Images::look_up(&client, wanted).await?.pin(&mut spec.task);
     }
-    let (document, if_revision) = (document.to_string(), Some(service.revision));
+    let (document, if_revision) = (spec.to_json().to_string(), Some(service.revision));
     let update = v1::UpdateServiceRequest { document, registry_login, if_revision, ..request(&service)? };
-    let answer = call(client.control().update_service(update)).await?;
-    answer.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    print_warnings(&call(client.control().update_service(update)).await?.warnings);
     wait(&client, &[service], args.detach).await
 }
 
 /// The error text is printed after "service NAME".
-fn change(document: &mut Value, args: &UpdateArgs) -> Result<(), String> {
+fn change(spec: &mut ServiceSpec, args: &UpdateArgs) -> Result<(), &'static str> {
     if let Some(number) = args.replicas {
-        set_replicas(document, number)?;
+        set_replicas(&mut spec.mode, number)?;
     }
-    let Some(Value::Object(task)) = document.get_mut("TaskTemplate") else {
-        return Err("has no containers".into());
-    };
     if args.force {
-        let forced = task.get("ForceUpdate").and_then(Value::as_u64).unwrap_or_default();
-        task.insert("ForceUpdate".into(), (forced + 1).into());
+        spec.task.force_update = spec.task.force_update.wrapping_add(1);
     }
-    let Some(Value::Object(container)) = task.get_mut("ContainerSpec") else {
-        return Err("has no containers".into());
-    };
     if let Some(image) = &args.image {
-        container.insert("Image".into(), image.as_str().into());
+        spec.task.container.image.clone_from(image);
     }
-    change_environment(container, args);
+    change_environment(&mut spec.task.container.env, args);
     Ok(())
 }
 
-fn change_environment(container: &mut Map<String, Value>, args: &UpdateArgs) {
+fn change_environment(env: &mut Vec<String>, args: &UpdateArgs) {
     if args.env.is_empty() && args.env_rm.is_empty() {
         return;
     }
-    let name_of = |line: &Value| {
-        line.as_str().map(|line| line.split_once('=').map_or(line, |(name, _)| name).to_owned())
-    };
-    let is_dropped =
-        |name: &String| args.env_rm.contains(name) || args.env.iter().any(|(new, _)| new == name);
-    let env = container.entry("Env").or_insert_with(|| json!([]));
-    if let Value::Array(lines) = env {
-        lines.retain(|line| name_of(line).is_none_or(|name| !is_dropped(&name)));
-        lines.extend(args.env.iter().map(|(name, value)| format!("{name}={value}").into()));
-        // Sort the variables as stacks do. Otherwise the same variables in another order would replace all containers.
-        lines.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
-    }
+    let changed: Vec<&String> = args.env.iter().map(|(name, _)| name).chain(&args.env_rm).collect();
+    env.retain(|line| !changed.iter().any(|name| line.split('=').next() == Some(name)));
+    env.extend(args.env.iter().map(|(name, value)| format!("{name}={value}")));
+    // Stack files give them sorted too, so that `stack deploy` shows no difference for the same variables.
+    env.sort();
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
+
+    fn changed(document: &Value, args: &UpdateArgs) -> Result<Value, &'static str> {
+        let mut spec = ServiceSpec::parse(&document.to_string()).unwrap();
+        change(&mut spec, args).map(|()| spec.to_json())
+    }
 
     #[test]
     fn only_what_was_asked_for_changes() {
@@ -100,15 +91,12 @@ mod tests {
             detach: false,
             service: "web".into(),
         };
-        let mut changed = before.clone();
-        change(&mut changed, &args).unwrap();
         let container = json!({ "Image": "web:2", "Env": ["A=1", "B=3=4"] });
         let task = json!({ "ContainerSpec": container, "ForceUpdate": 1 });
-        assert_eq!(changed, json!({ "Mode": before["Mode"], "TaskTemplate": task }));
+        assert_eq!(changed(&before, &args).unwrap(), json!({ "Mode": before["Mode"], "TaskTemplate": task }));
         let global = UpdateArgs { replicas: Some(3), ..args };
-        assert!(change(&mut json!({ "Mode": { "Global": {} } }), &global).is_err());
-        let mut job = json!({ "Mode": { "ReplicatedJob": { "TotalCompletions": 1 } }, "TaskTemplate": task });
-        change(&mut job, &global).unwrap();
-        assert_eq!(job["Mode"]["ReplicatedJob"]["TotalCompletions"], 3);
+        assert!(changed(&json!({ "Mode": { "Global": {} } }), &global).is_err());
+        let job = json!({ "Mode": { "ReplicatedJob": { "TotalCompletions": 1 } }, "TaskTemplate": task });
+        assert_eq!(changed(&job, &global).unwrap()["Mode"]["ReplicatedJob"]["TotalCompletions"], 3);
     }
 }

@@ -5,7 +5,6 @@ use super::ps::hosts;
 use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::stdio::{print, say};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, TaskState};
@@ -115,9 +114,7 @@ fn has_started(service: &v1::Service, tasks: &[v1::Task]) -> bool {
 }
 
 fn is_job(service: &v1::Service) -> bool {
-    let document: Value = serde_json::from_str(&service.document).unwrap_or_default();
-    let has = |mode: &&str| document.pointer(mode).is_some_and(Value::is_object);
-    ["/Mode/ReplicatedJob", "/Mode/GlobalJob"].iter().any(has)
+    super::spec_of(service).is_ok_and(|spec| spec.mode.is_job())
 }
 
 fn standing(service: &v1::Service, tasks: &[v1::Task], host: &dyn Fn(&str) -> String) -> Standing {

@@ -1,19 +1,21 @@
 //! `stack deploy`: shows what will change, changes the services in the order of their dependencies, and waits for the result.
 
 use super::cluster::{Cluster, stack_of};
-use super::difference::{IMAGE_PATH, changes, difference, surplus};
+use super::difference::{changes, difference, surplus};
 use super::read::read;
 use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::stdio::{print, say};
-use crate::verbs::service::images::{Images, with_tag};
+use crate::verbs::service::images::Images;
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::wait::{Outcome, Watch};
+use crate::verbs::service::{print_warnings, spec_of};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::FileKind;
 use swarm_proto::v1;
+use swarm_spec::{ContainerSpec, TaskTemplate, image};
 use swarm_stack::{Condition, Contents, Stack, StackFile, StackService};
 
 pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
@@ -32,7 +34,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let wanted =
         stack.services.iter().filter(needs_lookup).map(|service| (service.image.clone(), login(service)));
     let images = Images::look_up(&client, wanted.collect()).await?;
-    stack.services.iter_mut().for_each(|service| images.fix(&mut service.document, &service.image));
+    stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));
     let lines = difference(&stack, &args.stack, &cluster, args.prune);
     lines.iter().try_for_each(|line| print(&format!("{line}\n")))?;
     if args.dry_run {
@@ -53,12 +55,8 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
 
 /// True if the service runs the image that the file names, whatever its digest.
 fn has_image(cluster: &Cluster, service: &StackService) -> bool {
-    let known = cluster.services.get(&service.name).map(|known| known.document.as_str());
-    let known: Value = serde_json::from_str(known.unwrap_or_default()).unwrap_or_default();
-    known
-        .pointer(IMAGE_PATH)
-        .and_then(Value::as_str)
-        .is_some_and(|image| with_tag(image) == with_tag(&service.image))
+    let known = cluster.services.get(&service.name).and_then(|known| spec_of(known).ok());
+    known.is_some_and(|known| image::with_tag(&known.task.container.image) == image::with_tag(&service.image))
 }
 
 /// Refuses a name that differs from another stack's only in case, because the names of their services and networks would collide.
@@ -117,7 +115,7 @@ impl Deploy<'_> {
             let (spec, request_id) = (Some(spec.into()), request_id()?);
             let request = v1::CreateNetworkRequest { spec, request_id, is_ingress: false };
             let answer = call(self.client.control().create_network(request)).await?;
-            answer.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+            print_warnings(&answer.warnings);
         }
         Ok(())
     }
@@ -219,24 +217,24 @@ impl Deploy<'_> {
     }
 
     async fn make_service(&self, service: &StackService, files: &FileIds) -> Result<(), CliError> {
-        let mut document = service.document.clone();
-        set_ids(&mut document, files);
+        let mut spec = service.spec.clone();
+        set_ids(&mut spec.task.container, files);
         let registry_login = self.logins.get(&service.image).cloned().unwrap_or_default();
         let Some(known) = self.cluster.services.get(&service.name) else {
-            let (document, request_id) = (document.to_string(), request_id()?);
+            let (document, request_id) = (spec.to_json().to_string(), request_id()?);
             let request = v1::CreateServiceRequest { document, registry_login, request_id };
             let answer = call(self.client.control().create_service(request)).await?;
-            answer.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+            print_warnings(&answer.warnings);
             return Ok(());
         };
         let has_failed = known.update.as_ref().is_some_and(|update| update.phase.ends_with("paused"));
         if changes(known, service, self.cluster).is_empty() && !has_failed && registry_login.is_empty() {
             return Ok(());
         }
-        copy_existing_values(&mut document, known, has_image(self.cluster, service));
+        copy_existing_values(&mut spec.task, spec_of(known)?.task, has_image(self.cluster, service));
         let request = v1::UpdateServiceRequest {
             reference: known.id.clone(),
-            document: document.to_string(),
+            document: spec.to_json().to_string(),
             registry_login,
             request_id: request_id()?,
             // Updating the secrets and configs may have changed the service's revision.
@@ -244,7 +242,7 @@ impl Deploy<'_> {
             rollback: false,
         };
         let answer = call(self.client.control().update_service(request)).await?;
-        answer.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+        print_warnings(&answer.warnings);
         Ok(())
     }
 }
@@ -259,40 +257,23 @@ fn file_document(name: &str, contents: &Contents) -> String {
     document.to_string()
 }
 
-fn set_ids(document: &mut Value, files: &FileIds) {
-    for (list, id, name, kind) in [
-        ("Secrets", "SecretID", "SecretName", v1::FileKind::Secret),
-        ("Configs", "ConfigID", "ConfigName", v1::FileKind::Config),
-    ] {
-        let used = document.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
-        for one in used.and_then(Value::as_array_mut).into_iter().flatten() {
-            let known =
-                one.get(name).and_then(Value::as_str).and_then(|name| files.get(&(kind.into(), name.into())));
-            if let (Some(known), Value::Object(fields)) = (known.cloned(), one) {
-                fields.insert(id.to_owned(), known.into());
-            }
-        }
+fn set_ids(container: &mut ContainerSpec, files: &FileIds) {
+    let id =
+        |kind: v1::FileKind, name: &str| files.get(&(kind.into(), name.into())).cloned().unwrap_or_default();
+    for secret in &mut container.secrets {
+        secret.id = id(v1::FileKind::Secret, &secret.name);
+    }
+    for config in &mut container.configs {
+        config.id = id(v1::FileKind::Config, &config.name);
     }
 }
 
-/// Copies values that the file does not have from the existing service, so that no container is replaced without need. `ForceUpdate` is
-/// always copied. The digest and platforms are copied if the image is the same and the document has no digest yet.
-fn copy_existing_values(document: &mut Value, known: &v1::Service, has_image: bool) {
-    let before: Value = serde_json::from_str(&known.document).unwrap_or_default();
-    let has_digest =
-        document.pointer(IMAGE_PATH).and_then(Value::as_str).is_some_and(|image| image.contains('@'));
-    let keeps_image = has_image && !has_digest;
-    for (path, is_kept) in [
-        (IMAGE_PATH, keeps_image),
-        ("/TaskTemplate/Placement/Platforms", keeps_image),
-        ("/TaskTemplate/ForceUpdate", true),
-    ] {
-        if is_kept
-            && let Some(value) = before.pointer(path)
-            && let Some((parent, key)) = path.rsplit_once('/')
-            && let Some(Value::Object(fields)) = document.pointer_mut(parent)
-        {
-            fields.insert(key.to_owned(), value.clone());
-        }
+/// Copies values that a file does not have from the existing service, so that no container is replaced without need. The digest and
+/// platforms are copied only if the image is the same and has not been resolved again.
+fn copy_existing_values(task: &mut TaskTemplate, existing: TaskTemplate, has_image: bool) {
+    task.force_update = existing.force_update;
+    if has_image && image::digest(&task.container.image).is_none() {
+        task.container.image = existing.container.image;
+        task.placement.platforms = existing.placement.platforms;
     }
 }

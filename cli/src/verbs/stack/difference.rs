@@ -1,42 +1,11 @@
 //! Compares the files with the cluster.
 
 use super::cluster::Cluster;
-use crate::verbs::service::images::with_tag;
-use serde_json::{Map, Value};
 use std::collections::BTreeMap;
+use std::mem::take;
 use swarm_proto::v1::{self, FileKind};
+use swarm_spec::{Mode, ServiceSpec, image};
 use swarm_stack::{IMAGE, Stack, StackService};
-
-pub const IMAGE_PATH: &str = "/TaskTemplate/ContainerSpec/Image";
-
-/// The parts of a service's description, as people call them. The order matters: `changes` removes each part after comparing it, so a
-/// parent that follows its fields stands for all its other fields.
-const PARTS: [(&str, &str); 24] = [
-    ("/TaskTemplate/ContainerSpec/Args", "command"),
-    ("/TaskTemplate/ContainerSpec/Command", "entrypoint"),
-    ("/TaskTemplate/ContainerSpec/Env", "environment"),
-    ("/TaskTemplate/ContainerSpec/Mounts", "volumes"),
-    ("/TaskTemplate/ContainerSpec/Secrets", "secrets"),
-    ("/TaskTemplate/ContainerSpec/Configs", "configs"),
-    ("/TaskTemplate/ContainerSpec/Healthcheck", "healthcheck"),
-    ("/TaskTemplate/ContainerSpec/Labels", "labels"),
-    ("/TaskTemplate/ContainerSpec/Hostname", "hostname"),
-    ("/TaskTemplate/ContainerSpec/User", "user"),
-    ("/TaskTemplate/ContainerSpec/Dir", "working_dir"),
-    ("/TaskTemplate/ContainerSpec/StopGracePeriod", "stop_grace_period"),
-    ("/TaskTemplate/ContainerSpec", "other settings of the containers"),
-    ("/TaskTemplate/Networks", "networks"),
-    ("/TaskTemplate/Resources", "resources"),
-    ("/TaskTemplate/Placement", "placement"),
-    ("/TaskTemplate/RestartPolicy", "restart_policy"),
-    ("/TaskTemplate/LogDriver", "logging"),
-    ("/TaskTemplate", "other settings of the tasks"),
-    ("/EndpointSpec", "ports"),
-    ("/UpdateConfig", "update_config"),
-    ("/RollbackConfig", "rollback_config"),
-    ("/Labels", "deploy.labels"),
-    ("/Mode", "mode"),
-];
 
 /// The lines that `deploy` prints before it changes anything.
 pub fn difference(stack: &Stack, name: &str, cluster: &Cluster, prune: bool) -> Vec<String> {
@@ -80,45 +49,65 @@ pub fn surplus<'c>(stack: &Stack, name: &str, cluster: &'c Cluster) -> Vec<&'c v
 
 /// The changes of one service, each as in `image 1.4 → 1.5`. Empty if nothing differs.
 pub fn changes(known: &v1::Service, service: &StackService, cluster: &Cluster) -> Vec<String> {
-    let mut before = comparable(serde_json::from_str(&known.document).unwrap_or_default(), cluster);
-    let mut now = comparable(service.document.clone(), cluster);
-    let text = |document: &Value, path: &str| document.pointer(path).map(shown).unwrap_or_default();
-    let mut changes = Vec::new();
-    let (image_before, image_now) = (text(&before, IMAGE_PATH), text(&now, IMAGE_PATH));
-    let (old, new) = (with_tag(&image_before), with_tag(&image_now));
-    let digest = |image: &str| image.split_once('@').map(|(_, digest)| digest.to_owned());
-    if old != new {
-        changes.push(format!("image {}", change(&old, &new)));
-    } else if let Some(digest_now) = digest(&image_now) {
-        match digest(&image_before) {
-            None => changes.push(format!("image {new} is fixed to its digest")),
-            Some(before) if before != digest_now => changes.push(format!("image {new} has other contents")),
-            Some(_) => {}
-        }
+    let mut before = comparable(ServiceSpec::parse(&known.document).unwrap_or_default(), cluster);
+    let mut now = comparable(service.spec.clone(), cluster);
+    let image = image_change(&take(&mut before.task.container.image), &take(&mut now.task.container.image));
+    let replicas = match (take_replicas(&mut before.mode), take_replicas(&mut now.mode)) {
+        (Some(before), Some(now)) if before != now => Some(format!("replicas {before} → {now}")),
+        _ => None,
+    };
+    image.into_iter().chain(replicas).chain(changed_parts(before, now)).collect()
+}
+
+fn take_replicas(mode: &mut Mode) -> Option<u32> {
+    mode.replicated.as_mut()?.replicas.take()
+}
+
+/// Names the parts that differ, as stack files call them.
+fn changed_parts(mut before: ServiceSpec, mut now: ServiceSpec) -> Vec<String> {
+    // Each comparison empties its part, so a parent that follows its fields stands for all its other fields.
+    fn differs<T: Default + PartialEq>(before: &mut T, now: &mut T) -> bool {
+        take(before) != take(now)
     }
-    let replicas = "/Mode/Replicated/Replicas";
-    let (replicas_before, replicas_now) = (text(&before, replicas), text(&now, replicas));
-    if replicas_before != replicas_now && !replicas_before.is_empty() && !replicas_now.is_empty() {
-        changes.push(format!("replicas {} → {}", replicas_before, replicas_now));
+    let (old, new) = (&mut before.task.container, &mut now.task.container);
+    let environment = format!("environment {}", variables(&old.env, &new.env));
+    let parts = [
+        ("command", differs(&mut old.args, &mut new.args)),
+        ("entrypoint", differs(&mut old.command, &mut new.command)),
+        (environment.as_str(), differs(&mut old.env, &mut new.env)),
+        ("volumes", differs(&mut old.mounts, &mut new.mounts)),
+        ("secrets", differs(&mut old.secrets, &mut new.secrets)),
+        ("configs", differs(&mut old.configs, &mut new.configs)),
+        ("healthcheck", differs(&mut old.healthcheck, &mut new.healthcheck)),
+        ("labels", differs(&mut old.labels, &mut new.labels)),
+        ("hostname", differs(&mut old.hostname, &mut new.hostname)),
+        ("user", differs(&mut old.user, &mut new.user)),
+        ("working_dir", differs(&mut old.dir, &mut new.dir)),
+        ("stop_grace_period", differs(&mut old.stop_grace_period, &mut new.stop_grace_period)),
+        ("other settings of the containers", differs(old, new)),
+        ("networks", differs(&mut before.task.networks, &mut now.task.networks)),
+        ("resources", differs(&mut before.task.resources, &mut now.task.resources)),
+        ("placement", differs(&mut before.task.placement, &mut now.task.placement)),
+        ("restart_policy", differs(&mut before.task.restart_policy, &mut now.task.restart_policy)),
+        ("logging", differs(&mut before.task.log_driver, &mut now.task.log_driver)),
+        ("other settings of the tasks", before.task != now.task),
+        ("ports", before.endpoint != now.endpoint),
+        ("update_config", before.update != now.update),
+        ("rollback_config", before.rollback != now.rollback),
+        ("deploy.labels", before.labels != now.labels),
+        ("mode", before.mode != now.mode),
+    ];
+    parts.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
+}
+
+fn image_change(before: &str, now: &str) -> Option<String> {
+    let (old, new) = (image::with_tag(before), image::with_tag(now));
+    match (image::digest(before), image::digest(now)) {
+        _ if old != new => Some(format!("image {}", change(&old, &new))),
+        (None, Some(_)) => Some(format!("image {new} is fixed to its digest")),
+        (Some(before), Some(now)) if before != now => Some(format!("image {new} has other contents")),
+        _ => None,
     }
-    for document in [&mut before, &mut now] {
-        remove(document, &format!("/Labels/{IMAGE}"));
-        remove(document, IMAGE_PATH);
-        remove(document, replicas);
-    }
-    for (path, name) in PARTS {
-        if before.pointer(path) != now.pointer(path) {
-            changes.push(match name {
-                "environment" => {
-                    format!("environment {}", variables(before.pointer(path), now.pointer(path)))
-                }
-                name => name.to_owned(),
-            });
-        }
-        remove(&mut before, path);
-        remove(&mut now, path);
-    }
-    changes
 }
 
 /// Describes a change of the image. If only the tag differs, as from `nginx:1.4` to `nginx:1.5`, only the tags are shown.
@@ -130,13 +119,10 @@ fn change(before: &str, now: &str) -> String {
 }
 
 /// The names of the variables that differ. Their values may be secret.
-fn variables(before: Option<&Value>, now: Option<&Value>) -> String {
-    let read = |list: Option<&Value>| -> BTreeMap<String, String> {
-        let lines = list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-        lines
-            .map(|line| line.split_once('=').unwrap_or((line, "")))
-            .map(|(k, v)| (k.into(), v.into()))
-            .collect()
+fn variables(before: &[String], now: &[String]) -> String {
+    let read = |lines: &[String]| -> BTreeMap<String, String> {
+        let pairs = lines.iter().map(|line| line.split_once('=').unwrap_or((line, "")));
+        pairs.map(|(name, value)| (name.into(), value.into())).collect()
     };
     let (before, now) = (read(before), read(now));
     let names = before.keys().chain(now.keys().filter(|name| !before.contains_key(*name)));
@@ -145,54 +131,21 @@ fn variables(before: Option<&Value>, now: Option<&Value>) -> String {
     differ.join(" ")
 }
 
-fn shown(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
-fn remove(document: &mut Value, path: &str) {
-    if let Some((parent, key)) = path.rsplit_once('/')
-        && let Some(Value::Object(fields)) = document.pointer_mut(parent)
-    {
-        fields.remove(key);
-    }
-}
-
-/// Returns the document without the fields that the cluster adds, and with names instead of ids.
-fn comparable(mut document: Value, cluster: &Cluster) -> Value {
-    // The platforms come from the image, not from the file.
-    remove(&mut document, "/TaskTemplate/Placement/Platforms");
-    let mut document = without_defaults(document);
-    let networks = document.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut);
-    for network in networks.into_iter().flatten() {
-        let id = network.get("Target").and_then(Value::as_str).unwrap_or_default().to_owned();
-        let known = cluster.networks.iter().find(|(_, known)| known.id == id);
-        if let (Value::Object(fields), Some((name, _))) = (network, known) {
-            fields.insert("Target".into(), name.as_str().into());
+/// The spec with its defaults, without the values that do not come from a file, and with names instead of IDs.
+fn comparable(spec: ServiceSpec, cluster: &Cluster) -> ServiceSpec {
+    let mut spec = spec.with_defaults();
+    spec.labels.remove(IMAGE);
+    let task = &mut spec.task;
+    task.force_update = 0;
+    task.placement.platforms.clear();
+    task.container.secrets.iter_mut().for_each(|secret| secret.id.clear());
+    task.container.configs.iter_mut().for_each(|config| config.id.clear());
+    for network in &mut task.networks {
+        if let Some((name, _)) = cluster.networks.iter().find(|(_, known)| known.id == network.target) {
+            network.target.clone_from(name);
         }
     }
-    document
-}
-
-fn without_defaults(value: Value) -> Value {
-    let is_default = |key: &str, value: &Value| match (key, value) {
-        (_, Value::Null) => true,
-        (_, Value::Array(items)) => items.is_empty(),
-        (_, Value::Object(fields)) => fields.is_empty(),
-        ("SecretID" | "ConfigID" | "ForceUpdate", _) => true,
-        ("Runtime", value) => value == "container",
-        ("Isolation", value) => value == "default",
-        ("Mode", value) => value == "vip",
-        ("NoNewPrivileges", value) => *value == false,
-        _ => false,
-    };
-    match value {
-        Value::Object(fields) => {
-            let fields = fields.into_iter().map(|(key, value)| (key, without_defaults(value)));
-            Value::Object(fields.filter(|(key, value)| !is_default(key, value)).collect::<Map<_, _>>())
-        }
-        Value::Array(items) => items.into_iter().map(without_defaults).collect(),
-        other => other,
-    }
+    spec
 }
 
 #[cfg(test)]
@@ -218,14 +171,12 @@ mod tests {
         let id = "7ortdgnl3ffeag93cxty67tcq";
         cluster.networks.insert("shop_default".into(), v1::Network { id: id.into(), ..Default::default() });
         for service in &stack.services {
-            let mut document = service.document.clone();
-            document["TaskTemplate"]["ForceUpdate"] = 3.into();
-            document["EndpointSpec"]["Mode"] = "vip".into();
-            document["TaskTemplate"]["Networks"][0]["Target"] = id.into();
-            document["TaskTemplate"]["ContainerSpec"]["Isolation"] = "default".into();
+            let mut spec = service.spec.clone().with_required_fields();
+            spec.task.force_update = 3;
+            spec.task.networks[0].target = id.into();
             let known = v1::Service {
                 name: service.name.clone(),
-                document: document.to_string(),
+                document: spec.to_json().to_string(),
                 ..Default::default()
             };
             cluster.services.insert(service.name.clone(), known);
@@ -242,7 +193,7 @@ mod tests {
         assert_eq!(difference(&old, "shop", &cluster, false), Vec::<String>::new(), "the same file");
         let mut pushed = old.clone();
         let web = pushed.services.iter_mut().find(|service| service.key == "web").unwrap();
-        web.document["TaskTemplate"]["ContainerSpec"]["Image"] = "shop/web:1.4@sha256:ab".into();
+        web.spec.task.container.image = "shop/web:1.4@sha256:ab".into();
         let expected = ["~ service shop_web: image shop/web:1.4 is fixed to its digest"];
         assert_eq!(difference(&pushed, "shop", &cluster, false), expected);
         let new = stack(

@@ -11,13 +11,14 @@ use hyper::Method;
 use serde_json::Value;
 use std::path::Path;
 use swarm_engine::transport::{DockerError, Target, Transport};
+use swarm_spec::{Field, ServiceSpec};
 use swarm_stack::{Running, export};
 
 pub async fn run(args: &ExportArgs) -> Result<(), CliError> {
     let socket = args.from.strip_prefix("unix://").unwrap_or(&args.from);
     let transport = Transport { target: Target::Socket(Path::new(socket).into()), deadline: DEADLINE };
     let running = Running {
-        services: list(&transport, "/services").await?,
+        services: list(&transport, "/services").await?.iter().map(service_spec).collect::<Result<_, _>>()?,
         networks: list(&transport, "/networks").await?,
         configs: list(&transport, "/configs").await?,
     };
@@ -47,6 +48,11 @@ async fn list(transport: &Transport, path: &str) -> Result<Vec<Value>, CliError>
     })?;
     serde_json::from_slice(&answer)
         .map_err(|e| CliError::Failed(format!("the answer to {path} is not the expected JSON: {e}")))
+}
+
+fn service_spec(service: &Value) -> Result<ServiceSpec, CliError> {
+    let spec = service.get("Spec").and_then(|spec| ServiceSpec::read(spec).ok());
+    spec.ok_or_else(|| CliError::Failed("the response to /services has a service without a Spec".into()))
 }
 
 fn write(path: &Path, data: &[u8], replace: bool) -> Result<(), CliError> {

@@ -106,7 +106,7 @@ pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
         |one| json!({ "Kind": one.kind.as_str(), "Name": one.name, "External": one.contents.is_none() }),
     );
     let shown = json!({
-        "Services": stack.services.iter().map(|service| &service.document).collect::<Vec<_>>(),
+        "Services": stack.services.iter().map(|service| service.spec.to_json()).collect::<Vec<_>>(),
         "Networks": networks.collect::<Vec<_>>(),
         "Files": files.collect::<Vec<_>>(),
     });

@@ -10,8 +10,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
-use service::{Keys, get, items};
+use service::Keys;
 use swarm_model::FileKind;
+use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
 
 /// The stack of services that belong to none.
 const OTHERS: &str = "others";
@@ -19,7 +20,7 @@ const OTHERS: &str = "others";
 /// The objects of a running swarm, as Docker's API lists them.
 #[derive(Debug, Clone, Default)]
 pub struct Running {
-    pub services: Vec<Json>,
+    pub services: Vec<ServiceSpec>,
     pub networks: Vec<Json>,
     pub configs: Vec<Json>,
 }
@@ -38,29 +39,24 @@ pub struct Exported {
 
 /// The stacks by their names.
 pub fn export(running: &Running) -> Vec<Exported> {
-    let mut stacks: BTreeMap<&str, Vec<&Json>> = BTreeMap::new();
-    for service in &running.services {
-        let spec = get(service, "Spec");
-        stacks.entry(stack_of(spec).unwrap_or(OTHERS)).or_default().push(spec);
+    let mut stacks: BTreeMap<&str, Vec<&ServiceSpec>> = BTreeMap::new();
+    for spec in &running.services {
+        stacks.entry(spec.labels.get(NAMESPACE).map_or(OTHERS, String::as_str)).or_default().push(spec);
     }
     stacks.into_iter().map(|(stack, specs)| one_stack(stack, &specs, running)).collect()
 }
 
-fn stack_of(labelled: &Json) -> Option<&str> {
-    get(labelled, "Labels").get(NAMESPACE)?.as_str()
+fn get<'j>(value: &'j Json, field: &str) -> &'j Json {
+    value.get(field).unwrap_or(&Json::Null)
 }
 
 /// The labels without those that the deployment of a stack adds.
-fn without_own(labels: &Json) -> Json {
-    let given = labels
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(|(key, _)| ![NAMESPACE, IMAGE].contains(&key.as_str()));
-    given.map(|(key, value)| (key.clone(), value.clone())).collect::<Map<_, _>>().into()
+fn without_own(labels: &BTreeMap<String, String>) -> Json {
+    let given = labels.iter().filter(|(key, _)| ![NAMESPACE, IMAGE].contains(&key.as_str()));
+    given.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-fn one_stack(stack: &str, specs: &[&Json], running: &Running) -> Exported {
+fn one_stack(stack: &str, specs: &[&ServiceSpec], running: &Running) -> Exported {
     let mut names = Names {
         stack,
         running,
@@ -71,7 +67,7 @@ fn one_stack(stack: &str, specs: &[&Json], running: &Running) -> Exported {
     };
     let mut services = Map::new();
     for spec in specs {
-        let name = get(spec, "Name").as_str().unwrap_or_default();
+        let name = spec.name.as_str();
         let key = names.key(name).to_owned();
         if key == name {
             names.notes.push(format!(
@@ -134,15 +130,14 @@ impl Names<'_> {
         key
     }
 
-    fn volume(&mut self, name: &str, options: &Json) -> String {
+    fn volume(&mut self, name: &str, options: &VolumeOptions) -> String {
         let (key, mut volume) = (self.key(name).to_owned(), Keys::default());
         volume.put("name", name.into());
-        if stack_of(options).is_some() || options.get("DriverConfig").is_some() {
-            let driver = get(options, "DriverConfig");
+        if options.labels.contains_key(NAMESPACE) || options.driver != Driver::default() {
             volume
-                .put("driver", get(driver, "Name").clone())
-                .put("driver_opts", get(driver, "Options").clone());
-            volume.put("labels", without_own(get(options, "Labels")));
+                .put("driver", json!(options.driver.name))
+                .put("driver_opts", json!(options.driver.options));
+            volume.put("labels", without_own(&options.labels));
         } else {
             volume.put("external", true.into());
         }
@@ -151,21 +146,21 @@ impl Names<'_> {
     }
 
     /// Writes the networks of a service. `service`: its key, by which others always find it.
-    fn attach(&mut self, service: &str, attached: &[Json], keys: &mut Keys) {
+    fn attach(&mut self, service: &str, attached: &[NetworkAttachment], keys: &mut Keys) {
         let mut networks = Map::new();
         for one in attached {
-            let target = get(one, "Target");
+            let target = one.target.as_str();
             let found = self
                 .running
                 .networks
                 .iter()
-                .find(|network| [get(network, "Id"), get(network, "Name")].contains(&target));
-            let name = found.map_or(target, |network| get(network, "Name")).as_str().unwrap_or_default();
-            if matches!(name, "host" | "none" | "bridge") {
+                .find(|network| get(network, "Id") == target || get(network, "Name") == target);
+            let name = found.and_then(|network| get(network, "Name").as_str()).unwrap_or(target);
+            if is_built_in_network(name) {
                 keys.put("network_mode", name.into());
                 return;
             }
-            let aliases = items(get(one, "Aliases")).iter().filter(|alias| *alias != service).cloned();
+            let aliases = one.aliases.iter().filter(|alias| *alias != service).cloned();
             let mut attachment = Keys::default();
             attachment.put("aliases", aliases.collect());
             let key = self.key(name).to_owned();
@@ -183,7 +178,8 @@ impl Names<'_> {
         let options = options.filter(|(key, _)| !key.ends_with("vxlanid_list"));
         let options: Map<String, Json> = options.map(|(key, value)| (key.clone(), value.clone())).collect();
         let is_set = |key| *get(found, key) == true;
-        if stack_of(found) != Some(self.stack) {
+        let labels = BTreeMap::<String, String>::read(get(found, "Labels")).unwrap_or_default();
+        if labels.get(NAMESPACE).is_none_or(|stack| stack != self.stack) {
             let flags = [
                 (options.contains_key("encrypted"), " --opt encrypted"),
                 (is_set("Internal"), " --internal"),
@@ -195,13 +191,13 @@ impl Names<'_> {
         }
         let mut network = Keys::default();
         network.put("name", name.into()).put("driver_opts", options.into());
-        network.put("labels", without_own(get(found, "Labels")));
+        network.put("labels", without_own(&labels));
         for (key, field) in
             [("attachable", "Attachable"), ("internal", "Internal"), ("enable_ipv6", "EnableIPv6")]
         {
             network.put(key, is_set(field).into());
         }
-        let subnets = items(found.pointer("/IPAM/Config").unwrap_or(&Json::Null)).iter();
+        let subnets = get(get(found, "IPAM"), "Config").as_array().into_iter().flatten();
         let chosen = subnets
             .filter_map(|config| get(config, "Subnet").as_str())
             .filter(|subnet| !is_from_pool(subnet));

@@ -6,10 +6,13 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
-use swarm_model::FileKind;
+use swarm_model::{Discovery, FailureAction, FileKind, PublishMode, ServiceMode, UpdateOrder};
+use swarm_spec::{
+    Amounts, AppArmorMode, ContainerSpec, Device, FileTarget, Healthcheck, Mount, MountType, Placement, Port,
+    Privileges, RestartCondition, RestartPolicy, SeccompMode, ServiceSpec, UpdateConfig, image,
+};
 
 const NS_PER_S: u64 = 1_000_000_000;
-const USUAL_MODE: u64 = 0o444;
 
 /// The keys of a part of the file. Empty values are left out.
 #[derive(Default)]
@@ -29,98 +32,84 @@ impl Keys {
         }
         self
     }
+}
 
-    /// Copies fields of `from`. Each pair is a key in the file and the name of the field.
-    fn copy(&mut self, from: &Json, fields: &[(&str, &str)]) -> &mut Self {
-        for (key, field) in fields {
-            self.put(key, get(from, field).clone());
-        }
-        self
+fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
+    let mut keys = Keys::default();
+    for (key, value) in entries {
+        keys.put(key, value);
     }
-
-    fn durations(&mut self, from: &Json, fields: &[(&str, &str)]) -> &mut Self {
-        for (key, field) in fields {
-            self.put(key, get(from, field).as_u64().map(duration).into());
-        }
-        self
-    }
+    keys.0.into()
 }
 
-pub fn get<'j>(value: &'j Json, field: &str) -> &'j Json {
-    value.get(field).unwrap_or(&Json::Null)
+/// `None` for 0, which means "not set" in most numbers of a spec.
+fn nonzero<T: Default + PartialEq>(number: T) -> Option<T> {
+    (number != T::default()).then_some(number)
 }
 
-pub fn items(value: &Json) -> &[Json] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-/// `spec`: Docker's `ServiceSpec`.
-pub fn describe(key: &str, spec: &Json, names: &mut Names<'_>) -> Json {
-    let template = get(spec, "TaskTemplate");
-    let container = get(template, "ContainerSpec");
-    let mut service = Keys::default();
-    service.put("image", image(get(container, "Image")).into());
-    service.copy(
-        container,
-        &[
-            ("entrypoint", "Command"),
-            ("command", "Args"),
-            ("environment", "Env"),
-            ("hostname", "Hostname"),
-            ("working_dir", "Dir"),
-            ("user", "User"),
-            ("stop_signal", "StopSignal"),
-            ("tty", "TTY"),
-            ("stdin_open", "OpenStdin"),
-            ("read_only", "ReadOnly"),
-            ("privileged", "Privileged"),
-            ("sysctls", "Sysctls"),
-            ("cap_add", "CapabilityAdd"),
-            ("cap_drop", "CapabilityDrop"),
-            ("group_add", "Groups"),
-            ("oom_score_adj", "OomScoreAdj"),
-        ],
+pub fn describe(key: &str, spec: &ServiceSpec, names: &mut Names<'_>) -> Json {
+    let (container, log) = (&spec.task.container, &spec.task.log_driver);
+    let mut service = container_keys(container);
+    service.put("volumes", container.mounts.iter().map(|one| mount(one, names)).collect());
+    let secrets = container.secrets.iter();
+    service.put(
+        "secrets",
+        secrets.filter_map(|one| file_use(FileKind::Secret, &one.name, &one.file, names)).collect(),
     );
-    if let Json::Bool(init) = get(container, "Init") {
-        // `put` would leave out `false`, which here overrides the engine's default.
-        service.0.insert("init".to_owned(), (*init).into());
-    }
-    service.durations(container, &[("stop_grace_period", "StopGracePeriod")]);
-    service.put("labels", without_own(get(container, "Labels")));
-    service.put("healthcheck", healthcheck(get(container, "Healthcheck")));
-    service.put("extra_hosts", items(get(container, "Hosts")).iter().flat_map(hosts).collect());
-    service.copy(
-        get(container, "DNSConfig"),
-        &[("dns", "Nameservers"), ("dns_search", "Search"), ("dns_opt", "Options")],
+    let configs = container.configs.iter();
+    service.put(
+        "configs",
+        configs.filter_map(|one| file_use(FileKind::Config, &one.name, &one.file, names)).collect(),
     );
-    service.put("ulimits", ulimits(get(container, "Ulimits")));
-    service.put("devices", items(get(container, "Devices")).iter().filter_map(device).collect());
-    service.put("security_opt", security(get(container, "Privileges")));
-    service
-        .put("volumes", items(get(container, "Mounts")).iter().map(|mount| mounted(mount, names)).collect());
-    for (kind, key, field) in
-        [(FileKind::Secret, "secrets", "Secrets"), (FileKind::Config, "configs", "Configs")]
-    {
-        let uses = items(get(container, field)).iter();
-        service.put(key, uses.filter_map(|used| file_use(kind, used, names)).collect());
-    }
-    let mut logging = Keys::default();
-    logging.copy(get(template, "LogDriver"), &[("driver", "Name"), ("options", "Options")]);
-    service.put("logging", logging.0.into());
-    let older = get(spec, "Networks");
-    let attached = if older.is_null() { get(template, "Networks") } else { older };
-    names.attach(key, items(attached), &mut service);
-    let endpoint = get(spec, "EndpointSpec");
-    service.put("ports", items(get(endpoint, "Ports")).iter().map(port).collect());
-    service.put("deploy", deploy(spec, template, endpoint));
+    service.put("logging", keys([("driver", json!(log.name)), ("options", json!(log.options))]));
+    let networks = if spec.task.networks.is_empty() { &spec.legacy_networks } else { &spec.task.networks };
+    names.attach(key, networks, &mut service);
+    service.put("ports", spec.endpoint.ports.iter().map(port).collect());
+    service.put("deploy", deploy(spec));
     service.0.into()
 }
 
-/// Without the digest, if there is a tag: the new cluster finds out the digest itself.
-fn image(image: &Json) -> &str {
-    let image = image.as_str().unwrap_or_default();
-    let tagged = image.split('@').next().unwrap_or_default();
-    if tagged.rsplit('/').next().is_some_and(|name| name.contains(':')) { tagged } else { image }
+fn container_keys(container: &ContainerSpec) -> Keys {
+    // The new cluster resolves the digest of a tag itself.
+    let is_tagged = image::has_tag(&container.image);
+    let image = if is_tagged { image::without_digest(&container.image) } else { &container.image };
+    let ulimits =
+        container.ulimits.iter().map(|one| (one.name.clone(), json!({ "soft": one.soft, "hard": one.hard })));
+    let mut service = Keys::default();
+    for (key, value) in [
+        ("image", image.into()),
+        ("entrypoint", json!(container.command)),
+        ("command", json!(container.args)),
+        ("environment", json!(container.env)),
+        ("hostname", json!(container.hostname)),
+        ("working_dir", json!(container.dir)),
+        ("user", json!(container.user)),
+        ("stop_signal", json!(container.stop_signal)),
+        ("stop_grace_period", container.stop_grace_period.map(duration).into()),
+        ("tty", container.tty.into()),
+        ("stdin_open", container.open_stdin.into()),
+        ("read_only", container.read_only.into()),
+        ("privileged", container.privileged.into()),
+        ("sysctls", json!(container.sysctls)),
+        ("cap_add", json!(container.capability_add)),
+        ("cap_drop", json!(container.capability_drop)),
+        ("group_add", json!(container.groups)),
+        ("oom_score_adj", nonzero(container.oom_score_adj).into()),
+        ("labels", without_own(&container.labels)),
+        ("healthcheck", healthcheck(&container.healthcheck)),
+        ("extra_hosts", container.hosts.iter().flat_map(|line| hosts(line)).collect()),
+        ("dns", json!(container.dns.nameservers)),
+        ("dns_search", json!(container.dns.search)),
+        ("dns_opt", json!(container.dns.options)),
+        ("ulimits", ulimits.collect()),
+        ("devices", container.devices.iter().map(device).collect()),
+        ("security_opt", security(&container.privileges)),
+    ] {
+        service.put(key, value);
+    }
+    // `put` would leave out `false`, which here overrides the engine's default.
+    service.0.extend(container.init.map(|init| ("init".to_owned(), init.into())));
+    service
 }
 
 /// As in `1500ms`: in the largest unit that needs no fraction.
@@ -130,165 +119,151 @@ fn duration(ns: u64) -> String {
     format!("{}{unit}", ns / unit_ns)
 }
 
-fn healthcheck(check: &Json) -> Json {
-    let mut keys = Keys::default();
-    keys.copy(check, &[("test", "Test"), ("retries", "Retries")]).durations(
-        check,
-        &[
-            ("interval", "Interval"),
-            ("timeout", "Timeout"),
-            ("start_period", "StartPeriod"),
-            ("start_interval", "StartInterval"),
-        ],
-    );
-    keys.0.into()
+fn duration_if_set(ns: u64) -> Json {
+    nonzero(ns).map(duration).into()
+}
+
+fn healthcheck(check: &Healthcheck) -> Json {
+    keys([
+        ("test", json!(check.test)),
+        ("retries", nonzero(check.retries).into()),
+        ("interval", duration_if_set(check.interval)),
+        ("timeout", duration_if_set(check.timeout)),
+        ("start_period", duration_if_set(check.start_period)),
+        ("start_interval", duration_if_set(check.start_interval)),
+    ])
 }
 
 /// `ADDRESS NAME …` in a service is `NAME:ADDRESS` in a file.
-fn hosts(host: &Json) -> Vec<Json> {
-    let mut words = host.as_str().unwrap_or_default().split_whitespace();
+fn hosts(line: &str) -> Vec<String> {
+    let mut words = line.split_whitespace();
     let address = words.next().unwrap_or_default();
-    words.map(|name| format!("{name}:{address}").into()).collect()
+    words.map(|name| format!("{name}:{address}")).collect()
 }
 
-fn ulimits(limits: &Json) -> Json {
-    let limit = |limit: &Json| {
-        let name = get(limit, "Name").as_str()?.to_owned();
-        Some((name, json!({ "soft": get(limit, "Soft"), "hard": get(limit, "Hard") })))
-    };
-    items(limits).iter().filter_map(limit).collect::<Map<_, _>>().into()
+fn device(device: &Device) -> String {
+    let permissions = if device.cgroup_permissions.is_empty() { "rwm" } else { &device.cgroup_permissions };
+    format!("{}:{}:{permissions}", device.path_on_host, device.path_in_container)
 }
 
-fn device(device: &Json) -> Option<Json> {
-    let part = |field| get(device, field).as_str();
-    let rights = part("CgroupPermissions").unwrap_or("rwm");
-    Some(format!("{}:{}:{rights}", part("PathOnHost")?, part("PathInContainer")?).into())
-}
-
-fn security(privileges: &Json) -> Json {
-    let is = |path: &str, value: Json| privileges.pointer(path) == Some(&value);
+fn security(privileges: &Privileges) -> Json {
     let options = [
-        (is("/NoNewPrivileges", true.into()), "no-new-privileges:true"),
-        (is("/Seccomp/Mode", "unconfined".into()), "seccomp:unconfined"),
-        (is("/AppArmor/Mode", "disabled".into()), "apparmor:unconfined"),
-        (is("/SELinuxContext/Disable", true.into()), "label:disable"),
+        (privileges.no_new_privileges, "no-new-privileges:true"),
+        (privileges.seccomp.mode == SeccompMode::Unconfined, "seccomp:unconfined"),
+        (privileges.app_armor.mode == AppArmorMode::Disabled, "apparmor:unconfined"),
+        (privileges.selinux.disable, "label:disable"),
     ];
     options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, option)| option).collect()
 }
 
-fn mounted(mount: &Json, names: &mut Names<'_>) -> Json {
-    let mut keys = Keys::default();
-    keys.copy(
-        mount,
-        &[("type", "Type"), ("source", "Source"), ("target", "Target"), ("read_only", "ReadOnly")],
-    );
-    if get(mount, "Type") == "volume"
-        && let Some(source) = get(mount, "Source").as_str().filter(|source| !source.is_empty())
-    {
-        keys.put("source", names.volume(source, get(mount, "VolumeOptions")).into());
-    }
-    for (key, field, inside) in [
-        ("bind", "BindOptions", [("propagation", "Propagation")].as_slice()),
-        ("volume", "VolumeOptions", &[("nocopy", "NoCopy"), ("subpath", "Subpath")]),
-        ("tmpfs", "TmpfsOptions", &[("size", "SizeBytes")]),
-    ] {
-        let mut options = Keys::default();
-        options.copy(get(mount, field), inside);
-        keys.put(key, options.0.into());
-    }
-    keys.0.into()
+fn mount(mount: &Mount, names: &mut Names<'_>) -> Json {
+    let is_named_volume = mount.kind == Some(MountType::Volume) && !mount.source.is_empty();
+    let source =
+        if is_named_volume { names.volume(&mount.source, &mount.volume) } else { mount.source.clone() };
+    keys([
+        ("type", mount.kind.map(MountType::as_str).into()),
+        ("source", source.into()),
+        ("target", json!(mount.target)),
+        ("read_only", mount.read_only.into()),
+        ("bind", keys([("propagation", json!(mount.bind.propagation))])),
+        ("volume", keys([("nocopy", mount.volume.no_copy.into()), ("subpath", json!(mount.volume.subpath))])),
+        ("tmpfs", keys([("size", nonzero(mount.tmpfs.size_bytes).into())])),
+    ])
 }
 
-/// `None` for a config that the engine reads itself.
-fn file_use(kind: FileKind, used: &Json, names: &mut Names<'_>) -> Option<Json> {
-    let name = get(used, if kind == FileKind::Secret { "SecretName" } else { "ConfigName" }).as_str()?;
-    let file = used.get("File")?;
-    let mut keys = Keys::default();
-    keys.put("source", names.file(kind, name).into()).put("target", get(file, "Name").clone());
-    for (key, field) in [("uid", "UID"), ("gid", "GID")] {
-        keys.put(key, get(file, field).as_str().filter(|id| *id != "0").into());
+/// `None` for a config that is not mounted, because the engine reads it itself.
+fn file_use(kind: FileKind, name: &str, file: &FileTarget, names: &mut Names<'_>) -> Option<Json> {
+    if file.name.is_empty() {
+        return None;
     }
-    let mode = get(file, "Mode").as_u64().filter(|mode| *mode != USUAL_MODE);
-    keys.put("mode", mode.map(|mode| format!("{mode:04o}")).into());
-    Some(keys.0.into())
+    let unless_root = |id: &str| (id != "0").then_some(id).into();
+    let mode = file.mode.filter(|mode| *mode != FileTarget::DEFAULT_MODE);
+    Some(keys([
+        ("source", names.file(kind, name).into()),
+        ("target", json!(file.name)),
+        ("uid", unless_root(&file.uid)),
+        ("gid", unless_root(&file.gid)),
+        ("mode", mode.map(|mode| format!("{mode:04o}")).into()),
+    ]))
 }
 
-fn port(port: &Json) -> Json {
-    let mut keys = Keys::default();
-    keys.copy(
-        port,
-        &[
-            ("target", "TargetPort"),
-            ("published", "PublishedPort"),
-            ("protocol", "Protocol"),
-            ("mode", "PublishMode"),
-        ],
-    );
-    keys.0.into()
+fn port(port: &Port) -> Json {
+    keys([
+        ("target", port.target.into()),
+        ("published", nonzero(port.published).into()),
+        ("protocol", port.protocol.as_str().into()),
+        ("mode", port.mode.map(PublishMode::as_str).into()),
+    ])
 }
 
-fn deploy(spec: &Json, template: &Json, endpoint: &Json) -> Json {
-    let mut keys = Keys::default();
-    let mode = get(spec, "Mode");
-    let (name, replicas) = match mode.as_object().and_then(|mode| mode.keys().next()).map(String::as_str) {
-        Some("Global") => ("global", &Json::Null),
-        Some("GlobalJob") => ("global-job", &Json::Null),
-        Some("ReplicatedJob") => {
-            ("replicated-job", mode.pointer("/ReplicatedJob/TotalCompletions").unwrap_or(&Json::Null))
-        }
-        _ => ("", mode.pointer("/Replicated/Replicas").unwrap_or(&Json::Null)),
+fn deploy(spec: &ServiceSpec) -> Json {
+    let (mode, replicas) = match spec.mode.resolve() {
+        Some(ServiceMode::Replicated { replicas }) => ("", Some(replicas)),
+        Some(ServiceMode::ReplicatedJob { completions, .. }) => (spec.mode.name(), Some(completions)),
+        _ => (spec.mode.name(), None),
     };
-    keys.put("mode", name.into()).put("replicas", replicas.clone());
-    keys.put("labels", without_own(get(spec, "Labels")));
-    keys.put("endpoint_mode", get(endpoint, "Mode").as_str().filter(|mode| *mode != "vip").into());
-    keys.put("update_config", update(get(spec, "UpdateConfig")));
-    keys.put("rollback_config", update(get(spec, "RollbackConfig")));
-    let policy = get(template, "RestartPolicy");
-    let mut restart = Keys::default();
-    restart.copy(policy, &[("condition", "Condition"), ("max_attempts", "MaxAttempts")]);
-    restart.durations(policy, &[("delay", "Delay"), ("window", "Window")]);
-    keys.put("restart_policy", restart.0.into());
-    let (given, mut placement) = (get(template, "Placement"), Keys::default());
-    placement.copy(given, &[("constraints", "Constraints"), ("max_replicas_per_node", "MaxReplicas")]);
-    let preference = |one: &Json| Some(json!({ "spread": one.pointer("/Spread/SpreadDescriptor")? }));
-    placement.put("preferences", items(get(given, "Preferences")).iter().filter_map(preference).collect());
-    keys.put("placement", placement.0.into());
-    let mut resources = Keys::default();
-    for (key, field) in [("limits", "Limits"), ("reservations", "Reservations")] {
-        resources.put(key, amounts(get(get(template, "Resources"), field)));
-    }
-    keys.put("resources", resources.0.into());
-    keys.0.into()
+    let endpoint_mode = spec.endpoint.mode.filter(|mode| *mode != Discovery::VirtualAddress);
+    let resources = &spec.task.resources;
+    keys([
+        ("mode", mode.into()),
+        ("replicas", replicas.into()),
+        ("labels", without_own(&spec.labels)),
+        ("endpoint_mode", endpoint_mode.map(Discovery::as_str).into()),
+        ("update_config", update(&spec.update)),
+        ("rollback_config", update(&spec.rollback)),
+        ("restart_policy", restart_policy(&spec.task.restart_policy)),
+        ("placement", placement(&spec.task.placement)),
+        (
+            "resources",
+            keys([
+                ("limits", amounts(&resources.limits)),
+                ("reservations", amounts(&resources.reservations)),
+            ]),
+        ),
+    ])
 }
 
-fn update(config: &Json) -> Json {
-    let mut keys = Keys::default();
-    keys.copy(
-        config,
-        &[
-            ("parallelism", "Parallelism"),
-            ("failure_action", "FailureAction"),
-            ("max_failure_ratio", "MaxFailureRatio"),
-            ("order", "Order"),
-        ],
-    );
-    keys.durations(config, &[("delay", "Delay"), ("monitor", "Monitor")]);
-    keys.0.into()
+fn update(config: &UpdateConfig) -> Json {
+    keys([
+        ("parallelism", config.parallelism.into()),
+        ("failure_action", config.failure_action.map(FailureAction::as_str).into()),
+        ("max_failure_ratio", nonzero(config.max_failure_ratio).into()),
+        ("order", config.order.map(UpdateOrder::as_str).into()),
+        ("delay", duration_if_set(config.delay)),
+        ("monitor", duration_if_set(config.monitor)),
+    ])
 }
 
-fn amounts(given: &Json) -> Json {
-    let mut keys = Keys::default();
-    keys.put("cpus", get(given, "NanoCPUs").as_u64().filter(|nano| *nano > 0).map(processors).into());
-    let bytes = get(given, "MemoryBytes").as_u64().filter(|bytes| *bytes > 0);
-    keys.put("memory", bytes.map(|bytes| bytes.to_string()).into());
-    keys.put("pids", get(given, "Pids").as_u64().filter(|pids| *pids > 0).into());
-    let generic = |one: &Json| {
-        let given = one.get("DiscreteResourceSpec")?;
-        let spec = json!({ "kind": get(given, "Kind"), "value": get(given, "Value") });
-        Some(json!({ "discrete_resource_spec": spec }))
-    };
-    keys.put("generic_resources", items(get(given, "GenericResources")).iter().filter_map(generic).collect());
-    keys.0.into()
+fn restart_policy(policy: &RestartPolicy) -> Json {
+    keys([
+        ("condition", nonzero(policy.condition).map(RestartCondition::as_str).into()),
+        ("max_attempts", nonzero(policy.max_attempts).into()),
+        ("delay", policy.delay.map(duration).into()),
+        ("window", duration_if_set(policy.window)),
+    ])
+}
+
+fn placement(placement: &Placement) -> Json {
+    keys([
+        ("constraints", json!(placement.constraints)),
+        ("max_replicas_per_node", nonzero(placement.max_replicas).into()),
+        (
+            "preferences",
+            placement.preferences.iter().map(|one| json!({ "spread": one.spread.descriptor })).collect(),
+        ),
+    ])
+}
+
+fn amounts(given: &Amounts) -> Json {
+    let discrete = given.generic.iter().flat_map(|one| &one.discrete);
+    let generic =
+        discrete.map(|one| json!({ "discrete_resource_spec": { "kind": one.kind, "value": one.value } }));
+    keys([
+        ("cpus", nonzero(given.nano_cpus).map(processors).into()),
+        ("memory", nonzero(given.memory_bytes).map(|bytes| bytes.to_string()).into()),
+        ("pids", (given.pids > 0).then_some(given.pids).into()),
+        ("generic_resources", generic.collect()),
+    ])
 }
 
 /// Billionths as a decimal number.

@@ -13,11 +13,9 @@ fn running(text: &str) -> Running {
         json!({ "Id": format!("id-{}", network.name), "Name": network.name, "Labels": labels, "Internal": is_internal, "Options": options })
     };
     let service = |service: &crate::StackService| {
-        let mut spec = service.document.clone();
-        for network in spec["TaskTemplate"]["Networks"].as_array_mut().unwrap() {
-            network["Target"] = format!("id-{}", network["Target"].as_str().unwrap()).into();
-        }
-        json!({ "Spec": spec })
+        let mut spec = service.spec.clone();
+        spec.networks_mut().for_each(|network| network.target.insert_str(0, "id-"));
+        spec
     };
     Running {
         services: stack.services.iter().map(service).collect(),
@@ -36,7 +34,7 @@ fn exported_file_describes_the_same_service() {
         ["secret shop_s1 cannot be read: create it with `swarmctl secret create shop_s1 FILE`"]
     );
     let again = load(&[("shop.yml", &shop.text)]).unwrap();
-    let (before, after) = (&one(FULL).services[0].document, &again.services[0].document);
+    let (before, after) = (&one(FULL).services[0].spec.to_json(), &again.services[0].spec.to_json());
     let container = |document: &Json| document["TaskTemplate"]["ContainerSpec"].as_object().unwrap().clone();
     for (key, value) in container(before) {
         assert_eq!(container(after).get(&key), Some(&value), "{key}\n{}", shop.text);
@@ -51,11 +49,10 @@ fn configs_become_files_and_other_objects_are_named() {
     let mut running = running(
         "services: {web: {image: 'nginx:1', configs: [motd], environment: {PRICE: '5$$'}}}\nconfigs: {motd: {file: ./s1}}",
     );
-    let spec = &mut running.services[0]["Spec"];
-    spec["TaskTemplate"]["ContainerSpec"]["Image"] = "nginx:1@sha256:00".into();
+    running.services[0].task.container.image = "nginx:1@sha256:00".into();
     running.networks[0]["Labels"] = json!({});
-    let alone = json!({ "Spec": { "Name": "db", "TaskTemplate": { "ContainerSpec": { "Image": "db:1" } } } });
-    running.services.push(alone);
+    let alone = json!({ "Name": "db", "TaskTemplate": { "ContainerSpec": { "Image": "db:1" } } });
+    running.services.push(ServiceSpec::read(&alone).unwrap());
     let exported = export(&running);
     let [others, shop] = exported.as_slice() else { panic!("{exported:?}") };
     assert_eq!(others.notes, ["service db gets the name others_db; others still reach it as db"]);

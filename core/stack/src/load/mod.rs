@@ -82,15 +82,12 @@ impl Loader<'_> {
         let scope = Scope { inputs: self.inputs, networks: &networks, volumes: &volumes, files: &all_files };
         let read = |entry: &Entry| read_service(&entry.key, entry.at, &entry.node, &scope, findings);
         let services: Vec<StackService> = services.iter().filter_map(read).collect();
-        let used_networks: BTreeSet<&String> =
-            services.iter().flat_map(|service| &service.networks).collect();
-        let used_files: BTreeSet<&(swarm_model::FileKind, String)> =
-            services.iter().flat_map(|service| &service.files).collect();
+        let used_networks: BTreeSet<&String> = services.iter().flat_map(StackService::networks).collect();
+        let used_files: BTreeSet<(swarm_model::FileKind, &String)> =
+            services.iter().flat_map(StackService::files).collect();
         let networks = networks.into_values().filter(|one| used_networks.contains(&one.name)).collect();
-        let files = all_files
-            .into_values()
-            .filter(|one| used_files.contains(&(one.kind, one.name.clone())))
-            .collect();
+        let files =
+            all_files.into_values().filter(|one| used_files.contains(&(one.kind, &one.name))).collect();
         let services = self.in_order(services)?;
         Some(Stack { networks, files, services, notes: Vec::new(), sources: Vec::new() })
     }

@@ -10,7 +10,9 @@ use swarm_identity::random;
 use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec, TaskState, UpdateOrder};
 use swarm_planner::{count_running, count_wanted};
 use swarm_proto::v1;
-use swarm_services::{DocumentError, FoundNetwork, is_built_in_network, read_service, whole_document};
+use swarm_services::{
+    AcceptedService, DocumentError, FoundNetwork, is_built_in_network, read_service, whole_document,
+};
 use swarm_state::{Command, CreateService, Reply, ServiceChange, State, UpdateService, Verb};
 use tonic::Status;
 
@@ -22,12 +24,12 @@ pub async fn create(
     let id: ServiceId = random::new_id();
     let asked = permit.request();
     let name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
-    let spec = read_spec(ctx, &asked.document, &asked.registry_login, &name)?;
-    let order_warning = stop_first_warning(&spec);
+    let AcceptedService { spec, warnings } =
+        read_spec(ctx, &asked.document, &asked.registry_login, &name, None)?;
     let command = permit.map(|_| Command::CreateService(Box::new(CreateService { id, spec })));
     match ctx.proposer.propose(command, request).await?.reply {
         Reply::Service { service, .. } => {
-            let warnings = ctx.replica.read(engine_warnings).into_iter().chain(order_warning).collect();
+            let warnings = ctx.replica.read(engine_warnings).into_iter().chain(warnings).collect();
             Ok(v1::CreateServiceResponse { id: service.to_string(), warnings })
         }
         other => Err(unexpected(&other)),
@@ -39,20 +41,20 @@ fn read_spec(
     document: &str,
     login: &str,
     name: &DnsName,
-) -> Result<ServiceSpec, Status> {
+    previous: Option<&ServiceSpec>,
+) -> Result<AcceptedService, Status> {
     let login = Some(login).filter(|login| !login.is_empty()).map(|login| RegistryLogin(login.to_owned()));
-    let read = |state: &State| {
-        let network = |reference: &str| match state.resolve_network(reference, Purpose::Show) {
-            Ok(network) => Some(FoundNetwork::Cluster(network.id)),
-            Err(_) => is_built_in_network(reference).then_some(FoundNetwork::BuiltIn),
-        };
-        read_service(document, login, name, &network)
+    let network = |reference: &str| {
+        let found = ctx.replica.read(|state| Some(state.resolve_network(reference, Purpose::Show).ok()?.id));
+        found.map(FoundNetwork::Cluster).or(is_built_in_network(reference).then_some(FoundNetwork::BuiltIn))
     };
-    ctx.replica.read(read).map_err(|e| match e {
+    let mut accepted = read_service(document, login, name, previous, &network).map_err(|e| match e {
         DocumentError::NoNetwork(_) => Status::not_found(e.to_string()),
         DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
         _ => Status::invalid_argument(e.to_string()),
-    })
+    })?;
+    accepted.warnings.extend(stop_first_warning(&accepted.spec));
+    Ok(accepted)
 }
 
 fn engine_warnings(state: &State) -> Vec<String> {
@@ -81,12 +83,12 @@ pub async fn update(
     let asked = permit.request();
     let request = request_id(&asked.request_id)?;
     let before = find(ctx, &asked.reference, object)?;
-    let (change, order_warning) = if asked.rollback {
-        (ServiceChange::Back, None)
+    let (change, warnings) = if asked.rollback {
+        (ServiceChange::Back, Vec::new())
     } else {
-        let spec = read_spec(ctx, &asked.document, &asked.registry_login, &before.spec.name)?;
-        let order_warning = stop_first_warning(&spec);
-        (ServiceChange::To(Box::new(spec)), order_warning)
+        let AcceptedService { spec, warnings } =
+            read_spec(ctx, &asked.document, &asked.registry_login, &before.spec.name, Some(&before.spec))?;
+        (ServiceChange::To(Box::new(spec)), warnings)
     };
     // A rollback is for the version that the caller has seen, even if it does not say so.
     let if_revision = asked.if_revision.or(asked.rollback.then_some(before.revision));
@@ -94,7 +96,7 @@ pub async fn update(
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
     match ctx.proposer.propose(command, request).await?.reply {
         Reply::Service { .. } => {
-            let warnings = ctx.replica.read(engine_warnings).into_iter().chain(order_warning).collect();
+            let warnings = ctx.replica.read(engine_warnings).into_iter().chain(warnings).collect();
             Ok(v1::UpdateServiceResponse { warnings })
         }
         other => Err(unexpected(&other)),

@@ -1,0 +1,220 @@
+//! Describes the container of a task to the node's engine (`POST /containers/create`).
+
+mod config;
+mod engine;
+mod security;
+
+pub(crate) use config::{INTERFACE_SYSCTLS, container_config, driver_options};
+pub(crate) use engine::ContainerConfig;
+pub(crate) use security::seccomp_profile;
+
+use crate::engine_run::{ENGINE_RUN_LABEL, EngineRun};
+use crate::expand::ExpandError;
+use crate::placeholders::{Placeholders, TaskValues};
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::net::{Ipv4Addr, Ipv6Addr};
+use engine::{EndpointConfig, PortBinding};
+use serde_json::{Value, json};
+use swarm_model::{AssignedTask, FileKind, NetworkId, NodeId, Platform, ServicePort};
+use swarm_spec::{Field, Mount, MountType, ParseError, Style, TaskTemplate};
+
+/// The paths at which programs expect the engine's socket.
+const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
+
+/// The node that runs the task.
+#[derive(Debug, Clone)]
+pub struct Host {
+    pub id: NodeId,
+    pub hostname: String,
+    pub platform: Platform,
+    /// The socket at which the cluster answers Docker's clients. A container that mounts the engine's socket gets this one, because it would
+    /// see only one node otherwise. Empty: there is none.
+    pub docker_socket: String,
+    pub engine_run: EngineRun,
+}
+
+/// One of the engine's networks, with the addresses that the task has there.
+#[derive(Debug, Clone)]
+pub struct ContainerNetwork {
+    pub id: NetworkId,
+    /// The engine's id or name of it.
+    pub network: String,
+    pub ipv4: Option<Ipv4Addr>,
+    pub ipv6: Option<Ipv6Addr>,
+}
+
+/// A secret or config.
+#[derive(Debug, Clone)]
+pub struct ContainerFile {
+    /// Where the host has it.
+    pub source: String,
+    /// The absolute path in the container.
+    pub target: String,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct ContainerRequest {
+    pub name: String,
+    pub image: String,
+    pub body: Value,
+    /// The engine takes one network with the container. It has to be connected to these before it starts.
+    pub more_networks: Vec<(String, Value)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RequestError {
+    #[error("invalid task template: {0}")]
+    Template(#[from] ParseError),
+    #[error("invalid {path}: expected {expected}")]
+    Mount { path: String, expected: &'static str },
+    #[error(transparent)]
+    Expand(#[from] ExpandError),
+}
+
+/// `web.1.4tk0qf1n8p0i5x5zvnz4y6v8r`, as in Docker Swarm. Services with a task on every node have the node's id in the middle.
+pub fn task_name(task: &AssignedTask, node: NodeId) -> String {
+    match shown_slot(task) {
+        0 => format!("{}.{node}.{}", task.service_name, task.id),
+        slot => format!("{}.{slot}.{}", task.service_name, task.id),
+    }
+}
+
+/// Docker counts the tasks of jobs from 0.
+fn shown_slot(task: &AssignedTask) -> u32 {
+    if task.is_job { task.slot.saturating_sub(1) } else { task.slot }
+}
+
+/// `networks`: those of the cluster that the task is on. `files`: the task's secrets and configs.
+pub fn container_request(
+    task: &AssignedTask,
+    host: &Host,
+    networks: &[ContainerNetwork],
+    files: &[ContainerFile],
+) -> Result<ContainerRequest, RequestError> {
+    let template = TaskTemplate::parse(&task.template)?.with_defaults();
+    check_mounts(&template)?;
+    let name = task_name(task, host.id);
+    let mut config = container_config(&template, &placeholders(task, host))?;
+    config.labels.extend(task_labels(task, host, &name));
+    redirect_engine_socket(&mut config.host.mounts, host);
+    config.host.mounts.extend(files.iter().map(file_mount));
+    publish(&task.host_ports, &mut config);
+    let mut endpoints =
+        networks.iter().map(|network| (network.network.clone(), endpoint(network, &template)));
+    let first = endpoints.next();
+    if config.host.network_mode.is_empty() {
+        config.host.network_mode = first.as_ref().map_or("bridge", |(network, _)| network).to_owned();
+    }
+    config.networking.endpoints.extend(first);
+    Ok(ContainerRequest {
+        name,
+        image: template.container.image.clone(),
+        body: config.write(Style::Minimal),
+        more_networks: endpoints
+            .map(|(network, endpoint)| (network, endpoint.write(Style::Minimal)))
+            .collect(),
+    })
+}
+
+/// The contents of a secret or config with its placeholders filled in. `find` returns the contents of another secret or config of the
+/// task, by the name that its file has in the container.
+pub fn fill_in(
+    text: &str,
+    task: &AssignedTask,
+    host: &Host,
+    find: &dyn Fn(FileKind, &str) -> Option<String>,
+) -> Result<String, RequestError> {
+    let placeholders = placeholders(task, host);
+    let env = placeholders.expand_all(&TaskTemplate::parse(&task.template)?.container.env)?;
+    let variable = |name: &str| {
+        env.iter().rev().find_map(|one| Some(one.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+    };
+    let call = |function: &str, name: &str| match function {
+        "env" => Some(variable(name).unwrap_or_default()),
+        "secret" => find(FileKind::Secret, name),
+        "config" => find(FileKind::Config, name),
+        _ => None,
+    };
+    Ok(placeholders.expand_with(text, &call)?)
+}
+
+fn placeholders<'t>(task: &'t AssignedTask, host: &Host) -> Placeholders<'t> {
+    let values = TaskValues {
+        service_id: task.service.to_string(),
+        service_name: task.service_name.to_string(),
+        node_id: host.id.to_string(),
+        hostname: host.hostname.clone(),
+        os: host.platform.os.clone(),
+        architecture: host.platform.architecture.clone(),
+        task_id: task.id.to_string(),
+        task_name: task_name(task, host.id),
+        slot: if task.slot == 0 { host.id.to_string() } else { shown_slot(task).to_string() },
+    };
+    Placeholders::of_task(values, &task.service_labels)
+}
+
+/// A stored spec can have a malformed mount. Ignoring the field could make the mount writable, or lose the data.
+fn check_mounts(template: &TaskTemplate) -> Result<(), RequestError> {
+    let mut unparsed = Vec::new();
+    template.collect_unparsed("", &mut unparsed);
+    let mut of_mounts = unparsed.into_iter().filter(|(path, _)| path.starts_with("ContainerSpec.Mounts"));
+    of_mounts
+        .find_map(|(path, field)| Some(RequestError::Mount { path, expected: field.expected? }))
+        .map_or(Ok(()), Err)
+}
+
+fn task_labels(task: &AssignedTask, host: &Host, name: &str) -> BTreeMap<String, String> {
+    let labels = [
+        ("node.id", host.id.to_string()),
+        ("service.id", task.service.to_string()),
+        ("service.name", task.service_name.to_string()),
+        ("task", String::new()),
+        ("task.id", task.id.to_string()),
+        ("task.name", name.to_owned()),
+    ];
+    let mut labels =
+        BTreeMap::from(labels.map(|(label, value)| (format!("com.docker.swarm.{label}"), value)));
+    labels.insert(ENGINE_RUN_LABEL.to_owned(), host.engine_run.label());
+    labels
+}
+
+fn redirect_engine_socket(mounts: &mut [Mount], host: &Host) {
+    for mount in mounts {
+        if ENGINE_SOCKETS.contains(&mount.source.as_str()) && !host.docker_socket.is_empty() {
+            mount.source.clone_from(&host.docker_socket);
+        }
+    }
+}
+
+fn file_mount(file: &ContainerFile) -> Mount {
+    let (source, target) = (file.source.clone(), file.target.clone());
+    Mount { kind: Some(MountType::Bind), source, target, read_only: true, ..Mount::default() }
+}
+
+/// Opens ports on this host only.
+fn publish(ports: &[ServicePort], config: &mut ContainerConfig) {
+    for port in ports {
+        let inside = format!("{}/{}", port.target, port.protocol);
+        // Without a number the engine chooses one.
+        let host_port = Some(port.published.map(|port| port.to_string()).unwrap_or_default());
+        config.exposed_ports.insert(inside.clone(), json!({}));
+        let bindings = config.host.port_bindings.entry(inside).or_default();
+        bindings.push(PortBinding { host_port, ..PortBinding::default() });
+    }
+}
+
+fn endpoint(network: &ContainerNetwork, template: &TaskTemplate) -> EndpointConfig {
+    let mut endpoint = EndpointConfig::default();
+    endpoint.ipam.ipv4 = network.ipv4.map(|ip| ip.to_string());
+    endpoint.ipam.ipv6 = network.ipv6.map(|ip| ip.to_string());
+    let attachment = template.networks.iter().find(|one| one.target == network.id.as_str());
+    endpoint.driver_opts = attachment.map(driver_options).unwrap_or_default();
+    endpoint
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,108 @@
+//! Derives from a spec the values that managers decide by.
+
+use super::error::DocumentError;
+use crate::files::read_uses;
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use swarm_model::{
+    Constraint, Discovery, DnsName, PlacementRules, Platform, Protocol, PublishMode, Resources,
+    ServiceNetwork, ServicePort, ServiceSpec as StoredSpec, UpdateRules,
+};
+use swarm_spec::{Placement, Port, PortProtocol, ServiceSpec, UpdateConfig};
+
+/// The label of a service whose tasks may move to nodes that do not have their local volumes.
+pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
+const NS_PER_MS: u64 = 1_000_000;
+
+/// The stored form, without a registry login.
+pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<StoredSpec, DocumentError> {
+    let (document, task) = spec.clone().split();
+    let reservations = &task.resources.reservations;
+    Ok(StoredSpec {
+        name: service_name(&spec.name)?,
+        labels: spec.labels.clone(),
+        mode: spec.mode.resolve().ok_or_else(|| DocumentError::invalid("it must have one mode"))?,
+        networks,
+        ports: spec.endpoint.ports.iter().map(port).collect::<Result<_, _>>()?,
+        discovery: spec.endpoint.mode.unwrap_or(Discovery::VirtualAddress),
+        files: read_uses(&task.container)?,
+        placement: placement(&task.placement)?,
+        reserved: Resources { nano_cpus: reservations.nano_cpus, memory_bytes: reservations.memory_bytes },
+        update: update_rules(&spec.update)?,
+        rollback: update_rules(&spec.rollback)?,
+        local_volumes: task.local_volumes(),
+        leaves_volumes: spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| is_true(value)),
+        has_host_rights: task.has_host_rights(),
+        document: document.to_json().to_string().into(),
+        template: task.to_json().to_string().into(),
+        login: None,
+    })
+}
+
+fn service_name(name: &str) -> Result<DnsName, DocumentError> {
+    name.parse().map_err(|_| if name.len() > 63 { DocumentError::LongName } else { DocumentError::Name })
+}
+
+fn placement(given: &Placement) -> Result<PlacementRules, DocumentError> {
+    let constraint = |text: &String| text.parse::<Constraint>().map_err(Box::new);
+    let platform =
+        |one: &swarm_spec::Platform| Platform { os: one.os.clone(), architecture: one.architecture.clone() };
+    Ok(PlacementRules {
+        constraints: given.constraints.iter().map(constraint).collect::<Result<_, _>>()?,
+        spread_over: given.preferences.iter().filter_map(|one| one.spread.descriptor.parse().ok()).collect(),
+        most_on_node: Some(given.max_replicas).filter(|max| *max > 0),
+        platforms: given.platforms.iter().map(platform).collect(),
+    })
+}
+
+fn update_rules(config: &UpdateConfig) -> Result<UpdateRules, DocumentError> {
+    if !(0.0..=1.0).contains(&config.max_failure_ratio) {
+        return Err(DocumentError::invalid("MaxFailureRatio must be between 0 and 1"));
+    }
+    let defaults = UpdateRules::default();
+    Ok(UpdateRules {
+        parallelism: config.parallelism.unwrap_or(defaults.parallelism),
+        delay_ms: config.delay.div_ceil(NS_PER_MS),
+        monitor_ms: match config.monitor {
+            0 => defaults.monitor_ms,
+            given => given.div_ceil(NS_PER_MS),
+        },
+        on_failure: config.failure_action.unwrap_or(defaults.on_failure),
+        accepted_failures: in_millionths(config.max_failure_ratio),
+        order: config.order.unwrap_or(defaults.order),
+    })
+}
+
+/// `ratio` is between 0 and 1.
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the result is at most a million"
+)]
+fn in_millionths(ratio: f64) -> u32 {
+    (ratio * 1_000_000.0 + 0.5) as u32
+}
+
+fn is_true(value: &str) -> bool {
+    matches!(value.trim().to_ascii_lowercase().as_str(), "true" | "1" | "yes" | "on")
+}
+
+fn port(port: &Port) -> Result<ServicePort, DocumentError> {
+    let protocol = match port.protocol {
+        PortProtocol::Tcp => Protocol::Tcp,
+        PortProtocol::Udp => Protocol::Udp,
+        PortProtocol::Sctp => {
+            return Err(DocumentError::NotSupported("ports can be published with tcp or udp, not with sctp"));
+        }
+    };
+    if port.target == 0 {
+        return Err(DocumentError::invalid("a published port needs a TargetPort from 1 to 65535"));
+    }
+    Ok(ServicePort {
+        protocol,
+        target: port.target,
+        published: Some(port.published).filter(|port| *port > 0),
+        mode: port.mode.unwrap_or(PublishMode::Ingress),
+    })
+}

@@ -1,0 +1,55 @@
+//! Why a service is rejected.
+
+use crate::expand::ExpandError;
+use crate::files::FileError;
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
+use swarm_model::ConstraintError;
+use swarm_spec::ParseError;
+
+/// The texts are those of Docker where it has one, because scripts look for them.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DocumentError {
+    #[error("invalid service spec: {0}")]
+    Parse(#[from] ParseError),
+    #[error("invalid service spec: {0}")]
+    Invalid(String),
+    #[error("name must be valid as a DNS name component")]
+    Name,
+    #[error("name must be 63 characters or fewer")]
+    LongName,
+    #[error("network {0} not found")]
+    NoNetwork(String),
+    #[error("TaskTemplate: missing in service spec")]
+    NoTemplate,
+    #[error("ContainerSpec: missing in service spec")]
+    NoContainer,
+    #[error("ContainerSpec: image reference must be provided")]
+    NoImage,
+    #[error("ContainerSpec: \"{0}\" is not a valid repository/tag")]
+    Image(String),
+    #[error("ContainerSpec: duplicate mount point: {0}")]
+    MountTwice(String),
+    #[error("invalid mount target, must be an absolute path: {0}")]
+    RelativeMount(String),
+    #[error("invalid cpu value {0}: Must be at least 0.001")]
+    Cpus(String),
+    #[error("invalid memory value {0}: Must be at least 4MiB")]
+    Memory(u64),
+    #[error("only containers can be services, not {0}")]
+    Runtime(String),
+    #[error(transparent)]
+    Constraint(#[from] Box<ConstraintError>),
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error(transparent)]
+    Placeholder(#[from] ExpandError),
+    #[error("{0}")]
+    NotSupported(&'static str),
+}
+
+impl DocumentError {
+    pub(super) fn invalid(reason: impl ToString) -> Self {
+        Self::Invalid(reason.to_string())
+    }
+}

@@ -1,0 +1,114 @@
+//! Accepts a service from a client: checks its spec and converts it to the stored form.
+//!
+//! The document is stored as it was sent, because clients compare it and send it back. Only network IDs and the fields that Docker's API
+//! always returns are added.
+
+mod derive;
+mod error;
+mod support;
+mod validate;
+
+pub use error::DocumentError;
+
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use swarm_model::{Alias, DnsName, NetworkId, RegistryLogin, ServiceNetwork, ServiceSpec as StoredSpec};
+use swarm_spec::{NetworkAttachment, ServiceSpec, TaskTemplate};
+
+/// The network that a document names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FoundNetwork {
+    Cluster(NetworkId),
+    /// A network that every engine has, such as `host`.
+    BuiltIn,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AcceptedService {
+    pub spec: StoredSpec,
+    /// Name the fields that have no effect.
+    pub warnings: Vec<String>,
+}
+
+/// Reads a service. `name` is for a document that has none. `previous` is the spec that an update replaces. `find_network` takes a name or
+/// an ID.
+pub fn read_service(
+    document: &str,
+    login: Option<RegistryLogin>,
+    name: &DnsName,
+    previous: Option<&StoredSpec>,
+    find_network: &dyn Fn(&str) -> Option<FoundNetwork>,
+) -> Result<AcceptedService, DocumentError> {
+    let mut spec = ServiceSpec::parse(document)?;
+    validate::check_present(&spec)?;
+    if spec.name.is_empty() {
+        spec.name = name.to_string();
+    }
+    let mut spec = spec.with_required_fields();
+    let networks = resolve_networks(&mut spec.task.networks, find_network)?;
+    let legacy_networks = resolve_networks(&mut spec.legacy_networks, find_network)?;
+    let previous = previous.map(|stored| (stored, parse_stored(stored)));
+    let warnings = support::check(&spec, previous.as_ref().map(|(_, parsed)| parsed))?;
+    validate::check(&spec)?;
+    let mut stored =
+        derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
+    stored.login = login;
+    if let Some((previous, parsed)) = previous {
+        keep_unchanged_text(&mut stored, spec, (previous, parsed));
+    }
+    Ok(AcceptedService { spec: stored, warnings })
+}
+
+/// The name that a document gives to its object; empty if there is none.
+pub fn name_in(document: &str) -> String {
+    ServiceSpec::parse(document).map(|spec| spec.name).unwrap_or_default()
+}
+
+/// The document that clients get back.
+pub fn whole_document(stored: &StoredSpec) -> String {
+    parse_stored(stored).with_required_fields().to_json().to_string()
+}
+
+/// Cannot fail for a spec that [`read_service`] has accepted, in any release: parsing only needs JSON objects.
+fn parse_stored(stored: &StoredSpec) -> ServiceSpec {
+    let task = TaskTemplate::parse(&stored.template).unwrap_or_default();
+    ServiceSpec { task, ..ServiceSpec::parse(&stored.document).unwrap_or_default() }
+}
+
+/// Managers below feature level 10 compare the text, and would replace all tasks for a spec that is only written differently.
+fn keep_unchanged_text(stored: &mut StoredSpec, spec: ServiceSpec, previous: (&StoredSpec, ServiceSpec)) {
+    let (previous_text, previous) = previous;
+    let (document, template) = spec.with_defaults().split();
+    let (previous_document, previous_template) = previous.with_defaults().split();
+    if document == previous_document {
+        stored.document = Arc::clone(&previous_text.document);
+    }
+    if template == previous_template {
+        stored.template = Arc::clone(&previous_text.template);
+    }
+}
+
+/// Replaces the names of cluster networks by their IDs, and returns these networks.
+fn resolve_networks(
+    attachments: &mut [NetworkAttachment],
+    find: &dyn Fn(&str) -> Option<FoundNetwork>,
+) -> Result<Vec<ServiceNetwork>, DocumentError> {
+    let mut networks = Vec::new();
+    for attachment in attachments {
+        let found =
+            find(&attachment.target).ok_or_else(|| DocumentError::NoNetwork(attachment.target.clone()))?;
+        if let FoundNetwork::Cluster(network) = found {
+            let aliases = attachment.aliases.iter().map(|text| text.parse().map(|Alias(name)| name));
+            let aliases = aliases.collect::<Result<_, _>>().map_err(DocumentError::invalid)?;
+            attachment.target = network.to_string();
+            networks.push(ServiceNetwork { network, aliases });
+        }
+    }
+    Ok(networks)
+}
+
+#[cfg(test)]
+mod field_tests;
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,222 @@
+//! Finds the fields that cannot be applied, so that none is silently ignored.
+//!
+//! A field is rejected if the container would not be what the user asked for. It only gets a warning if Docker Swarm accepts and ignores it
+//! too, or if the stored spec already has the same value: a service that an older release accepted can still be scaled and updated.
+
+use super::error::DocumentError;
+use crate::container::{INTERFACE_SYSCTLS, seccomp_profile};
+use crate::placeholders::Placeholders;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use swarm_model::{FailureAction, NodeProperty};
+use swarm_spec::{
+    ContainerSpec, CredentialSpec, Field, Isolation, Mount, MountType, Resources, SeccompMode, ServiceSpec,
+    Style, TaskTemplate, is_built_in_network, is_gpu,
+};
+
+const MAX_WARNINGS: usize = 20;
+/// In characters. The names of unknown fields come from the client.
+const MAX_PATH: usize = 120;
+const WINDOWS: &str = "it is only for Windows";
+
+/// Returns the warnings, or the first rejection.
+pub fn check(spec: &ServiceSpec, previous: Option<&ServiceSpec>) -> Result<Vec<String>, DocumentError> {
+    let Findings { rejected, warnings } = Findings::of(spec);
+    let stored = previous.map(|previous| Findings::of(previous).rejected).unwrap_or_default();
+    if let Some(new) = rejected.difference(&stored).next() {
+        return Err(DocumentError::Invalid(format!("{}: {}", new.path, new.reason)));
+    }
+    let tolerated = |one: &Rejection| {
+        format!("{}: {}; kept only because the service already has this value", one.path, one.reason)
+    };
+    let tolerated: BTreeSet<String> = rejected.iter().map(tolerated).collect();
+    Ok(tolerated.into_iter().chain(warnings).take(MAX_WARNINGS).collect())
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rejection {
+    path: String,
+    reason: String,
+    /// Only for comparing with the stored spec. It may be secret.
+    value: String,
+}
+
+#[derive(Default)]
+struct Findings {
+    rejected: BTreeSet<Rejection>,
+    warnings: BTreeSet<String>,
+}
+
+impl Findings {
+    fn of(spec: &ServiceSpec) -> Self {
+        let mut findings = Self::default();
+        findings.check_unparsed(spec);
+        findings.check_task(&spec.task);
+        findings.check_container(&spec.task.container);
+        spec.task.container.mounts.iter().for_each(|mount| findings.check_mount(mount));
+        findings.check_resources(&spec.task.resources);
+        findings.check_networks(&spec.task);
+        findings.check_legacy_networks(spec);
+        if spec.rollback.failure_action == Some(FailureAction::Rollback) {
+            findings.warn("RollbackConfig.FailureAction", "a rollback cannot be rolled back");
+        }
+        findings
+    }
+
+    fn reject(&mut self, path: &str, value: &impl Field, reason: &str) {
+        let value = value.write(Style::Minimal).to_string();
+        self.rejected.insert(Rejection { path: path.into(), reason: reason.into(), value });
+    }
+
+    fn warn(&mut self, path: &str, reason: &str) {
+        let path: String = path.chars().take(MAX_PATH).collect();
+        self.warnings.insert(format!("{} has no effect: {reason}", path.escape_debug()));
+    }
+
+    fn check_unparsed(&mut self, spec: &ServiceSpec) {
+        let mut unparsed = Vec::new();
+        spec.collect_unparsed("", &mut unparsed);
+        for (path, field) in unparsed {
+            match field.expected {
+                Some(expected) => self.reject(&path, &field.value, &format!("expected {expected}")),
+                None => self.warn(&path, "the field is unknown"),
+            }
+        }
+    }
+
+    fn check_task(&mut self, task: &TaskTemplate) {
+        for (path, runtime) in
+            [("PluginSpec", &task.plugin), ("NetworkAttachmentSpec", &task.network_attachment)]
+        {
+            if runtime.is_some() {
+                self.reject(path, runtime, "only containers can be services");
+            }
+        }
+        for descriptor in task.placement.preferences.iter().map(|one| &one.spread.descriptor) {
+            if descriptor.parse::<NodeProperty>().is_err() {
+                let reason = "it names no property of a node, such as node.labels.NAME";
+                self.warn(&format!("Placement.Preferences: spread={descriptor}"), reason);
+            }
+        }
+    }
+
+    fn check_container(&mut self, container: &ContainerSpec) {
+        if container.isolation != Isolation::Default {
+            self.reject("ContainerSpec.Isolation", &container.isolation, WINDOWS);
+        }
+        let (credentials, seccomp) = (&container.privileges.credential_spec, &container.privileges.seccomp);
+        if *credentials != CredentialSpec::default() {
+            self.reject("Privileges.CredentialSpec", credentials, WINDOWS);
+        }
+        if seccomp.mode == SeccompMode::Custom && seccomp_profile(seccomp).is_none() {
+            self.reject("Privileges.Seccomp.Profile", seccomp, "expected a JSON object in Base64");
+        }
+        if seccomp.mode != SeccompMode::Custom && !seccomp.profile.is_empty() {
+            self.reject("Privileges.Seccomp.Profile", seccomp, "a profile needs the mode custom");
+        }
+        for config in container.configs.iter().filter(|config| config.runtime.is_some()) {
+            self.reject("Configs[].Runtime", &config.id, WINDOWS);
+        }
+        let secrets = container.secrets.iter().map(|secret| &secret.file);
+        let mut files = secrets.chain(container.configs.iter().map(|config| &config.file));
+        if files.any(|file| file.mode.is_some_and(|mode| mode > 0o777)) {
+            self.warn("File.Mode above 0777", "secrets and configs get only the permission bits");
+        }
+    }
+
+    fn check_mount(&mut self, mount: &Mount) {
+        if let Some(kind @ (MountType::Image | MountType::NamedPipe | MountType::Cluster)) = mount.kind {
+            let reason = format!("{} mounts are not supported: use bind, volume or tmpfs", kind.as_str());
+            self.reject("Mounts[].Type", &mount.source, &reason);
+        } else if !mount.image.subpath.is_empty() {
+            self.reject("Mounts[].ImageOptions", &mount.image, "image mounts are not supported");
+        }
+        if !matches!(mount.consistency.as_str(), "" | "default" | "consistent") {
+            self.warn("Mounts[].Consistency", "mounts on Linux are always consistent");
+        }
+        let no_labels = BTreeMap::new();
+        let placeholders = Placeholders::symbolic(&no_labels);
+        for value in mount.volume.labels.values().chain(mount.volume.driver.options.values()) {
+            if let Err(error) = placeholders.expand(value) {
+                self.reject("Mounts[].VolumeOptions", value, &error.to_string());
+            }
+        }
+    }
+
+    fn check_resources(&mut self, resources: &Resources) {
+        match resources.swap_bytes {
+            Some(swap @ ..-1) => self.reject("Resources.SwapBytes", &swap, "expected -1 or more"),
+            Some(swap) if resources.limits.memory_bytes == 0 => {
+                self.reject(
+                    "Resources.SwapBytes",
+                    &swap,
+                    "memory swap provided, but no memory-limit was set",
+                );
+            }
+            _ => {}
+        }
+        if let Some(percent) = resources.memory_swappiness.filter(|percent| !(-1..=100).contains(percent)) {
+            self.reject("Resources.MemorySwappiness", &percent, "expected -1 to 100");
+        }
+        if resources.reservations.pids != 0 {
+            self.warn("Reservations.Pids", "processes can be limited, but not reserved");
+        }
+        if !resources.limits.generic.is_empty() {
+            self.warn("Limits.GenericResources", "generic resources can be reserved, but not limited");
+        }
+        for resource in &resources.reservations.generic {
+            if let Some(discrete) = resource.discrete.as_ref().filter(|one| !is_gpu(&one.kind)) {
+                self.reject(
+                    "Reservations.GenericResources",
+                    discrete,
+                    "nodes offer only GPUs: the kind must contain \"gpu\"",
+                );
+            }
+            match &resource.named {
+                Some(named) if is_gpu(&named.kind) => {
+                    self.warn("NamedResourceSpec.Value", "the engine chooses the GPU")
+                }
+                Some(_) => self.warn("NamedResourceSpec", "nodes offer only GPUs"),
+                None => {}
+            }
+        }
+    }
+
+    fn check_networks(&mut self, task: &TaskTemplate) {
+        for attachment in &task.networks {
+            let is_built_in = is_built_in_network(&attachment.target);
+            if is_built_in && task.networks.len() > 1 && attachment.target != "bridge" {
+                let reason = format!("the network {} cannot be combined with others", attachment.target);
+                self.reject("Networks", &attachment.target, &reason);
+            }
+            if is_built_in && !(attachment.aliases.is_empty() && attachment.driver_opts.is_empty()) {
+                self.warn("Networks[].Aliases or DriverOpts", "they need a cluster network");
+            }
+            for option in attachment.driver_opts.keys().filter(|option| *option != INTERFACE_SYSCTLS) {
+                let reason = format!("the only supported option is {INTERFACE_SYSCTLS}");
+                self.warn(&format!("Networks[].DriverOpts: {option}"), &reason);
+            }
+        }
+    }
+
+    /// Nodes only get the task template, so the older list can do no more than attach cluster networks.
+    fn check_legacy_networks(&mut self, spec: &ServiceSpec) {
+        if spec.legacy_networks.is_empty() || spec.legacy_networks == spec.task.networks {
+            return;
+        }
+        if spec.task.networks.iter().any(|one| !is_built_in_network(&one.target)) {
+            return self.warn("Networks", "TaskTemplate.Networks replaces it");
+        }
+        for attachment in &spec.legacy_networks {
+            if is_built_in_network(&attachment.target) || !attachment.driver_opts.is_empty() {
+                self.reject(
+                    "Networks",
+                    attachment,
+                    "list built-in networks and DriverOpts in TaskTemplate.Networks",
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The values of `{{.Node.Hostname}}` and the other placeholders of Docker Swarm.
+
+use crate::expand::{ExpandError, expand, string_literal};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+#[derive(Default)]
+pub struct TaskValues {
+    pub service_id: String,
+    pub service_name: String,
+    pub node_id: String,
+    pub hostname: String,
+    pub os: String,
+    pub architecture: String,
+    pub task_id: String,
+    pub task_name: String,
+    pub slot: String,
+}
+
+pub struct Placeholders<'l> {
+    values: BTreeMap<&'static str, String>,
+    service_labels: &'l BTreeMap<String, String>,
+}
+
+impl<'l> Placeholders<'l> {
+    pub fn of_task(task: TaskValues, service_labels: &'l BTreeMap<String, String>) -> Self {
+        let values = [
+            (".Service.ID", task.service_id),
+            (".Service.Name", task.service_name),
+            (".Node.ID", task.node_id),
+            (".Node.Hostname", task.hostname),
+            (".Node.Platform.OS", task.os),
+            (".Node.Platform.Architecture", task.architecture),
+            (".Task.ID", task.task_id),
+            (".Task.Name", task.task_name),
+            (".Task.Slot", task.slot),
+        ];
+        Self { values: values.into(), service_labels }
+    }
+
+    /// For checking and comparing specs without a task: labels have their values, and other placeholders become distinct markers.
+    pub fn symbolic(service_labels: &'l BTreeMap<String, String>) -> Self {
+        let mut placeholders = Self::of_task(TaskValues::default(), service_labels);
+        placeholders.values.iter_mut().for_each(|(name, value)| *value = format!("\0{name}\0"));
+        placeholders
+    }
+
+    pub fn expand(&self, text: &str) -> Result<String, ExpandError> {
+        expand(text, &|expression| self.value(expression))
+    }
+
+    pub fn expand_all(&self, texts: &[String]) -> Result<Vec<String>, ExpandError> {
+        texts.iter().map(|text| self.expand(text)).collect()
+    }
+
+    /// `call` evaluates functions such as `secret "NAME"`.
+    pub fn expand_with(
+        &self,
+        text: &str,
+        call: &dyn Fn(&str, &str) -> Option<String>,
+    ) -> Result<String, ExpandError> {
+        let called = |expression: &str| {
+            let (function, argument) = expression.split_once(char::is_whitespace)?;
+            call(function, &string_literal(argument)?)
+        };
+        expand(text, &|expression| self.value(expression).or_else(|| called(expression)))
+    }
+
+    fn value(&self, expression: &str) -> Option<String> {
+        if let Some(value) = self.values.get(expression) {
+            return Some(value.clone());
+        }
+        let label = match expression.strip_prefix("index") {
+            Some(indexed) => string_literal(indexed.trim().strip_prefix(".Service.Labels")?)?,
+            None => expression.strip_prefix(".Service.Labels.")?.into(),
+        };
+        // As in Go's templates, a missing label is empty.
+        Some(self.service_labels.get(&label).cloned().unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_looked_up_by_field_or_by_index() {
+        let labels = BTreeMap::from([("my.team".into(), "db".into()), ("tier".into(), "1".into())]);
+        let text =
+            r#"{{index .Service.Labels "my.team"}}/{{.Service.Labels.tier}}/{{.Service.Labels.other}}"#;
+        assert_eq!(Placeholders::symbolic(&labels).expand(text).unwrap(), "db/1/");
+    }
+}

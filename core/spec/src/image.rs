@@ -1,0 +1,92 @@
+//! Image references: `[REGISTRY/]PATH[:TAG][@DIGEST]`.
+
+use alloc::format;
+use alloc::string::String;
+
+pub fn without_digest(image: &str) -> &str {
+    image.split_once('@').map_or(image, |(name, _)| name)
+}
+
+pub fn digest(image: &str) -> Option<&str> {
+    image.split_once('@').map(|(_, digest)| digest)
+}
+
+pub fn has_tag(image: &str) -> bool {
+    split_tag(image).1.is_some()
+}
+
+/// The name and the tag, which defaults to `latest`, without the digest.
+pub fn with_tag(image: &str) -> String {
+    let (name, tag) = split_tag(image);
+    format!("{name}:{}", tag.unwrap_or("latest"))
+}
+
+/// One spelling for references that mean the same, such as `nginx` and `docker.io/library/nginx:latest`.
+pub fn canonical(image: &str) -> String {
+    let image = image.trim();
+    let on_hub = ["docker.io/", "index.docker.io/"].into_iter().find_map(|hub| image.strip_prefix(hub));
+    let path = on_hub.unwrap_or(image);
+    let short = path.strip_prefix("library/").filter(|name| !name.contains('/')).unwrap_or(path);
+    match digest(short) {
+        Some(digest) => format!("{}@{digest}", with_tag(short)),
+        None => with_tag(short),
+    }
+}
+
+/// True for a well-formed reference, and for an image ID.
+pub fn is_valid(image: &str) -> bool {
+    let (path, tag) = split_tag(image);
+    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let is_lower = |byte: u8| is_word(byte) && !byte.is_ascii_uppercase();
+    let is_registry = |part: &str| part == "localhost" || part.contains(['.', ':']);
+    let (registry, path) = path.split_once('/').filter(|(first, _)| is_registry(first)).unwrap_or(("", path));
+    let is_part =
+        |part: &str| !part.is_empty() && part.bytes().all(is_lower) && !part.starts_with(['.', '-']);
+    registry.bytes().all(|byte| is_word(byte) || b":[]".contains(&byte))
+        && path.split('/').all(is_part)
+        && tag.is_none_or(|tag| !tag.is_empty() && tag.bytes().all(is_word))
+}
+
+fn split_tag(image: &str) -> (&str, Option<&str>) {
+    let name = without_digest(image);
+    // A colon before a slash belongs to the registry's port.
+    match name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
+        Some((name, tag)) => (name, Some(tag)),
+        None => (name, None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn references_are_valid_as_in_docker() {
+        for name in [
+            "busybox",
+            "busybox:lab",
+            "registry.example:5000/team/app",
+            "localhost/app:V2",
+            "nginx:1@sha256:abc",
+            "sha256:0a1b2c",
+            "[::1]:5000/app",
+        ] {
+            assert!(is_valid(name), "{name}");
+        }
+        for name in ["Bad:Image", "registry.example/Team/app", "a b", "app:", "/app", "app/", "-app", ":1"] {
+            assert!(!is_valid(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn spellings_of_one_image_have_one_canonical_form() {
+        for (given, expected) in [
+            ("nginx", "nginx:latest"),
+            ("docker.io/library/nginx:1", "nginx:1"),
+            ("docker.io/team/app@sha256:ab", "team/app:latest@sha256:ab"),
+            ("registry:5000/library/app", "registry:5000/library/app:latest"),
+        ] {
+            assert_eq!(canonical(given), expected);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Docker's `ServiceSpec` as Rust types, with its defaults. Stack files, the CLI, the Docker API socket, managers and nodes all use
+//! these types. The replicated state stores a spec as text, in `swarm_model::ServiceSpec`.
+//!
+//! Durations are in nanoseconds, as in Docker's API.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
+#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
+#![no_std]
+
+extern crate alloc;
+
+mod container;
+mod defaults;
+mod field;
+pub mod image;
+mod mount;
+pub mod object;
+mod older_clients;
+mod privileges;
+mod resources;
+mod service;
+mod task;
+
+pub use container::{
+    ConfigReference, ContainerSpec, Device, DeviceRequest, DnsConfig, FileTarget, Healthcheck, Isolation,
+    SecretReference, Ulimit, capability_name,
+};
+pub use field::{Field, Style, Unparsed};
+pub use mount::{BindOptions, Driver, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
+pub use object::ParseError;
+pub use older_clients::ApiVersion;
+pub use privileges::{
+    AppArmor, AppArmorMode, CredentialSpec, Privileges, Seccomp, SeccompMode, SelinuxContext,
+};
+pub use resources::{ALL_GPUS, Amounts, DiscreteResource, GenericResource, NamedResource, Resources, is_gpu};
+pub use service::{
+    EndpointSpec, Mode, Port, PortProtocol, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig,
+};
+pub use task::{
+    NetworkAttachment, Placement, Platform, Preference, RestartCondition, RestartPolicy, Spread,
+    TaskTemplate, is_built_in_network,
+};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,78 @@
+//! Volumes, bind mounts and tmpfs mounts.
+
+use crate::field::keywords;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+crate::object! {
+    Mount {
+        kind: Option<MountType> = "Type",
+        /// Empty for an anonymous volume and for tmpfs.
+        source: String = "Source",
+        target: String = "Target",
+        read_only: bool = "ReadOnly",
+        consistency: String = "Consistency",
+        bind: BindOptions = "BindOptions",
+        volume: VolumeOptions = "VolumeOptions",
+        image: ImageOptions = "ImageOptions",
+        tmpfs: TmpfsOptions = "TmpfsOptions",
+    }
+
+    BindOptions {
+        propagation: String = "Propagation",
+        non_recursive: bool = "NonRecursive",
+        create_mountpoint: bool = "CreateMountpoint",
+        read_only_non_recursive: bool = "ReadOnlyNonRecursive",
+        read_only_force_recursive: bool = "ReadOnlyForceRecursive",
+    }
+
+    VolumeOptions {
+        no_copy: bool = "NoCopy",
+        labels: BTreeMap<String, String> = "Labels",
+        driver: Driver = "DriverConfig",
+        subpath: String = "Subpath",
+    }
+
+    /// A volume driver or a log driver.
+    Driver {
+        /// Empty for the engine's default.
+        name: String = "Name",
+        options: BTreeMap<String, String> = "Options",
+    }
+
+    ImageOptions {
+        subpath: String = "Subpath",
+    }
+
+    TmpfsOptions {
+        size_bytes: u64 = "SizeBytes",
+        mode: u32 = "Mode",
+        /// Each option is `[FLAG]` or `[KEY, VALUE]`.
+        options: Vec<Vec<String>> = "Options",
+    }
+}
+
+keywords! {
+    MountType {
+        Bind = "bind",
+        Volume = "volume",
+        Tmpfs = "tmpfs",
+        Image = "image",
+        NamedPipe = "npipe",
+        Cluster = "cluster",
+    } expected "bind, volume or tmpfs"
+}
+
+/// With these values of the option `type`, the local driver mounts storage of other machines.
+const NETWORK_FILE_SYSTEMS: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "glusterfs"];
+
+impl Mount {
+    /// True for a named volume whose data is on one node.
+    pub(crate) fn is_local_volume(&self) -> bool {
+        let Driver { name, options, .. } = &self.volume.driver;
+        let is_remote = options.get("type").is_some_and(|kind| NETWORK_FILE_SYSTEMS.contains(&kind.as_str()));
+        let is_named_volume = self.kind == Some(MountType::Volume) && !self.source.is_empty();
+        is_named_volume && matches!(name.as_str(), "" | "local") && !is_remote
+    }
+}

@@ -1,0 +1,101 @@
+//! Protects fields from clients that do not know them. Such a client reads a spec into its own types and sends all of it back, so
+//! even `docker service scale` would remove these fields.
+
+use crate::mount::Mount;
+use crate::object::Extra;
+use crate::task::TaskTemplate;
+use alloc::collections::{BTreeMap, BTreeSet};
+
+/// A version of Docker's API, as in `(1, 44)`.
+pub type ApiVersion = (u32, u32);
+
+/// For the fields that no version of Docker's API has.
+const NEVER: ApiVersion = (u32::MAX, 0);
+
+struct Restorer {
+    client: ApiVersion,
+    restored: BTreeSet<&'static str>,
+}
+
+impl Restorer {
+    /// `since`: the first API version with this field. `sent`: of the object that contains it.
+    fn restore<T>(&mut self, (name, since): (&'static str, ApiVersion), sent: &Extra, new: &mut T, old: &T)
+    where
+        T: Clone + PartialEq,
+    {
+        if self.client < since && !sent.is_shown(name) && new != old {
+            new.clone_from(old);
+            self.restored.insert(name);
+        }
+    }
+
+    fn restore_mount(&mut self, new: &mut Mount, old: &Mount) {
+        let bind = &mut new.bind;
+        let sent = &bind.extra;
+        self.restore(
+            ("CreateMountpoint", (1, 42)),
+            sent,
+            &mut bind.create_mountpoint,
+            &old.bind.create_mountpoint,
+        );
+        let (new_flag, old_flag) = (&mut bind.read_only_non_recursive, &old.bind.read_only_non_recursive);
+        self.restore(("ReadOnlyNonRecursive", (1, 44)), sent, new_flag, old_flag);
+        let (new_flag, old_flag) = (&mut bind.read_only_force_recursive, &old.bind.read_only_force_recursive);
+        self.restore(("ReadOnlyForceRecursive", (1, 44)), sent, new_flag, old_flag);
+        self.restore(("Subpath", (1, 45)), &new.volume.extra, &mut new.volume.subpath, &old.volume.subpath);
+        self.restore(("Options", (1, 46)), &new.tmpfs.extra, &mut new.tmpfs.options, &old.tmpfs.options);
+    }
+}
+
+impl TaskTemplate {
+    /// Copies from `stored` the fields that the client did not send and that its API version does not have. Returns their names.
+    /// A client removes such a field by sending an empty value.
+    pub fn restore_fields_unknown_to(&mut self, client: ApiVersion, stored: &Self) -> BTreeSet<&'static str> {
+        let mut fields = Restorer { client, restored: BTreeSet::new() };
+        let (new, old) = (&mut self.container, &stored.container);
+        fields.restore(("Privileged", NEVER), &new.extra, &mut new.privileged, &old.privileged);
+        fields.restore(("Devices", NEVER), &new.extra, &mut new.devices, &old.devices);
+        fields.restore(("DeviceRequests", NEVER), &new.extra, &mut new.device_requests, &old.device_requests);
+        fields.restore(("OomScoreAdj", (1, 46)), &new.extra, &mut new.oom_score_adj, &old.oom_score_adj);
+
+        let old_mounts: BTreeMap<&str, &Mount> =
+            old.mounts.iter().map(|one| (one.target.as_str(), one)).collect();
+        for mount in &mut new.mounts {
+            let before = old_mounts.get(mount.target.as_str());
+            if let Some(before) = before.filter(|one| (one.kind, &one.source) == (mount.kind, &mount.source))
+            {
+                fields.restore_mount(mount, before);
+            }
+        }
+
+        let (check, old_interval) = (&mut new.healthcheck, &old.healthcheck.start_interval);
+        if *check != Default::default() {
+            fields.restore(("StartInterval", (1, 44)), &check.extra, &mut check.start_interval, old_interval);
+        }
+
+        let (new, old) = (&mut new.privileges, &old.privileges);
+        // A client that sends `NoNewPrivileges` knows all three fields, even if it has negotiated an older version.
+        if !new.extra.is_shown("NoNewPrivileges") {
+            fields.restore(("Seccomp", (1, 44)), &new.extra, &mut new.seccomp, &old.seccomp);
+            fields.restore(("AppArmor", (1, 44)), &new.extra, &mut new.app_armor, &old.app_armor);
+            fields.restore(
+                ("NoNewPrivileges", (1, 44)),
+                &new.extra,
+                &mut new.no_new_privileges,
+                &old.no_new_privileges,
+            );
+        }
+
+        let (new, old) = (&mut self.resources, &stored.resources);
+        if new.limits.memory_bytes > 0 {
+            fields.restore(("SwapBytes", (1, 52)), &new.extra, &mut new.swap_bytes, &old.swap_bytes);
+        }
+        fields.restore(
+            ("MemorySwappiness", (1, 52)),
+            &new.extra,
+            &mut new.memory_swappiness,
+            &old.memory_swappiness,
+        );
+        fields.restored
+    }
+}
