@@ -70,7 +70,8 @@ fn update_loses_no_request() {
         let stopping: Vec<&str> =
             events.lines().filter_map(|event| event.strip_prefix("stopping/")).collect();
         let is_ready_again = |endpoint: &&str| events.contains(&format!("ready/{endpoint}"));
-        ensure!(stopping.len() == 3 && !stopping.iter().any(is_ready_again), "{events}");
+        // Each task has an endpoint on `back` and one on `ingress`.
+        ensure!(stopping.len() == 6 && !stopping.iter().any(is_ready_again), "{events}");
         let status = update_status(h1, "api")?;
         ensure!(status["State"] == "completed" && status["CompletedAt"].is_string(), "{status}");
         Ok(())
