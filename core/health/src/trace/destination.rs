@@ -33,7 +33,7 @@ pub enum Destination {
     /// One of the sandbox's own addresses.
     Itself,
     Endpoint(Box<Pair>),
-    /// The virtual address of an alias, with the endpoints behind it.
+    /// The virtual address of an alias or a retired address of its service, with the endpoints behind it.
     Virtual {
         alias: String,
         behind: Vec<Pair>,
@@ -60,15 +60,21 @@ impl Known<'_> {
                 other: other.clone(),
             };
             let on_it = || self.all().filter(|other| other.network == endpoint.network);
-            if let Some(other) = on_it().find(|other| other.ips().any(|ip| ip == to)) {
-                return Destination::Endpoint(Box::new(pair(other)));
-            }
+            let retired_from = match to {
+                IpAddr::V4(ip) => self.assigned.retired.get(&endpoint.network).and_then(|all| all.get(&ip)),
+                IpAddr::V6(_) => None,
+            };
             let alias_of = |other: &Endpoint| {
-                other.virtuals.iter().find(|one| to == one.ip).map(|one| one.alias.to_string())
+                let found =
+                    other.virtuals.iter().find(|one| to == one.ip || retired_from == Some(&one.alias));
+                found.map(|one| one.alias.to_string())
             };
             if let Some(alias) = on_it().find_map(alias_of) {
                 let behind = on_it().filter(|other| alias_of(other).is_some()).map(pair).collect();
                 return Destination::Virtual { alias, behind };
+            }
+            if let Some(other) = on_it().find(|other| other.ips().any(|ip| ip == to)) {
+                return Destination::Endpoint(Box::new(pair(other)));
             }
             // A macvlan network is also used by machines that have nothing to do with swarmd.
             let is_shared =
@@ -177,6 +183,7 @@ mod tests {
         for one in [endpoint(2, id), endpoint(3, id), behind] {
             assigned.endpoints.insert(one.id, one);
         }
+        assigned.retired.insert(id, [(Ipv4Addr::new(10, 0, 1, 5), "db".parse().unwrap())].into());
         let known = Known { assigned: &assigned, networks: &BTreeMap::new(), endpoints: &BTreeMap::new() };
         let own = [endpoint(2, id).id];
         let to = |number| known.destination(&own, IpAddr::from([10, 0, 1, number]));
@@ -185,6 +192,7 @@ mod tests {
         assert!(
             matches!(to(9), Destination::Virtual { alias, behind } if alias == "db" && behind.len() == 1)
         );
+        assert_eq!(to(5), to(9), "it is retired");
         assert_eq!(to(77), Destination::Nobody { network: "my_net".into() });
         assert_eq!(known.destination(&own, IpAddr::from([192, 0, 2, 1])), Destination::Outside);
         assert_eq!(
