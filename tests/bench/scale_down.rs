@@ -107,7 +107,7 @@ impl Cluster<'_> {
         let created = self.listed_tasks()?;
         ensure!(created >= usize::try_from(tasks)?, "only {created} of {tasks} tasks were created");
         let before = cpu::of(self.manager_pid)?;
-        self.side.cli.docker(&format!("service scale --detach {SERVICE}=1"))?;
+        self.scale_to_one()?;
         let cost = self.wait_until_idle(before)?;
         if cost.is_complete {
             let wanted =
@@ -117,6 +117,14 @@ impl Cluster<'_> {
         self.side.cli.docker(&format!("service rm {SERVICE}"))?;
         self.wait_until_idle(before)?;
         Ok(cost)
+    }
+
+    /// Uses the API, so that the other writes begin right after the change.
+    fn scale_to_one(&self) -> Result<()> {
+        let mut service = ask(&self.side.swarm, "GET", &format!("/services/{SERVICE}"), None)?;
+        *service.pointer_mut("/Spec/Mode/Replicated/Replicas").context("no replicas")? = 1.into();
+        let path = format!("/services/{SERVICE}/update?version={}", service["Version"]["Index"]);
+        ask(&self.side.swarm, "POST", &path, Some(&service["Spec"])).map(drop)
     }
 
     fn listed_tasks(&self) -> Result<usize> {
