@@ -187,7 +187,7 @@ mod tests {
             phase: "paused".into(),
             message: "update paused due to a failure".into(),
             started_ms: 1_000,
-            ended_ms: 0,
+            ..Default::default()
         };
         let shown = |ended_ms| {
             service(&pb::Service { update: Some(pb::ServiceUpdate { ended_ms, ..update.clone() }), ..web() })

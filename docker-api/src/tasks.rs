@@ -8,7 +8,7 @@ use crate::moment;
 use crate::services::{document, published, spec_of};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_proto::v1::{self as pb, PublishMode, TaskState};
+use swarm_proto::v1::{self as pb, PublishMode, RolloutPhase, TaskState};
 
 pub const FILTERS: [&str; 8] =
     ["id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"];
@@ -72,7 +72,7 @@ impl<'a> TaskContext<'a> {
             "UpdatedAt": moment::show(status.since_ms.max(task.created_ms)),
             "Labels": {},
             "ServiceID": task.service,
-            "DesiredState": desired_state(task.wanted, status.state(), is_job),
+            "DesiredState": desired_state(task, status.state(), is_job),
         });
         // `json!` would copy the template once more.
         set(&mut shown, "Spec", template);
@@ -116,8 +116,8 @@ impl<'a> TaskContext<'a> {
 /// Docker's client counts the nodes that have an up-to-date task, and reports success once all of these tasks run. Without the stand-ins,
 /// it would do so after the first node.
 pub fn coming_tasks(service: &pb::Service, tasks: &[pb::Task]) -> Vec<pb::Task> {
-    let phase = service.update.as_ref().map(|update| update.phase.as_str());
-    if !matches!(phase, Some("updating" | "rollback_started")) {
+    let phase = service.update.as_ref().map(pb::ServiceUpdate::rollout_phase);
+    if !matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::RollingBack)) {
         return Vec::new();
     }
     let is_open = |task: &&pb::Task| {
@@ -164,10 +164,11 @@ pub fn read_filters(text: &str) -> Result<Filters, ApiError> {
     }
 }
 
-fn desired_state(wanted: bool, state: TaskState, is_job: bool) -> &'static str {
-    match (wanted, state) {
+fn desired_state(task: &pb::Task, state: TaskState, is_job: bool) -> &'static str {
+    match (task.wanted, state) {
         (_, TaskState::Complete) if is_job => "complete",
         (false, _) | (_, TaskState::Complete | TaskState::Failed | TaskState::Shutdown) => "shutdown",
+        (true, _) if task.is_held => "ready",
         (true, _) if is_job => "complete",
         (true, _) => "running",
     }
@@ -216,6 +217,7 @@ fn status_object(status: &pb::TaskStatus) -> Value {
 fn state(status: &pb::TaskStatus) -> (&'static str, &'static str) {
     match status.state() {
         TaskState::Pending => ("pending", "pending task scheduling"),
+        TaskState::Starting if status.is_prepared && status.container.is_empty() => ("ready", "prepared"),
         TaskState::Starting if !status.container.is_empty() => ("starting", "starting"),
         TaskState::Starting if !status.message.is_empty() => ("preparing", "preparing"),
         TaskState::Starting => ("assigned", "scheduler assigned task to node"),

@@ -114,6 +114,8 @@ pub struct ContainerState {
     pub running: bool,
     pub exit_code: i32,
     pub paused: bool,
+    #[serde(rename = "OOMKilled")]
+    pub oom_killed: bool,
     /// `null` without a health check.
     #[serde(deserialize_with = "null_as_default")]
     pub health: HealthState,

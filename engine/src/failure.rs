@@ -17,11 +17,44 @@ impl DockerError {
     pub fn is_missing_network(&self) -> bool {
         matches!(self, Self::Refused { status: 404, message } if message.contains("network"))
     }
+
+    /// True if a registry has answered a pull, and wants a login, or different credentials.
+    pub fn needs_registry_login(&self) -> bool {
+        let text = self.to_string().to_ascii_lowercase();
+        let words = [
+            "unauthorized",
+            "authentication required",
+            "no basic auth credentials",
+            "denied",
+            "incorrect username",
+        ];
+        words.iter().any(|words| text.contains(words))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rejected_login_is_told_from_a_missing_image() {
+        for (message, expected) in [
+            (
+                "pull access denied for shop/web, repository does not exist or may require 'docker login'",
+                true,
+            ),
+            (
+                "Head \"https://registry.example/v2/web/manifests/1\": unauthorized: authentication required",
+                true,
+            ),
+            ("Get \"https://registry.example/v2/\": no basic auth credentials", true),
+            ("manifest for web:9 not found", false),
+            ("dial tcp 10.0.0.1:5000: connection refused", false),
+        ] {
+            let error = DockerError::Refused { status: 500, message: message.into() };
+            assert_eq!(error.needs_registry_login(), expected, "{message}");
+        }
+    }
 
     #[test]
     fn start_without_swarmd_is_told_from_other_failures() {

@@ -81,7 +81,14 @@ impl TryFrom<v1::GossipKey> for model::GossipKey {
 
 impl From<&model::WorkerSettings> for v1::DriverDefaults {
     fn from(settings: &model::WorkerSettings) -> Self {
-        let model::WorkerSettings { data_path_port, heartbeat_ms, lineage, roots, gossip_keys } = settings;
+        let model::WorkerSettings {
+            data_path_port,
+            heartbeat_ms,
+            lineage,
+            roots,
+            gossip_keys,
+            feature_level,
+        } = settings;
         Self {
             data_path_port: (*data_path_port).into(),
             heartbeat_ms: *heartbeat_ms,
@@ -89,6 +96,7 @@ impl From<&model::WorkerSettings> for v1::DriverDefaults {
             past: past(lineage),
             roots: roots.clone(),
             gossip_keys: gossip_keys.iter().map(Into::into).collect(),
+            feature_level: *feature_level,
         }
     }
 }
@@ -107,6 +115,7 @@ impl TryFrom<v1::DriverDefaults> for model::WorkerSettings {
             // private key.
             roots: model::pem::certificates(&defaults.roots),
             gossip_keys: each("gossip_keys", defaults.gossip_keys)?,
+            feature_level: defaults.feature_level,
         })
     }
 }

@@ -47,6 +47,7 @@ impl From<&model::ClusterSettings> for v1::ClusterSettings {
             task_history: Some(settings.task_history),
             log_entries_kept: settings.log_entries_kept,
             force_rotate: Some(settings.force_rotate),
+            is_scheduling_paused: settings.is_scheduling_paused,
         }
     }
 }
@@ -73,6 +74,7 @@ impl TryFrom<v1::ClusterSettings> for model::ClusterSettings {
             task_history: settings.task_history.unwrap_or(model::ClusterSettings::DEFAULT_TASK_HISTORY),
             log_entries_kept: settings.log_entries_kept,
             force_rotate: settings.force_rotate.unwrap_or_default(),
+            is_scheduling_paused: settings.is_scheduling_paused,
         })
     }
 }

@@ -17,6 +17,7 @@ mod network;
 mod node;
 mod pair;
 mod port;
+mod rollout;
 mod secret;
 mod task;
 pub mod v1;

@@ -96,6 +96,9 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
             ports: status.ports.iter().map(Into::into).collect(),
             failures: status.failures,
             since_ms: status.since_ms,
+            is_prepared: status.is_prepared,
+            attempts: status.attempts,
+            last_attempt: status.last_attempt.as_ref().map(Into::into),
         }
     }
 }
@@ -112,7 +115,43 @@ impl From<v1::TaskStatus> for model::TaskStatus {
             ports: status.ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
             failures: status.failures,
             since_ms: status.since_ms,
+            is_prepared: status.is_prepared,
+            attempts: status.attempts,
+            last_attempt: status.last_attempt.map(Into::into),
         }
+    }
+}
+
+const FAILURES: [(model::FailureReason, v1::FailureReason); 9] = [
+    (model::FailureReason::ExitCode, v1::FailureReason::ExitCode),
+    (model::FailureReason::OutOfMemory, v1::FailureReason::OutOfMemory),
+    (model::FailureReason::Unhealthy, v1::FailureReason::Unhealthy),
+    (model::FailureReason::ImagePull, v1::FailureReason::ImagePull),
+    (model::FailureReason::RegistryLogin, v1::FailureReason::RegistryLogin),
+    (model::FailureReason::StartError, v1::FailureReason::StartError),
+    (model::FailureReason::ContainerRemoved, v1::FailureReason::ContainerRemoved),
+    (model::FailureReason::NetworkLost, v1::FailureReason::NetworkLost),
+    (model::FailureReason::EngineStopped, v1::FailureReason::EngineStopped),
+];
+
+impl From<&model::AttemptEnd> for v1::AttemptEnd {
+    fn from(end: &model::AttemptEnd) -> Self {
+        let failure = FAILURES.iter().find(|(ours, _)| Some(*ours) == end.failure).map(|(_, wire)| *wire);
+        Self {
+            number: end.number,
+            failure: failure.unwrap_or_default().into(),
+            message: end.message.clone(),
+            container: end.container.clone(),
+        }
+    }
+}
+
+impl From<v1::AttemptEnd> for model::AttemptEnd {
+    fn from(end: v1::AttemptEnd) -> Self {
+        let known = FAILURES.iter().find(|(_, wire)| i32::from(*wire) == end.failure).map(|(ours, _)| *ours);
+        // A reason of a later release is still a failure.
+        let failure = known.or((end.failure != 0).then_some(model::FailureReason::StartError));
+        Self { number: end.number, failure, message: end.message, container: end.container }
     }
 }
 
@@ -166,6 +205,8 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             files: task.files.iter().map(Into::into).collect(),
             template: task.template.to_string(),
             registry_login: task.login.as_ref().map(|login| login.0.clone()).unwrap_or_default(),
+            is_held: task.is_held,
+            earlier_attempts: task.earlier_attempts,
         }
     }
 }
@@ -190,6 +231,8 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
             files: each("files", task.files)?,
             template: task.template.into(),
             login: Some(task.registry_login).filter(|login| !login.is_empty()).map(model::RegistryLogin),
+            is_held: task.is_held,
+            earlier_attempts: task.earlier_attempts,
         })
     }
 }

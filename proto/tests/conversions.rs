@@ -73,10 +73,19 @@ prop_compose! {
     }
 }
 prop_compose! {
+    fn attempt_end()(number: u32, message in text(), container in text(), failure in option::of(pick(&[
+        FailureReason::ExitCode, FailureReason::OutOfMemory, FailureReason::Unhealthy, FailureReason::ImagePull,
+        FailureReason::RegistryLogin, FailureReason::StartError, FailureReason::ContainerRemoved, FailureReason::NetworkLost,
+        FailureReason::EngineStopped]))) -> AttemptEnd {
+        AttemptEnd { number, failure, message, container }
+    }
+}
+prop_compose! {
     fn task_status()(state in pick(&[TaskState::Starting, TaskState::Running, TaskState::Complete, TaskState::Failed,
         TaskState::Shutdown]), message in text(), container in text(), output in text(), exit_code: Option<i32>, failures: u32,
-        since_ms: u64, ports in vec(port(), 0..3)) -> TaskStatus {
-        TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms }
+        since_ms: u64, ports in vec(port(), 0..3), progress: (bool, u32), last_attempt in option::of(attempt_end())) -> TaskStatus {
+        let (is_prepared, attempts) = progress;
+        TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt }
     }
 }
 prop_compose! {
@@ -88,14 +97,14 @@ prop_compose! {
 }
 prop_compose! {
     fn task()(ids in (id(), id()), service_name in name(), service_labels in words(), slot: u32,
-        flags: (bool, bool, bool), earlier_failures: u32, status in task_status(), endpoints in vec(id(), 0..3),
+        flags: (bool, bool, bool, bool), earlier: (u32, u32), status in task_status(), endpoints in vec(id(), 0..3),
         host_ports in vec(service_port(), 0..3), files in vec(file_use(), 0..3), template in text(),
         login in "[a-z]{0,3}") -> AssignedTask {
-        let ((id, service), (is_job, wanted, hands_over)) = (ids, flags);
+        let ((id, service), (is_job, wanted, hands_over, is_held), (earlier_failures, earlier_attempts)) = (ids, flags, earlier);
         let login = Some(login).filter(|login| !login.is_empty()).map(RegistryLogin);
         AssignedTask {
             id, service, service_name, service_labels, slot, is_job, wanted, hands_over, earlier_failures, status, endpoints, host_ports,
-            files, template: template.into(), login,
+            files, template: template.into(), login, is_held, earlier_attempts,
         }
     }
 }
@@ -175,13 +184,14 @@ prop_compose! {
 prop_compose! {
     fn settings()(pools in vec((any::<std::net::Ipv4Addr>(), 0u8..=32), 0..3), subnet_prefix: u8,
         v6 in (any::<std::net::Ipv6Addr>(), 0u8..=128), data_path_port: u16, times: [u64; 5], max_snapshots: u32,
-        autolock: bool, task_history: i64, log_entries_kept: Option<u64>, force_rotate: u64) -> ClusterSettings {
+        flags: (bool, bool), task_history: i64, log_entries_kept: Option<u64>, force_rotate: u64) -> ClusterSettings {
+        let (autolock, is_scheduling_paused) = flags;
         let [cert_expiry_ms, heartbeat_ms, snapshot_interval, cert_grace_ms, key_rotation_ms] = times;
         ClusterSettings {
             default_addr_pools: pools.into_iter().map(|(ip, n)| ipnet::Ipv4Net::new(ip, n).unwrap()).collect(),
             ipv6_pool: ipnet::Ipv6Net::new(v6.0, v6.1).unwrap(),
             subnet_prefix, data_path_port, cert_expiry_ms, heartbeat_ms, snapshot_interval, max_snapshots, autolock,
-            cert_grace_ms, key_rotation_ms, task_history, log_entries_kept, force_rotate,
+            cert_grace_ms, key_rotation_ms, task_history, log_entries_kept, force_rotate, is_scheduling_paused,
         }
     }
 }
@@ -208,8 +218,9 @@ fn roots() -> impl Strategy<Value = String> {
 fn worker_settings() -> impl Strategy<Value = WorkerSettings> {
     let past = proptest::collection::vec(any::<u64>(), 0..3);
     let keys = vec(any::<(u64, [u8; 32])>(), 0..3);
-    (any::<(u16, u64, u64)>(), past, roots(), keys).prop_map(
-        |((data_path_port, heartbeat_ms, epoch), past, roots, keys)| WorkerSettings {
+    (any::<(u16, u64, u64, u32)>(), past, roots(), keys).prop_map(
+        |((data_path_port, heartbeat_ms, epoch, feature_level), past, roots, keys)| WorkerSettings {
+            feature_level,
             data_path_port,
             heartbeat_ms,
             lineage: swarm_proto::lineage(epoch, &past),

@@ -13,7 +13,7 @@ use swarm_model::{
     MemberState, PlacementRules, Platform, Resources, Role, Service, ServiceId, ServiceMode, ServiceSpec,
     UpdateRules,
 };
-use swarm_planner::{Plan, plan};
+use swarm_planner::{Now, Plan, Timers, plan};
 use swarm_state::{
     AdmitNode, Command, CreateCluster, CreateService, Entry, NoteEngine, RegisterNode, Reply, State,
 };
@@ -43,20 +43,16 @@ pub fn rows(_: &Rig) -> Result<Vec<Row>> {
     for _ in 0..ROUNDS {
         let service = cluster.service(SERVICES)?;
         let begun = Instant::now();
-        let step = plan(&cluster.state, service, cluster.now_ms(), &mut random::bytes);
+        let step = cluster.plan(service);
         next.push_time(begun.elapsed());
-        ensure!(!step.place.is_empty(), "the new service gets no tasks");
+        ensure!(!step.commands.is_empty(), "the new service gets no tasks");
     }
     while cluster.advance(SERVICES)? {}
     for _ in 0..ROUNDS {
         let begun = Instant::now();
-        let steps: Vec<Plan> = cluster
-            .state
-            .services()
-            .map(|service| plan(&cluster.state, service, cluster.now_ms(), &mut random::bytes))
-            .collect();
+        let steps: Vec<Plan> = cluster.state.services().map(|service| cluster.plan(service)).collect();
         all.push_time(begun.elapsed());
-        ensure!(steps.iter().all(Plan::is_empty), "something is left to do");
+        ensure!(steps.iter().all(|step| step.commands.is_empty()), "something is left to do");
     }
     Ok(vec![
         Row::time("planning the next tasks of a service among 1,000 nodes and 20,000 tasks", &next, GOAL_MS),
@@ -176,14 +172,16 @@ impl Cluster {
         self.state.service(&id).context("the service exists")
     }
 
+    fn plan(&self, service: &Service) -> Plan {
+        let now = Now { wall_ms: self.now_ms(), steady_ms: self.index };
+        plan(&self.state, service, now, &mut Timers::default(), &mut random::bytes)
+    }
+
     /// Carries out the next step. False if there was none.
     fn advance(&mut self, number: u32) -> Result<bool> {
-        let Plan { stop, place, .. } =
-            plan(&self.state, self.service(number)?, self.now_ms(), &mut random::bytes);
-        ensure!(stop.is_empty(), "a task stops");
-        if place.is_empty() {
-            return Ok(false);
-        }
-        self.apply(Command::PlaceTasks(place)).map(|_| true)
+        let commands = self.plan(self.service(number)?).commands;
+        let has_acted = !commands.is_empty();
+        commands.into_iter().try_for_each(|command| self.apply(command).map(drop))?;
+        Ok(has_acted)
     }
 }

@@ -65,6 +65,7 @@ impl Ledger {
                 | Event::RetirementChanged { .. }
                 | Event::ServiceChanged(_)
                 | Event::TaskChanged { .. }
+                | Event::VolumesChanged
                 | Event::FileChanged(_) => {}
             }
         }

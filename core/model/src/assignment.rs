@@ -62,6 +62,9 @@ pub struct WorkerSettings {
     /// The keys that encrypt gossip, newest first. Empty if the manager is too old to send it.
     #[serde(default)]
     pub gossip_keys: Vec<GossipKey>,
+    /// The cluster's feature level. 0 below `SLOTS_LEVEL`.
+    #[serde(default)]
+    pub feature_level: u32,
 }
 
 /// The address of a manager.

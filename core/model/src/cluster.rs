@@ -88,6 +88,9 @@ pub struct ClusterSettings {
     /// Docker's counter of requests for a new root CA. A client that raises it asks for another one.
     #[serde(default)]
     pub force_rotate: u64,
+    /// While this is set, no task is placed, started or replaced. A restore sets it. Since `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_scheduling_paused: bool,
 }
 
 fn default_grace_ms() -> u64 {
@@ -135,6 +138,7 @@ impl ClusterSettings {
             task_history: Self::DEFAULT_TASK_HISTORY,
             log_entries_kept: None,
             force_rotate: 0,
+            is_scheduling_paused: false,
         }
     }
 

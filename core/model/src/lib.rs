@@ -45,11 +45,13 @@ mod secrets;
 mod service;
 mod settings_change;
 mod silence;
+mod slot;
 mod subnet;
 mod task;
 pub mod text;
 mod time;
 pub mod typed;
+mod volume;
 mod wipe;
 
 pub use access::{IssuedToken, MAX_USER_NAME_BYTES, TokenFault, TokenUse, User, UserRole, is_user_name};
@@ -100,11 +102,15 @@ pub use routes::{HostRoutes, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};
 pub use secrets::{Generation, GossipKey, MAX_GENERATIONS, SecretBytes, SecretRing};
 pub use service::{
-    Discovery, EarlierVersion, FailureAction, RegistryLogin, Service, ServiceMode, ServiceNetwork,
-    ServicePort, ServiceSpec, ServiceUpdate, UpdateOrder, UpdatePhase, UpdateRules,
+    Discovery, EarlierVersion, FailureAction, RegistryLogin, RolloutCause, Service, ServiceMode,
+    ServiceNetwork, ServicePort, ServiceSpec, ServiceUpdate, UpdateOrder, UpdatePhase, UpdateRules,
 };
 pub use settings_change::SettingsChange;
 pub use silence::Silence;
+pub use slot::{RolloutFailure, Slot, SlotId, SlotResult, SlotRuns};
 pub use subnet::{bounds, default_gateway, first_free, is_reserved};
-pub use task::{AssignedTask, NO_IMAGE, Task, TaskState, TaskStatus};
+pub use task::{
+    AssignedTask, AttemptEnd, FailedAttempt, FailureReason, NO_IMAGE, Task, TaskState, TaskStatus,
+};
 pub use time::rfc3339;
+pub use volume::{Volume, volume_name};

@@ -118,6 +118,11 @@ impl fmt::Display for NodeProperty {
 }
 
 impl NodeProperty {
+    /// True if only a node with an engine has it.
+    pub fn is_of_engine(&self) -> bool {
+        matches!(self, Self::Os | Self::Architecture | Self::EngineLabel(_))
+    }
+
     /// Its value on a node. A missing label is the empty text.
     pub fn of<'n>(&self, node: &'n Node) -> Cow<'n, str> {
         let engine = node.engine.as_ref();

@@ -6,11 +6,10 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, FileUse, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources, Revision,
-    ServiceId, UnknownValue,
+    DnsName, FileUse, HostPort, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources,
+    Revision, ServiceId, UnknownValue, volume_name,
 };
 use alloc::collections::BTreeMap;
-use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -183,9 +182,26 @@ impl UpdatePhase {
         matches!(self, Self::Updating | Self::RollingBack)
     }
 
+    pub fn is_paused(self) -> bool {
+        matches!(self, Self::Paused | Self::RollbackPaused)
+    }
+
     pub fn is_rollback(self) -> bool {
         matches!(self, Self::RollingBack | Self::RollbackPaused | Self::RolledBack)
     }
+}
+
+/// Why a rollout is in its phase.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RolloutCause {
+    /// An operator asked for the update or rollback, and nothing has failed.
+    Requested,
+    /// Tasks of the new version have failed.
+    TaskFailed,
+    /// No node can run a task of the new version.
+    NoSuitableNode,
+    /// Tasks of the new version have not come up in time.
+    NoProgress,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -197,6 +213,9 @@ pub struct ServiceUpdate {
     /// `None` while it is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_ms: Option<u64>,
+    /// Since `SLOTS_LEVEL`. Use [`Service::rollout_cause`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<RolloutCause>,
 }
 
 /// A version of a service that is not the current one.
@@ -221,9 +240,10 @@ impl fmt::Debug for RegistryLogin {
 pub struct Service {
     pub id: ServiceId,
     pub spec: Arc<ServiceSpec>,
-    /// The revision at which the tasks' part of the spec changed last. Tasks of an earlier version are replaced.
+    /// The revision at which the container or the placement changed last. Tasks of an earlier version are replaced, unless their
+    /// container is the same and their node still fits.
     pub version: Revision,
-    /// The specs of earlier versions, while tasks of these versions exist.
+    /// The specs of earlier versions, while tasks or slots of these versions exist.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier: BTreeMap<Revision, Arc<ServiceSpec>>,
     /// The target of a rollback: the last good version before this one, if there was a good one.
@@ -242,9 +262,54 @@ pub struct Service {
     pub updated_ms: u64,
     /// The revision of the last change.
     pub revision: Revision,
+    /// The spec before the last change, whether it ran well or not. Since `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_changed: Option<EarlierVersion>,
+    /// For each version that has the container of an earlier one, the first version with that container. Since `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub containers: BTreeMap<Revision, Revision>,
 }
 
 impl Service {
+    /// Identifies the container of a version: versions with the same result differ only in their placement.
+    pub fn container_of(&self, version: Revision) -> Revision {
+        self.containers.get(&version).copied().unwrap_or(version)
+    }
+
+    /// The container of the current version.
+    pub fn container(&self) -> Revision {
+        self.container_of(self.version)
+    }
+
+    /// The current version, then the earlier ones that tasks or slots have, newest first.
+    pub fn versions(&self) -> impl Iterator<Item = (Revision, &Arc<ServiceSpec>)> {
+        let earlier = self.earlier.iter().rev().map(|(version, spec)| (*version, spec));
+        core::iter::once((self.version, &self.spec)).chain(earlier)
+    }
+
+    /// The local volumes that a task of this version has in a slot, by [`volume_name`].
+    pub fn volumes_of(&self, version: Revision, slot: u32) -> Vec<String> {
+        let sources = self.spec_of(version).into_iter().flat_map(|spec| &spec.local_volumes);
+        let mut names: Vec<String> =
+            sources.filter_map(|source| volume_name(source, &self.spec.name, self.id, slot)).collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// Why the last rollout is in its phase. Below `SLOTS_LEVEL` the cause is not stored, and every failure counts as that of a task.
+    pub fn rollout_cause(&self) -> Option<RolloutCause> {
+        let update = self.update.as_ref()?;
+        // Only a requested rollback leaves a version to return to.
+        let has_failed = update.phase.is_paused() || (update.phase.is_rollback() && self.previous.is_none());
+        update.cause.or(Some(if has_failed { RolloutCause::TaskFailed } else { RolloutCause::Requested }))
+    }
+
+    /// True if the last rollout has stopped, so that slots keep the version that they have.
+    pub fn is_paused(&self) -> bool {
+        self.update.as_ref().is_some_and(|update| update.phase.is_paused())
+    }
+
     /// The spec that tasks of a version were made from.
     pub fn spec_of(&self, version: Revision) -> Option<&Arc<ServiceSpec>> {
         if version == self.version { Some(&self.spec) } else { self.earlier.get(&version) }
@@ -265,23 +330,33 @@ impl Service {
 }
 
 impl ServiceSpec {
-    /// True if tasks of `self` have to be replaced to become tasks of `other`.
+    /// True if the stored texts or the endpoints of the tasks differ. Below `SLOTS_LEVEL`, tasks are replaced then.
     pub fn needs_new_tasks(&self, other: &Self) -> bool {
         (&self.template, &self.networks, &self.ports, self.discovery, &self.files)
             != (&other.template, &other.networks, &other.ports, other.discovery, &other.files)
     }
 
-    /// Names a port or volume that only one task at a time can use, as in `port 80/tcp of the host`. With such a resource, the
-    /// old task stops before the new one starts.
-    pub fn exclusive_resource(&self) -> Option<String> {
-        if let Some((port, protocol)) =
-            self.host_ports().find_map(|port| Some((port.published?, port.protocol)))
-        {
-            return Some(format!("port {port}/{protocol} of the host"));
+    /// True if the tasks of both have the same networks, ports, secrets and configs, in whatever order.
+    pub fn has_same_attachments(&self, other: &Self) -> bool {
+        fn is_same_set<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+            one == other
+                || (one.iter().all(|item| other.contains(item))
+                    && other.iter().all(|item| one.contains(item)))
         }
-        let is_single = self.mode == ServiceMode::Replicated { replicas: 1 } || self.mode.is_global();
-        let volume = self.local_volumes.first().filter(|_| is_single);
-        volume.map(|volume| format!("the volume {volume}"))
+        self.discovery == other.discovery
+            && is_same_set(&self.networks, &other.networks)
+            && is_same_set(&self.ports, &other.ports)
+            && is_same_set(&self.files, &other.files)
+    }
+
+    /// True if the same nodes can run the tasks of both.
+    pub fn has_same_placement(&self, other: &Self) -> bool {
+        (&self.placement, self.reserved) == (&other.placement, other.reserved)
+    }
+
+    /// The ports of the host that only one task at a time can have.
+    pub fn fixed_host_ports(&self) -> impl Iterator<Item = HostPort> {
+        self.host_ports().filter_map(|port| Some(HostPort { protocol: port.protocol, port: port.published? }))
     }
 
     /// The ports that each node opens only for its own tasks.

@@ -22,6 +22,9 @@ pub struct SettingsChange {
     pub task_history: Option<i64>,
     #[serde(default)]
     pub log_entries_kept: Option<u64>,
+    /// Since `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_scheduling_paused: Option<bool>,
 }
 
 impl SettingsChange {
@@ -40,6 +43,7 @@ impl SettingsChange {
             heartbeat_ms: self.heartbeat_ms.unwrap_or(settings.heartbeat_ms),
             task_history: self.task_history.unwrap_or(settings.task_history),
             log_entries_kept: self.log_entries_kept.or(settings.log_entries_kept),
+            is_scheduling_paused: self.is_scheduling_paused.unwrap_or(settings.is_scheduling_paused),
             ..settings.clone()
         }
     }

@@ -1,13 +1,14 @@
 //! Tasks: each is one placement of a service's container on a node. The node restarts the container without asking a manager. A task that
-//! moves to another node, or gets another spec, becomes another task.
+//! moves to another node, or needs another container, is replaced by another task.
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, EndpointId, FileUse, NodeId, PublishedPort, RegistryLogin, Revision, ServiceId, ServicePort,
-    TaskId, UnknownValue,
+    DnsName, EndpointId, FileUse, HostPort, NodeId, PublishedPort, RegistryLogin, Revision, SLOTS_LEVEL,
+    ServiceId, ServicePort, SlotId, TaskId, UnknownValue, is_control_character,
 };
 use alloc::collections::BTreeMap;
-use alloc::string::String;
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
@@ -25,8 +26,8 @@ pub struct Task {
     /// From 1; 0 if the service has one task for each node.
     pub slot: u32,
     pub node: NodeId,
-    /// One for each network, in the order of the spec, then one on `ingress` if ports are published there. Released when the task has
-    /// ended.
+    /// One for each network, in the order of the spec, then one on `ingress` if ports are published there. Created when the task may
+    /// start, and released when it has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<EndpointId>,
     /// False once the task has to stop.
@@ -47,9 +48,42 @@ pub struct Task {
     pub created_ms: u64,
     /// The revision of the last change.
     pub revision: Revision,
+    /// True while its node may only pull the image, because another task has to exit first. This field and those below exist since
+    /// `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_held: bool,
+    /// The attempts of earlier tasks in its slot that count against the limit of the restart policy.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub earlier_attempts: u32,
+    /// Its local volumes, by [`crate::volume_name`]. Kept here because the task uses them until it exits, even if its service is removed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
+    /// The fixed ports that it opens on its host. Kept here for the same reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub host_ports: Vec<HostPort>,
+    /// The last attempts that failed and were followed by a restart, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_attempts: Vec<FailedAttempt>,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl Task {
+    pub fn slot_id(&self) -> SlotId {
+        SlotId::new(self.slot, self.node)
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.status.state == TaskState::Running
+    }
+
+    /// True if it has been told to stop, and its node has not reported yet that it has.
+    pub fn is_stopping(&self) -> bool {
+        !self.wanted && !self.status.state.is_final()
+    }
+
     /// True if it has not ended and has not been told to stop.
     pub fn is_live(&self) -> bool {
         self.wanted && !self.status.state.is_final()
@@ -66,7 +100,7 @@ impl Task {
 pub const NO_IMAGE: &str = "No such image";
 
 /// The status of a task, as reported by its node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {
     pub state: TaskState,
     /// Why it is in this state, as a text for operators. May be empty.
@@ -89,18 +123,129 @@ pub struct TaskStatus {
     pub failures: u32,
     /// By the manager's clock.
     pub since_ms: u64,
+    /// True once the node has the image of a held task. This field and those below exist since `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_prepared: bool,
+    /// The attempts that count against the limit of the restart policy, including those of earlier tasks in the slot.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub attempts: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_attempt: Option<AttemptEnd>,
 }
 
+/// The longest text that a node can record with a task.
+const MAX_TEXT_BYTES: usize = 1000;
+
 impl TaskStatus {
-    /// True if its node could not get the image.
-    pub fn lacks_image(&self) -> bool {
-        self.message.starts_with(NO_IMAGE)
+    /// Why the last attempt failed. `None` if it did not, or if the node's release does not say.
+    pub fn failure(&self) -> Option<FailureReason> {
+        self.last_attempt.as_ref()?.failure
+    }
+
+    /// True if this status reports a failure that `before` does not.
+    pub fn has_new_failure(&self, before: &Self) -> bool {
+        let number = |status: &Self| status.last_attempt.as_ref().map_or(0, |attempt| attempt.number);
+        self.failures > before.failures || (self.failure().is_some() && number(self) > number(before))
+    }
+
+    /// For operators: why the last attempt ended, with the last log lines.
+    pub fn describe_failure(&self) -> String {
+        let of_attempt = self.last_attempt.as_ref().map(|attempt| attempt.message.as_str());
+        let error = match of_attempt.unwrap_or(&self.message) {
+            "" => format!("exit code {}", self.exit_code.unwrap_or_default()),
+            message => message.to_string(),
+        };
+        if self.output.is_empty() { error } else { format!("{error}; its output: {}", self.output) }
+    }
+
+    /// The status as a cluster of this feature level records it: texts are one short line, and later fields are unset. Nodes and
+    /// managers both compare this form with the record.
+    pub fn as_recorded(self, level: u32) -> Self {
+        let status = Self {
+            message: one_line(&self.message),
+            container: one_line(&self.container),
+            last_attempt: self.last_attempt.map(|attempt| AttemptEnd {
+                message: one_line(&attempt.message),
+                container: one_line(&attempt.container),
+                ..attempt
+            }),
+            ..self
+        };
+        if level >= SLOTS_LEVEL {
+            status
+        } else {
+            Self { is_prepared: false, attempts: 0, last_attempt: None, ..status }
+        }
+    }
+}
+
+fn one_line(text: &str) -> String {
+    let mut line = String::new();
+    for c in text.chars().map(|c| if is_control_character(c) { ' ' } else { c }) {
+        if line.len() + c.len_utf8() > MAX_TEXT_BYTES {
+            break;
+        }
+        line.push(c);
+    }
+    line.trim().to_string()
+}
+
+/// How an attempt to run a task's container ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptEnd {
+    /// Counts the task's attempts, from 1.
+    pub number: u32,
+    /// `None` if the container exited with 0.
+    pub failure: Option<FailureReason>,
+    /// For operators.
+    pub message: String,
+    /// Empty if there was none.
+    pub container: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedAttempt {
+    pub end: AttemptEnd,
+    /// `None` if no container ran.
+    pub exit_code: Option<i32>,
+    pub ended_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureReason {
+    /// The container exited with a code other than 0.
+    ExitCode,
+    OutOfMemory,
+    Unhealthy,
+    /// The image could not be pulled.
+    ImagePull,
+    /// The registry wants a login, or another one.
+    RegistryLogin,
+    /// The engine could not create or start the container.
+    StartError,
+    ContainerRemoved,
+    /// The container was disconnected from a network of its service.
+    NetworkLost,
+    /// The container was stopped together with the engine.
+    EngineStopped,
+}
+
+impl FailureReason {
+    pub fn is_missing_image(self) -> bool {
+        matches!(self, Self::ImagePull | Self::RegistryLogin)
+    }
+
+    /// True if the attempt has an exit code.
+    pub fn is_exit(self) -> bool {
+        !self.is_missing_image() && !matches!(self, Self::StartError | Self::ContainerRemoved)
     }
 }
 
 text_enum! {
+    #[derive(Default)]
     TaskState {
         /// Its node prepares it, or waits before it starts the container again.
+        #[default]
         Starting = "starting",
         /// Its container runs, and is healthy if it has a health check.
         Running = "running",
@@ -146,4 +291,32 @@ pub struct AssignedTask {
     /// Docker's `TaskTemplate`, as JSON. Empty once the service has been removed: the task only has to stop then.
     pub template: Arc<str>,
     pub login: Option<RegistryLogin>,
+    /// The node starts no container. Set for a held task (see [`Task`]), and for all tasks while scheduling is paused.
+    #[serde(default)]
+    pub is_held: bool,
+    /// As in [`Task`].
+    #[serde(default)]
+    pub earlier_attempts: u32,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recorded_message_is_one_short_line() {
+        assert_eq!(one_line("pull failed:\n no such image\u{1b}[0m\n"), "pull failed:  no such image [0m");
+        assert_eq!(one_line(&"é".repeat(800)).len(), MAX_TEXT_BYTES);
+    }
+
+    #[test]
+    fn failure_after_a_long_run_is_new_although_the_count_stays() {
+        let failed = |number| {
+            let (failure, message, container) = (Some(FailureReason::ExitCode), String::new(), String::new());
+            let last_attempt = Some(AttemptEnd { number, failure, message, container });
+            TaskStatus { failures: 1, last_attempt, ..TaskStatus::default() }
+        };
+        assert!(failed(2).has_new_failure(&failed(1)));
+        assert!(!failed(2).has_new_failure(&failed(2)));
+    }
 }

@@ -1,10 +1,10 @@
-//! The reasons why a node cannot run a task, and the message that sums them up for many nodes.
+//! The reasons why a task cannot be placed, and their messages.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{Availability, HostPort, Node, NodeState, ServiceSpec};
+use swarm_model::{Availability, Constraint, DnsName, HostPort, Node, NodeState, ServiceSpec};
 
 /// How many nodes a sentence names for each reason.
 const MAX_NAMED: usize = 3;
@@ -23,9 +23,96 @@ pub enum Obstacle {
     Port(HostPort),
     /// The node already has the maximum number of the service's tasks.
     Full(u32),
+    /// The node has the maximum number of endpoints on this network.
+    Endpoints(DnsName),
+}
+
+/// What a missing task waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WaitCause {
+    NoSuitableNode,
+    /// The node that holds its local volume cannot run it, or is gone.
+    Volume,
+    /// A network has no free address.
+    NetworkFull,
+    /// The cluster has the maximum number of tasks, endpoints, slots or volumes.
+    Limit,
+    SchedulingPaused,
+    /// Another task has to exit first. That is part of a normal replacement.
+    Predecessor,
+}
+
+/// Whether waiting can help a task that cannot be placed. The most hopeful one of all nodes counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Prospect {
+    /// A node has only been out of contact for a moment.
+    Soon,
+    /// A node that matches the placement rules is paused, drained or lost.
+    NodeUnavailable,
+    NoRoom,
+    /// No node matches the placement rules.
+    NoMatch,
+}
+
+/// Why a task cannot be placed or started.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Blocked {
+    pub cause: WaitCause,
+    pub prospect: Prospect,
+    /// One sentence for operators.
+    pub reason: String,
+}
+
+impl Blocked {
+    pub fn new(cause: WaitCause, prospect: Prospect, reason: impl Into<String>) -> Self {
+        Self { cause, prospect, reason: reason.into() }
+    }
+
+    /// As in `no suitable node (h1 is drained; h2, h3 have 2 tasks of the service already)`. Scripts look for the first words.
+    pub fn by_nodes(obstacles: &[(&str, Obstacle)]) -> Self {
+        let prospect = obstacles.iter().map(|(_, obstacle)| obstacle.prospect()).min();
+        Self::new(
+            WaitCause::NoSuitableNode,
+            prospect.unwrap_or(Prospect::NoMatch),
+            no_node_message(obstacles),
+        )
+    }
+
+    /// The node with the task's volume cannot run it.
+    pub fn by_volume(volume: &str, host: &str, obstacle: &Obstacle) -> Self {
+        let (singular, _) = obstacle.phrases();
+        let help = match obstacle.prospect() {
+            Prospect::NoMatch => {
+                "; the service label swarm.leave-volumes=true lets it start elsewhere, without the data"
+            }
+            Prospect::Soon | Prospect::NodeUnavailable | Prospect::NoRoom => "",
+        };
+        let reason = format!("no suitable node (its volume {volume} is on {host}, which {singular}){help}");
+        Self::new(WaitCause::Volume, obstacle.prospect(), reason)
+    }
+
+    /// The node with the task's volume has left the cluster, or was removed.
+    pub fn by_lost_volume(volume: &str, host: &str) -> Self {
+        let reason = format!(
+            "no suitable node (its volume {volume} is on {host}, which is no longer a member); if that host has rejoined, run \
+             `swarmctl volume adopt {host}`; to start without the data, run `swarmctl volume forget {volume}`"
+        );
+        Self::new(WaitCause::Volume, Prospect::NodeUnavailable, reason)
+    }
 }
 
 impl Obstacle {
+    fn prospect(&self) -> Prospect {
+        match self {
+            Self::State(NodeState::Unknown) | Self::EngineAway => Prospect::Soon,
+            Self::State(_) | Self::Availability(_) | Self::NoEngine => Prospect::NodeUnavailable,
+            Self::Cpus | Self::Memory | Self::Port(_) | Self::Full(_) | Self::Endpoints(_) => {
+                Prospect::NoRoom
+            }
+            Self::HostRights | Self::Constraint(_) | Self::Platform => Prospect::NoMatch,
+        }
+    }
+
     /// The reason as a phrase in the singular and in the plural.
     fn phrases(&self) -> (String, String) {
         let is = |text: &str| (format!("is {text}"), format!("are {text}"));
@@ -42,24 +129,18 @@ impl Obstacle {
             ),
             Self::Constraint(text) => (format!("does not fulfil {text}"), format!("do not fulfil {text}")),
             Self::Platform => has("another platform than the image"),
-            Self::Cpus => has("too few free processors"),
+            Self::Cpus => has("too few free CPUs"),
             Self::Memory => has("too little free memory"),
             Self::Port(port) => has(&format!("port {port} in use")),
             Self::Full(1) => has("one task of the service already"),
             Self::Full(tasks) => has(&format!("{tasks} tasks of the service already")),
+            Self::Endpoints(network) => has(&format!("the maximum number of endpoints on network {network}")),
         }
     }
 }
 
-/// The message for a task that can only run on the node that has its volume.
-pub fn volume_message(host: &str, volume: &str, obstacle: &Obstacle) -> String {
-    let (singular, _) = obstacle.phrases();
-    format!("no suitable node (its volume {volume} is on {host}, which {singular})")
-}
-
-/// As in `no suitable node (h1 is drained; h2, h3 have 2 tasks of the service already)`. Scripts look for the first words.
-pub fn no_node_message<'a>(obstacles: impl Iterator<Item = (&'a str, Obstacle)>) -> String {
-    let mut nodes: BTreeMap<Obstacle, Vec<&str>> = BTreeMap::new();
+fn no_node_message(obstacles: &[(&str, Obstacle)]) -> String {
+    let mut nodes: BTreeMap<&Obstacle, Vec<&str>> = BTreeMap::new();
     for (node, obstacle) in obstacles {
         nodes.entry(obstacle).or_default().push(node);
     }
@@ -67,7 +148,7 @@ pub fn no_node_message<'a>(obstacles: impl Iterator<Item = (&'a str, Obstacle)>)
         return "no suitable node (there is none)".to_string();
     }
     nodes.values_mut().for_each(|names| names.sort_unstable());
-    let reason = |(obstacle, nodes): (&Obstacle, &Vec<&str>)| {
+    let reason = |(obstacle, nodes): (&&Obstacle, &Vec<&str>)| {
         let (one, several) = obstacle.phrases();
         let named: Vec<&str> = nodes.iter().take(MAX_NAMED).copied().collect();
         let named = named.join(", ");
@@ -81,20 +162,33 @@ pub fn no_node_message<'a>(obstacles: impl Iterator<Item = (&'a str, Obstacle)>)
     format!("no suitable node ({})", reasons.join("; "))
 }
 
-/// Why a task that runs on this node has to leave it; `None` if it can stay.
-pub fn cannot_stay(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
-    if node.availability == Availability::Drain {
-        return Some(Obstacle::Availability(node.availability));
+/// The placement rule that a node breaks; `None` if it matches them all.
+pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
+    // Without an engine, its labels and platform are unknown. Such a node counts as lost, and may match again when it returns.
+    let is_known = |constraint: &&Constraint| node.engine.is_some() || !constraint.property.is_of_engine();
+    if let Some(broken) =
+        spec.placement.constraints.iter().filter(is_known).find(|constraint| !constraint.allows(node))
+    {
+        return Some(Obstacle::Constraint(broken.to_string()));
     }
-    // A node without an engine counts as lost. Its tasks may stay until it is known what the next engine can run.
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {
         return Some(Obstacle::HostRights);
     }
-    if let Some(broken) = spec.placement.constraints.iter().find(|constraint| !constraint.allows(node)) {
-        return Some(Obstacle::Constraint(broken.to_string()));
-    }
     let platforms = &spec.placement.platforms;
     let runs = platforms.is_empty() || platforms.iter().any(|platform| platform.runs_on(&engine.platform));
     (!runs).then_some(Obstacle::Platform)
+}
+
+/// Why a node takes no new tasks now; `None` if it does.
+pub fn unavailability(node: &Node) -> Option<Obstacle> {
+    match &node.engine {
+        _ if node.is_drained() => Some(Obstacle::Availability(node.availability)),
+        None => Some(Obstacle::NoEngine),
+        Some(_) if node.availability != Availability::Active => {
+            Some(Obstacle::Availability(node.availability))
+        }
+        Some(_) if node.status.state != NodeState::Ready => Some(Obstacle::State(node.status.state)),
+        Some(engine) => engine.is_away.then_some(Obstacle::EngineAway),
+    }
 }

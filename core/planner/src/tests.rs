@@ -1,16 +1,20 @@
-//! Simulates clusters in which services, nodes and tasks change at random. After each change the leader plans and the nodes do what they are
-//! told, until nothing is left to do.
+//! Scenarios for the scheduler. After each change the leader plans and the nodes do what they are told, until nothing is left to do.
+//! `tests/scheduler` checks the same rules under random faults, with the nodes' real logic.
 
+mod drains;
 mod lost;
+mod slots;
 mod updates;
+mod upgrade;
+mod volumes;
 
 use super::*;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
+use alloc::vec::Vec;
 use alloc::{format, vec};
 use core::net::IpAddr;
-use proptest::prelude::*;
 use swarm_model::*;
 use swarm_state::*;
 
@@ -29,13 +33,27 @@ struct Cluster {
     due_ms: Option<u64>,
     /// Tasks with this template end soon after they have started, six times.
     broken: &'static str,
+    /// The image of tasks with this template cannot be pulled.
+    missing: &'static str,
+    timers: BTreeMap<ServiceId, Timers>,
 }
 
 impl Cluster {
     /// Has the ready nodes `h0` (manager) to `h4`.
     fn new() -> Self {
-        let mut cluster =
-            Self { state: State::default(), drawn: 1, now_ms: 1_000_000, due_ms: None, broken: "none" };
+        Self::at_level(FEATURE_LEVEL)
+    }
+
+    fn at_level(feature_level: u32) -> Self {
+        let mut cluster = Self {
+            state: State::default(),
+            drawn: 1,
+            now_ms: 1_000_000,
+            due_ms: None,
+            broken: "none",
+            missing: "none",
+            timers: BTreeMap::new(),
+        };
         let settings = ClusterSettings::with_defaults(
             vec!["10.0.0.0/8".parse().unwrap()],
             "fd12:3456:789a::/48".parse().unwrap(),
@@ -54,7 +72,7 @@ impl Cluster {
             },
             ingress: id(99),
             avoid: Vec::new(),
-            feature_level: FEATURE_LEVEL,
+            feature_level,
         })));
         for n in 0..NODES {
             if n > 0 {
@@ -131,7 +149,7 @@ impl Cluster {
     }
 
     fn change(&mut self, n: u64, change: ServiceChange) {
-        let update = UpdateService { service: id(n), change, if_revision: None };
+        let update = UpdateService { service: id(n), change, if_revision: None, same_container: Vec::new() };
         let reply = self.ask(Command::UpdateService(Box::new(update)));
         assert!(matches!(reply, Reply::Service { .. }), "{reply:?}");
     }
@@ -142,7 +160,8 @@ impl Cluster {
 
     fn plan(&mut self, service: &Service) -> Plan {
         let drawn = &mut self.drawn;
-        plan(&self.state, service, self.now_ms, &mut || {
+        let now = Now { wall_ms: self.now_ms, steady_ms: self.now_ms };
+        plan(&self.state, service, now, self.timers.entry(service.id).or_default(), &mut || {
             *drawn += 1;
             // Names of endpoints have only the first characters of an id. The large odd factor makes these differ.
             drawn.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes()
@@ -156,19 +175,18 @@ impl Cluster {
         self.due_ms = None;
         for service in services {
             let plan = self.plan(&service);
-            acted |= !plan.is_empty();
-            let Plan { verdict, stop, place, due_ms } = plan;
-            assert!(due_ms.is_none_or(|due| due > self.now_ms), "due in the past: {due_ms:?}");
-            self.due_ms = self.due_ms.into_iter().chain(due_ms).min();
-            if let Some(verdict) = verdict {
-                let (service, version) = (service.id, service.version);
-                self.ask(Command::JudgeVersion(JudgeVersion { service, version, verdict }));
-            }
-            if !stop.is_empty() {
-                self.ask(Command::StopTasks(stop));
-            }
-            if !place.is_empty() {
-                assert_eq!(self.ask(Command::PlaceTasks(place)), Reply::Placed { refused: Vec::new() });
+            acted |= !plan.commands.is_empty();
+            assert_ne!(plan.due_in_ms, Some(0));
+            self.due_ms = self.due_ms.into_iter().chain(plan.due_in_ms.map(|due| self.now_ms + due)).min();
+            for command in plan.commands {
+                match self.ask(command) {
+                    Reply::Done => {}
+                    Reply::Placed { refused } => assert!(
+                        refused.iter().all(|(_, refusal)| refusal.kind() == RefusalKind::Exhausted),
+                        "{refused:?}"
+                    ),
+                    other => panic!("{other:?}"),
+                }
             }
         }
         acted
@@ -180,29 +198,77 @@ impl Cluster {
         let nodes: Vec<NodeId> = self.state.nodes().filter(connected).map(|node| node.id).collect();
         let mut acted = false;
         for node in nodes {
-            let next = |task: &Task| match (task.wanted, task.status.state) {
-                (true, TaskState::Starting) if self.is_broken(task) => {
-                    (task.status.failures < 6).then_some((task.id, TaskState::Starting))
+            for task in self
+                .state
+                .tasks_on(&node)
+                .filter(|task| !task.status.state.is_final())
+                .cloned()
+                .collect::<Vec<_>>()
+            {
+                let (is_broken, is_missing) =
+                    (self.has_template(&task, self.broken), self.has_template(&task, self.missing));
+                match task.status.state {
+                    _ if !task.wanted && task.status.container.is_empty() => {
+                        self.report_status(task.id, |status| TaskStatus {
+                            state: TaskState::Shutdown,
+                            ..status
+                        });
+                    }
+                    _ if !task.wanted => self.report(task.id, TaskState::Shutdown),
+                    TaskState::Starting
+                        if task.status.failures >= 6 || (task.is_held && task.status.is_prepared) =>
+                    {
+                        continue;
+                    }
+                    TaskState::Starting if is_missing || (is_broken && !task.is_held) => self.fail(task.id),
+                    TaskState::Starting if task.is_held => {
+                        self.report_status(task.id, |status| TaskStatus { is_prepared: true, ..status })
+                    }
+                    TaskState::Starting => self.report(task.id, TaskState::Running),
+                    _ => continue,
                 }
-                (true, TaskState::Starting) => Some((task.id, TaskState::Running)),
-                (false, state) if !state.is_final() => Some((task.id, TaskState::Shutdown)),
-                _ => None,
-            };
-            let news: Vec<_> = self.state.tasks_on(&node).filter_map(next).collect();
-            acted |= !news.is_empty();
-            for (task, state) in news {
-                match state {
-                    TaskState::Starting => self.fail(task),
-                    state => self.report(task, state),
-                }
+                acted = true;
             }
         }
         acted
     }
 
-    fn is_broken(&self, task: &Task) -> bool {
+    fn has_template(&self, task: &Task, template: &str) -> bool {
         let spec = self.state.service(&task.service).and_then(|service| service.spec_of(task.version));
-        spec.is_some_and(|spec| &*spec.template == self.broken)
+        spec.is_some_and(|spec| &*spec.template == template)
+    }
+
+    fn scale(&mut self, n: u64, replicas: u32) {
+        self.update(n, |spec| spec.mode = ServiceMode::Replicated { replicas });
+    }
+
+    /// The number of the node on which the service's first task runs.
+    fn node_of(&self, n: u64) -> u64 {
+        (0..NODES).find(|node| id(*node) == self.live(n)[0].node).unwrap()
+    }
+
+    /// The tasks of all services whose container may be running.
+    fn started(&self) -> usize {
+        self.state.tasks().filter(|task| !task.status.state.is_final() && !task.is_held).count()
+    }
+
+    /// Settles, and returns the fewest running tasks of service 1 and the most started tasks that there were at a time.
+    fn settle_and_count(&mut self) -> (usize, usize) {
+        let (mut fewest, mut most) = (usize::MAX, 0);
+        for _ in 0..400 {
+            let acted = self.lead();
+            fewest = fewest.min(self.live(1).iter().filter(|task| task.is_running()).count());
+            most = most.max(self.started());
+            if !self.work() && !acted {
+                let Some(due_ms) = self.due_ms else { return (fewest, most) };
+                self.now_ms = due_ms;
+            }
+        }
+        panic!("the cluster does not come to rest: {:?}", self.running());
+    }
+
+    fn remove_node(&mut self, n: u64) {
+        assert_eq!(self.ask(Command::RemoveNode { node: id(n), force: true }), Reply::Done);
     }
 
     fn report(&mut self, task: TaskId, state: TaskState) {
@@ -239,12 +305,7 @@ impl Cluster {
     }
 
     fn settle(&mut self) {
-        for _ in 0..400 {
-            if !self.advance() {
-                return;
-            }
-        }
-        panic!("the cluster does not come to rest: {:?}", self.running());
+        self.settle_and_count();
     }
 
     fn live(&self, n: u64) -> Vec<Task> {
@@ -305,7 +366,7 @@ fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
         local_volumes: Vec::new(),
         leaves_volumes: false,
         has_host_rights: false,
-        document: "{}".into(),
+        document: r#"{"UpdateConfig":{"Monitor":5000000000}}"#.into(),
         template: "1".into(),
         login: None,
     }
@@ -382,20 +443,6 @@ fn reservations_and_ports_of_a_host_are_not_given_twice() {
 }
 
 #[test]
-fn drained_node_stops_its_task_once_another_runs() {
-    let mut cluster = Cluster::new();
-    cluster.create(1, replicated(1));
-    cluster.settle();
-    let old = cluster.live(1).remove(0);
-    cluster.set_availability(0, Availability::Drain);
-    assert!(cluster.lead());
-    assert_eq!(cluster.live(1).len(), 2, "the old task waits for the new one");
-    cluster.settle();
-    assert_eq!(cluster.hosts(1), "h1");
-    assert_eq!(cluster.state.task(&old.id).unwrap().status.state, TaskState::Shutdown);
-}
-
-#[test]
 fn a_node_can_refuse_tasks_with_rights_on_the_host() {
     let mut cluster = Cluster::new();
     for n in 1..NODES {
@@ -416,22 +463,6 @@ fn a_node_can_refuse_tasks_with_rights_on_the_host() {
 }
 
 #[test]
-fn a_local_volume_ties_its_task_to_the_node() {
-    let mut cluster = Cluster::new();
-    let local_volumes = vec!["data".to_string()];
-    cluster.create(1, ServiceSpec { local_volumes, ..replicated(1) });
-    cluster.settle();
-    assert_eq!(cluster.hosts(1), "h0");
-    cluster.set_availability(0, Availability::Drain);
-    cluster.settle();
-    assert_eq!(cluster.hosts(1), "");
-    assert_eq!(cluster.reasons(1), ["no suitable node (its volume data is on h0, which is drained)"]);
-    cluster.update(1, |spec| spec.leaves_volumes = true);
-    cluster.settle();
-    assert_eq!(cluster.hosts(1), "h1");
-}
-
-#[test]
 fn a_task_that_keeps_failing_is_tried_on_each_node_once() {
     let mut cluster = Cluster::new();
     cluster.broken = "1";
@@ -440,7 +471,7 @@ fn a_task_that_keeps_failing_is_tried_on_each_node_once() {
     let tried: alloc::collections::BTreeSet<NodeId> =
         cluster.state.tasks_of(&id(1)).map(|task| task.node).collect();
     assert_eq!(tried.len(), NODES as usize);
-    assert_eq!(cluster.live(1)[0].earlier_failures, 5 * (NODES as u32 - 1), "its pauses go on to grow");
+    assert_eq!(cluster.live(1)[0].earlier_failures, 6 * (NODES as u32 - 1), "its pauses go on to grow");
 }
 
 #[test]
@@ -492,88 +523,54 @@ fn a_task_that_ended_for_good_is_not_replaced() {
     assert_eq!(cluster.live(1).len(), 2, "the place of the ended task goes first");
 }
 
-#[derive(Debug, Clone)]
-enum Happening {
-    Scale(u64, u32),
-    Change(u64, u8),
-    Lose(u64),
-    LoseEngine(u64),
-    Return(u64),
-    Availability(u64, bool),
-    Remove(u64),
-    TaskHistory(i64),
-    Step,
-}
-
-fn happening() -> impl Strategy<Value = Happening> {
-    prop_oneof![
-        (1..4u64, 0..9u32).prop_map(|(n, replicas)| Happening::Scale(n, replicas)),
-        (1..4u64, 0..3u8).prop_map(|(n, template)| Happening::Change(n, template)),
-        (1..NODES).prop_map(Happening::Lose),
-        (1..NODES).prop_map(Happening::LoseEngine),
-        (1..NODES).prop_map(Happening::Return),
-        (0..NODES, any::<bool>()).prop_map(|(n, drains)| Happening::Availability(n, drains)),
-        (1..4u64).prop_map(Happening::Remove),
-        (-1..3i64).prop_map(Happening::TaskHistory),
-        Just(Happening::Step),
-        Just(Happening::Step),
-    ]
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
-
-    /// No task is lost, none is too many, and no node has more than it may.
-    #[test]
-    fn every_history_ends_in_the_wanted_state(happenings in prop::collection::vec(happening(), 1..60)) {
-        let mut cluster = Cluster::new();
-        let most_on_node = 3;
-        for happening in happenings {
-            match happening {
-                Happening::Scale(n, replicas) if cluster.state.service(&id(n)).is_some() => {
-                    cluster.update(n, |spec| spec.mode = ServiceMode::Replicated { replicas });
-                }
-                Happening::Scale(n, replicas) => {
-                    let mut spec = spec(&format!("s{n}"), ServiceMode::Replicated { replicas });
-                    spec.placement.most_on_node = Some(most_on_node);
-                    spec.update.order = if n == 1 { UpdateOrder::StartFirst } else { UpdateOrder::StopFirst };
-                    // Refused while tasks of an earlier service with this id are left.
-                    cluster.ask(Command::CreateService(Box::new(CreateService { id: id(n), spec })));
-                }
-                Happening::Change(n, template) if cluster.state.service(&id(n)).is_some() => {
-                    cluster.update(n, |spec| spec.template = format!("{template}").into());
-                }
-                Happening::Change(..) => {}
-                Happening::Lose(n) => cluster.lose(n),
-                Happening::LoseEngine(n) => cluster.lose_engine(n),
-                Happening::Return(n) => cluster.connect(n),
-                Happening::Availability(n, drains) => {
-                    let availability = if drains { Availability::Drain } else { Availability::Active };
-                    cluster.set_availability(n, availability);
-                }
-                Happening::Remove(n) => drop(cluster.ask(Command::RemoveService { service: id(n) })),
-                Happening::TaskHistory(limit) => cluster.set_task_history(limit),
-                Happening::Step => {
-                    cluster.lead();
-                    cluster.work();
-                }
-            }
-        }
-        (1..NODES).for_each(|n| cluster.connect(n));
-        cluster.settle();
-        let services: Vec<Service> = cluster.state.services().cloned().collect();
-        for service in &services {
-            let ServiceMode::Replicated { replicas } = service.spec.mode else { continue };
-            let live: Vec<&Task> = cluster.state.tasks_of(&service.id).filter(|task| task.is_live()).collect();
-            prop_assert_eq!(live.len() + waiting(&cluster.state, service, cluster.now_ms).len(), replicas as usize);
-            prop_assert!(live.iter().all(|task| task.version == service.version));
-            for node in cluster.state.nodes() {
-                let here = live.iter().filter(|task| task.node == node.id).count();
-                let most = if node.is_drained() { 0 } else { most_on_node as usize };
-                prop_assert!(here <= most, "{} tasks on {}", here, node.hostname);
-            }
-        }
-        let of_service = |task: &Task| services.iter().any(|service| service.id == task.service);
-        prop_assert!(cluster.state.tasks().all(of_service), "tasks of removed services are left");
+#[test]
+fn full_network_is_a_reason_and_causes_no_writes() {
+    let mut cluster = Cluster::new();
+    let ipam = vec![IpamConfig { subnet: Some("10.77.0.0/29".parse().unwrap()), ..IpamConfig::default() }];
+    let spec = NetworkSpec { ipam, ..NetworkSpec::new("tiny".parse().unwrap(), Driver::Overlay) };
+    cluster.ask(Command::CreateNetwork(CreateNetwork {
+        id: id(7),
+        spec,
+        avoid: Vec::new(),
+        is_ingress: false,
+    }));
+    let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new() }];
+    let update = UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() };
+    cluster.create(1, ServiceSpec { networks, update, ..replicated(6) });
+    cluster.settle();
+    // Five addresses, one of which is the virtual IP.
+    assert_eq!(
+        (cluster.live(1).len(), cluster.reasons(1)),
+        (4, vec!["network tiny has no free address".to_string(); 2])
+    );
+    cluster.scale(1, 4);
+    cluster.update(1, |spec| spec.template = "2".into());
+    for _ in 0..100 {
+        cluster.advance();
+        cluster.now_ms += 1_000;
+        assert!(cluster.live(1).iter().filter(|task| task.is_running()).count() >= 3);
     }
+    assert_eq!(
+        cluster.service(1).update.unwrap().phase,
+        UpdatePhase::Completed,
+        "each task takes the address of its predecessor"
+    );
+}
+
+#[test]
+fn paused_scheduling_places_nothing_and_says_so() {
+    let mut cluster = Cluster::new();
+    let pause = |is_paused| {
+        Command::UpdateSettings(SettingsChange {
+            is_scheduling_paused: Some(is_paused),
+            ..SettingsChange::default()
+        })
+    };
+    cluster.ask(pause(true));
+    cluster.create(1, replicated(1));
+    assert!(!cluster.lead());
+    assert!(cluster.reasons(1)[0].contains("swarmctl update --scheduling resume"));
+    cluster.ask(pause(false));
+    cluster.settle();
+    assert_eq!(cluster.hosts(1), "h0");
 }

@@ -27,6 +27,11 @@ pub fn asks_for_stop_first(spec: &StoredSpec) -> bool {
     ServiceSpec::parse(&spec.document).is_ok_and(|spec| spec.update.order == Some(UpdateOrder::StopFirst))
 }
 
+/// True if the service has any update settings of its own.
+pub fn has_update_config(spec: &StoredSpec) -> bool {
+    ServiceSpec::parse(&spec.document).is_ok_and(|spec| spec.update != Default::default())
+}
+
 fn networks(spec: &StoredSpec) -> BTreeMap<NetworkId, BTreeSet<&DnsName>> {
     spec.networks.iter().map(|one| (one.network, one.aliases.iter().collect())).collect()
 }

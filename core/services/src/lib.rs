@@ -22,7 +22,7 @@ mod restart;
 mod testing;
 mod work;
 
-pub use compare::{asks_for_stop_first, is_same_container};
+pub use compare::{asks_for_stop_first, has_update_config, is_same_container};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, Host, RequestError, container_request, fill_in,
     task_name,
@@ -32,6 +32,7 @@ pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::ExpandError;
 pub use files::{FileError, FileSpec, read_file};
 pub use output::last_lines;
-pub use restart::{AfterExit, Attempts, after_exit};
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network};
-pub use work::{Action, Container, ContainerState, Health, RESET_FAILURES_AFTER, TaskHistory, refuse_task};
+pub use work::{
+    Action, Container, ContainerState, ExitCause, Health, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
+};

@@ -1,5 +1,6 @@
 //! Decides whether and when a task's container restarts after it has ended.
 
+use alloc::collections::VecDeque;
 use core::time::Duration;
 use swarm_spec::{RestartCondition, RestartPolicy};
 
@@ -32,16 +33,57 @@ pub fn after_exit(policy: &RestartPolicy, is_job: bool, is_success: bool, attemp
         RestartCondition::OnFailure => !is_success,
         RestartCondition::None => false,
     };
-    let is_used_up = policy.max_attempts > 0 && attempts.ended > policy.max_attempts;
-    match (restarts && !is_used_up, is_success) {
+    match (restarts && !is_used_up(policy, attempts.ended), is_success) {
         (true, _) => AfterExit::RestartAfter(pause(policy, attempts.failures)),
         (false, true) => AfterExit::Complete,
         (false, false) => AfterExit::Failed,
     }
 }
 
+/// True if the policy allows no attempt after this many.
+pub fn is_used_up(policy: &RestartPolicy, ended: u64) -> bool {
+    match policy.condition {
+        RestartCondition::None => ended > 0,
+        RestartCondition::Any | RestartCondition::OnFailure => {
+            policy.max_attempts > 0 && ended > policy.max_attempts
+        }
+    }
+}
+
+/// The ended attempts that count against the limit of a policy.
+#[derive(Debug, Clone, Default)]
+pub struct CountedAttempts {
+    /// When they ended, and how many.
+    ends: VecDeque<(Duration, u32)>,
+}
+
+impl CountedAttempts {
+    /// Attempts from before this daemon knew the task. Their window begins now.
+    pub fn inherited(count: u32, now: Duration) -> Self {
+        Self { ends: (count > 0).then_some((now, count)).into_iter().collect() }
+    }
+
+    /// Does nothing if the policy has no limit.
+    pub fn add(&mut self, policy: &RestartPolicy, now: Duration) {
+        if is_used_up(policy, u64::MAX) {
+            self.ends.push_back((now, 1));
+        }
+    }
+
+    /// Forgets the attempts that have left the policy's window. Returns when the next one will.
+    pub fn expire(&mut self, policy: &RestartPolicy, now: Duration) -> Option<Duration> {
+        let window = Some(Duration::from_nanos(policy.window)).filter(|window| !window.is_zero())?;
+        self.ends.retain(|(end, _)| end.saturating_add(window) > now);
+        self.ends.front().map(|(end, _)| end.saturating_add(window))
+    }
+
+    pub fn count(&self) -> u32 {
+        self.ends.iter().fold(0, |sum, (_, count)| sum.saturating_add(*count))
+    }
+}
+
 /// The policy's delay, doubled with each further failure.
-fn pause(policy: &RestartPolicy, failures: u32) -> Duration {
+pub fn pause(policy: &RestartPolicy, failures: u32) -> Duration {
     let delay = policy.delay();
     // A delay of 0 must not become a loop without a pause.
     let first = if failures > 1 { delay.max(Duration::from_secs(1)) } else { delay };

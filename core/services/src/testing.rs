@@ -1,9 +1,8 @@
 //! Builds a task for the tests of this crate.
 
 use alloc::collections::BTreeMap;
-use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{AssignedTask, Id, TaskState, TaskStatus};
+use swarm_model::{AssignedTask, Id, TaskStatus};
 
 /// The first task of the service `web`, before its container has started.
 pub fn task(template: &str) -> AssignedTask {
@@ -17,20 +16,13 @@ pub fn task(template: &str) -> AssignedTask {
         wanted: true,
         hands_over: false,
         earlier_failures: 0,
-        status: TaskStatus {
-            state: TaskState::Starting,
-            message: String::new(),
-            container: String::new(),
-            exit_code: None,
-            output: String::new(),
-            ports: Vec::new(),
-            failures: 0,
-            since_ms: 0,
-        },
+        status: TaskStatus::default(),
         endpoints: Vec::new(),
         host_ports: Vec::new(),
         files: Vec::new(),
         template: template.into(),
         login: None,
+        is_held: false,
+        earlier_attempts: 0,
     }
 }

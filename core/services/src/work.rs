@@ -1,19 +1,17 @@
 //! Decides what a node does next for one of its tasks, from what its engine says about the task's last container.
 
-use crate::restart::{AfterExit, Attempts, after_exit};
-use alloc::collections::VecDeque;
+use crate::restart::{AfterExit, Attempts, CountedAttempts, after_exit, is_used_up, pause};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
-use swarm_model::{AssignedTask, PublishedPort, TaskState, TaskStatus};
+use swarm_model::{AssignedTask, AttemptEnd, FailureReason, PublishedPort, TaskState, TaskStatus};
 use swarm_spec::RestartPolicy;
 
 /// After a container has run this long, its earlier failures no longer count.
 pub const RESET_FAILURES_AFTER: Duration = Duration::from_secs(300);
-/// Within this time all nodes know that a task gets no new connections any more.
+/// The longest wait for all nodes to acknowledge that they send a task no new connections.
 const HAND_OVER: Duration = Duration::from_secs(2);
-const UNHEALTHY: &str = "unhealthy container";
 
 /// The last container of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,10 +28,15 @@ pub struct Container {
 
 impl Container {
     /// Why this running container has to be replaced.
-    fn fault(&self) -> Option<String> {
+    fn fault(&self) -> Option<(FailureReason, String)> {
         match (&self.lost_network, &self.state) {
-            (Some(network), _) => Some(format!("its container was disconnected from network {network}")),
-            (None, ContainerState::Running(Health::Unhealthy)) => Some(UNHEALTHY.to_string()),
+            (Some(network), _) => Some((
+                FailureReason::NetworkLost,
+                format!("its container was disconnected from network {network}"),
+            )),
+            (None, ContainerState::Running(Health::Unhealthy)) => {
+                Some((FailureReason::Unhealthy, "unhealthy container".to_string()))
+            }
             (None, _) => None,
         }
     }
@@ -44,11 +47,22 @@ pub enum ContainerState {
     /// It has not started yet.
     Created,
     Running(Health),
-    /// `error`: why the engine could not run it; empty if it has run.
     Ended {
         exit_code: i32,
-        error: String,
+        cause: ExitCause,
     },
+}
+
+/// What the engine knows about an exit, besides its code.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExitCause {
+    Process,
+    /// The kernel has killed a process of the container for exceeding the memory limit.
+    OutOfMemory,
+    /// It was stopped together with the engine.
+    EngineStopped,
+    /// The engine could not run it, for this reason.
+    Error(String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,38 +79,54 @@ pub enum Action {
     /// Do nothing until something changes.
     Wait,
     WaitUntil(Duration),
+    /// Get the image, but start nothing.
+    Prepare,
     /// Make a new container and start it.
     Start,
     Stop,
 }
 
-/// The state of a task that a node keeps in memory. Times are from a monotonic clock.
+/// The state of a task that a node keeps in memory. After a restart of the daemon, it continues from the managers' record. Times are from
+/// a monotonic clock.
 #[derive(Debug, Clone, Default)]
 pub struct TaskHistory {
+    /// The task's `earlier_attempts` when they were taken over. `None` until the task has been seen.
+    inherited: Option<u32>,
+    attempts: CountedAttempts,
     /// Failures since the container last ran well.
     failures: u32,
-    /// When containers have ended. Holds only the ends that count against the policy's limit.
-    ends: VecDeque<Duration>,
-    /// The container whose end has been counted.
-    counted: String,
-    /// The container that this node is stopping because it does not work. Its end is a failure, whatever its exit code.
-    broken: Option<String>,
+    /// True once a container has run for `RESET_FAILURES_AFTER`. The failures of earlier tasks no longer count then.
+    has_run_well: bool,
+    last_attempt: Option<AttemptEnd>,
+    /// The container that this node is stopping because it does not work, and why. Its exit is a failure, whatever its code.
+    broken: Option<(String, FailureReason)>,
+    /// When the current container was started, or first seen running.
     started: Option<Duration>,
     next_start: Option<Duration>,
+    is_prepared: bool,
     /// Why the task does not run.
     reason: String,
     output: String,
     exit_code: Option<i32>,
+    /// The state in which the restart policy has left the task.
+    result: Option<TaskState>,
     /// The final status of the task. The managers learn that a moment later, and until then nothing may start it again.
     end: Option<TaskStatus>,
-    /// When the task stops, after others have taken over its connections.
+    /// When the task gets its stop signal at the latest.
     stops_at: Option<Duration>,
+    is_signaled: bool,
 }
 
 impl TaskHistory {
     /// Call this when a container has been started.
     pub fn note_start(&mut self, now: Duration) {
         (self.started, self.next_start) = (Some(now), None);
+    }
+
+    /// Call this when the node has the image of a held task.
+    pub fn note_prepared(&mut self) {
+        (self.is_prepared, self.next_start) = (true, None);
+        self.reason.clear();
     }
 
     /// Call this when something that the container needs is not there yet. That is no failure of the task.
@@ -106,25 +136,28 @@ impl TaskHistory {
 
     /// True if `next` will count the end of this container.
     pub fn is_new_end(&self, container: &Container) -> bool {
-        matches!(container.state, ContainerState::Ended { .. }) && self.counted != container.id
+        let is_counted = self.last_attempt.as_ref().is_some_and(|attempt| attempt.container == container.id);
+        matches!(container.state, ContainerState::Ended { .. }) && !is_counted
     }
 
-    /// Call this when a container could not be made or started.
+    /// Call this when the image could not be pulled, or a container could not be created or started.
     pub fn note_refusal(
         &mut self,
         task: &AssignedTask,
         policy: &RestartPolicy,
-        reason: String,
+        failure: FailureReason,
+        message: String,
         now: Duration,
     ) {
-        self.reason = reason;
         self.output.clear();
-        self.failures = self.failures.saturating_add(1);
-        // The restart policy's condition and limit do not apply, because the container has never run.
-        let never_ran = Attempts { ended: 0, ..self.all_attempts(task) };
-        let endless = RestartPolicy { condition: Default::default(), ..policy.clone() };
-        if let AfterExit::RestartAfter(pause) = after_exit(&endless, false, false, never_ran) {
-            self.next_start = Some(now + pause);
+        // An earlier container may still be there, and its exit must not be counted again.
+        let container =
+            self.last_attempt.as_ref().map(|attempt| attempt.container.clone()).unwrap_or_default();
+        self.end_attempt(Some(failure), message, container);
+        match task.is_held {
+            // The task before it still holds the slot, so this uses up none of the slot's attempts.
+            true => self.next_start = Some(now + pause(policy, self.failures).max(Duration::from_secs(1))),
+            false => self.apply_policy(task, policy, now),
         }
     }
 
@@ -136,134 +169,226 @@ impl TaskHistory {
         container: Option<&Container>,
         now: Duration,
     ) -> (Action, TaskStatus) {
-        let status = |state, message: &str, history: &Self| TaskStatus {
-            state,
-            message: message.to_string(),
-            container: container.map(|container| container.id.clone()).unwrap_or_default(),
-            exit_code: history.exit_code,
-            output: history.output.clone(),
-            ports: match state {
-                TaskState::Running => container.map(|container| container.ports.clone()).unwrap_or_default(),
-                _ => Vec::new(),
-            },
-            failures: history.failures,
-            since_ms: task.status.since_ms,
-        };
         if task.status.state.is_final() {
-            // The engine may have completed a start that was cancelled.
+            // The engine may have completed a start that was canceled.
             return (stop_if_running(container), task.status.clone());
         }
         if let Some(end) = &self.end {
             return (Action::Wait, end.clone());
         }
-        if let Some(container) = container
-            && let ContainerState::Ended { exit_code, error } = &container.state
-            && self.counted != container.id
-        {
-            let is_success = self.count_end(container, *exit_code, error, now);
-            self.count_attempt(policy, now);
-            if task.wanted {
-                match after_exit(policy, task.is_job, is_success, self.all_attempts(task)) {
-                    AfterExit::Complete => {
-                        self.reason.clear();
-                        let end = status(TaskState::Complete, "", self);
-                        self.end = Some(end.clone());
-                        return (Action::Wait, end);
-                    }
-                    AfterExit::Failed => {
-                        let end = status(TaskState::Failed, &self.reason.clone(), self);
-                        self.end = Some(end.clone());
-                        return (Action::Wait, end);
-                    }
-                    AfterExit::RestartAfter(pause) => self.next_start = Some(now + pause),
-                }
-            }
+        self.continue_from_record(task, policy, now);
+        let next_expiry = self.attempts.expire(policy, now);
+        self.count_exit(task, policy, container, now);
+        let running = container.filter(|container| matches!(container.state, ContainerState::Running(_)));
+        let (action, state, message) = match (self.result, running) {
+            (Some(state), _) => (Action::Wait, state, self.reason.clone()),
+            (None, _) if !task.wanted => self.stop(task, running.is_some(), now),
+            (None, Some(container)) => self.watch(container, next_expiry, now),
+            (None, None) => self.start(task, policy, now),
+        };
+        let status = TaskStatus {
+            state,
+            message: if state == TaskState::Complete { String::new() } else { message },
+            container: container.map(|container| container.id.clone()).unwrap_or_default(),
+            exit_code: self.exit_code,
+            output: self.output.clone(),
+            ports: running
+                .filter(|_| state == TaskState::Running)
+                .map(|container| container.ports.clone())
+                .unwrap_or_default(),
+            failures: self.failures,
+            since_ms: task.status.since_ms,
+            is_prepared: self.is_prepared,
+            attempts: self.attempts.count(),
+            last_attempt: self.last_attempt.clone(),
+        };
+        self.end = state.is_final().then(|| status.clone());
+        (action, status)
+    }
+
+    fn continue_from_record(&mut self, task: &AssignedTask, policy: &RestartPolicy, now: Duration) {
+        let recorded = &task.status;
+        match self.inherited.replace(task.earlier_attempts) {
+            Some(inherited) if inherited == task.earlier_attempts => return,
+            // A held task gets the final count of its predecessor when it is released.
+            Some(_) => return self.attempts = CountedAttempts::inherited(task.earlier_attempts, now),
+            None => {}
         }
-        // A container was started and has disappeared before its end was seen.
-        if container.is_none() && task.wanted && self.started.is_some() {
-            self.started = None;
-            self.reason = "its container was removed".to_string();
-            self.next_start = Some(now + policy.delay());
-        }
-        let state = container.map(|container| &container.state);
-        match (task.wanted, state) {
-            (false, Some(ContainerState::Running(_))) => {
-                let stops_at = *self.stops_at.get_or_insert(now + HAND_OVER);
-                if task.hands_over && now < stops_at {
-                    let message = "others take over its connections";
-                    return (Action::WaitUntil(stops_at), status(task.status.state, message, self));
-                }
-                (Action::Stop, status(task.status.state, "stopping", self))
-            }
-            // The task was failing, and had no running container when it was told to stop.
-            (false, _) if self.stops_at.is_none() && self.failures > 0 => {
-                (Action::Wait, status(TaskState::Failed, &self.reason.clone(), self))
-            }
-            (false, _) => (Action::Wait, status(TaskState::Shutdown, "", self)),
-            (true, Some(ContainerState::Running(health))) => {
-                self.broken = None;
-                match (container.and_then(|container| Some((container, container.fault()?))), health) {
-                    (Some((container, fault)), _) => {
-                        (self.broken, self.reason) = (Some(container.id.clone()), fault);
-                        self.output.clone_from(&container.output);
-                        (Action::Stop, status(TaskState::Starting, &self.reason.clone(), self))
-                    }
-                    (None, Health::Starting) => {
-                        let message = "waits for its first health check to pass";
-                        (Action::Wait, status(TaskState::Starting, message, self))
-                    }
-                    (None, _) => (Action::Wait, status(TaskState::Running, "", self)),
-                }
-            }
-            (true, _) => match self.next_start.filter(|at| *at > now) {
-                Some(at) => (Action::WaitUntil(at), status(TaskState::Starting, &self.reason.clone(), self)),
-                None => (Action::Start, status(TaskState::Starting, &self.reason.clone(), self)),
-            },
+        let has_counted = recorded.attempts > 0 || !recorded.container.is_empty();
+        self.attempts = CountedAttempts::inherited(
+            if has_counted { recorded.attempts } else { task.earlier_attempts },
+            now,
+        );
+        self.started = self.started.or((task.wanted && recorded.state == TaskState::Running).then_some(now));
+        if let Some(attempt) = recorded.last_attempt.as_ref().filter(|_| self.last_attempt.is_none()) {
+            (self.failures, self.exit_code) = (recorded.failures, recorded.exit_code);
+            (self.reason, self.output) = (attempt.message.clone(), recorded.output.clone());
+            self.next_start = Some(now + pause(policy, self.all_failures(task)));
+            self.last_attempt = Some(attempt.clone());
         }
     }
 
-    /// The attempts, including the failures of the task that this one has replaced.
-    fn all_attempts(&self, task: &AssignedTask) -> Attempts {
-        let failures = self.failures.saturating_add(task.earlier_failures);
-        Attempts { ended: self.ends.len() as u64, failures }
-    }
-
-    fn count_attempt(&mut self, policy: &RestartPolicy, now: Duration) {
-        if policy.max_attempts > 0 {
-            let window = Duration::from_nanos(policy.window);
-            self.ends.retain(|end| window.is_zero() || now.saturating_sub(*end) < window);
-            self.ends.push_back(now);
+    /// Counts the attempt if its container has exited or disappeared since the last call.
+    fn count_exit(
+        &mut self,
+        task: &AssignedTask,
+        policy: &RestartPolicy,
+        container: Option<&Container>,
+        now: Duration,
+    ) {
+        // After a restart of the daemon, it is unknown whether a task that has to stop has got its signal.
+        let is_own_stop = !task.wanted && (self.is_signaled || self.started.is_none());
+        match container.map(|container| (container, &container.state)) {
+            Some((container, ContainerState::Ended { exit_code, cause })) if self.is_new_end(container) => {
+                self.exit_code = Some(*exit_code);
+                self.forgive_after_long_run(now);
+                let (failure, message) = self.judge_exit(container, *exit_code, cause);
+                self.end_attempt(failure.filter(|_| !self.is_signaled), message, container.id.clone());
+            }
+            None if self.started.is_some() && !is_own_stop => {
+                self.forgive_after_long_run(now);
+                self.output.clear();
+                self.end_attempt(
+                    Some(FailureReason::ContainerRemoved),
+                    "its container was removed".to_string(),
+                    String::new(),
+                );
+            }
+            _ => return,
+        }
+        if !is_own_stop {
+            self.apply_policy(task, policy, now);
         }
     }
 
-    /// Returns true if the container has ended well.
-    fn count_end(&mut self, container: &Container, exit_code: i32, error: &str, now: Duration) -> bool {
-        self.counted.clone_from(&container.id);
-        self.exit_code = Some(exit_code);
-        let ran = self.started.take().map_or(Duration::ZERO, |started| now.saturating_sub(started));
-        if ran >= RESET_FAILURES_AFTER {
-            self.failures = 0;
-        }
-        let was_broken = self.broken.take().is_some_and(|id| id == container.id) && error.is_empty();
-        if exit_code == 0 && error.is_empty() && !was_broken {
-            self.reason = "ended well, and starts again".to_string();
-            self.output.clear();
-            return true;
-        }
-        self.failures = self.failures.saturating_add(1);
-        // The output of the health check says more than that of the container, which was stopped.
-        if !was_broken {
-            self.output.clone_from(&container.output);
-        }
+    fn judge_exit(
+        &mut self,
+        container: &Container,
+        exit_code: i32,
+        cause: &ExitCause,
+    ) -> (Option<FailureReason>, String) {
+        let broken = self.broken.take().filter(|(id, _)| *id == container.id).map(|(_, failure)| failure);
         // The same message as Docker's, because scripts look for it.
         let exit = format!("task: non-zero exit ({exit_code})");
-        self.reason = match error {
-            "" if was_broken && exit_code == 0 => self.reason.clone(),
-            "" if was_broken => format!("{exit}: {}", self.reason),
-            "" => exit,
-            error => error.to_string(),
+        let (failure, message) = match (cause, broken) {
+            (ExitCause::Error(error), _) => (FailureReason::StartError, error.clone()),
+            (ExitCause::EngineStopped, _) => {
+                (FailureReason::EngineStopped, "its container was stopped with the Docker engine".to_string())
+            }
+            // The output of the health check is kept: it says more than that of the container, which was stopped.
+            (_, Some(failure)) if exit_code == 0 => return (Some(failure), self.reason.clone()),
+            (_, Some(failure)) => return (Some(failure), format!("{exit}: {}", self.reason)),
+            (_, None) if exit_code == 0 => {
+                self.output.clear();
+                return (None, "exited with 0, and starts again".to_string());
+            }
+            (ExitCause::OutOfMemory, None) => {
+                (FailureReason::OutOfMemory, format!("{exit}: out of memory (OOM killed)"))
+            }
+            (ExitCause::Process, None) => (FailureReason::ExitCode, exit),
         };
-        false
+        self.output.clone_from(&container.output);
+        (Some(failure), message)
+    }
+
+    fn end_attempt(&mut self, failure: Option<FailureReason>, message: String, container: String) {
+        let number = self.last_attempt.as_ref().map_or(0, |attempt| attempt.number).saturating_add(1);
+        self.failures = self.failures.saturating_add(failure.is_some().into());
+        (self.started, self.reason) = (None, message.clone());
+        self.last_attempt = Some(AttemptEnd { number, failure, message, container });
+    }
+
+    /// Decides what follows the attempt that has just ended.
+    fn apply_policy(&mut self, task: &AssignedTask, policy: &RestartPolicy, now: Duration) {
+        self.attempts.add(policy, now);
+        let is_success = self.last_attempt.as_ref().is_some_and(|attempt| attempt.failure.is_none());
+        let attempts = Attempts { ended: self.attempts.count().into(), failures: self.all_failures(task) };
+        match after_exit(policy, task.is_job, is_success, attempts) {
+            AfterExit::Complete => self.result = Some(TaskState::Complete),
+            AfterExit::Failed => self.result = Some(TaskState::Failed),
+            AfterExit::RestartAfter(pause) => self.next_start = Some(now + pause),
+        }
+    }
+
+    /// Includes the failures of the tasks that this one has replaced.
+    fn all_failures(&self, task: &AssignedTask) -> u32 {
+        self.failures.saturating_add(if self.has_run_well { 0 } else { task.earlier_failures })
+    }
+
+    /// Returns when the failures will be forgiven, if that is still to come.
+    fn forgive_after_long_run(&mut self, now: Duration) -> Option<Duration> {
+        let forgiven_at = self.started? + RESET_FAILURES_AFTER;
+        if now >= forgiven_at {
+            (self.failures, self.has_run_well) = (0, true);
+        }
+        (self.failures > 0).then_some(forgiven_at)
+    }
+
+    fn stop(&mut self, task: &AssignedTask, is_running: bool, now: Duration) -> (Action, TaskState, String) {
+        if !is_running {
+            let was_failing = self.stops_at.is_none()
+                && self.last_attempt.as_ref().is_some_and(|attempt| attempt.failure.is_some());
+            return match was_failing {
+                true => (Action::Wait, TaskState::Failed, self.reason.clone()),
+                false => (Action::Wait, TaskState::Shutdown, String::new()),
+            };
+        }
+        let stops_at = *self.stops_at.get_or_insert(now + HAND_OVER);
+        if task.hands_over && now < stops_at {
+            return (Action::WaitUntil(stops_at), task.status.state, "stopping".to_string());
+        }
+        self.is_signaled = true;
+        (Action::Stop, task.status.state, "stopping".to_string())
+    }
+
+    /// `next_expiry`: when the count of attempts falls, which the managers need to know.
+    fn watch(
+        &mut self,
+        container: &Container,
+        next_expiry: Option<Duration>,
+        now: Duration,
+    ) -> (Action, TaskState, String) {
+        self.started.get_or_insert(now);
+        self.broken = None;
+        if let Some((failure, reason)) = container.fault() {
+            (self.broken, self.reason) = (Some((container.id.clone(), failure)), reason.clone());
+            self.output.clone_from(&container.output);
+            return (Action::Stop, TaskState::Starting, reason);
+        }
+        let wait = self
+            .forgive_after_long_run(now)
+            .into_iter()
+            .chain(next_expiry)
+            .min()
+            .map_or(Action::Wait, Action::WaitUntil);
+        match container.state {
+            ContainerState::Running(Health::Starting) => {
+                (wait, TaskState::Starting, "waits for its first health check to pass".to_string())
+            }
+            _ => (wait, TaskState::Running, String::new()),
+        }
+    }
+
+    fn start(
+        &self,
+        task: &AssignedTask,
+        policy: &RestartPolicy,
+        now: Duration,
+    ) -> (Action, TaskState, String) {
+        let action = match self.next_start.filter(|at| *at > now) {
+            Some(at) => Action::WaitUntil(at),
+            None if task.is_held && self.is_prepared => Action::Wait,
+            None if task.is_held => Action::Prepare,
+            None if self.last_attempt.is_none() && is_used_up(policy, self.attempts.count().into()) => {
+                return (
+                    Action::Wait,
+                    TaskState::Failed,
+                    "earlier tasks have used up the attempts of the restart policy".to_string(),
+                );
+            }
+            None => Action::Start,
+        };
+        (action, TaskState::Starting, self.reason.clone())
     }
 }
 
@@ -288,209 +413,4 @@ fn stop_if_running(container: Option<&Container>) -> Action {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use swarm_spec::RestartCondition;
-
-    const SECOND: Duration = Duration::from_secs(1);
-
-    fn task() -> AssignedTask {
-        let task = crate::testing::task("{}");
-        AssignedTask { status: TaskStatus { since_ms: 7, ..task.status.clone() }, ..task }
-    }
-
-    fn container(id: &str, state: ContainerState) -> Container {
-        Container { id: id.into(), state, output: "last words".into(), ports: Vec::new(), lost_network: None }
-    }
-
-    fn ended(id: &str, exit_code: i32) -> Container {
-        container(id, ContainerState::Ended { exit_code, error: String::new() })
-    }
-
-    fn policy(condition: RestartCondition) -> RestartPolicy {
-        RestartPolicy { condition, ..RestartPolicy::default() }
-    }
-
-    #[test]
-    fn a_failed_container_starts_again_after_a_growing_pause() {
-        let (mut history, task, policy) = (TaskHistory::default(), task(), policy(RestartCondition::Any));
-        assert_eq!(history.next(&task, &policy, None, SECOND).0, Action::Start);
-        history.note_start(SECOND);
-        let running = container("a", ContainerState::Running(Health::Healthy));
-        assert_eq!(history.next(&task, &policy, Some(&running), SECOND * 2).1.state, TaskState::Running);
-        let (action, status) = history.next(&task, &policy, Some(&ended("a", 3)), SECOND * 3);
-        assert_eq!((action, status.state), (Action::WaitUntil(SECOND * 8), TaskState::Starting));
-        assert_eq!((status.message.as_str(), status.exit_code), ("task: non-zero exit (3)", Some(3)));
-        assert_eq!(history.next(&task, &policy, Some(&ended("a", 3)), SECOND * 8).0, Action::Start);
-        history.note_start(SECOND * 8);
-        let (action, status) = history.next(&task, &policy, Some(&ended("b", 3)), SECOND * 9);
-        assert_eq!((action, status.failures), (Action::WaitUntil(SECOND * 19), 2));
-    }
-
-    #[test]
-    fn container_of_an_ended_task_is_stopped() {
-        let status = TaskStatus { state: TaskState::Shutdown, ..task().status };
-        let task = AssignedTask { wanted: false, status: status.clone(), ..task() };
-        let next = |container| {
-            TaskHistory::default().next(&task, &RestartPolicy::default(), Some(&container), SECOND)
-        };
-        assert_eq!(
-            next(container("a", ContainerState::Running(Health::Healthy))),
-            (Action::Stop, status.clone())
-        );
-        assert_eq!(next(ended("a", 137)), (Action::Wait, status));
-    }
-
-    #[test]
-    fn node_that_takes_no_tasks_stops_them_and_starts_none() {
-        let next = |container: Option<Container>| {
-            let (action, status) = refuse_task(&task(), container.as_ref());
-            (action, status.state)
-        };
-        let running = container("a", ContainerState::Running(Health::Healthy));
-        assert_eq!(next(Some(running)), (Action::Stop, task().status.state));
-        assert_eq!(next(Some(ended("a", 137))), (Action::Wait, TaskState::Shutdown));
-        assert_eq!(next(None), (Action::Wait, TaskState::Shutdown));
-    }
-
-    #[test]
-    fn the_policy_decides_how_a_task_ends_for_good() {
-        for (condition, exit_code, expected) in [
-            (RestartCondition::OnFailure, 0, TaskState::Complete),
-            (RestartCondition::None, 0, TaskState::Complete),
-            (RestartCondition::None, 1, TaskState::Failed),
-            (RestartCondition::OnFailure, 1, TaskState::Starting),
-        ] {
-            let mut history = TaskHistory::default();
-            let (_, status) = history.next(&task(), &policy(condition), Some(&ended("a", exit_code)), SECOND);
-            assert_eq!(status.state, expected, "{condition:?} {exit_code}");
-        }
-    }
-
-    #[test]
-    fn only_attempts_within_the_window_count() {
-        let policy = RestartPolicy { max_attempts: 1, window: 60_000_000_000, ..RestartPolicy::default() };
-        let mut history = TaskHistory::default();
-        let mut end =
-            |id, second| history.next(&task(), &policy, Some(&ended(id, 1)), SECOND * second).1.state;
-        assert_eq!(end("a", 1), TaskState::Starting);
-        assert_eq!(end("b", 100), TaskState::Starting);
-        assert_eq!(end("c", 130), TaskState::Failed);
-    }
-
-    /// The engine reports more about a container after its end, and the managers' answer takes a moment.
-    #[test]
-    fn a_finished_task_does_not_start_again_before_the_managers_know() {
-        for exit_code in [0, 1] {
-            let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::None));
-            let end = history.next(&task(), &policy, Some(&ended("a", exit_code)), SECOND);
-            for container in [Some(ended("a", exit_code)), None] {
-                assert_eq!(
-                    history.next(&task(), &policy, container.as_ref(), SECOND * 2),
-                    end,
-                    "{exit_code}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn an_unwanted_task_stops_and_says_so_once_it_has() {
-        let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
-        let task = AssignedTask { wanted: false, ..task() };
-        let running = container("a", ContainerState::Running(Health::Starting));
-        assert_eq!(history.next(&task, &policy, Some(&running), SECOND).0, Action::Stop);
-        let (action, status) = history.next(&task, &policy, Some(&ended("a", 143)), SECOND);
-        assert_eq!((action, status.state, status.exit_code), (Action::Wait, TaskState::Shutdown, Some(143)));
-        assert_eq!(history.next(&task, &policy, None, SECOND).1.state, TaskState::Shutdown);
-    }
-
-    #[test]
-    fn a_task_stops_once_others_have_taken_over_its_connections() {
-        let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
-        let task = AssignedTask { wanted: false, hands_over: true, ..task() };
-        let running = container("a", ContainerState::Running(Health::Healthy));
-        let mut action = |now| history.next(&task, &policy, Some(&running), now).0;
-        assert_eq!(action(SECOND), Action::WaitUntil(SECOND * 3));
-        assert_eq!(action(SECOND * 2), Action::WaitUntil(SECOND * 3));
-        assert_eq!(action(SECOND * 3), Action::Stop);
-    }
-
-    #[test]
-    fn the_pauses_of_a_task_that_moved_go_on_to_grow() {
-        let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
-        let task = AssignedTask { earlier_failures: 5, ..task() };
-        let (action, status) = history.next(&task, &policy, Some(&ended("a", 3)), SECOND);
-        assert_eq!((action, status.failures), (Action::WaitUntil(SECOND * 161), 1));
-        assert_eq!(status.output, "last words");
-    }
-
-    #[test]
-    fn waiting_for_a_network_is_no_failure() {
-        let (mut history, task, policy) = (TaskHistory::default(), task(), policy(RestartCondition::None));
-        history.note_wait("the engine has no network front yet".into(), SECOND * 2);
-        let (action, status) = history.next(&task, &policy, None, SECOND);
-        assert_eq!((action, status.failures), (Action::WaitUntil(SECOND * 2), 0));
-        assert!(status.message.contains("front"));
-    }
-
-    #[test]
-    fn a_container_that_was_removed_starts_again_after_the_delay() {
-        let (mut history, task, policy) = (TaskHistory::default(), task(), policy(RestartCondition::Any));
-        history.note_start(SECOND);
-        let running = container("a", ContainerState::Running(Health::Healthy));
-        assert_eq!(history.next(&task, &policy, Some(&running), SECOND).0, Action::Wait);
-        let (action, status) = history.next(&task, &policy, None, SECOND * 2);
-        assert_eq!((action, status.failures), (Action::WaitUntil(SECOND * 7), 0));
-        assert_eq!(history.next(&task, &policy, None, SECOND * 7).0, Action::Start);
-    }
-
-    #[test]
-    fn a_task_that_has_to_stop_after_a_failure_keeps_the_reason() {
-        let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
-        assert_eq!(history.next(&task(), &policy, Some(&ended("a", 3)), SECOND).1.state, TaskState::Starting);
-        let task = AssignedTask { wanted: false, ..task() };
-        let (_, status) = history.next(&task, &policy, Some(&ended("a", 3)), SECOND * 2);
-        assert_eq!((status.state, status.message.as_str()), (TaskState::Failed, "task: non-zero exit (3)"));
-    }
-
-    #[test]
-    fn an_unhealthy_container_is_stopped_and_counts_as_failed() {
-        let (mut history, task, policy) = (TaskHistory::default(), task(), policy(RestartCondition::Any));
-        let unhealthy = container("a", ContainerState::Running(Health::Unhealthy));
-        let unhealthy = Container { output: "no answer".into(), ..unhealthy };
-        assert_eq!(history.next(&task, &policy, Some(&unhealthy), SECOND).0, Action::Stop);
-        let (_, status) = history.next(&task, &policy, Some(&ended("a", 137)), SECOND);
-        assert_eq!(status.message, "task: non-zero exit (137): unhealthy container");
-        assert_eq!(status.output, "no answer", "that of the health check");
-    }
-
-    #[test]
-    fn broken_container_fails_although_it_exits_with_zero() {
-        let running = |health| container("a", ContainerState::Running(health));
-        let disconnected = Container { lost_network: Some("back".into()), ..running(Health::Healthy) };
-        for (broken, reason) in [
-            (running(Health::Unhealthy), "unhealthy container"),
-            (disconnected, "its container was disconnected from network back"),
-        ] {
-            let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::OnFailure));
-            assert_eq!(history.next(&task(), &policy, Some(&broken), SECOND).0, Action::Stop);
-            let (action, status) = history.next(&task(), &policy, Some(&ended("a", 0)), SECOND);
-            assert_eq!(
-                (action, status.message.as_str(), status.failures),
-                (Action::WaitUntil(SECOND * 6), reason, 1)
-            );
-            let (_, status) = history.next(&task(), &policy, Some(&ended("b", 0)), SECOND * 9);
-            assert_eq!(status.state, TaskState::Complete, "the next container is judged by itself");
-        }
-    }
-
-    #[test]
-    fn a_container_that_cannot_be_made_is_tried_again_whatever_the_policy_says() {
-        let (mut history, task, policy) = (TaskHistory::default(), task(), policy(RestartCondition::None));
-        history.note_refusal(&task, &policy, "No such image: nope".into(), SECOND);
-        let (action, status) = history.next(&task, &policy, None, SECOND);
-        assert_eq!((action, status.message.as_str()), (Action::WaitUntil(SECOND * 6), "No such image: nope"));
-        assert_eq!(history.next(&task, &policy, None, SECOND * 6).0, Action::Start);
-    }
-}
+mod tests;

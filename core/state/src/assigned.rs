@@ -81,6 +81,7 @@ impl State {
                 Event::LockChanged
                 | Event::ServiceChanged(_)
                 | Event::FileChanged(_)
+                | Event::VolumesChanged
                 | Event::NodeChanged(_)
                 | Event::NodeRemoved(_)
                 | Event::NetworkCreated(_)
@@ -124,6 +125,8 @@ impl State {
             lineage: cluster.lineage(),
             roots: cluster.roots(),
             gossip_keys: cluster.ring.gossip_keys(),
+            // Managers of all releases must send the same assignment.
+            feature_level: if self.has_slots() { cluster.feature_level } else { 0 },
         })
     }
 
@@ -221,6 +224,7 @@ impl AffectedObjects {
             Event::LockChanged
             | Event::ServiceChanged(_)
             | Event::FileChanged(_)
+            | Event::VolumesChanged
             | Event::NodeChanged(_)
             | Event::NodeRemoved(_)
             | Event::NetworkCreated(_)

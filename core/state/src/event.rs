@@ -67,6 +67,8 @@ pub enum Event {
         task: TaskId,
         node: NodeId,
     },
+    /// The record of a local volume was written or removed.
+    VolumesChanged,
     /// A secret or config was created, changed or removed.
     FileChanged(FileId),
     /// A node has its first endpoint on a network, or no longer has one.

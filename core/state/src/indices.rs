@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use swarm_model::{
-    DnsName, Endpoint, EndpointId, FileId, FileKind, HostPort, MacAddr, Network, NetworkId, NodeId,
-    ServiceId, Task, TaskId, Vni,
+    DnsName, Endpoint, EndpointId, FileId, FileKind, HostPort, MacAddr, Network, NetworkId, NodeId, Revision,
+    ServiceId, Slot, SlotId, Task, TaskId, Vni, Volume,
 };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -41,6 +41,16 @@ pub struct Indices {
     pub live_tasks: BTreeMap<NodeId, usize>,
     /// The tasks that wait for the nodes to acknowledge rules without them.
     pub handing_over: BTreeSet<TaskId>,
+    /// No empty sets.
+    pub tasks_in: BTreeMap<(ServiceId, SlotId), BTreeSet<TaskId>>,
+    /// The live tasks that may not start yet.
+    pub held_tasks: BTreeSet<TaskId>,
+    /// How many tasks and slots have each version of a service. No zeros.
+    pub version_uses: BTreeMap<(ServiceId, Revision), usize>,
+    /// For each volume on a node, the tasks that have been told to stop and may still use it. No empty sets.
+    pub closing_volumes: BTreeMap<(NodeId, String), BTreeSet<TaskId>>,
+    /// For each name of a volume, the services and slots that have a record of it. No empty maps or sets.
+    pub volume_slots: BTreeMap<String, BTreeMap<DnsName, BTreeSet<u32>>>,
     pub file_names: BTreeMap<(FileKind, String), FileId>,
 }
 
@@ -61,6 +71,22 @@ fn remove_from_set<K: Ord, V: Ord>(sets: &mut BTreeMap<K, BTreeSet<V>>, key: K, 
     }
 }
 
+/// Counts one less, and removes the count if it is zero then.
+fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: K) {
+    if let Some(count) = counts.get_mut(&key) {
+        *count = count.saturating_sub(1);
+        if *count == 0 {
+            counts.remove(&key);
+        }
+    }
+}
+
+/// The keys under which a task is in `closing_volumes`.
+fn closing_volumes(task: &Task) -> impl Iterator<Item = (NodeId, String)> {
+    let volumes = task.volumes.iter().filter(|_| task.is_stopping() && !task.is_held);
+    volumes.map(|name| (task.node, name.clone()))
+}
+
 impl Indices {
     pub fn add_task(&mut self, task: &Task) {
         self.tasks_of.entry(task.service).or_default().insert(task.id);
@@ -68,8 +94,14 @@ impl Indices {
         if task.hands_over && !task.status.state.is_final() {
             self.handing_over.insert(task.id);
         }
+        self.tasks_in.entry((task.service, task.slot_id())).or_default().insert(task.id);
+        *self.version_uses.entry((task.service, task.version)).or_default() += 1;
         if task.is_live() {
             *self.live_tasks.entry(task.node).or_default() += 1;
+            self.held_tasks.extend(task.is_held.then_some(task.id));
+        }
+        for key in closing_volumes(task) {
+            self.closing_volumes.entry(key).or_default().insert(task.id);
         }
     }
 
@@ -77,11 +109,33 @@ impl Indices {
         remove_from_set(&mut self.tasks_of, task.service, task.id);
         remove_from_set(&mut self.tasks_on, task.node, task.id);
         self.handing_over.remove(&task.id);
-        if let Some(live) = self.live_tasks.get_mut(&task.node).filter(|_| task.is_live()) {
-            *live = live.saturating_sub(1);
-            if *live == 0 {
-                self.live_tasks.remove(&task.node);
-            }
+        remove_from_set(&mut self.tasks_in, (task.service, task.slot_id()), task.id);
+        count_down(&mut self.version_uses, (task.service, task.version));
+        if task.is_live() {
+            count_down(&mut self.live_tasks, task.node);
+            self.held_tasks.remove(&task.id);
+        }
+        closing_volumes(task).for_each(|key| remove_from_set(&mut self.closing_volumes, key, task.id));
+    }
+
+    pub fn add_slot(&mut self, slot: &Slot) {
+        *self.version_uses.entry((slot.service, slot.version)).or_default() += 1;
+    }
+
+    pub fn remove_slot(&mut self, slot: &Slot) {
+        count_down(&mut self.version_uses, (slot.service, slot.version));
+    }
+
+    pub fn add_volume(&mut self, volume: &Volume) {
+        let services = self.volume_slots.entry(volume.name.clone()).or_default();
+        services.entry(volume.service.clone()).or_default().insert(volume.slot);
+    }
+
+    pub fn remove_volume(&mut self, volume: &Volume) {
+        let Some(services) = self.volume_slots.get_mut(&volume.name) else { return };
+        remove_from_set(services, volume.service.clone(), volume.slot);
+        if services.is_empty() {
+            self.volume_slots.remove(&volume.name);
         }
     }
 

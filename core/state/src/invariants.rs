@@ -2,8 +2,8 @@
 
 use crate::State;
 use crate::limits::{
-    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_FILES, MAX_NETWORKS, MAX_NODES, MAX_SERVICES, MAX_TASKS,
-    MAX_TOKENS, MAX_USERS,
+    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_FILES, MAX_NETWORKS, MAX_NODES, MAX_SERVICES, MAX_SLOTS,
+    MAX_TASKS, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
 };
 use crate::pool::{KeptAddress, Leases, Retirement, UNTIL_RELEASED, is_reserved};
 use alloc::collections::BTreeSet;
@@ -35,6 +35,7 @@ impl State {
         self.check_access(&mut problems);
         self.check_services(&mut problems);
         self.check_tasks(&mut problems);
+        self.check_slots(&mut problems);
         self.check_files(&mut problems);
         self.networks().for_each(|network| self.check_leases(network, &mut problems));
         problems.extend(self.tables.requests.problems().map(String::from));
@@ -51,6 +52,8 @@ impl State {
             ("users", tables.users.len(), MAX_USERS),
             ("services", tables.services.len(), MAX_SERVICES),
             ("tasks", tables.tasks.len(), MAX_TASKS),
+            ("slots", tables.slots.len(), MAX_SLOTS),
+            ("volumes", tables.volumes.len(), MAX_VOLUMES),
             ("secrets and configs", tables.files.len(), MAX_FILES),
         ];
         for (what, count, limit) in counts.into_iter().filter(|(_, count, limit)| count > limit) {
@@ -205,6 +208,20 @@ impl State {
                 }
                 None if task.is_live() => problems.push(format!("task {} has lost its service", task.id)),
                 _ => {}
+            }
+        }
+    }
+
+    /// Every live task has a slot, and every slot has a service that knows the slot's version.
+    fn check_slots(&self, problems: &mut Problems) {
+        for slot in self.tables.slots.values() {
+            if self.service(&slot.service).and_then(|service| service.spec_of(slot.version)).is_none() {
+                problems.push(format!("the spec of slot {:?} of service {} is gone", slot.id, slot.service));
+            }
+        }
+        for task in self.tasks().filter(|task| task.is_live() && self.has_slots()) {
+            if self.slot(task.service, task.slot_id()).is_none() {
+                problems.push(format!("task {} has no slot", task.id));
             }
         }
     }

@@ -16,6 +16,7 @@ mod entry;
 mod event;
 mod indices;
 mod invariants;
+mod legacy;
 mod limits;
 pub mod losses;
 mod pairs;
@@ -38,8 +39,8 @@ pub use entry::access::{AdmitByToken, CreateToken, CreateUser};
 pub use entry::files::{CreateFile, UpdateFile};
 pub use entry::root::RotateRoot;
 pub use entry::services::{
-    AnnounceStop, CreateService, JudgeVersion, NewTask, NoteEngine, ReportTasks, ServiceChange,
-    UpdateService, Verdict,
+    AnnounceStop, ChangeTasks, CreateService, JudgeVersion, NewTask, NoteEngine, ReassignVolumes,
+    ReportTasks, ServiceChange, TaskChange, UpdateService, Verdict,
 };
 pub use entry::{
     AddKeyGeneration, AdmitNode, Command, CreateCluster, CreateEndpoints, CreateNetwork, Entry,
@@ -50,8 +51,8 @@ pub use event::Event;
 pub use limits::{
     MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_HAND_OVERS_PER_COMMAND,
     MAX_NETWORKS, MAX_NODES, MAX_OBJECT_BYTES, MAX_READINESS_PER_COMMAND, MAX_RELEASES_PER_COMMAND,
-    MAX_REMEMBERED, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS, MAX_USERS,
-    REMEMBER_MS, REST_MS,
+    MAX_REMEMBERED, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS,
+    MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
 };
 pub use pool::routes_to_avoid;
 pub use query::services::endpoints_of_task;

@@ -16,6 +16,14 @@ pub const MAX_USERS: usize = 1_000;
 pub const MAX_SERVICES: usize = 1_000;
 /// Tasks of one cluster, with those that have ended.
 pub const MAX_TASKS: usize = 20_000;
+/// Slots of all services. Completed jobs keep theirs without a task, and a global job has one on each node.
+pub const MAX_SLOTS: usize = 100_000;
+/// Records of local volumes: one for each volume of each slot, including those of removed services.
+pub const MAX_VOLUMES: usize = 100_000;
+/// The longest name of a recorded volume. An engine cannot create one with a longer name.
+pub const MAX_VOLUME_NAME_BYTES: usize = 512;
+/// Failed attempts that are kept with one task, if the history limit is not lower.
+pub const MAX_FAILED_ATTEMPTS: usize = 5;
 /// Tasks that one command can place, stop or report.
 pub const MAX_TASKS_PER_COMMAND: usize = 64;
 /// Size of one service in the log, with the documents that describe it.

@@ -276,6 +276,16 @@ pub enum Refusal {
     TaskOutdated(TaskId),
     #[error("node {0} takes no tasks")]
     NoTasksOnNode(String),
+    #[error("volume {0:?} not found")]
+    VolumeNotFound(String),
+    #[error("volume {name:?} is in use by service {service:?} on {host}")]
+    VolumeInUse { name: String, service: String, host: String },
+    #[error("node {0:?} holds no volumes")]
+    NoVolumesOnNode(String),
+    #[error(
+        "node {0:?} is still a member of the cluster\nhelp: if it is gone permanently, remove it with `swarmctl node rm`"
+    )]
+    VolumeNodeIsMember(String),
     #[error("{kind} {reference} not found")]
     FileNotFound { kind: FileKind, reference: String },
     #[error("secret or config {0} was removed meanwhile")]
@@ -334,6 +344,8 @@ impl Refusal {
             | Self::TokenNotFound(_)
             | Self::ServiceNotFound(_)
             | Self::TaskNotFound(_)
+            | Self::VolumeNotFound(_)
+            | Self::NoVolumesOnNode(_)
             | Self::FileNotFound { .. }
             | Self::FileGone(_)
             | Self::UserNotFound(_) => Kind::NotFound,
@@ -402,6 +414,8 @@ impl Refusal {
             | Self::FileChanged { .. }
             | Self::TaskOutdated(_)
             | Self::NoTasksOnNode(_)
+            | Self::VolumeInUse { .. }
+            | Self::VolumeNodeIsMember(_)
             | Self::NetworkPredefined(_) => Kind::Precondition,
             Self::Limit { .. }
             | Self::VnisExhausted

@@ -1,6 +1,7 @@
 //! The result of applying an entry.
 
 use crate::{Event, Refusal};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -46,10 +47,12 @@ pub enum Reply {
         service: ServiceId,
         revision: Revision,
     },
-    /// The tasks that could not be placed.
+    /// The tasks that could not be placed or released.
     Placed {
         refused: Vec<(TaskId, Refusal)>,
     },
     /// The secret or config that was created or updated.
     File(FileId),
+    /// The names of the volumes whose records were changed, sorted.
+    Volumes(Vec<String>),
 }

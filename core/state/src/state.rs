@@ -5,16 +5,16 @@ use crate::Event;
 use crate::indices::Indices;
 use crate::limits::REST_MS;
 use crate::pool::{FreeAddress, KeptAddress, Leases};
-use crate::tables::{EndpointRow, Tables};
-use alloc::collections::BTreeSet;
+use crate::tables::rows::Row;
+use crate::tables::{EndpointRow, Tables, VolumeKey};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use swarm_model::{
     DATA_PATH_LEVEL, Endpoint, EndpointId, FileId, GOSSIP_PORT, Member, Network, NetworkId, Node, NodeId,
-    NodeState, READINESS_LEVEL, Readiness, Revision, Service, ServiceFile, ServiceId, Task, TaskId,
-    VirtualAddress,
+    NodeState, READINESS_LEVEL, Readiness, Revision, Service, ServiceFile, ServiceId, Slot, SlotId, Task,
+    TaskId, VirtualAddress, Volume,
 };
 
 /// The replicated state. `clone` and `snapshot` copy pointers to rows, not rows.
@@ -217,12 +217,44 @@ impl State {
         }
     }
 
-    /// Removes a service's earlier specs, except those of these versions.
-    pub(crate) fn keep_specs(&mut self, service: ServiceId, versions: &BTreeSet<Revision>) {
-        let service = self.tables.services.get_mut(&service);
-        if let Some(service) = service.filter(|s| s.earlier.keys().any(|earlier| !versions.contains(earlier)))
-        {
-            Arc::make_mut(service).earlier.retain(|version, _| versions.contains(version));
+    /// Removes what a service knows of versions that no task or slot has.
+    pub(crate) fn forget_unused_versions(&mut self, id: ServiceId) {
+        let Some(service) = self.tables.services.get_mut(&id) else { return };
+        let is_used = |version: &Revision| self.indices.version_uses.contains_key(&(id, *version));
+        let named =
+            [&service.previous, &service.last_changed].map(|named| named.as_ref().map(|named| named.version));
+        let current = service.version;
+        let is_known =
+            |version: &Revision| *version == current || is_used(version) || named.contains(&Some(*version));
+        if !service.earlier.keys().all(is_used) || !service.containers.keys().all(is_known) {
+            let service = Arc::make_mut(service);
+            service.earlier.retain(|version, _| is_used(version));
+            service.containers.retain(|version, _| is_known(version));
+        }
+    }
+
+    pub(crate) fn put_slot(&mut self, slot: Slot) {
+        self.remove_slot(slot.service, slot.id);
+        self.indices.add_slot(&slot);
+        self.tables.slots.insert(slot.key(), Arc::new(slot));
+    }
+
+    pub(crate) fn remove_slot(&mut self, service: ServiceId, id: SlotId) {
+        if let Some(slot) = self.tables.slots.remove(&(service, id)) {
+            self.indices.remove_slot(&slot);
+        }
+    }
+
+    pub(crate) fn put_volume(&mut self, volume: Volume, events: &mut Vec<Event>) {
+        events.push(Event::VolumesChanged);
+        self.indices.add_volume(&volume);
+        self.tables.volumes.insert(volume.key(), Arc::new(volume));
+    }
+
+    pub(crate) fn remove_volume(&mut self, key: &VolumeKey, events: &mut Vec<Event>) {
+        if let Some(volume) = self.tables.volumes.remove(key) {
+            events.push(Event::VolumesChanged);
+            self.indices.remove_volume(&volume);
         }
     }
 
@@ -244,14 +276,42 @@ impl State {
         }
     }
 
-    /// For a node that is no longer a member, after its endpoints have been removed.
+    /// Removes the tasks and slots on a node that is no longer a member, after its endpoints have been removed. The records of its
+    /// volumes stay.
     pub(crate) fn remove_tasks_on(&mut self, node: NodeId, events: &mut Vec<Event>) {
-        let tasks: Vec<(TaskId, ServiceId)> =
-            self.tasks_on(&node).map(|task| (task.id, task.service)).collect();
-        for (task, service) in tasks {
-            self.remove_task(task, events);
-            let versions = self.tasks_of(&service).map(|task| task.version).collect();
-            self.keep_specs(service, &versions);
+        for task in self.task_ids_on(&node) {
+            let Some(task) = self.tables.tasks.get(&task).cloned() else { continue };
+            // A container may have run without being reported.
+            let may_have_run = !task.is_held && !task.status.state.is_final();
+            self.remove_task(task.id, events);
+            self.settle_volume_claims(&task, may_have_run, events);
+        }
+        for service in self.tables.services.keys().copied().collect::<Vec<_>>() {
+            self.remove_slot(service, SlotId::Node(node));
+            self.forget_unused_versions(service);
+        }
+    }
+
+    /// Handles the records that only reserved a node for a task that is now gone: they become permanent if it may have written data,
+    /// and are removed otherwise.
+    pub(crate) fn settle_volume_claims(&mut self, task: &Task, may_have_run: bool, events: &mut Vec<Event>) {
+        for name in &task.volumes {
+            let key = (task.service_name.clone(), task.slot, name.clone());
+            let claim =
+                self.tables.volumes.get(&key).filter(|volume| !volume.has_data && volume.node == task.node);
+            let Some(claim) = claim else { continue };
+            let service = self.indices.service_names.get(&task.service_name);
+            let mut in_slot = service.into_iter().flat_map(|service| self.tasks_in(service, task.slot_id()));
+            let still_claims = |other: &Task| {
+                !other.status.state.is_final() && other.node == task.node && other.volumes.contains(name)
+            };
+            let is_claimed = in_slot.any(still_claims);
+            drop(in_slot);
+            if may_have_run {
+                self.put_volume(Volume { has_data: true, ..Volume::clone(claim) }, events);
+            } else if !is_claimed {
+                self.remove_volume(&key, events);
+            }
         }
     }
 

@@ -181,6 +181,7 @@ fn settings(request: &pb::InitRequest) -> Result<ClusterSettings, Status> {
         task_history: request.task_history.unwrap_or(ClusterSettings::DEFAULT_TASK_HISTORY),
         log_entries_kept: request.log_entries_kept,
         force_rotate: request.force_rotate.unwrap_or_default(),
+        is_scheduling_paused: false,
         ..ClusterSettings::with_defaults(pools, unique_local(random::bytes()))
     })
 }

@@ -21,6 +21,7 @@ pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     let request = pb::ListTasksRequest {
         service: only(&of_services).to_owned(),
         node: only(&on_nodes).to_owned(),
+        with_failed_attempts: true,
         ..Default::default()
     };
     let (found, networks) = tokio::join!(api.calls.tasks(request), api.calls.networks());
@@ -75,7 +76,11 @@ pub async fn inspect(api: &Api, reference: &str) -> Result<Answer, ApiError> {
 
 /// Returns the cluster's whole response, which has the templates, and the task that `reference` names.
 pub async fn find(api: &Api, reference: &str) -> Result<(pb::ListTasksResponse, pb::Task), ApiError> {
-    let request = pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() };
+    let request = pb::ListTasksRequest {
+        reference: reference.to_owned(),
+        with_failed_attempts: true,
+        ..Default::default()
+    };
     let found = api.calls.tasks(request).await?;
     let task = found.tasks.first().cloned().ok_or_else(|| ApiError::not_found("task", reference))?;
     Ok((found, task))

@@ -7,14 +7,15 @@ use super::single_manager::{
     ExistingState, PreparedRecovery, RecoverError, Successor, build_single_manager_raft,
 };
 use crate::backup::{BackupError, Contents, Passphrase, open, summary};
+use crate::clock::now_ms;
 use crate::config::ManagerConfig;
 use crate::peers::Links;
 use crate::peers::survey::survey_manager;
 use swarm_codec::BackupHeader;
 use swarm_identity::{Credentials, Dialler};
-use swarm_model::{Epoch, ManagerPeer};
+use swarm_model::{Epoch, ManagerPeer, SLOTS_LEVEL, SettingsChange};
 use swarm_proto::v1;
-use swarm_state::State;
+use swarm_state::{Command, Entry, Reply, State};
 
 /// The decrypted contents of a backup.
 pub struct OpenedBackup {
@@ -55,13 +56,20 @@ pub async fn restore(
     backup: OpenedBackup,
     newcomer: &Successor,
 ) -> Result<PreparedRecovery, RecoverError> {
-    let index = backup.state.revision();
-    build_single_manager_raft(
-        config,
-        ExistingState { state: backup.state, index, term: backup.made.term },
-        newcomer,
-    )
-    .await
+    let mut state = backup.state;
+    // The backed-up cluster may still run the services, and the backup may be older than their data.
+    if state.services().len() > 0 && config.features >= SLOTS_LEVEL {
+        let pause = SettingsChange { is_scheduling_paused: Some(true), ..SettingsChange::default() };
+        let (index, entry) = (
+            state.revision() + 1,
+            Entry { request: None, now_ms: now_ms(), command: Command::UpdateSettings(pause) },
+        );
+        if let Reply::Refused(refusal) = swarm_state::apply(&mut state, index, &entry).reply {
+            return Err(RecoverError::Refused(refusal.to_string()));
+        }
+    }
+    let existing = ExistingState { index: state.revision(), state, term: backup.made.term };
+    build_single_manager_raft(config, existing, newcomer).await
 }
 
 /// Returns the former managers that answer. If there are any, the backed-up cluster, or part of it, still runs. `epoch`

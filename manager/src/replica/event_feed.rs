@@ -216,6 +216,7 @@ impl KnownObjects {
             | Event::MemberChanged(_)
             | Event::IncarnationChanged(_)
             | Event::KeyGenerationsChanged
+            | Event::VolumesChanged
             | Event::TaskChanged { .. }
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)

@@ -6,51 +6,61 @@ use swarm_model::ServiceId;
 use swarm_state::{Event, State};
 use tokio::sync::watch;
 
+/// What has changed since the leader last looked.
+#[derive(Default)]
+pub struct Changed {
+    pub services: BTreeSet<ServiceId>,
+    /// Something that may concern every service.
+    pub all: bool,
+    /// A port, an address, a volume or a reservation may have become free, which concerns the services that wait.
+    pub room: bool,
+}
+
 #[derive(Default)]
 pub struct ServiceChanges {
-    /// `None`: all services.
-    changed: Mutex<Option<BTreeSet<ServiceId>>>,
+    changed: Mutex<Changed>,
     news: watch::Sender<()>,
 }
 
 impl ServiceChanges {
-    /// Must be called with the state after these events. Costs nothing without services.
+    /// Must be called with the state after these events.
     pub fn publish(&self, state: &State, events: &[Event]) {
-        if state.services().len() == 0 {
-            return;
-        }
+        let has_services = state.services().len() > 0;
         for event in events {
             match event {
-                Event::ServiceChanged(service) => self.note(*service),
-                Event::TaskChanged { task, .. } => {
-                    if let Some(task) = state.task(task) {
-                        self.note(task.service);
-                    }
+                Event::ServiceChanged(service) => self.note(|changed| {
+                    changed.services.insert(*service);
+                    changed.room = true;
+                }),
+                _ if !has_services => {}
+                Event::TaskChanged { task, .. } => self.note(|changed| {
+                    let task = state.task(task);
+                    changed.services.extend(task.map(|task| task.service));
+                    changed.room |= task.is_none_or(|task| !task.is_live());
+                }),
+                Event::NodeChanged(_) | Event::NodeRemoved(_) | Event::SettingsChanged => self.note_all(),
+                Event::EndpointReleased { .. } | Event::NetworkGrown(_) | Event::VolumesChanged => {
+                    self.note(|changed| changed.room = true)
                 }
-                Event::NodeChanged(_) | Event::NodeRemoved(_) => self.note_all(),
                 _ => {}
             }
         }
     }
 
-    pub fn note(&self, service: ServiceId) {
-        if let Some(changed) = &mut *self.changed.lock() {
-            changed.insert(service);
-        }
+    fn note(&self, change: impl FnOnce(&mut Changed)) {
+        change(&mut self.changed.lock());
         self.news.send_replace(());
     }
 
     pub fn note_all(&self) {
-        *self.changed.lock() = None;
-        self.news.send_replace(());
+        self.note(|changed| changed.all = true);
     }
 
     pub fn watch(&self) -> watch::Receiver<()> {
         self.news.subscribe()
     }
 
-    /// The services that have changed since the last call; `None` for all.
-    pub fn take(&self) -> Option<BTreeSet<ServiceId>> {
-        self.changed.lock().replace(BTreeSet::new())
+    pub fn take(&self) -> Changed {
+        std::mem::take(&mut self.changed.lock())
     }
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 use swarm_health::{ServiceFacts, ServiceTrouble};
-use swarm_model::{Service, ServiceMode, Task, TaskState, TaskStatus};
-use swarm_planner::{count_running, count_wanted, is_task_lost, waiting};
+use swarm_model::{FailureReason, Service, ServiceMode, Task, TaskState, TaskStatus};
+use swarm_planner::{WaitCause, count_running, count_wanted, is_task_lost, waiting};
 use swarm_services::RESET_FAILURES_AFTER;
 use swarm_state::State;
 
-/// A task that no node can run is reported after this time. A node that only restarts is back sooner.
-const UNPLACED_MS: u64 = 10_000;
+/// A task that cannot be placed is reported after this time. A port or an address that is just being freed is there sooner.
+const UNPLACED_MS: u64 = 1_000;
 /// Fewer failures are not reported: the task may only be waiting for another service to start.
 const MANY_FAILURES: u32 = 3;
 
@@ -40,14 +40,21 @@ fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTroub
     let host = state.node(&task.node).map_or_else(|| task.node.to_string(), |node| node.hostname.clone());
     let status = &task.status;
     // Docker's prefix would not fit into the sentence of the finding.
-    let message = status.message.trim_start_matches("task: ");
+    let message = status
+        .last_attempt
+        .as_ref()
+        .map_or(&status.message, |attempt| &attempt.message)
+        .trim_start_matches("task: ");
     let why = match status.output.as_str() {
         "" => message.to_owned(),
         output => format!("{message}: {output}"),
     };
-    Some(match status.lacks_image() {
-        true => ServiceTrouble::NoImage { host, why, has_earlier_version: service.previous.is_some() },
-        false => ServiceTrouble::Fails {
+    Some(match status.failure() {
+        Some(FailureReason::RegistryLogin) => ServiceTrouble::NoLogin { host, why },
+        Some(FailureReason::ImagePull) => {
+            ServiceTrouble::NoImage { host, why, has_earlier_version: service.previous.is_some() }
+        }
+        _ => ServiceTrouble::Fails {
             host,
             failures: failures(status, task.earlier_failures).max(1),
             why,
@@ -63,7 +70,13 @@ fn failures(status: &TaskStatus, earlier: u32) -> u32 {
 
 fn keeps_failing(status: &TaskStatus, earlier_failures: u32, now_ms: u64) -> bool {
     // An image that is missing now will be missing at the next attempt, too.
-    let threshold = if status.lacks_image() { 1 } else { MANY_FAILURES };
+    let threshold = if status.state == TaskState::Starting
+        && status.failure().is_some_and(FailureReason::is_missing_image)
+    {
+        1
+    } else {
+        MANY_FAILURES
+    };
     let since = Duration::from_millis(now_ms.saturating_sub(status.since_ms));
     let has_recovered = status.state == TaskState::Running && since >= RESET_FAILURES_AFTER;
     !status.state.is_final() && !has_recovered && failures(status, earlier_failures) >= threshold
@@ -71,20 +84,27 @@ fn keeps_failing(status: &TaskStatus, earlier_failures: u32, now_ms: u64) -> boo
 
 fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
     let is_placed = |task: &&Task| {
-        (task.is_live() && !is_task_lost(state, task, now_ms)) || task.has_finished(service.version)
+        task.is_live()
+            && !task.is_held
+            && task.version == service.version
+            && !is_task_lost(state, task, now_ms)
     };
-    let placed = state.tasks_of(&service.id).filter(is_placed);
-    let is_complete = match service.spec.mode {
-        ServiceMode::Replicated { replicas } => placed.count() >= replicas as usize,
-        ServiceMode::ReplicatedJob { completions, .. } => placed.count() >= completions as usize,
-        ServiceMode::Global | ServiceMode::GlobalJob => placed.count() >= state.nodes().len(),
-    };
-    if is_complete {
+    // Most services are complete, and need no plan to show it.
+    if let ServiceMode::Replicated { replicas } = service.spec.mode
+        && state.tasks_of(&service.id).filter(is_placed).count() >= replicas as usize
+    {
         return None;
     }
-    let lasts = |since_ms| now_ms.saturating_sub(since_ms) >= UNPLACED_MS;
-    let waiting = waiting(state, service, now_ms).into_iter().find(|waiting| lasts(waiting.since_ms))?;
-    Some(ServiceTrouble::Unplaced(waiting.reason))
+    let mut lasting = waiting(state, service, now_ms)
+        .into_iter()
+        .filter(|waiting| now_ms.abs_diff(waiting.since_ms) >= UNPLACED_MS);
+    lasting.find_map(|waiting| match waiting.cause {
+        WaitCause::NoSuitableNode => Some(ServiceTrouble::Unplaced(waiting.reason)),
+        WaitCause::Volume => Some(ServiceTrouble::VolumeAway(waiting.reason)),
+        WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
+        WaitCause::SchedulingPaused => Some(ServiceTrouble::SchedulingPaused),
+        WaitCause::Predecessor => None,
+    })
 }
 
 #[cfg(test)]
@@ -92,16 +112,7 @@ mod tests {
     use super::*;
 
     fn status(state: TaskState, failures: u32) -> TaskStatus {
-        TaskStatus {
-            state,
-            failures,
-            message: String::new(),
-            container: String::new(),
-            exit_code: None,
-            output: String::new(),
-            ports: Vec::new(),
-            since_ms: 0,
-        }
+        TaskStatus { state, failures, ..TaskStatus::default() }
     }
 
     #[test]

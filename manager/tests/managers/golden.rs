@@ -144,6 +144,7 @@ fn creation() -> Command {
             task_history: 3,
             log_entries_kept: Some(1_200),
             force_rotate: 1,
+            is_scheduling_paused: false,
         },
         join_secrets: JoinSecrets { worker: "w".repeat(25), manager: "m".repeat(25) },
         root_ca_cert: "certificate".to_owned(),

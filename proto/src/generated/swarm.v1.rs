@@ -833,6 +833,9 @@ pub struct ClusterSettings {
     /// Docker's counter of requests for a new root CA; absent from older releases
     #[prost(uint64, optional, tag = "14")]
     pub force_rotate: ::core::option::Option<u64>,
+    /// no task is placed, started or replaced
+    #[prost(bool, tag = "15")]
+    pub is_scheduling_paused: bool,
 }
 /// Contains none of the cluster's secrets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -936,6 +939,30 @@ pub struct TaskStatus {
     /// the last lines of a container that has failed
     #[prost(string, tag = "8")]
     pub output: ::prost::alloc::string::String,
+    /// the node has the image of a held task; this field and the next two since feature level 10
+    #[prost(bool, tag = "9")]
+    pub is_prepared: bool,
+    /// those that count against the limit of the restart policy, on all nodes
+    #[prost(uint32, tag = "10")]
+    pub attempts: u32,
+    /// absent: no attempt has ended
+    #[prost(message, optional, tag = "11")]
+    pub last_attempt: ::core::option::Option<AttemptEnd>,
+}
+/// How an attempt to run a task's container ended.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptEnd {
+    /// counts the task's attempts, from 1
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    #[prost(enumeration = "FailureReason", tag = "2")]
+    pub failure: i32,
+    /// for operators
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// empty: there was none
+    #[prost(string, tag = "4")]
+    pub container: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1353,6 +1380,57 @@ impl TaskState {
             "TASK_STATE_COMPLETE" => Some(Self::Complete),
             "TASK_STATE_FAILED" => Some(Self::Failed),
             "TASK_STATE_SHUTDOWN" => Some(Self::Shutdown),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FailureReason {
+    /// the container exited with 0
+    None = 0,
+    ExitCode = 1,
+    OutOfMemory = 2,
+    Unhealthy = 3,
+    ImagePull = 4,
+    RegistryLogin = 5,
+    StartError = 6,
+    ContainerRemoved = 7,
+    NetworkLost = 8,
+    EngineStopped = 9,
+}
+impl FailureReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "FAILURE_REASON_NONE",
+            Self::ExitCode => "FAILURE_REASON_EXIT_CODE",
+            Self::OutOfMemory => "FAILURE_REASON_OUT_OF_MEMORY",
+            Self::Unhealthy => "FAILURE_REASON_UNHEALTHY",
+            Self::ImagePull => "FAILURE_REASON_IMAGE_PULL",
+            Self::RegistryLogin => "FAILURE_REASON_REGISTRY_LOGIN",
+            Self::StartError => "FAILURE_REASON_START_ERROR",
+            Self::ContainerRemoved => "FAILURE_REASON_CONTAINER_REMOVED",
+            Self::NetworkLost => "FAILURE_REASON_NETWORK_LOST",
+            Self::EngineStopped => "FAILURE_REASON_ENGINE_STOPPED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FAILURE_REASON_NONE" => Some(Self::None),
+            "FAILURE_REASON_EXIT_CODE" => Some(Self::ExitCode),
+            "FAILURE_REASON_OUT_OF_MEMORY" => Some(Self::OutOfMemory),
+            "FAILURE_REASON_UNHEALTHY" => Some(Self::Unhealthy),
+            "FAILURE_REASON_IMAGE_PULL" => Some(Self::ImagePull),
+            "FAILURE_REASON_REGISTRY_LOGIN" => Some(Self::RegistryLogin),
+            "FAILURE_REASON_START_ERROR" => Some(Self::StartError),
+            "FAILURE_REASON_CONTAINER_REMOVED" => Some(Self::ContainerRemoved),
+            "FAILURE_REASON_NETWORK_LOST" => Some(Self::NetworkLost),
+            "FAILURE_REASON_ENGINE_STOPPED" => Some(Self::EngineStopped),
             _ => None,
         }
     }
@@ -2337,6 +2415,8 @@ pub struct UpdateClusterRequest {
     pub task_history: ::core::option::Option<i64>,
     #[prost(uint64, optional, tag = "8")]
     pub log_entries_kept: ::core::option::Option<u64>,
+    #[prost(bool, optional, tag = "9")]
+    pub is_scheduling_paused: ::core::option::Option<bool>,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
 }
@@ -2604,7 +2684,7 @@ pub struct Service {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub document: ::prost::alloc::string::String,
-    /// the document that a rollback brings back; empty: none
+    /// the document before the last change; empty: none
     #[prost(string, tag = "4")]
     pub previous: ::prost::alloc::string::String,
     /// of the last change
@@ -2637,6 +2717,9 @@ pub struct Service {
     /// all its tasks have run, and been healthy, for the time that it asks for
     #[prost(bool, tag = "15")]
     pub is_good: bool,
+    /// slots whose restart policy allows no further attempt; absent from older releases
+    #[prost(uint32, optional, tag = "16")]
+    pub given_up: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceUpdate {
@@ -2650,6 +2733,11 @@ pub struct ServiceUpdate {
     /// 0: not yet
     #[prost(uint64, tag = "4")]
     pub ended_ms: u64,
+    /// the same as `phase`; unspecified from older releases
+    #[prost(enumeration = "RolloutPhase", tag = "5")]
+    pub state: i32,
+    #[prost(enumeration = "RolloutCause", tag = "6")]
+    pub cause: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceAddress {
@@ -2669,6 +2757,9 @@ pub struct ListTasksRequest {
     /// as in GetNodeRequest; empty: all
     #[prost(string, tag = "3")]
     pub node: ::prost::alloc::string::String,
+    /// also list, as failed tasks, the attempts after which a node restarted a task's container
+    #[prost(bool, tag = "4")]
+    pub with_failed_attempts: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTasksResponse {
@@ -2707,6 +2798,9 @@ pub struct Task {
     pub created_ms: u64,
     #[prost(uint64, tag = "11")]
     pub revision: u64,
+    /// it may not start yet
+    #[prost(bool, tag = "12")]
+    pub is_held: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskTemplate {
@@ -2863,6 +2957,85 @@ pub struct BackupSummary {
     pub endpoints: u32,
     #[prost(uint64, tag = "7")]
     pub file_bytes: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RolloutPhase {
+    Unspecified = 0,
+    Updating = 1,
+    Paused = 2,
+    Completed = 3,
+    RollingBack = 4,
+    RollbackPaused = 5,
+    RolledBack = 6,
+}
+impl RolloutPhase {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ROLLOUT_PHASE_UNSPECIFIED",
+            Self::Updating => "ROLLOUT_PHASE_UPDATING",
+            Self::Paused => "ROLLOUT_PHASE_PAUSED",
+            Self::Completed => "ROLLOUT_PHASE_COMPLETED",
+            Self::RollingBack => "ROLLOUT_PHASE_ROLLING_BACK",
+            Self::RollbackPaused => "ROLLOUT_PHASE_ROLLBACK_PAUSED",
+            Self::RolledBack => "ROLLOUT_PHASE_ROLLED_BACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROLLOUT_PHASE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ROLLOUT_PHASE_UPDATING" => Some(Self::Updating),
+            "ROLLOUT_PHASE_PAUSED" => Some(Self::Paused),
+            "ROLLOUT_PHASE_COMPLETED" => Some(Self::Completed),
+            "ROLLOUT_PHASE_ROLLING_BACK" => Some(Self::RollingBack),
+            "ROLLOUT_PHASE_ROLLBACK_PAUSED" => Some(Self::RollbackPaused),
+            "ROLLOUT_PHASE_ROLLED_BACK" => Some(Self::RolledBack),
+            _ => None,
+        }
+    }
+}
+/// Why a rollout is in its phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RolloutCause {
+    /// from older releases
+    Unspecified = 0,
+    /// an operator asked for it, and nothing has failed
+    Requested = 1,
+    TaskFailed = 2,
+    NoSuitableNode = 3,
+    NoProgress = 4,
+}
+impl RolloutCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ROLLOUT_CAUSE_UNSPECIFIED",
+            Self::Requested => "ROLLOUT_CAUSE_REQUESTED",
+            Self::TaskFailed => "ROLLOUT_CAUSE_TASK_FAILED",
+            Self::NoSuitableNode => "ROLLOUT_CAUSE_NO_SUITABLE_NODE",
+            Self::NoProgress => "ROLLOUT_CAUSE_NO_PROGRESS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROLLOUT_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ROLLOUT_CAUSE_REQUESTED" => Some(Self::Requested),
+            "ROLLOUT_CAUSE_TASK_FAILED" => Some(Self::TaskFailed),
+            "ROLLOUT_CAUSE_NO_SUITABLE_NODE" => Some(Self::NoSuitableNode),
+            "ROLLOUT_CAUSE_NO_PROGRESS" => Some(Self::NoProgress),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6120,6 +6293,9 @@ pub struct DriverDefaults {
     /// newest first
     #[prost(message, repeated, tag = "6")]
     pub gossip_keys: ::prost::alloc::vec::Vec<GossipKey>,
+    /// of the cluster; 0 below 10
+    #[prost(uint32, tag = "7")]
+    pub feature_level: u32,
 }
 /// A task of a service, for the node that runs it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6165,6 +6341,12 @@ pub struct AssignedTask {
     /// of the task before it, whose pauses go on to grow
     #[prost(uint32, tag = "15")]
     pub earlier_failures: u32,
+    /// the node pulls the image, but starts no container
+    #[prost(bool, tag = "16")]
+    pub is_held: bool,
+    /// of earlier tasks in its slot, against the limit of the restart policy
+    #[prost(uint32, tag = "17")]
+    pub earlier_attempts: u32,
 }
 /// A secret or config in a container. The node fetches the contents with FetchFile.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

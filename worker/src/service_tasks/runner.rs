@@ -13,10 +13,12 @@ use swarm_engine::api::{ContainerDetails, ContainerSummary};
 use swarm_engine::client::DockerClient;
 use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, EndpointId, NO_IMAGE, Platform, PublishedPort, TaskId, TaskStatus};
+use swarm_model::{
+    AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, PublishedPort, TaskId, TaskStatus,
+};
 use swarm_services::{
-    Action, Container, ContainerRequest, ContainerState, ENGINE_RUN_LABEL, Health, Host, RestartPolicy,
-    TaskTemplate, container_request, last_lines, refuse_task,
+    Action, Container, ContainerRequest, ContainerState, ENGINE_RUN_LABEL, ExitCause, Health, Host,
+    RestartPolicy, TaskTemplate, container_request, last_lines, refuse_task,
 };
 use tokio::sync::{Notify, watch};
 
@@ -49,7 +51,13 @@ enum StartError {
     /// Something that the task needs is not there yet.
     NotYet(String),
     /// The start was refused. The text is shown to operators.
-    Refused(String),
+    Refused(FailureReason, String),
+}
+
+impl StartError {
+    fn refused(message: impl ToString) -> Self {
+        Self::Refused(FailureReason::StartError, message.to_string())
+    }
 }
 
 impl From<DockerError> for StartError {
@@ -59,7 +67,7 @@ impl From<DockerError> for StartError {
             DockerError::Refused { ref message, .. } if error.is_missing_network() => {
                 Self::NotYet(message.clone())
             }
-            DockerError::Refused { message, .. } => Self::Refused(message),
+            DockerError::Refused { message, .. } => Self::refused(message),
             other => Self::Engine(other),
         }
     }
@@ -69,7 +77,7 @@ impl From<WorkerError> for StartError {
     fn from(error: WorkerError) -> Self {
         match error.is_temporary() {
             true => Self::NotYet(error.to_string()),
-            false => Self::Refused(error.to_string()),
+            false => Self::refused(error),
         }
     }
 }
@@ -112,33 +120,50 @@ impl Runner {
                 Ok(Duration::ZERO)
             }
             (Action::Wait | Action::Stop, _) => Ok(UNTIL_CHANGED),
-            (Action::Start, _) => {
+            (action @ (Action::Prepare | Action::Start), _) => {
                 self.last = None;
-                let started = tokio::select! {
-                    started = start(&host, &docker, task) => started,
+                let work = async {
+                    match action {
+                        Action::Prepare => prepare(&host, &docker, task).await.map(|()| None),
+                        _ => start(&host, &docker, task).await.map(Some),
+                    }
+                };
+                let result = tokio::select! {
+                    result = work => result,
                     () = self.wait_until_unwanted() => return Ok(Duration::ZERO),
                     never = report_progress(&host, task.id, status) => match never {},
                 };
-                match started {
-                    Ok(container) => {
-                        self.last = Some(container);
-                        tasks.with(task.id, |known| known.history.note_start(tasks.now()));
-                    }
-                    Err(StartError::Engine(e)) => return Err(e),
-                    Err(StartError::NotYet(reason)) => {
-                        tracing::debug!("a task of service {} waits: {reason}", task.service_name);
-                        let until = tasks.now() + RETRY;
-                        tasks.with(task.id, |known| known.history.note_wait(reason, until));
-                    }
-                    Err(StartError::Refused(reason)) => {
-                        tracing::info!("a task of service {} cannot start: {reason}", task.service_name);
-                        let now = tasks.now();
-                        tasks.with(task.id, |known| known.history.note_refusal(task, &policy, reason, now));
-                    }
-                }
-                Ok(Duration::ZERO)
+                self.note_result(task, &policy, result).map(|()| Duration::ZERO)
             }
         }
+    }
+
+    /// `result` has the id of a started container, or none if the task was only prepared.
+    fn note_result(
+        &mut self,
+        task: &AssignedTask,
+        policy: &RestartPolicy,
+        result: Result<Option<String>, StartError>,
+    ) -> Result<(), DockerError> {
+        let tasks = &self.host.task_board;
+        let now = tasks.now();
+        match result {
+            Ok(Some(container)) => {
+                self.last = Some(container);
+                tasks.with(task.id, |known| known.history.note_start(now));
+            }
+            Ok(None) => tasks.with(task.id, |known| known.history.note_prepared()),
+            Err(StartError::Engine(e)) => return Err(e),
+            Err(StartError::NotYet(reason)) => {
+                tracing::debug!("a task of service {} waits: {reason}", task.service_name);
+                tasks.with(task.id, |known| known.history.note_wait(reason, now + RETRY));
+            }
+            Err(StartError::Refused(failure, message)) => {
+                tracing::info!("a task of service {} cannot start: {message}", task.service_name);
+                tasks.with(task.id, |known| known.history.note_refusal(task, policy, failure, message, now));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the task's last container. If it has newly failed, the result includes the last lines of its output.
@@ -166,10 +191,10 @@ impl Runner {
         };
         let is_new_end = tasks.with(task.id, |known| known.history.is_new_end(&found));
         let started_by = details.config.labels.get(ENGINE_RUN_LABEL);
-        if let ContainerState::Ended { exit_code: 0, error } = &mut found.state
+        if let ContainerState::Ended { exit_code: 0, cause } = &mut found.state
             && started_by.is_some_and(|label| tasks.engine_run(&self.docker).has_outlived(label))
         {
-            *error = "its container was stopped with the Docker engine".to_owned();
+            *cause = ExitCause::EngineStopped;
         }
         if is_new_end && !matches!(found.state, ContainerState::Ended { exit_code: 0, .. }) {
             // If the output cannot be read, the failure is reported without it.
@@ -191,7 +216,7 @@ impl Runner {
 async fn report_progress(host: &WorkerContext, task: TaskId, status: TaskStatus) -> Infallible {
     for minutes in 1_u64.. {
         tokio::time::sleep(PROGRESS).await;
-        let message = format!("getting ready for {minutes} min, as while a large image is pulled");
+        let message = format!("still preparing after {minutes} min (pulling a large image?)");
         host.task_board.set_status(task, TaskStatus { message, ..status.clone() });
     }
     std::future::pending().await
@@ -216,6 +241,25 @@ fn restart_policy(task: &AssignedTask) -> RestartPolicy {
     TaskTemplate::parse(&task.template).map(|template| template.restart_policy).unwrap_or_default()
 }
 
+/// Gets everything that can be had before the task's predecessor stops.
+async fn prepare(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask) -> Result<(), StartError> {
+    let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
+    fetch_image(host, docker, task, &template.container.image).await
+}
+
+async fn fetch_image(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+    image: &str,
+) -> Result<(), StartError> {
+    host.task_board.images.fetch(docker, image, task.login.as_ref()).await.map_err(|e| {
+        let failure =
+            if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
+        StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({e})"))
+    })
+}
+
 /// Makes a new container, starts it and returns its id. The one before it is kept for its output.
 async fn start(
     host: &Arc<WorkerContext>,
@@ -229,14 +273,12 @@ async fn start(
     }
     let networks = networks.map_err(StartError::NotYet)?;
     if host.task_board.refuses(&task.template) {
-        return Err(StartError::Refused("this node refuses tasks with rights on the host".to_owned()));
+        return Err(StartError::refused("this node refuses tasks with rights on the host"));
     }
     let here = this_host(host, docker);
     let files = files::provide(host, task, &here).await?;
-    let request =
-        container_request(task, &here, &networks, &files).map_err(|e| StartError::Refused(e.to_string()))?;
-    let fetched = host.task_board.images.fetch(docker, &request.image, task.login.as_ref()).await;
-    fetched.map_err(|e| StartError::Refused(format!("{NO_IMAGE}: {} ({e})", request.image)))?;
+    let request = container_request(task, &here, &networks, &files).map_err(StartError::refused)?;
+    fetch_image(host, docker, task, &request.image).await?;
     in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
 }
 
@@ -373,7 +415,14 @@ fn state(found: &ContainerDetails) -> ContainerState {
             "unhealthy" => Health::Unhealthy,
             _ => Health::Healthy,
         }),
-        _ => ContainerState::Ended { exit_code: state.exit_code, error: state.error.clone() },
+        _ => {
+            let cause = match state.error.as_str() {
+                "" if state.oom_killed => ExitCause::OutOfMemory,
+                "" => ExitCause::Process,
+                error => ExitCause::Error(error.to_owned()),
+            };
+            ContainerState::Ended { exit_code: state.exit_code, cause }
+        }
     }
 }
 
@@ -392,7 +441,7 @@ mod tests {
         assert_eq!(state_of("created"), ContainerState::Created);
         assert_eq!(
             state_of("exited"),
-            ContainerState::Ended { exit_code: 128, error: "not attachable".into() }
+            ContainerState::Ended { exit_code: 128, cause: ExitCause::Error("not attachable".into()) }
         );
     }
 }

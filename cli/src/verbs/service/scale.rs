@@ -51,7 +51,7 @@ pub async fn rollback(target: &Target, args: ServiceArgs) -> Result<(), CliError
     let service = find(&client, &args.service).await?;
     let update = v1::UpdateServiceRequest { rollback: true, ..request(&service)? };
     call(client.control().update_service(update)).await?;
-    wait(&client, &[service], args.detach).await
+    wait_for(Watch::new(&client, [&service]).for_rollback(), &[service], args.detach).await
 }
 
 pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliError> {
@@ -70,7 +70,11 @@ pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliEr
 
 /// Waits until the services are good, unless `detach` is set. `services` are in their state from before this command.
 pub async fn wait(client: &Client, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
-    let (mut watch, mut are_good) = (Watch::new(client, services), true);
+    wait_for(Watch::new(client, services), services, detach).await
+}
+
+async fn wait_for(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
+    let mut are_good = true;
     for service in services.iter().filter(|_| !detach) {
         are_good &= matches!(watch.until(&service.name, false).await?, Outcome::Good);
     }

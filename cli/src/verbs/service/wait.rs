@@ -7,7 +7,7 @@ use crate::error::CliError;
 use crate::stdio::{print, say};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use swarm_proto::v1::{self, TaskState};
+use swarm_proto::v1::{self, RolloutCause, RolloutPhase, TaskState};
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
@@ -37,6 +37,8 @@ pub struct Watch<'c> {
     failed: BTreeSet<String>,
     /// The last update of each service before this command. Its result is ignored.
     before: BTreeMap<String, v1::ServiceUpdate>,
+    /// The cause that is assumed for a rollback if the manager is too old to send one.
+    rollback_cause: RolloutCause,
 }
 
 impl<'c> Watch<'c> {
@@ -44,7 +46,18 @@ impl<'c> Watch<'c> {
     pub fn new<'s>(client: &'c Client, services: impl IntoIterator<Item = &'s v1::Service>) -> Self {
         let last = |service: &v1::Service| Some((service.name.clone(), service.update.clone()?));
         let before = services.into_iter().filter_map(last).collect();
-        Self { client, said: BTreeMap::new(), failed: BTreeSet::new(), before }
+        Self {
+            client,
+            said: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            before,
+            rollback_cause: RolloutCause::TaskFailed,
+        }
+    }
+
+    /// For a command that has asked for a rollback.
+    pub fn for_rollback(self) -> Self {
+        Self { rollback_cause: RolloutCause::Requested, ..self }
     }
 
     /// Waits until the service is good or has failed. With `only_until_started`, one running container is enough.
@@ -64,6 +77,15 @@ impl<'c> Watch<'c> {
             if service.update.as_ref() == self.before.get(name) {
                 service.update = None;
             }
+            let lacks_cause = |update: &&mut v1::ServiceUpdate| {
+                update.cause() == RolloutCause::Unspecified
+                    && update.rollout_phase() == RolloutPhase::RolledBack
+            };
+            service
+                .update
+                .iter_mut()
+                .filter(lacks_cause)
+                .for_each(|update| update.set_cause(self.rollback_cause));
             let request = v1::ListTasksRequest { service: service.id.clone(), ..Default::default() };
             let tasks = call(self.client.control().list_tasks(request)).await?.tasks;
             let host = |id: &str| hosts.get(id).cloned().unwrap_or_default();
@@ -118,51 +140,69 @@ fn is_job(service: &v1::Service) -> bool {
 }
 
 fn standing(service: &v1::Service, tasks: &[v1::Task], host: &dyn Fn(&str) -> String) -> Standing {
-    let update = service.update.as_ref();
-    match update.map(|update| (update.phase.as_str(), &update.message)) {
-        Some(("paused" | "rollback_paused", message)) => return Standing::Failed(message.clone()),
-        // A rollback means that the update failed, unless an operator asked for it. Only the message tells the two apart.
-        Some(("rollback_completed", message)) if !message.contains("manually") => {
-            return Standing::Failed(format!("it has its previous version again: {message}"));
-        }
-        Some(("rollback_started", message)) => return Standing::Waits(format!("goes back: {message}")),
-        _ => {}
+    let current: Vec<(&v1::Task, &v1::TaskStatus)> = tasks
+        .iter()
+        .filter(|task| task.wanted && task.version == service.version)
+        .filter_map(|task| Some((task, task.status.as_ref()?)))
+        .collect();
+    let running = current.iter().filter(|(_, status)| status.state() == TaskState::Running).count();
+    let is_delayed =
+        |status: &&v1::TaskStatus| !status.message.is_empty() && status.state() != TaskState::Running;
+    let delay = current
+        .iter()
+        .map(|(_, status)| *status)
+        .find(is_delayed)
+        .map(|status| format!(": {}", failure_reason(status)));
+    let progress =
+        |verb| format!("{running} of {} {verb}{}", service.wanted, delay.as_deref().unwrap_or_default());
+    // The cluster judges a rollout.
+    if let Some(update) = &service.update {
+        let has_failed = !matches!(update.cause(), RolloutCause::Requested | RolloutCause::Unspecified);
+        return match update.rollout_phase() {
+            RolloutPhase::Paused | RolloutPhase::RollbackPaused => Standing::Failed(update.message.clone()),
+            RolloutPhase::RolledBack if has_failed => {
+                Standing::Failed(format!("it has its previous version again: {}", update.message))
+            }
+            RolloutPhase::Completed if has_failed => {
+                Standing::Failed(format!("{}: {}", update.message, progress("updated")))
+            }
+            RolloutPhase::Completed | RolloutPhase::RolledBack => Standing::Good(progress("updated")),
+            RolloutPhase::RollingBack => Standing::Waits(format!("goes back: {}", update.message)),
+            RolloutPhase::Updating | RolloutPhase::Unspecified => Standing::Waits(progress("updated")),
+        };
     }
-    let current = || tasks.iter().filter(|task| task.wanted && task.version == service.version);
-    let status = |task: &v1::Task| task.status.clone().unwrap_or_default();
-    let failing = current().find(|task| {
-        let status = status(task);
-        let will_not_run = status.failures >= MOST_FAILURES && status.state() == TaskState::Starting;
-        status.state() == TaskState::Failed || (will_not_run && !service.is_good)
-    });
-    if let Some(task) = failing {
+    let will_not_run = |(_, status): &&(&v1::Task, &v1::TaskStatus)| match status.state() {
+        TaskState::Starting => status.failures >= MOST_FAILURES && !service.is_good,
+        // The task of a slot that is tried again stays in the history.
+        state => state == TaskState::Failed && service.given_up != Some(0),
+    };
+    if let Some((task, status)) = current.iter().filter(will_not_run).max_by_key(|(task, _)| task.revision) {
         return Standing::Failed(format!(
             "a container on {} does not run: {}",
             host(&task.node),
-            failure_reason(&status(task))
+            failure_reason(status)
         ));
     }
-    if is_job(service) {
-        let text = format!("{} of {} completed", service.completed, service.wanted);
-        return if service.completed >= service.wanted {
-            Standing::Good(text)
-        } else {
-            Standing::Waits(text)
-        };
-    }
-    let running = current().filter(|task| status(task).state() == TaskState::Running).count();
-    let verb = if update.is_some() { "updated" } else { "running" };
-    let text = format!("{running} of {} {verb}", service.wanted);
-    let done = current().filter(|task| status(task).state() == TaskState::Complete).count();
-    if service.is_good && running + done >= service.wanted as usize {
-        return Standing::Good(text);
-    }
-    let waiting = current()
-        .map(status)
-        .find(|status| !status.message.is_empty() && status.state() != TaskState::Running);
-    match waiting {
-        Some(status) => Standing::Waits(format!("{text}: {}", failure_reason(&status))),
-        None => Standing::Waits(text),
+    match is_job(service) {
+        _ if service.given_up.is_some_and(|slots| slots > 0) => {
+            Standing::Failed("a task has failed, and its restart policy allows no further attempt".to_owned())
+        }
+        true if service.completed >= service.wanted => {
+            Standing::Good(format!("{} of {} completed", service.completed, service.wanted))
+        }
+        true => Standing::Waits(format!(
+            "{} of {} completed{}",
+            service.completed,
+            service.wanted,
+            delay.as_deref().unwrap_or_default()
+        )),
+        false
+            if (service.is_good || service.wanted == 0)
+                && running + service.completed as usize >= service.wanted as usize =>
+        {
+            Standing::Good(progress("running"))
+        }
+        false => Standing::Waits(progress("running")),
     }
 }
 
@@ -231,19 +271,25 @@ mod tests {
         assert_eq!(of(&service(), &ill), Standing::Failed(expected.into()));
         let first = of(&service(), &[task(TaskState::Starting, 1)]);
         assert_eq!(first, Standing::Waits("0 of 2 running: task: non-zero exit (3): no licence".into()));
-        let update = |phase: &str, message: &str| {
+    }
+
+    #[test]
+    fn rollout_is_judged_by_its_phase_and_cause() {
+        for (phase, cause, is_good) in [
+            (RolloutPhase::RolledBack, RolloutCause::TaskFailed, false),
+            (RolloutPhase::RolledBack, RolloutCause::Requested, true),
+            (RolloutPhase::Paused, RolloutCause::NoSuitableNode, false),
+            (RolloutPhase::Completed, RolloutCause::TaskFailed, false),
+            (RolloutPhase::Completed, RolloutCause::Requested, true),
+        ] {
+            let message = "run the migration manually".to_owned();
             let update =
-                v1::ServiceUpdate { phase: phase.into(), message: message.into(), ..Default::default() };
-            of(&v1::Service { update: Some(update), is_good: true, wanted: 0, ..service() }, &[])
-        };
-        assert!(matches!(
-            update("rollback_completed", "rollback completed: update rolled back due to X"),
-            Standing::Failed(_)
-        ));
-        assert!(matches!(
-            update("rollback_completed", "rollback completed: manually requested rollback"),
-            Standing::Good(_)
-        ));
-        assert!(matches!(update("paused", "update paused due to X"), Standing::Failed(_)));
+                v1::ServiceUpdate { state: phase.into(), cause: cause.into(), message, ..Default::default() };
+            let status = of(&v1::Service { update: Some(update), ..service() }, &[]);
+            assert!(
+                matches!((&status, is_good), (Standing::Good(_), true) | (Standing::Failed(_), false)),
+                "{phase:?} {cause:?}: {status:?}"
+            );
+        }
     }
 }

@@ -227,7 +227,9 @@ impl Deploy<'_> {
             print_warnings(&answer.warnings);
             return Ok(());
         };
-        let has_failed = known.update.as_ref().is_some_and(|update| update.phase.ends_with("paused"));
+        let has_failed = known.update.as_ref().is_some_and(|update| {
+            matches!(update.rollout_phase(), v1::RolloutPhase::Paused | v1::RolloutPhase::RollbackPaused)
+        });
         if changes(known, service, self.cluster).is_empty() && !has_failed && registry_login.is_empty() {
             return Ok(());
         }

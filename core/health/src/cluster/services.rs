@@ -18,10 +18,29 @@ pub struct ServiceFacts {
 pub enum ServiceTrouble {
     /// No node can run some of its containers, for this reason.
     Unplaced(String),
+    /// The node with its local volume cannot run it.
+    VolumeAway(String),
+    /// A network has no free address, or the cluster is at a limit.
+    NoRoom(String),
+    SchedulingPaused,
     /// A host cannot get its image.
-    NoImage { host: String, why: String, has_earlier_version: bool },
+    NoImage {
+        host: String,
+        why: String,
+        has_earlier_version: bool,
+    },
+    /// The registry wants a login, or another one.
+    NoLogin {
+        host: String,
+        why: String,
+    },
     /// A container fails again and again, or is not started again.
-    Fails { host: String, failures: u32, why: String, has_earlier_version: bool },
+    Fails {
+        host: String,
+        failures: u32,
+        why: String,
+        has_earlier_version: bool,
+    },
 }
 
 pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
@@ -35,7 +54,22 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
                 activate_node()
             ),
         ),
-        ServiceTrouble::NoImage { host, why, .. } if is_refusal(why) => (
+        ServiceTrouble::VolumeAway(reason) => (
+            "service-unplaced",
+            format!("Service {name} waits for its data: {reason}."),
+            "Make the node with the volume available again. `swarmctl volume ls` shows where each volume is.".to_string(),
+        ),
+        ServiceTrouble::NoRoom(reason) => (
+            "service-unplaced",
+            format!("Service {name} cannot get more tasks: {reason}."),
+            "Scale this service or another one down, or move it to a network with a larger subnet.".to_string(),
+        ),
+        ServiceTrouble::SchedulingPaused => (
+            "service-unplaced",
+            format!("Service {name} gets no tasks, because scheduling is paused."),
+            "If no other cluster runs these services, resume it: `swarmctl update --scheduling resume`".to_string(),
+        ),
+        ServiceTrouble::NoLogin { host, why } => (
             "service-login",
             format!("The registry refuses {host} the image of service {name}: {why}."),
             "Log in to the registry again, and deploy the service with the new login. If the image needs none, check its name."
@@ -73,37 +107,5 @@ fn way_back(name: &str, has_earlier_version: bool) -> String {
     match has_earlier_version {
         true => format!(" Its last good version comes back with `{}`", roll_service_back(name)),
         false => String::new(),
-    }
-}
-
-/// True if a registry has answered, and wants a login, or different credentials.
-fn is_refusal(why: &str) -> bool {
-    let why = why.to_ascii_lowercase();
-    ["unauthorized", "authentication required", "no basic auth credentials", "denied", "incorrect username"]
-        .iter()
-        .any(|words| why.contains(words))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn refused_login_is_no_missing_image() {
-        let code = |why: &str| {
-            let trouble =
-                ServiceTrouble::NoImage { host: "h1".into(), why: why.into(), has_earlier_version: false };
-            ill_service(&ServiceFacts { name: "web".into(), wanted: 1, running: 0, trouble }).code
-        };
-        for why in [
-            "pull access denied for shop/web, repository does not exist or may require 'docker login'",
-            "Head \"https://registry.example/v2/web/manifests/1\": unauthorized: authentication required",
-            "Get \"https://registry.example/v2/\": no basic auth credentials",
-        ] {
-            assert_eq!(code(why), "service-login", "{why}");
-        }
-        for why in ["manifest for web:9 not found", "dial tcp 10.0.0.1:5000: connection refused"] {
-            assert_eq!(code(why), "service-image", "{why}");
-        }
     }
 }

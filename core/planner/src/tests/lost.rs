@@ -70,7 +70,10 @@ fn update_goes_on_when_a_restarting_daemon_does_not_return() {
     cluster.create(1, replicated(1));
     cluster.settle();
     cluster.update(1, |spec| spec.template = "new".into());
-    assert!(cluster.lead() && cluster.live(1).is_empty());
+    while cluster.state.tasks().all(|task| task.wanted) {
+        cluster.work();
+        cluster.lead();
+    }
     cluster.ask(Command::AnnounceStop(AnnounceStop { node: id(0), session: id(0) }));
     cluster.lose(0);
     assert!(!cluster.lead());
@@ -177,6 +180,9 @@ fn version_that_no_node_has_run_is_not_good() {
     cluster.update(1, |spec| spec.template = "new".into());
     cluster.settle();
     let service = cluster.service(1);
-    assert_eq!((service.is_good, service.update.unwrap().phase), (false, UpdatePhase::Paused));
+    assert_eq!((service.is_good, service.update.unwrap().phase), (false, UpdatePhase::Updating));
     assert!(cluster.reasons(1)[0].contains("h2 is down"), "{:?}", cluster.reasons(1));
+    cluster.connect(2);
+    cluster.settle();
+    assert!(cluster.service(1).is_good);
 }

@@ -126,8 +126,8 @@ fn a_broken_update_leaves_the_good_tasks_alone() {
 }
 
 #[test]
-fn a_task_that_fails_within_the_monitor_time_fails_the_update() {
-    for (after_ms, phase) in [(4_000, UpdatePhase::Paused), (6_000, UpdatePhase::Completed)] {
+fn new_task_that_fails_during_the_rollout_fails_it_even_after_monitor() {
+    for after_ms in [4_000, 6_000] {
         let mut cluster = running(UpdateRules::default());
         let before = cluster.ids();
         cluster.set_template("2");
@@ -141,7 +141,7 @@ fn a_task_that_fails_within_the_monitor_time_fails_the_update() {
         cluster.now_ms = new.status.since_ms + after_ms;
         cluster.fail(new.id);
         cluster.settle();
-        assert_eq!(cluster.phase(), Some(phase), "{after_ms}");
+        assert_eq!(cluster.phase(), Some(UpdatePhase::Paused), "{after_ms}");
     }
 }
 
@@ -195,24 +195,131 @@ fn failures_that_the_service_accepts_do_not_stop_the_update() {
         cluster.settle();
         (cluster.templates().remove("2").unwrap_or_default(), cluster.phase().unwrap())
     };
-    assert_eq!(accepting(0, FailureAction::Continue), (4, UpdatePhase::Completed));
-    assert_eq!(accepting(1_000_000, FailureAction::Pause), (4, UpdatePhase::Completed));
+    assert_eq!(accepting(0, FailureAction::Continue), (4, UpdatePhase::Paused), "no task runs");
+    assert_eq!(accepting(1_000_000, FailureAction::Pause), (4, UpdatePhase::Paused), "no task runs");
     assert_eq!(accepting(250_000, FailureAction::Pause), (2, UpdatePhase::Paused), "one of four may fail");
 }
 
 #[test]
-fn an_update_that_can_never_run_ends_after_ten_minutes() {
-    let mut cluster = running(rules(UpdateOrder::StartFirst, FailureAction::Rollback));
-    let (before, began) = (cluster.ids(), cluster.now_ms);
-    cluster.update(1, |spec| {
-        spec.template = "2".into();
-        spec.placement.constraints.push("node.labels.disk == ssd".parse().unwrap());
-    });
+fn version_that_cannot_run_stops_nothing_and_is_rolled_back() {
+    let mistakes: [(fn(&mut ServiceSpec), _, _); 3] = [
+        (|spec| *spec = constrained(spec.clone(), "node.labels.tpyo == x"), RolloutCause::NoSuitableNode, 60),
+        (|spec| spec.reserved.memory_bytes = 1 << 40, RolloutCause::NoSuitableNode, 600),
+        (|spec| spec.template = "missing".into(), RolloutCause::TaskFailed, 0),
+    ];
+    for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
+        for mode in [ServiceMode::Replicated { replicas: 4 }, ServiceMode::Global] {
+            for (mistake, cause, seconds) in mistakes {
+                let mut cluster = Cluster::new();
+                cluster.create(
+                    1,
+                    ServiceSpec { update: rules(order, FailureAction::Rollback), ..spec("web", mode) },
+                );
+                cluster.settle();
+                let (before, began) = (cluster.ids(), cluster.now_ms);
+                cluster.missing = "missing";
+                cluster.update(1, mistake);
+                cluster.settle();
+                let update = cluster.service(1).update.unwrap();
+                assert_eq!(
+                    (cluster.ids(), update.phase, update.cause),
+                    (before, UpdatePhase::RolledBack, Some(cause)),
+                    "{order} {mode:?}"
+                );
+                assert_eq!((update.started_ms - began) / 1_000, seconds, "{order} {mode:?} {cause:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn placement_change_replaces_only_tasks_whose_node_no_longer_fits() {
+    let mut cluster = running(rules(UpdateOrder::StopFirst, FailureAction::Pause));
+    let before = cluster.live(1);
+    cluster.update(1, |spec| *spec = constrained(spec.clone(), "node.hostname != h1"));
+    assert_eq!(cluster.settle_and_count(), (3, 4), "stop-first holds");
+    let kept = before.iter().filter(|task| cluster.ids().contains(&task.id)).count();
+    assert_eq!(
+        (kept, cluster.hosts(1).as_str(), cluster.phase()),
+        (3, "h0 h2 h3 h4", Some(UpdatePhase::Completed))
+    );
+}
+
+#[test]
+fn global_service_leaves_excluded_nodes_after_its_rollout() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, spec("agent", ServiceMode::Global));
     cluster.settle();
-    assert_eq!(cluster.phase(), Some(UpdatePhase::RolledBack));
-    assert!((600..620).contains(&((cluster.now_ms - began) / 1_000)));
-    // Nodes that do not fulfil the new constraint had to stop their tasks.
-    assert_eq!((cluster.ids().len(), cluster.ids() == before), (4, false));
+    cluster.update(1, |spec| *spec = constrained(spec.clone(), "node.labels.zone == a"));
+    cluster.lead();
+    assert_eq!(cluster.live(1).len(), 5);
+    cluster.settle();
+    assert_eq!(cluster.hosts(1), "h0 h1");
+}
+
+#[test]
+fn start_first_stops_a_task_first_only_to_make_room() {
+    let mut cluster = Cluster::new();
+    let mut spec =
+        ServiceSpec { update: rules(UpdateOrder::StartFirst, FailureAction::Pause), ..replicated(5) };
+    spec.placement.most_on_node = Some(1);
+    cluster.create(1, spec);
+    cluster.settle();
+    cluster.set_template("2");
+    assert_eq!((cluster.settle_and_count(), cluster.phase()), ((4, 5), Some(UpdatePhase::Completed)));
+}
+
+#[test]
+fn rollout_skips_a_slot_without_a_node_and_it_catches_up() {
+    let mut cluster = Cluster::new();
+    let mut spec =
+        ServiceSpec { update: rules(UpdateOrder::StopFirst, FailureAction::Rollback), ..replicated(5) };
+    spec.placement.most_on_node = Some(1);
+    cluster.create(1, spec);
+    cluster.settle();
+    cluster.set_availability(3, Availability::Pause);
+    cluster.set_availability(4, Availability::Drain);
+    cluster.set_template("2");
+    cluster.settle();
+    assert_eq!(
+        (cluster.phase(), cluster.templates()),
+        (Some(UpdatePhase::Completed), [("1".into(), 1), ("2".into(), 3)].into())
+    );
+    (3..5).for_each(|n| cluster.set_availability(n, Availability::Active));
+    cluster.settle();
+    assert_eq!(cluster.templates(), [("2".into(), 5)].into());
+}
+
+#[test]
+fn slot_recovers_with_its_own_version_while_the_new_one_fits_nowhere() {
+    let mut cluster = running(rules(UpdateOrder::StartFirst, FailureAction::Pause));
+    cluster.update(1, |spec| spec.reserved.memory_bytes = 1 << 40);
+    cluster.remove_node(2);
+    for _ in 0..3 {
+        cluster.lead();
+        cluster.work();
+    }
+    assert_eq!((cluster.hosts(1).as_str(), cluster.phase()), ("h0 h1 h3 h4", Some(UpdatePhase::Updating)));
+}
+
+#[test]
+fn service_without_update_config_watches_only_its_last_task_for_monitor() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, ServiceSpec { document: "{}".into(), ..replicated(3) });
+    cluster.settle();
+    cluster.set_template("2");
+    cluster.settle();
+    let update = cluster.service(1).update.unwrap();
+    assert_eq!((update.ended_ms.unwrap() - update.started_ms) / 100, 25 + 10 + 50);
+}
+
+#[test]
+fn version_without_replicas_does_not_become_the_rollback_target() {
+    let mut cluster = running(UpdateRules::default());
+    cluster.scale(1, 0);
+    cluster.set_template("2");
+    cluster.settle();
+    assert_eq!((cluster.phase(), cluster.service(1).is_good), (Some(UpdatePhase::Completed), false));
 }
 
 #[test]
@@ -226,82 +333,4 @@ fn a_lost_task_keeps_its_version_while_the_update_is_paused() {
     cluster.settle();
     let running = cluster.live(1).into_iter().filter(|task| task.node != lost.node).count();
     assert_eq!((running, cluster.templates()), (4, BTreeMap::from([("1".into(), 4)])));
-}
-
-#[test]
-fn the_only_volume_is_never_used_by_two_tasks() {
-    let mut cluster = Cluster::new();
-    let update = rules(UpdateOrder::StartFirst, FailureAction::Pause);
-    let local_volumes = vec!["data".to_string()];
-    cluster.create(1, ServiceSpec { update, local_volumes, ..replicated(1) });
-    cluster.settle();
-    cluster.set_template("2");
-    while cluster.advance() {
-        let open = cluster.state.tasks_of(&id(1)).filter(|task| !task.status.state.is_final());
-        assert!(open.count() <= 1);
-    }
-    assert_eq!(cluster.templates(), BTreeMap::from([("2".into(), 1)]));
-}
-
-#[derive(Debug, Clone)]
-enum Turn {
-    Advance(u8),
-    /// The service gets this template. One of them is broken.
-    Change(u8),
-    Back,
-}
-
-fn turn() -> impl Strategy<Value = Turn> {
-    prop_oneof![
-        8 => (1..20u8).prop_map(Turn::Advance),
-        3 => (0..4u8).prop_map(Turn::Change),
-        1 => Just(Turn::Back),
-    ]
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
-
-    /// After any sequence of changes, as many tasks run as the rules promise, and the last update comes to an end.
-    #[test]
-    fn no_update_takes_more_tasks_than_it_may(
-        (starts_first, parallelism, action) in (any::<bool>(), 1..4u32, 0..2usize),
-        turns in prop::collection::vec(turn(), 1..25),
-    ) {
-        let order = if starts_first { UpdateOrder::StartFirst } else { UpdateOrder::StopFirst };
-        let on_failure = [FailureAction::Pause, FailureAction::Rollback][action];
-        let rules = UpdateRules { parallelism, ..rules(order, on_failure) };
-        let mut cluster = Cluster::new();
-        cluster.create(1, ServiceSpec { update: rules, rollback: rules, ..replicated(4) });
-        cluster.settle();
-        cluster.broken = "3";
-        let least = if starts_first { 4 } else { 4 - parallelism as usize };
-        for turn in turns {
-            let steps = match turn {
-                Turn::Advance(steps) => steps,
-                Turn::Change(template) => {
-                    cluster.set_template(&template.to_string());
-                    0
-                }
-                Turn::Back => {
-                    if cluster.service(1).previous.is_some() {
-                        cluster.change(1, ServiceChange::Back);
-                    }
-                    0
-                }
-            };
-            for _ in 0..steps {
-                cluster.advance();
-                let running = cluster.live(1).iter().filter(|task| task.status.state == TaskState::Running).count();
-                prop_assert!(running >= least, "{running} tasks run, not {least}");
-                let open = cluster.state.tasks_of(&id(1)).filter(|task| !task.status.state.is_final()).count();
-                prop_assert!(open <= 4 + parallelism as usize, "{open} tasks at once");
-            }
-        }
-        cluster.settle();
-        let update = cluster.service(1).update;
-        prop_assert!(update.is_none_or(|update| !update.phase.is_open()), "an update never ends");
-        let running = cluster.live(1).iter().filter(|task| task.status.state == TaskState::Running).count();
-        prop_assert!(running >= least, "in the end {running} tasks run, not {least}");
-    }
 }

@@ -21,6 +21,11 @@ use swarm_model::{Cluster, ClusterSettings, NodeId, RootRotation, SettingsChange
 pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<Reply, Refusal> {
     let settings = change.applied_to(&cluster(step)?.settings);
     settings.check().map_err(|e| Refusal::Invalid(e.to_string()))?;
+    if settings.is_scheduling_paused != step.state.is_scheduling_paused() {
+        // Nodes learn of it with their tasks.
+        let tasks = step.state.tasks().map(|task| Event::TaskChanged { task: task.id, node: task.node });
+        step.events.extend(tasks);
+    }
     change_cluster(step, |cluster| cluster.settings = settings)
 }
 

@@ -1,12 +1,13 @@
 //! Rules for creating the cluster, its join secrets and its feature level.
 
-use super::{Step, network, node, size};
+use super::{Step, network, node, size, slot};
 use crate::{CreateCluster, CreateNetwork, Event, LeaderRecords, Refusal, Reply, RotateJoinSecret};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Cluster, DATA_PATH_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node, Role, SecretRing,
+    Cluster, DATA_PATH_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node, Role, SLOTS_LEVEL,
+    SecretRing,
 };
 
 /// The maximum size of a certificate, and of a key, in PEM. An EC certificate takes under 2 KB.
@@ -86,6 +87,9 @@ pub fn set_feature_level(
     step.events.push(Event::SettingsChanged);
     if let Some(leader_records) = leader_records {
         adopt_leader_records(step, leader_records);
+    }
+    if (before + 1..=level).contains(&SLOTS_LEVEL) {
+        slot::migrate(step);
     }
     // From `DATA_PATH_LEVEL` on, assignments say which nodes answer checks.
     if (before + 1..=level).contains(&DATA_PATH_LEVEL) {

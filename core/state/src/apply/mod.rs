@@ -19,14 +19,18 @@ mod ports;
 mod readiness;
 mod recovery;
 mod role;
+mod rollout;
 mod service;
 mod size;
+mod slot;
 mod task;
 mod task_endpoints;
 mod task_names;
+mod task_report;
 mod text;
 mod version;
 mod virtuals;
+mod volume;
 
 use crate::{Applied, Command, Entry, Event, Refusal, Reply, State};
 use alloc::string::{String, ToString};
@@ -116,15 +120,18 @@ impl Step<'_> {
             Command::RemoveService { service } => service::remove(self, *service),
             Command::PlaceTasks(tasks) => task::place(self, tasks),
             Command::StopTasks(tasks) => task::stop(self, tasks),
-            Command::ReportTasks(report) => task::report(self, report),
-            Command::NoteEngine(note) => task::note_engine(self, note),
+            Command::ReportTasks(report) => task_report::report(self, report),
+            Command::NoteEngine(note) => node::note_engine(self, note),
             Command::CreateFile(create) => file::create(self, create),
             Command::UpdateFile(update) => file::update(self, update),
             Command::RemoveFile { file } => file::remove(self, *file),
-            Command::JudgeVersion(judge) => version::record_verdict(self, judge),
+            Command::JudgeVersion(judge) => rollout::record_verdict(self, judge),
             Command::AnnounceStop(stop) => node::announce_stop(self, stop),
             Command::FinishHandOvers(tasks) => hand_over::finish(self, tasks),
             Command::ExpireRetiredAddresses => Ok(hand_over::expire_addresses(self)),
+            Command::ChangeTasks(change) => task::change(self, change),
+            Command::ReassignVolumes(reassign) => volume::reassign(self, reassign),
+            Command::ForgetVolume { name, node } => volume::forget(self, name, *node),
         }
     }
 

@@ -3,7 +3,7 @@
 use super::{Step, eviction, key_generations, size};
 use crate::limits::{MAX_HOSTNAME_BYTES, MAX_MESSAGE_BYTES, MAX_NODES, MAX_VERSION_BYTES};
 use crate::tables::Session;
-use crate::{AdmitNode, AnnounceStop, NoteIncarnation, Refusal, RegisterNode, Reply};
+use crate::{AdmitNode, AnnounceStop, NoteEngine, NoteIncarnation, Refusal, RegisterNode, Reply};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use swarm_model::{
@@ -122,6 +122,21 @@ pub fn note_incarnation(step: &mut Step<'_>, note: &NoteIncarnation) -> Result<R
     if node.incarnation != Some(note.incarnation) {
         node.incarnation = Some(note.incarnation);
         put(step, node);
+    }
+    Ok(Reply::Done)
+}
+
+pub fn note_engine(step: &mut Step<'_>, note: &NoteEngine) -> Result<Reply, Refusal> {
+    let mut host = active_node_copy(step, note.node)?;
+    if step.state.tables.sessions.get(&note.node).map(|session| session.id) != Some(note.session) {
+        return Err(Refusal::SessionSuperseded(note.node));
+    }
+    if let Some(engine) = &note.engine {
+        size::check_object("the engine", size::of_engine(engine))?;
+    }
+    if host.engine != note.engine {
+        host.engine.clone_from(&note.engine);
+        put(step, host);
     }
     Ok(Reply::Done)
 }

@@ -1,7 +1,9 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
-use super::{Step, file, ports, size, task};
-use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_TASKS};
+use super::{Step, file, ports, size, slot, task};
+use crate::limits::{
+    MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES,
+};
 use crate::query::services::publishes_on_ingress;
 use crate::{CreateService, Refusal, Reply, endpoints_of_task};
 use alloc::collections::BTreeMap;
@@ -42,6 +44,8 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         created_ms: step.wall_ms,
         updated_ms: step.wall_ms,
         revision: step.index,
+        last_changed: None,
+        containers: BTreeMap::new(),
     };
     step.state.put_service(service, &mut step.events);
     Ok(Reply::Service { service: *id, revision: step.index })
@@ -51,6 +55,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
 pub fn remove(step: &mut Step<'_>, id: ServiceId) -> Result<Reply, Refusal> {
     existing(step, id)?;
     step.state.remove_service(id, &mut step.events);
+    slot::remove_all(step, id);
     let tasks: Vec<_> = step.state.tasks_of(&id).map(|task| task.id).collect();
     tasks.into_iter().for_each(|task| task::end_with_service(step, task));
     file::forget_unused_versions(step);
@@ -76,6 +81,9 @@ pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
     }
     if endpoints_of_task(spec) > MAX_ENDPOINTS_PER_COMMAND {
         return Err(Refusal::TooMany { what: "networks".into(), limit: MAX_ENDPOINTS_PER_COMMAND });
+    }
+    for name in spec.local_volumes.iter().filter(|_| step.state.has_slots()) {
+        size::check_text("the name of a volume", name, MAX_VOLUME_NAME_BYTES)?;
     }
     for wanted in &spec.networks {
         let network = step.state.network(&wanted.network);

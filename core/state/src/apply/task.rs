@@ -1,63 +1,80 @@
-//! Rules for tasks. The leader decides where tasks run. `apply` gives them their endpoints, refuses outdated decisions, and releases the
-//! endpoints once a task has ended.
+//! Carries out the leader's decisions about tasks, and rejects those that are outdated or would put a volume at risk.
 
-use super::{Step, node, size, task_endpoints};
-use crate::limits::{MAX_MESSAGE_BYTES, MAX_TASKS, MAX_TASKS_PER_COMMAND};
-use crate::{NewTask, NoteEngine, Refusal, Reply, ReportTasks, State, endpoints_of_task};
-use alloc::collections::BTreeSet;
-use alloc::string::{String, ToString};
+use super::service::existing;
+use super::{Step, node, slot, task_endpoints, version, volume};
+use crate::limits::{MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND};
+use crate::{ChangeTasks, Event, NewTask, Refusal, Reply, TaskChange, endpoints_of_task};
 use alloc::vec::Vec;
-use swarm_model::{Availability, ServiceId, Task, TaskId, TaskState, TaskStatus};
+use swarm_model::{
+    Availability, EndpointId, NodeId, Revision, Service, ServiceSpec, SlotId, Task, TaskId, TaskStatus,
+};
+
+/// Carries out each change that is still possible. The reply names the tasks that could not be placed or released.
+pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refusal> {
+    check_task_count(command.changes.len())?;
+    let service = existing(step, command.service)?;
+    if !step.state.has_slots() || service.revision != command.if_revision {
+        let (name, expected) = (service.spec.name.clone(), command.if_revision);
+        return Err(Refusal::ServiceChanged { name, expected, found: service.revision });
+    }
+    let mut refused = Vec::new();
+    for change in &command.changes {
+        match change {
+            TaskChange::Place { task, is_held, after, instead_of } => {
+                match check_slot(step, &service, task, *after)
+                    .and_then(|()| place_one(step, &service, task, *is_held))
+                {
+                    Ok(()) => instead_of.iter().for_each(|id| stop_one(step, *id)),
+                    Err(refusal) => refused.push((task.id, refusal)),
+                }
+            }
+            TaskChange::Release { task, endpoints } => {
+                refused
+                    .extend(release(step, &service, *task, endpoints).err().map(|refusal| (*task, refusal)));
+            }
+            TaskChange::Stop(task) => stop_one(step, *task),
+            TaskChange::Adopt(task) => adopt(step, &service, *task),
+            TaskChange::RemoveSlot(number) => remove_slot(step, &service, *number),
+        }
+    }
+    version::forget_unused(step, service.id);
+    Ok(Reply::Placed { refused })
+}
 
 /// Places each task that can be placed. The reply names the others.
 pub fn place(step: &mut Step<'_>, tasks: &[NewTask]) -> Result<Reply, Refusal> {
     check_task_count(tasks.len())?;
-    let mut refused = Vec::new();
-    for new in tasks {
-        if let Err(refusal) = place_one(step, new) {
-            refused.push((new.id, refusal));
-        }
-    }
-    Ok(Reply::Placed { refused })
+    let place = |new: &NewTask| {
+        let placed = existing(step, new.service).and_then(|service| place_one(step, &service, new, false));
+        Some((new.id, placed.err()?))
+    };
+    Ok(Reply::Placed { refused: tasks.iter().filter_map(place).collect() })
 }
 
-fn check_task_count(tasks: usize) -> Result<(), Refusal> {
+pub fn check_task_count(tasks: usize) -> Result<(), Refusal> {
     match tasks {
         0..=MAX_TASKS_PER_COMMAND => Ok(()),
         _ => Err(Refusal::TooMany { what: "tasks".into(), limit: MAX_TASKS_PER_COMMAND }),
     }
 }
 
-fn place_one(step: &mut Step<'_>, new: &NewTask) -> Result<(), Refusal> {
-    let service = step.state.tables.services.get(&new.service).cloned();
-    let service = service.ok_or_else(|| Refusal::ServiceNotFound(new.service.to_string()))?;
-    // The leader's decision is outdated if the version is gone, if the number of endpoints is wrong, or if the task exists already.
-    let spec = service.spec_of(new.version).filter(|spec| new.endpoints.len() == endpoints_of_task(spec));
-    let spec = spec.filter(|_| !step.state.tables.tasks.contains_key(&new.id));
+/// Rejects a task if its slot has got another one since the leader looked.
+fn check_slot(step: &Step<'_>, service: &Service, new: &NewTask, after: Revision) -> Result<(), Refusal> {
+    let slot = step.state.slot(service.id, SlotId::new(new.slot, new.node));
+    match new.service == service.id && slot.map_or(0, |slot| slot.placed) == after {
+        true => Ok(()),
+        false => Err(Refusal::TaskOutdated(new.id)),
+    }
+}
+
+fn place_one(step: &mut Step<'_>, service: &Service, new: &NewTask, is_held: bool) -> Result<(), Refusal> {
+    let spec = spec_for(service, new, is_held).filter(|_| !step.state.tables.tasks.contains_key(&new.id));
     let spec = spec.ok_or(Refusal::TaskOutdated(new.id))?;
-    let host = node::active_node(step, new.node)?;
-    if host.availability != Availability::Active {
-        let availability = host.availability;
-        return Err(Refusal::NodeUnavailable { host: host.hostname.clone(), availability });
-    }
-    if host.engine.is_none() {
-        return Err(Refusal::NoTasksOnNode(host.hostname.clone()));
-    }
+    check_node(step, new.node)?;
     if step.state.tables.tasks.len() >= MAX_TASKS {
         return Err(Refusal::Limit { what: "tasks".into(), limit: MAX_TASKS });
     }
-    task_endpoints::create(step, &service, spec, new)?;
-    let status = TaskStatus {
-        state: TaskState::Starting,
-        message: String::new(),
-        container: String::new(),
-        exit_code: None,
-        output: String::new(),
-        ports: Vec::new(),
-        failures: 0,
-        since_ms: step.wall_ms,
-    };
-    let task = Task {
+    let mut task = Task {
         id: new.id,
         service: new.service,
         service_name: service.spec.name.clone(),
@@ -69,13 +86,115 @@ fn place_one(step: &mut Step<'_>, new: &NewTask) -> Result<(), Refusal> {
         hands_over: false,
         was_good: false,
         earlier_failures: new.earlier_failures,
-        status,
+        status: TaskStatus { since_ms: step.wall_ms, ..TaskStatus::default() },
         reported_ms: step.wall_ms,
         created_ms: step.wall_ms,
         revision: step.index,
+        is_held,
+        earlier_attempts: 0,
+        volumes: Vec::new(),
+        host_ports: Vec::new(),
+        failed_attempts: Vec::new(),
     };
+    if step.state.has_slots() {
+        if step.state.slot(service.id, task.slot_id()).is_none() && step.state.slot_count() >= MAX_SLOTS {
+            return Err(Refusal::Limit { what: "slots".into(), limit: MAX_SLOTS });
+        }
+        note_resources(service, &mut task);
+        inherit_runs(step, service, &mut task)?;
+        volume::check(step, service, &task)?;
+    }
+    if !is_held {
+        task_endpoints::create(step, service, spec, new)?;
+    }
+    step.state.put_task(task.clone(), &mut step.events);
+    if step.state.has_slots() {
+        slot::note_placed(step, &task);
+        volume::claim(step, service, &task);
+    }
+    Ok(())
+}
+
+/// Copies from the spec what the task uses on its node.
+pub fn note_resources(service: &Service, task: &mut Task) {
+    task.volumes = service.volumes_of(task.version, task.slot);
+    task.host_ports =
+        service.spec_of(task.version).into_iter().flat_map(|spec| spec.fixed_host_ports()).collect();
+}
+
+/// `None` if the version is gone, or the number of endpoints is wrong.
+fn spec_for<'s>(service: &'s Service, new: &NewTask, is_held: bool) -> Option<&'s ServiceSpec> {
+    let spec = service.spec_of(new.version)?;
+    (new.endpoints.len() == if is_held { 0 } else { endpoints_of_task(spec) }).then_some(spec)
+}
+
+fn check_node(step: &Step<'_>, id: NodeId) -> Result<(), Refusal> {
+    let host = node::active_node(step, id)?;
+    if host.availability != Availability::Active {
+        let availability = host.availability;
+        return Err(Refusal::NodeUnavailable { host: host.hostname.clone(), availability });
+    }
+    match host.engine {
+        Some(_) => Ok(()),
+        None => Err(Refusal::NoTasksOnNode(host.hostname.clone())),
+    }
+}
+
+/// Gives a task the restart counts of its slot. Rejects it if the slot has finished.
+fn inherit_runs(step: &Step<'_>, service: &Service, task: &mut Task) -> Result<(), Refusal> {
+    let Some(slot) = step.state.slot(service.id, task.slot_id()) else { return Ok(()) };
+    let runs = slot.runs_of(service.container_of(task.version));
+    (task.earlier_attempts, task.earlier_failures) = (runs.attempts, runs.failures);
+    runs.result.map_or(Ok(()), |_| Err(Refusal::TaskOutdated(task.id)))
+}
+
+fn release(
+    step: &mut Step<'_>,
+    service: &Service,
+    id: TaskId,
+    endpoints: &[EndpointId],
+) -> Result<(), Refusal> {
+    let held =
+        step.state.task(&id).filter(|task| task.service == service.id && task.is_live() && task.is_held);
+    let held = held.ok_or(Refusal::TaskOutdated(id))?;
+    let mut task =
+        Task { is_held: false, endpoints: endpoints.to_vec(), revision: step.index, ..held.clone() };
+    let Task { version, slot, node, earlier_failures, .. } = task;
+    let new = NewTask {
+        id,
+        service: service.id,
+        version,
+        slot,
+        node,
+        endpoints: endpoints.to_vec(),
+        earlier_failures,
+    };
+    let spec = spec_for(service, &new, false).ok_or(Refusal::TaskOutdated(id))?;
+    check_node(step, node)?;
+    inherit_runs(step, service, &mut task)?;
+    volume::check(step, service, &task)?;
+    task_endpoints::create(step, service, spec, &new)?;
     step.state.put_task(task, &mut step.events);
     Ok(())
+}
+
+fn adopt(step: &mut Step<'_>, service: &Service, id: TaskId) {
+    let has_same_container = |task: &&Task| {
+        task.service == service.id && service.container_of(task.version) == service.container()
+    };
+    let Some(task) = step.state.task(&id).filter(has_same_container) else { return };
+    let slot = task.slot_id();
+    step.state
+        .put_task(Task { version: service.version, revision: step.index, ..task.clone() }, &mut step.events);
+    slot::follow_tasks(step, service.id, slot);
+}
+
+fn remove_slot(step: &mut Step<'_>, service: &Service, number: u32) {
+    let id = SlotId::Replica(number);
+    step.state.remove_slot(service.id, id);
+    volume::note_scaled_down(step, service, number);
+    let tasks: Vec<TaskId> = step.state.tasks_in(&service.id, id).map(|task| task.id).collect();
+    tasks.into_iter().for_each(|task| end_with_service(step, task));
 }
 
 /// These tasks have to stop. Tasks that have ended already are ignored.
@@ -87,13 +206,16 @@ pub fn stop(step: &mut Step<'_>, tasks: &[TaskId]) -> Result<Reply, Refusal> {
 
 fn stop_one(step: &mut Step<'_>, id: TaskId) {
     let Some(task) = step.state.task(&id).filter(|task| task.is_live()) else { return };
-    let hands_over = step.state.has_successor(task);
+    let has_connections = task.is_running() && !task.endpoints.is_empty();
+    let hands_over = (has_connections || !step.state.has_slots()) && step.state.has_successor(task);
     let task = Task { wanted: false, hands_over, revision: step.index, ..task.clone() };
+    let (service, slot) = (task.service, task.slot_id());
     task_endpoints::mark_stopping(step, &task);
     step.state.put_task(task, &mut step.events);
+    slot::follow_tasks(step, service, slot);
 }
 
-/// Stops a task whose service has been removed. If the task has already ended, removes its record.
+/// Stops a task whose service or slot has been removed. If the task has already ended, removes its record.
 pub fn end_with_service(step: &mut Step<'_>, id: TaskId) {
     let Some(task) = step.state.task(&id) else { return };
     if task.status.state.is_final() {
@@ -101,109 +223,7 @@ pub fn end_with_service(step: &mut Step<'_>, id: TaskId) {
     } else if task.wanted {
         stop_one(step, id);
     } else {
-        // Its node gets it again, without the service's documents.
-        step.events.push(crate::Event::TaskChanged { task: id, node: task.node });
+        // Its node gets it again, without the documents of a removed service.
+        step.events.push(Event::TaskChanged { task: id, node: task.node });
     }
-}
-
-pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
-    check_task_count(report.tasks.len())?;
-    node::active_node(step, report.node)?;
-    for (_, status) in &report.tasks {
-        size::check_text("the message", &status.message, MAX_MESSAGE_BYTES)?;
-        size::check_text("the container's id", &status.container, MAX_MESSAGE_BYTES)?;
-        size::check_text("the container's output", &status.output, MAX_MESSAGE_BYTES)?;
-    }
-    for (id, status) in &report.tasks {
-        record_status(step, report, *id, status);
-    }
-    Ok(Reply::Done)
-}
-
-fn record_status(step: &mut Step<'_>, report: &ReportTasks, id: TaskId, status: &TaskStatus) {
-    let open = |task: &&Task| task.node == report.node && !task.status.state.is_final();
-    let Some(before) = step.state.task(&id).filter(open) else { return };
-    let since_ms = match status.state == before.status.state {
-        true => before.status.since_ms,
-        false => step.wall_ms,
-    };
-    let status = TaskStatus { since_ms, ..status.clone() };
-    if status == before.status {
-        return;
-    }
-    let has_ended = status.state.is_final();
-    let ran_ms = step.wall_ms.saturating_sub(before.status.since_ms);
-    let ran_long_enough =
-        before.status.state == TaskState::Running && ran_ms >= step.state.monitor_ms(before);
-    let was_good = before.was_good || ran_long_enough;
-    let mut task =
-        Task { status, was_good, reported_ms: step.wall_ms, revision: step.index, ..before.clone() };
-    if has_ended {
-        task_endpoints::release_all(step, &mut task);
-    }
-    let service = task.service;
-    step.state.put_task(task, &mut step.events);
-    if has_ended {
-        trim_history(step, service, id);
-    }
-}
-
-/// Trims the history of ended tasks in this task's slot.
-fn trim_history(step: &mut Step<'_>, service: ServiceId, ended: TaskId) {
-    let Some(last) = step.state.task(&ended) else { return };
-    // Slot 0 means one task on every node, and then each node has its own history.
-    let same_place = |task: &&Task| task.slot == last.slot && (last.slot != 0 || task.node == last.node);
-    let tasks = step.state.tasks_of(&service).filter(same_place);
-    let mut old: Vec<&Task> = tasks.filter(|task| task.status.state.is_final()).collect();
-    old.sort_by_key(|task| (task.revision, task.id));
-    let kept = history_to_keep(step.state, service, &old);
-    let surplus: Vec<TaskId> = old.iter().map(|task| task.id).filter(|id| !kept.contains(id)).collect();
-    for id in surplus {
-        step.state.remove_task(id, &mut step.events);
-    }
-    forget_unused_specs(step, service);
-}
-
-/// Chooses which ended tasks of one slot are kept: the latest ones, or none if the service was removed. `ended` is sorted by
-/// time.
-///
-/// The leader decides by these records. If it did not find the task that has done the slot's work, it would start another one. If it
-/// did not find one of an earlier version, it would not see that the slot is being updated, and would update too many at once. So these
-/// two are kept whatever the limit is.
-fn history_to_keep(state: &State, service: ServiceId, ended: &[&Task]) -> BTreeSet<TaskId> {
-    let (Some(service), Some(cluster)) = (state.service(&service), state.cluster()) else {
-        return BTreeSet::new();
-    };
-    let done = ended.iter().rev().find(|task| task.has_finished(service.version));
-    // When the table is half full, history is dropped to leave space for running tasks. A task that has finished its slot's work
-    // stays, because no running task takes its place.
-    if state.tables.tasks.len() > MAX_TASKS / 2 {
-        return done.iter().map(|task| task.id).collect();
-    }
-    let needed = done.or_else(|| ended.iter().rev().find(|task| task.version != service.version));
-    // A negative limit keeps all.
-    let limit = usize::try_from(cluster.settings.task_history).unwrap_or(usize::MAX);
-    ended.iter().rev().take(limit).chain(needed).map(|task| task.id).collect()
-}
-
-/// Removes the specs of earlier versions that no task was made from.
-pub fn forget_unused_specs(step: &mut Step<'_>, service: ServiceId) {
-    let used: BTreeSet<u64> = step.state.tasks_of(&service).map(|task| task.version).collect();
-    step.state.keep_specs(service, &used);
-    super::file::forget_unused_versions(step);
-}
-
-pub fn note_engine(step: &mut Step<'_>, note: &NoteEngine) -> Result<Reply, Refusal> {
-    let mut host = node::active_node_copy(step, note.node)?;
-    if step.state.tables.sessions.get(&note.node).map(|session| session.id) != Some(note.session) {
-        return Err(Refusal::SessionSuperseded(note.node));
-    }
-    if let Some(engine) = &note.engine {
-        size::check_object("the engine", size::of_engine(engine))?;
-    }
-    if host.engine != note.engine {
-        host.engine.clone_from(&note.engine);
-        node::put(step, host);
-    }
-    Ok(Reply::Done)
 }

@@ -1,16 +1,17 @@
-//! Rules for the versions of a service: which changes of its spec replace its tasks, and how it is rolled back.
+//! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
 use super::service::{check_spec, choose_ports, existing};
-use super::{Step, file, size, task};
-use crate::limits::MAX_OBJECT_BYTES;
-use crate::{Event, JudgeVersion, Refusal, Reply, ServiceChange, UpdateService, Verdict};
+use super::{Step, file, slot};
+use crate::{Event, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
-use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    EarlierVersion, FileId, FileUse, Revision, Service, ServiceSpec, ServiceUpdate, UpdatePhase,
+    EarlierVersion, FileId, FileUse, Revision, RolloutCause, Service, ServiceId, ServiceSpec, ServiceUpdate,
+    UpdatePhase,
 };
+
+const IN_PROGRESS: &str = "update in progress";
 
 pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refusal> {
     let before = existing(step, update.service)?;
@@ -19,17 +20,37 @@ pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refu
         return Err(Refusal::ServiceChanged { name, expected, found: before.revision });
     }
     match &update.change {
-        ServiceChange::To(spec) => change_to(step, &before, spec)?,
+        ServiceChange::To(spec) => change_to(step, &before, spec, &update.same_container)?,
         ServiceChange::Back => {
-            let service = roll_back(step, &before, "manually requested rollback")?;
-            let previous = EarlierVersion { version: before.version, spec: Arc::clone(&before.spec) };
-            put(step, Service { previous: Some(previous), ..service });
+            let stable = before.previous.as_ref().filter(|stable| stable.spec != before.spec);
+            let target = stable.or(before.last_changed.as_ref()).or(before.previous.as_ref());
+            let service =
+                roll_back(step, &before, target, "manually requested rollback", RolloutCause::Requested)?;
+            let undone = Some(as_earlier(&before));
+            let service = match step.state.has_slots() {
+                // An automatic rollback must never return to a version that has not run well.
+                true if !before.is_good => {
+                    Service { last_changed: undone, previous: before.previous.clone(), ..service }
+                }
+                true => Service { last_changed: undone.clone(), previous: undone, ..service },
+                false => Service { previous: undone, ..service },
+            };
+            put(step, &before, service);
         }
     }
     Ok(Reply::Service { service: before.id, revision: step.index })
 }
 
-fn change_to(step: &mut Step<'_>, before: &Service, spec: &ServiceSpec) -> Result<(), Refusal> {
+fn as_earlier(service: &Service) -> EarlierVersion {
+    EarlierVersion { version: service.version, spec: Arc::clone(&service.spec) }
+}
+
+fn change_to(
+    step: &mut Step<'_>,
+    before: &Service,
+    spec: &ServiceSpec,
+    same_container: &[Revision],
+) -> Result<(), Refusal> {
     if spec.name != before.spec.name {
         return Err(Refusal::ServiceRenamed(before.spec.name.clone()));
     }
@@ -40,145 +61,128 @@ fn change_to(step: &mut Step<'_>, before: &Service, spec: &ServiceSpec) -> Resul
     let files = file::choose_versions(step, &spec.files, &before.spec.files)?;
     let spec = Arc::new(ServiceSpec { login, files, ..spec.clone() });
     check_spec(step, &spec)?;
-    let service = with_spec(step, before, spec)?;
-    put(step, service);
+    let service = with_spec(step, before, spec, same_container)?;
+    put(step, before, service);
     Ok(())
 }
 
-/// Returns the service with the spec that an operator has given. Starts an update if its tasks have to be replaced.
-fn with_spec(step: &mut Step<'_>, before: &Service, spec: Arc<ServiceSpec>) -> Result<Service, Refusal> {
+/// Returns the service with the spec that an operator has given. Starts a rollout if that needs a new version.
+fn with_spec(
+    step: &Step<'_>,
+    before: &Service,
+    spec: Arc<ServiceSpec>,
+    same_container: &[Revision],
+) -> Result<Service, Refusal> {
     let ports = choose_ports(step, &spec, Some(before))?;
     let mut service = Service { ports, updated_ms: step.wall_ms, revision: step.index, ..before.clone() };
-    // An update that has stopped is tried again. The status of a finished update is removed, as Docker's clients expect.
-    let phase = before.update.as_ref().map(|update| update.phase);
-    match phase {
-        Some(UpdatePhase::Paused | UpdatePhase::RollbackPaused) => {
-            service.update = Some(new_update(step, UpdatePhase::Updating, "update in progress"));
-        }
-        Some(phase) if phase.is_open() => {}
-        _ => service.update = None,
+    let rollout = || Some(new_rollout(step, UpdatePhase::Updating, IN_PROGRESS, RolloutCause::Requested));
+    // A paused rollout is tried again. The status of a finished one is removed, as Docker's clients expect.
+    if before.is_paused() {
+        service.update = rollout();
+    } else if !before.is_in_update() {
+        service.update = None;
     }
     if spec == before.spec {
         return Ok(service);
     }
-    if spec.mode.is_job() {
-        // An updated job runs again, whatever has changed. It has no update status, because no verdict would end that.
-        set_version(step, &mut service, &spec);
-    } else if spec.needs_new_tasks(&before.spec) {
-        set_version(step, &mut service, &spec);
-        service.update = Some(new_update(step, UpdatePhase::Updating, "update in progress"));
-    } else if (&spec.labels, &spec.login) != (&before.spec.labels, &before.spec.login) {
-        // The tasks stay, but their assignments contain the service's labels and login.
-        let tasks = step.state.tasks_of(&before.id).filter(|task| task.version == before.version);
-        step.events.extend(tasks.map(|task| Event::TaskChanged { task: task.id, node: task.node }));
+    let is_same = |(version, known): &(Revision, &Arc<ServiceSpec>)| {
+        (same_container.contains(version) || known.template == spec.template)
+            && known.has_same_attachments(&spec)
+    };
+    let container = before.versions().find(is_same).map(|(version, _)| before.container_of(version));
+    // Jobs have no rollout: all their slots run the new version at once.
+    if choose_version(step, &mut service, &spec, container) && !spec.mode.is_job() {
+        service.update = rollout();
     }
-    // After several bad versions, a rollback still finds the last good one.
+    // After several bad versions, a rollback still finds the last stable one.
     if before.is_good || before.previous.is_none() {
-        let spec = Arc::clone(&before.spec);
-        service.previous = Some(EarlierVersion { version: before.version, spec });
+        service.previous = Some(as_earlier(before));
     }
+    service.last_changed = step.state.has_slots().then(|| as_earlier(before));
     service.spec = spec;
     Ok(service)
 }
 
-/// Gives the service the version of this spec. If live tasks of an earlier version already match the spec, that version's number
-/// is used again, so that they keep running.
-fn set_version(step: &Step<'_>, service: &mut Service, spec: &ServiceSpec) {
-    service.earlier.insert(service.version, Arc::clone(&service.spec));
-    let runs = |version: Revision| {
-        step.state.tasks_of(&service.id).any(|task| task.is_live() && task.version == version)
+/// Gives the service the version for this spec, and returns true if that is not the current one. `container` is set if the service
+/// knows the spec's container. If live tasks of an earlier version match the spec, that version's number is used again, so that they
+/// keep running.
+fn choose_version(
+    step: &Step<'_>,
+    service: &mut Service,
+    spec: &ServiceSpec,
+    container: Option<Revision>,
+) -> bool {
+    let is_job = spec.mode.is_job();
+    let matches = |version: Revision, known: &ServiceSpec| match step.state.has_slots() {
+        true => {
+            container == Some(service.container_of(version)) && (is_job || known.has_same_placement(spec))
+        }
+        false => !is_job && !known.needs_new_tasks(spec),
     };
+    if matches(service.version, &service.spec) {
+        return false;
+    }
+    let runs =
+        |version| step.state.tasks_of(&service.id).any(|task| task.is_live() && task.version == version);
     let same =
-        service.earlier.iter().rev().find(|(version, earlier)| {
-            !spec.mode.is_job() && !spec.needs_new_tasks(earlier) && runs(**version)
-        });
-    service.version = same.map_or(step.index, |(version, _)| *version);
-    service.earlier.remove(&service.version);
-    service.is_good = false;
+        service.earlier.iter().rev().find(|(version, known)| matches(**version, known) && runs(**version));
+    let version = same.map_or(step.index, |(version, _)| *version);
+    service.earlier.insert(service.version, Arc::clone(&service.spec));
+    service.earlier.remove(&version);
+    (service.version, service.is_good) = (version, false);
+    if let Some(container) = container.filter(|container| step.state.has_slots() && *container != version) {
+        service.containers.insert(version, container);
+    }
+    true
 }
 
-fn new_update(step: &Step<'_>, phase: UpdatePhase, message: &str) -> ServiceUpdate {
-    ServiceUpdate { phase, message: message.into(), started_ms: step.wall_ms, ended_ms: None }
+fn new_rollout(step: &Step<'_>, phase: UpdatePhase, message: &str, cause: RolloutCause) -> ServiceUpdate {
+    let cause = step.state.has_slots().then_some(cause);
+    ServiceUpdate { phase, message: message.into(), started_ms: step.wall_ms, ended_ms: None, cause }
 }
 
-/// The service with its previous version.
-fn roll_back(step: &Step<'_>, before: &Service, reason: &str) -> Result<Service, Refusal> {
-    let EarlierVersion { spec, .. } = before.previous.clone().ok_or_else(|| {
+/// The service with the spec of `target` again.
+pub fn roll_back(
+    step: &Step<'_>,
+    before: &Service,
+    target: Option<&EarlierVersion>,
+    message: &str,
+    cause: RolloutCause,
+) -> Result<Service, Refusal> {
+    let EarlierVersion { version, spec } = target.cloned().ok_or_else(|| {
         Refusal::Invalid(format!("service {} does not have a previous spec", before.spec.name))
     })?;
     file::check_versions(step, &spec)?;
     check_spec(step, &spec)?;
     let ports = choose_ports(step, &spec, Some(before))?;
     let mut service = Service { ports, updated_ms: step.wall_ms, revision: step.index, ..before.clone() };
-    if spec.needs_new_tasks(&before.spec) || spec.mode.is_job() {
-        set_version(step, &mut service, &spec);
-    }
-    service.update = (!spec.mode.is_job()).then(|| new_update(step, UpdatePhase::RollingBack, reason));
-    service.previous = None;
-    service.spec = spec;
-    Ok(service)
+    choose_version(step, &mut service, &spec, Some(before.container_of(version)));
+    service.update =
+        (!spec.mode.is_job()).then(|| new_rollout(step, UpdatePhase::RollingBack, message, cause));
+    Ok(Service { previous: None, last_changed: None, spec, ..service })
 }
 
-fn put(step: &mut Step<'_>, service: Service) {
+/// Stores a changed service.
+pub fn put(step: &mut Step<'_>, before: &Service, service: Service) {
     let id = service.id;
+    // Tasks that stay get the parts of the spec that do not reach their container, such as the restart policy.
+    let assigned = |spec: &ServiceSpec| (Arc::clone(&spec.template), spec.labels.clone(), spec.login.clone());
+    if before.spec_of(service.version).is_some_and(|known| assigned(known) != assigned(&service.spec)) {
+        let tasks = step.state.tasks_of(&id).filter(|task| task.version == service.version);
+        step.events.extend(tasks.map(|task| Event::TaskChanged { task: task.id, node: task.node }));
+    }
+    let is_new_rollout = service.is_in_update() && service.update != before.update;
+    if is_new_rollout || service.version != before.version || service.spec.template != before.spec.template {
+        slot::forgive_failures(step, &service, is_new_rollout);
+    }
     step.state.put_service(service, &mut step.events);
-    task::forget_unused_specs(step, id);
+    forget_unused(step, id);
 }
 
-pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply, Refusal> {
-    let before = existing(step, judge.service)?;
-    if let Verdict::Pause(reason) | Verdict::RollBack(reason) = &judge.verdict {
-        size::check_text("the reason", reason, MAX_OBJECT_BYTES)?;
-    }
-    if before.version != judge.version {
-        return Ok(Reply::Done);
-    }
-    let is_rollback = before.update.as_ref().is_some_and(|update| update.phase.is_rollback());
-    let mut service = match &judge.verdict {
-        Verdict::Good | Verdict::Accepted => {
-            let is_good = judge.verdict == Verdict::Good;
-            let service = Service { is_good, ..(*before).clone() };
-            match is_rollback {
-                true => {
-                    // Operators still need to know what was wrong.
-                    let reason = service.update.as_ref().map(|update| update.message.clone());
-                    let message = format!("rollback completed: {}", reason.unwrap_or_default());
-                    end_update(step, service, UpdatePhase::RolledBack, &message)
-                }
-                false => end_update(step, service, UpdatePhase::Completed, "update completed"),
-            }
-        }
-        Verdict::Pause(reason) => pause(step, &before, reason),
-        Verdict::RollBack(reason) => {
-            let message = format!("update rolled back due to {reason}");
-            match roll_back(step, &before, &message) {
-                Ok(service) => service,
-                Err(refusal) => pause(step, &before, &format!("{reason}; there is no way back: {refusal}")),
-            }
-        }
-    };
-    // Clients send the revision that they have read with their next change. So it rises only for changes that they can see.
-    if service.update != before.update {
-        service.revision = step.index;
-    }
-    put(step, service);
-    Ok(Reply::Done)
-}
-
-fn pause(step: &Step<'_>, before: &Service, reason: &str) -> Service {
-    let is_rollback = before.update.as_ref().is_some_and(|update| update.phase.is_rollback());
-    let (phase, what) = match is_rollback {
-        true => (UpdatePhase::RollbackPaused, "rollback"),
-        false => (UpdatePhase::Paused, "update"),
-    };
-    end_update(step, before.clone(), phase, &format!("{what} paused due to {reason}"))
-}
-
-fn end_update(step: &Step<'_>, mut service: Service, phase: UpdatePhase, message: &str) -> Service {
-    if let Some(update) = service.update.as_mut().filter(|update| update.phase.is_open()) {
-        (update.phase, update.message, update.ended_ms) = (phase, message.to_string(), Some(step.wall_ms));
-    }
-    service
+/// Removes the specs, secrets and configs of earlier versions that nothing needs any more.
+pub fn forget_unused(step: &mut Step<'_>, service: ServiceId) {
+    step.state.forget_unused_versions(service);
+    file::forget_unused_versions(step);
 }
 
 /// Updates every service that uses another version of this file to `version`.
@@ -193,8 +197,8 @@ pub fn update_file_users(step: &mut Step<'_>, file: FileId, version: Revision) -
         };
         let files = before.spec.files.iter().map(renew).collect();
         let spec = Arc::new(ServiceSpec { files, ..(*before.spec).clone() });
-        let service = with_spec(step, &before, spec)?;
-        put(step, service);
+        let service = with_spec(step, &before, spec, &[])?;
+        put(step, &before, service);
     }
     Ok(())
 }

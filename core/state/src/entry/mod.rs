@@ -26,7 +26,10 @@ use files::{CreateFile, UpdateFile};
 use ipnet::IpNet;
 use root::RotateRoot;
 use serde::{Deserialize, Serialize};
-use services::{AnnounceStop, CreateService, JudgeVersion, NewTask, NoteEngine, ReportTasks, UpdateService};
+use services::{
+    AnnounceStop, ChangeTasks, CreateService, JudgeVersion, NewTask, NoteEngine, ReassignVolumes,
+    ReportTasks, UpdateService,
+};
 use swarm_model::{
     Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, FileId, Incarnation, JoinSecrets,
     Labels, MacAddr, ManagerInfo, NetworkId, NetworkSpec, NodeId, NodeState, NodeUpdate, PublishedPort,
@@ -151,9 +154,9 @@ pub enum Command {
     RemoveService {
         service: ServiceId,
     },
-    /// From the leader. At most `MAX_TASKS_PER_COMMAND`. → `Reply::Placed`.
+    /// From the leader, below `SLOTS_LEVEL`. At most `MAX_TASKS_PER_COMMAND`. → `Reply::Placed`.
     PlaceTasks(Vec<NewTask>),
-    /// From the leader: these tasks have to stop. At most `MAX_TASKS_PER_COMMAND`. → `Done`.
+    /// From the leader, below `SLOTS_LEVEL`: these tasks have to stop. At most `MAX_TASKS_PER_COMMAND`. → `Done`.
     StopTasks(Vec<TaskId>),
     /// From the dispatcher. → `Done`.
     ReportTasks(ReportTasks),
@@ -175,6 +178,15 @@ pub enum Command {
     FinishHandOvers(Vec<TaskId>),
     /// From the leader. → `Done`.
     ExpireRetiredAddresses,
+    /// From the leader. → `Reply::Placed`. This command and the next two exist since `SLOTS_LEVEL`.
+    ChangeTasks(ChangeTasks),
+    /// From an operator. → `Reply::Volumes`.
+    ReassignVolumes(ReassignVolumes),
+    /// From an operator: removes the records of a volume, on one node or on all. The data stays. → `Reply::Volumes`.
+    ForgetVolume {
+        name: String,
+        node: Option<NodeId>,
+    },
 }
 
 /// Endpoints that do not exist, or that belong to another node, are ignored: they were released meanwhile.

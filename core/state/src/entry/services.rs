@@ -1,11 +1,11 @@
-//! The commands of services and tasks. The rules are in `apply/service.rs`, `apply/task.rs` and `apply/version.rs`.
+//! The commands of services and tasks. The rules are in `apply`.
 
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    EndpointId, Engine, NodeId, Revision, ServiceId, ServiceSpec, SessionId, TaskId, TaskStatus,
+    EndpointId, Engine, NodeId, Revision, RolloutCause, ServiceId, ServiceSpec, SessionId, TaskId, TaskStatus,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +20,10 @@ pub struct UpdateService {
     pub change: ServiceChange,
     /// If set, the command is refused unless the service still has this revision.
     pub if_revision: Option<Revision>,
+    /// The versions of the service whose template describes the same container as the new one. The proposer compares them, so that
+    /// `apply` reads no JSON. Ignored below `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub same_container: Vec<Revision>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +40,12 @@ pub struct JudgeVersion {
     pub service: ServiceId,
     pub version: Revision,
     pub verdict: Verdict,
+    /// Why the rollout has failed. Ignored below `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<RolloutCause>,
+    /// If set, the verdict is also ignored unless the service still has this revision. Ignored below `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_revision: Option<Revision>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +58,8 @@ pub enum Verdict {
     Pause(String),
     /// As `Pause`, but all tasks get the previous version again.
     RollBack(String),
+    /// The service has no replicas, so its rollout is over although the version has not run. Since `SLOTS_LEVEL`.
+    Untested,
 }
 
 /// A task to be placed on a node.
@@ -64,6 +76,47 @@ pub struct NewTask {
     /// As in [`Task`].
     #[serde(default)]
     pub earlier_failures: u32,
+}
+
+/// The leader's next steps for one service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeTasks {
+    pub service: ServiceId,
+    /// The command is rejected unless the service still has this revision.
+    pub if_revision: Revision,
+    /// At most `MAX_TASKS_PER_COMMAND`.
+    pub changes: Vec<TaskChange>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TaskChange {
+    Place {
+        task: NewTask,
+        /// A held task gets its endpoints, and may start, with `Release`.
+        is_held: bool,
+        /// The slot's `placed` as the leader saw it; 0 for a new slot.
+        after: Revision,
+        /// Tasks on lost nodes that stop if the new one is placed.
+        instead_of: Vec<TaskId>,
+    },
+    /// A held task may start.
+    Release {
+        task: TaskId,
+        /// As in [`NewTask`].
+        endpoints: Vec<EndpointId>,
+    },
+    Stop(TaskId),
+    /// The task gets the current version, which has the same container.
+    Adopt(TaskId),
+    /// Removes a slot with its history, and stops its tasks.
+    RemoveSlot(u32),
+}
+
+/// Gives one node the volumes of another, which is gone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReassignVolumes {
+    pub from: NodeId,
+    pub to: NodeId,
 }
 
 /// A node's report of the status of its tasks. Tasks that are gone or have ended are ignored.

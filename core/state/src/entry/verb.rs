@@ -1,9 +1,11 @@
 //! The name of each command, and the feature level from which on it can be proposed.
 
+use super::services::Verdict;
 use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL,
+    SLOTS_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -55,6 +57,9 @@ pub enum Verb {
     AnnounceStop,
     FinishHandOvers,
     ExpireRetiredAddresses,
+    ChangeTasks,
+    ReassignVolumes,
+    ForgetVolume,
 }
 
 impl Command {
@@ -94,6 +99,8 @@ impl Command {
             // that they know the level.
             Self::ReplaceManagers(_) | Self::SetFeatureLevel { .. } => LOWEST_LEVEL,
             // Older managers would ignore these settings.
+            Self::UpdateSettings(change) if change.is_scheduling_paused.is_some() => SLOTS_LEVEL,
+            Self::JudgeVersion(judge) if judge.verdict == Verdict::Untested => SLOTS_LEVEL,
             Self::UpdateSettings(change) if change.needs_services_level() => SERVICES_LEVEL,
             Self::RotateRoot(rotate) if rotate.force_rotate.is_some() => SERVICES_LEVEL,
             Self::UpdateNode(_)
@@ -125,6 +132,7 @@ impl Command {
             | Self::JudgeVersion(_)
             | Self::AnnounceStop(_) => SERVICES_LEVEL,
             Self::FinishHandOvers(_) | Self::ExpireRetiredAddresses => HAND_OVER_LEVEL,
+            Self::ChangeTasks(_) | Self::ReassignVolumes(_) | Self::ForgetVolume { .. } => SLOTS_LEVEL,
         }
     }
 
@@ -175,6 +183,9 @@ impl Command {
             Self::AnnounceStop(_) => Verb::AnnounceStop,
             Self::FinishHandOvers(_) => Verb::FinishHandOvers,
             Self::ExpireRetiredAddresses => Verb::ExpireRetiredAddresses,
+            Self::ChangeTasks(_) => Verb::ChangeTasks,
+            Self::ReassignVolumes(_) => Verb::ReassignVolumes,
+            Self::ForgetVolume { .. } => Verb::ForgetVolume,
         }
     }
 }

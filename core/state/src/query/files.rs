@@ -58,7 +58,8 @@ impl State {
     /// The versions of a file that services have, or can go back to.
     pub(crate) fn versions_in_use(&self, file: &FileId) -> BTreeSet<Revision> {
         let specs = self.services().flat_map(|service| {
-            let previous = service.previous.iter().map(|previous| &previous.spec);
+            let previous =
+                service.previous.iter().chain(&service.last_changed).map(|previous| &previous.spec);
             service.earlier.values().chain(previous).chain([&service.spec])
         });
         let uses = specs.flat_map(|spec| &spec.files).filter(|used| used.file == *file);

@@ -2,8 +2,11 @@
 
 pub mod files;
 mod hand_overs;
+mod room;
 pub mod root;
 pub mod services;
+mod slots;
+mod volumes;
 
 use crate::pool::find_address;
 use crate::tables::Session;

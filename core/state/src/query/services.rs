@@ -5,8 +5,8 @@ use alloc::collections::BTreeSet;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
-    AssignedTask, DnsName, Endpoint, EndpointId, HostPort, NetworkId, NodeId, NodeState, Purpose, Readiness,
-    Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
+    AssignedTask, DnsName, Endpoint, EndpointId, FileUse, HostPort, NetworkId, NodeId, NodeState, Purpose,
+    Readiness, Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
 };
 
 use super::only_prefix_match;
@@ -49,6 +49,23 @@ impl State {
     pub fn tasks_on<'s>(&'s self, node: &NodeId) -> impl Iterator<Item = &'s Task> + use<'s> {
         let ids = self.indices.tasks_on.get(node).into_iter().flatten();
         ids.filter_map(|id| self.task(id))
+    }
+
+    /// The live tasks that may not start yet.
+    pub fn held_tasks(&self) -> impl Iterator<Item = &Task> {
+        self.indices.held_tasks.iter().filter_map(|id| self.task(id))
+    }
+
+    pub fn is_scheduling_paused(&self) -> bool {
+        self.cluster().is_some_and(|cluster| cluster.settings.is_scheduling_paused)
+    }
+
+    /// True if the networks, secrets and configs of a spec exist. Those of an earlier version may have been removed.
+    pub fn has_attachments(&self, spec: &ServiceSpec) -> bool {
+        let has_file =
+            |used: &FileUse| self.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some());
+        spec.networks.iter().all(|one| self.network(&one.network).is_some())
+            && spec.files.iter().all(has_file)
     }
 
     /// How many tasks run or will run on a node.
@@ -150,6 +167,8 @@ impl State {
             files: spec.map(|spec| spec.files.clone()).unwrap_or_default(),
             template: spec.map(|spec| spec.template.clone()).unwrap_or_else(|| "".into()),
             login: spec.and_then(|spec| spec.login.clone()),
+            is_held: task.is_held || self.is_scheduling_paused(),
+            earlier_attempts: task.earlier_attempts,
         })
     }
 

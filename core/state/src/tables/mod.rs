@@ -7,11 +7,12 @@ use crate::indices::Indices;
 use crate::pool::{Cursors, Leases};
 use crate::requests::Requests;
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    Cluster, Endpoint, EndpointId, FileId, IssuedToken, Network, NetworkId, Node, NodeId, Revision, Service,
-    ServiceFile, ServiceId, SessionId, Task, TaskId, TokenId, User, UserId,
+    Cluster, DnsName, Endpoint, EndpointId, FileId, IssuedToken, Network, NetworkId, Node, NodeId, Revision,
+    Service, ServiceFile, ServiceId, SessionId, Slot, SlotId, Task, TaskId, TokenId, User, UserId, Volume,
 };
 
 /// The rows are behind `Arc`, so a clone for a snapshot copies only pointers, and a later change copies only one row.
@@ -46,7 +47,16 @@ pub struct Tables {
     /// Since `SERVICES_LEVEL`.
     #[serde(default, with = "rows")]
     pub files: BTreeMap<FileId, Arc<ServiceFile>>,
+    /// Since `SLOTS_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub slots: BTreeMap<(ServiceId, SlotId), Arc<Slot>>,
+    /// Since `SLOTS_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<VolumeKey, Arc<Volume>>,
 }
+
+/// The service's name, the slot and the volume's name.
+pub type VolumeKey = (DnsName, u32, String);
 
 /// A worker's session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +84,8 @@ impl Tables {
             indices.service_names.insert(service.spec.name.clone(), service.id);
         }
         self.tasks.values().for_each(|task| indices.add_task(task));
+        self.slots.values().for_each(|slot| indices.add_slot(slot));
+        self.volumes.values().for_each(|volume| indices.add_volume(volume));
         for file in self.files.values() {
             indices.file_names.insert((file.kind, file.name.clone()), file.id);
         }

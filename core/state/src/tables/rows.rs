@@ -1,19 +1,18 @@
 //! Stores a table as a list of its rows. The key is part of the row, so it is not stored twice.
 
-use super::EndpointRow;
+use super::{EndpointRow, VolumeKey};
 use alloc::collections::BTreeMap;
-use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use swarm_model::{
-    EndpointId, FileId, IssuedToken, Network, NetworkId, Node, NodeId, Service, ServiceFile, ServiceId, Task,
-    TaskId, TokenId, User, UserId,
+    EndpointId, FileId, IssuedToken, Network, NetworkId, Node, NodeId, Service, ServiceFile, ServiceId, Slot,
+    SlotId, Task, TaskId, TokenId, User, UserId, Volume,
 };
 
 /// A row that contains its key.
 pub trait Row {
-    type Key: Ord + ToString;
+    type Key: Ord;
     fn key(&self) -> Self::Key;
 }
 
@@ -65,6 +64,18 @@ impl Row for ServiceFile {
     type Key = FileId;
     fn key(&self) -> FileId {
         self.id
+    }
+}
+impl Row for Slot {
+    type Key = (ServiceId, SlotId);
+    fn key(&self) -> Self::Key {
+        (self.service, self.id)
+    }
+}
+impl Row for Volume {
+    type Key = VolumeKey;
+    fn key(&self) -> VolumeKey {
+        (self.service.clone(), self.slot, self.name.clone())
     }
 }
 

@@ -142,7 +142,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => (0..SERVICES).prop_map(|n| Command::RemoveService { service: id(n) }),
         2 => (0..SERVICES).prop_map(services::back),
         4 => (0..SERVICES, version(), verdict()).prop_map(|(n, version, verdict)| {
-            Command::JudgeVersion(JudgeVersion { service: id(n), version, verdict })
+            services::judge(n, version, verdict)
         }),
         20 => (0..TASKS, 0..SERVICES, 0..NODES, 0u32..3, version()).prop_map(|(n, service, node, slot, version)| {
             // How many endpoints the task needs depends on the service, so several numbers are tried.

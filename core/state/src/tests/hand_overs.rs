@@ -77,7 +77,7 @@ fn node_that_joins_a_network_gets_the_address_of_a_failed_task() {
     let (address, mut held) = (log.address_of(1), log.state.assigned(&id(2)));
     log.report(1, 1, TaskState::Failed);
     assert!(log.retired_in(&mut held).is_empty());
-    log.place(2, 1, (1, 2));
+    log.place(2, 1, (2, 2));
     assert_eq!(log.retired_in(&mut held), [address]);
 }
 

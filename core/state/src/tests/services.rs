@@ -49,13 +49,19 @@ pub fn change(n: u64, spec: ServiceSpec) -> Command {
         service: id(n),
         change: ServiceChange::To(Box::new(spec)),
         if_revision: None,
+        same_container: Vec::new(),
     }))
 }
 
 /// Back to the previous version.
 pub fn back(n: u64) -> Command {
     let (service, change) = (id(n), ServiceChange::Back);
-    Command::UpdateService(Box::new(UpdateService { service, change, if_revision: None }))
+    Command::UpdateService(Box::new(UpdateService {
+        service,
+        change,
+        if_revision: None,
+        same_container: Vec::new(),
+    }))
 }
 
 pub fn engine(node: u64, session: u64) -> Command {
@@ -71,16 +77,11 @@ pub fn engine(node: u64, session: u64) -> Command {
 }
 
 pub fn ended(state: TaskState) -> TaskStatus {
-    TaskStatus {
-        state,
-        message: String::new(),
-        container: "c".into(),
-        exit_code: Some(0),
-        output: String::new(),
-        ports: Vec::new(),
-        failures: 0,
-        since_ms: 0,
-    }
+    TaskStatus { state, container: "c".into(), exit_code: Some(0), ..TaskStatus::default() }
+}
+
+pub fn judge(n: u64, version: Revision, verdict: Verdict) -> Command {
+    Command::JudgeVersion(JudgeVersion { service: id(n), version, verdict, cause: None, if_revision: None })
 }
 
 impl Log {
@@ -213,12 +214,12 @@ fn only_a_change_of_the_tasks_gives_a_new_version() {
     // The earlier spec is forgotten with its last task.
     for n in 10..16 {
         log.place(n, 1, (1, 1));
-        log.report(1, n, TaskState::Failed);
+        log.report(1, n, TaskState::Shutdown);
     }
     log.report(1, 1, TaskState::Shutdown);
     for n in 30..36 {
         log.place(n, 1, (1, 1));
-        log.report(1, n, TaskState::Failed);
+        log.report(1, n, TaskState::Shutdown);
     }
     assert_eq!(log.state.service(&id(1)).unwrap().earlier.len(), 0);
     // Five ended tasks are kept as history, and task 2 is still live.
@@ -241,8 +242,9 @@ fn ended_tasks_are_kept_up_to_the_limit() {
 }
 
 #[test]
-fn records_that_the_leader_needs_are_kept_without_a_history() {
+fn tasks_that_stand_in_for_slots_are_kept_without_a_history() {
     let mut log = Log::with_engines();
+    log.set_level(SLOTS_LEVEL - 1);
     log.set_task_history(0);
     log.ask(service(1, service_spec("web", &[])));
     let kept = |log: &Log| log.state.tasks_of(&id(1)).map(|task| task.id).collect::<Vec<_>>();
@@ -281,7 +283,12 @@ fn a_decision_about_an_earlier_version_is_refused() {
     let refused = vec![(task_id(1), Refusal::TaskOutdated(task_id(1)))];
     assert_eq!(log.ask(Command::PlaceTasks(vec![task])), Reply::Placed { refused });
     let spec = ServiceChange::To(Box::new(service_spec("web", &[])));
-    let stale = UpdateService { service: id(1), change: spec, if_revision: Some(version) };
+    let stale = UpdateService {
+        service: id(1),
+        change: spec,
+        if_revision: Some(version),
+        same_container: Vec::new(),
+    };
     let refused = log.refused(Command::UpdateService(Box::new(stale))).to_string();
     assert!(refused.starts_with("update out of sequence"), "{refused}");
 }
@@ -324,7 +331,7 @@ fn a_rollback_after_two_bad_versions_finds_the_good_one() {
     let record = |log: &Log| log.state.service(&id(1)).unwrap().clone();
     let judge = |log: &mut Log, verdict| {
         let version = record(log).version;
-        log.ask(Command::JudgeVersion(JudgeVersion { service: id(1), version, verdict }));
+        log.ask(judge(1, version, verdict));
     };
     judge(&mut log, Verdict::Good);
     let good = record(&log);
@@ -356,7 +363,7 @@ fn verdicts_about_another_version_are_ignored() {
     let version = log.state.service(&id(1)).unwrap().version;
     log.ask(change(1, ServiceSpec { template: "2".into(), ..service_spec("web", &[]) }));
     let before = log.state.service(&id(1)).unwrap().clone();
-    log.ask(Command::JudgeVersion(JudgeVersion { service: id(1), version, verdict: Verdict::Good }));
+    log.ask(judge(1, version, Verdict::Good));
     assert_eq!(log.state.service(&id(1)), Some(&before));
 }
 
@@ -383,6 +390,7 @@ fn a_task_that_has_to_stop_hands_over_if_others_can_answer() {
     log.ask(service(1, service_spec("web", &[10])));
     log.place(1, 1, (1, 1));
     log.place(2, 1, (2, 2));
+    log.report(1, 1, TaskState::Running);
     log.report(2, 2, TaskState::Running);
     log.ask(Command::StopTasks(vec![task_id(1)]));
     log.ask(Command::StopTasks(vec![task_id(2)]));

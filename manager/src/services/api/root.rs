@@ -44,6 +44,7 @@ fn change(asked: &v1::UpdateClusterRequest) -> SettingsChange {
         max_snapshots: asked.max_snapshots,
         task_history: asked.task_history,
         log_entries_kept: asked.log_entries_kept,
+        is_scheduling_paused: asked.is_scheduling_paused,
     }
 }
 

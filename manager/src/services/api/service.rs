@@ -7,11 +7,14 @@ use crate::services::failure::{refusal, unexpected};
 use crate::services::{ManagerContext, request_id};
 use std::sync::Arc;
 use swarm_identity::random;
-use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec, TaskState, UpdateOrder};
-use swarm_planner::{count_running, count_wanted};
+use swarm_model::{
+    DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec, SlotResult, UpdateOrder,
+};
+use swarm_planner::{count_finished, count_running, count_wanted};
 use swarm_proto::v1;
 use swarm_services::{
-    AcceptedService, DocumentError, FoundNetwork, is_built_in_network, read_service, whole_document,
+    AcceptedService, DocumentError, FoundNetwork, is_built_in_network, is_same_container, read_service,
+    whole_document,
 };
 use swarm_state::{Command, CreateService, Reply, ServiceChange, State, UpdateService, Verb};
 use tonic::Status;
@@ -70,8 +73,15 @@ fn engine_warnings(state: &State) -> Vec<String> {
 
 /// A warning if new tasks cannot start before old ones have stopped, although the service asks for that.
 fn stop_first_warning(spec: &ServiceSpec) -> Option<String> {
-    let what = spec.exclusive_resource().filter(|_| spec.update.order == UpdateOrder::StartFirst)?;
-    Some(format!("updates stop the old task first, because only one task at a time can have {what}"))
+    let port = spec.fixed_host_ports().next().map(|port| {
+        format!("unless another node has it free, updates stop the old task first, because only one task at a time can have port {port} of the host")
+    });
+    let volume = spec.local_volumes.first().map(|volume| {
+        format!(
+            "updates stop the old task first, because only one task at a time can have the volume {volume}"
+        )
+    });
+    volume.or(port).filter(|_| spec.update.order == UpdateOrder::StartFirst)
 }
 
 /// Changes a service. The caller must have waited for current records, because the reference is resolved in them.
@@ -92,7 +102,15 @@ pub async fn update(
     };
     // A rollback is for the version that the caller has seen, even if it does not say so.
     let if_revision = asked.if_revision.or(asked.rollback.then_some(before.revision));
-    let update = UpdateService { service: before.id, change, if_revision };
+    let same_container = match &change {
+        ServiceChange::To(spec) => before
+            .versions()
+            .filter(|(_, known)| is_same_container(known, spec))
+            .map(|(version, _)| version)
+            .collect(),
+        ServiceChange::Back => Vec::new(),
+    };
+    let update = UpdateService { service: before.id, change, if_revision, same_container };
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
     match ctx.proposer.propose(command, request).await?.reply {
         Reply::Service { .. } => {
@@ -145,9 +163,6 @@ pub fn list(
 
 fn to_message(state: &State, service: &Service) -> v1::Service {
     let spec = &service.spec;
-    let completed = state.tasks_of(&service.id).filter(|task| {
-        task.wanted && task.status.state == TaskState::Complete && task.version == service.version
-    });
     let document = |spec: &Arc<ServiceSpec>| whole_document(spec);
     let address = |network| {
         let address = state.virtual_address(&network, &spec.name)?;
@@ -159,7 +174,12 @@ fn to_message(state: &State, service: &Service) -> v1::Service {
         id: service.id.to_string(),
         name: spec.name.to_string(),
         document: document(spec),
-        previous: service.previous.as_ref().map(|previous| document(&previous.spec)).unwrap_or_default(),
+        previous: service
+            .last_changed
+            .as_ref()
+            .or(service.previous.as_ref().filter(|_| !state.has_slots()))
+            .map(|previous| document(&previous.spec))
+            .unwrap_or_default(),
         revision: service.revision,
         version: service.version,
         created_ms: service.created_ms,
@@ -168,12 +188,15 @@ fn to_message(state: &State, service: &Service) -> v1::Service {
         addresses: networks.filter_map(address).collect(),
         wanted: count_u32(count_wanted(state, service, now_ms())),
         running: count_u32(count_running(state, service, now_ms())),
-        completed: count_u32(completed.count()),
+        completed: count_u32(count_finished(state, service, SlotResult::Completed)),
+        given_up: Some(count_u32(count_finished(state, service, SlotResult::GaveUp))),
         update: service.update.as_ref().map(|update| v1::ServiceUpdate {
             phase: update.phase.to_string(),
             message: update.message.clone(),
             started_ms: update.started_ms,
             ended_ms: update.ended_ms.unwrap_or_default(),
+            state: v1::RolloutPhase::from(update.phase).into(),
+            cause: service.rollout_cause().map(v1::RolloutCause::from).unwrap_or_default().into(),
         }),
         is_good: service.is_good,
     }

@@ -3,8 +3,10 @@
 use crate::clock::now_ms;
 use crate::services::ManagerContext;
 use crate::services::failure::refusal;
-use std::collections::BTreeSet;
-use swarm_model::{NodeId, Purpose, Revision, Service, ServiceId, Task};
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::{
+    FailedAttempt, NodeId, Purpose, Revision, Service, ServiceId, SlotId, Task, TaskId, TaskState,
+};
 use swarm_planner::{Waiting, waiting};
 use swarm_proto::v1;
 use swarm_state::{Refusal, State};
@@ -25,12 +27,24 @@ fn select(state: &State, request: &v1::ListTasksRequest) -> Result<v1::ListTasks
     };
     let matches_service = |id: ServiceId| service.is_none_or(|service| service == id);
     let matches_node = |on: Option<NodeId>| node.is_none_or(|node| on == Some(node));
-    let placed = state.tasks().filter(|task| matches_service(task.service) && matches_node(Some(task.node)));
-    let mut tasks: Vec<v1::Task> = placed.map(|task| to_message(state, task)).collect();
+    let (mut unplaced, mut held) = (Vec::new(), BTreeMap::new());
     for service in state.services().filter(|service| matches_service(service.id)) {
-        let waiting =
-            waiting(state, service, now_ms()).into_iter().filter(|waiting| matches_node(waiting.node));
-        tasks.extend(waiting.map(|waiting| waiting_task(service, waiting)));
+        for waiting in waiting(state, service, now_ms()) {
+            match waiting.task {
+                Some(task) => drop(held.insert(task, waiting.reason)),
+                None if matches_node(waiting.slot.and_then(SlotId::node)) => {
+                    unplaced.push(waiting_task(service, waiting))
+                }
+                None => {}
+            }
+        }
+    }
+    let placed =
+        || state.tasks().filter(|task| matches_service(task.service) && matches_node(Some(task.node)));
+    let mut tasks: Vec<v1::Task> =
+        placed().map(|task| to_message(state, task, &held)).chain(unplaced).collect();
+    if request.with_failed_attempts {
+        tasks.extend(placed().flat_map(failed_attempts));
     }
     if !request.reference.is_empty() {
         let reference = request.reference.to_ascii_lowercase();
@@ -48,7 +62,17 @@ fn select(state: &State, request: &v1::ListTasksRequest) -> Result<v1::ListTasks
     Ok(v1::ListTasksResponse { tasks, templates })
 }
 
-fn to_message(state: &State, task: &Task) -> v1::Task {
+/// `held`: why held tasks cannot start.
+fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -> v1::Task {
+    let mut status = v1::TaskStatus::from(&task.status);
+    if task.is_held && task.is_live() && status.message.is_empty() {
+        let usual = if status.is_prepared {
+            "waiting for its turn to replace the previous task"
+        } else {
+            "pulling the image"
+        };
+        status.message = held.get(&task.id).map_or(usual, String::as_str).to_owned();
+    }
     let endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
     let addresses = endpoints.flat_map(|endpoint| {
         let network = endpoint.network.to_string();
@@ -66,19 +90,56 @@ fn to_message(state: &State, task: &Task) -> v1::Task {
         slot: task.slot,
         node: task.node.to_string(),
         wanted: task.wanted,
-        status: Some((&task.status).into()),
+        status: Some(status),
         addresses: addresses.collect(),
         created_ms: task.created_ms,
         revision: task.revision,
+        is_held: task.is_held,
     }
+}
+
+/// The attempts that were followed by a restart, as failed tasks. Docker makes a new task for each restart, so its clients look for these.
+fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
+    let last = task.status.last_attempt.as_ref().map_or(0, |attempt| attempt.number);
+    // A task that ended without another attempt shows the last one itself.
+    let is_repeated =
+        move |attempt: &&FailedAttempt| task.status.state != TaskState::Failed || attempt.end.number != last;
+    task.failed_attempts.iter().filter(is_repeated).map(move |FailedAttempt { end, exit_code, ended_ms }| {
+        v1::Task {
+            // An id has 25 characters, and lists show only its beginning.
+            id: format!("{:05x}", end.number % 0x10_0000)
+                .chars()
+                .chain(task.id.as_str().chars().take(20))
+                .collect(),
+            service: task.service.to_string(),
+            service_name: task.service_name.to_string(),
+            version: task.version,
+            slot: task.slot,
+            node: task.node.to_string(),
+            status: Some(v1::TaskStatus {
+                state: v1::TaskState::Failed.into(),
+                message: end.message.clone(),
+                container: if exit_code.is_some() { end.container.clone() } else { String::new() },
+                exit_code: *exit_code,
+                since_ms: *ended_ms,
+                last_attempt: Some(end.into()),
+                ..v1::TaskStatus::default()
+            }),
+            // Clients sort the tasks of a slot by this time, and take the latest for the current one.
+            created_ms: task.created_ms.saturating_sub(u64::from(last.saturating_sub(end.number)) + 1),
+            revision: task.revision,
+            ..v1::Task::default()
+        }
+    })
 }
 
 /// A task that has no record yet, because no node can run it. Its id stays the same while it waits.
 fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
     // An id has 25 characters: here 6 for the place (the node or the slot) and 19 of the service's id.
-    let place = match waiting.node {
+    let slot = waiting.slot.map_or(0, SlotId::number);
+    let place = match waiting.slot.and_then(SlotId::node) {
         Some(node) => node.short().chars().take(6).collect(),
-        None => format!("{:0>6}", waiting.slot),
+        None => format!("{slot:0>6}"),
     };
     // The place comes first, because lists show only the beginning of an id.
     let id: String = place.chars().chain(service.id.as_str().chars().take(19)).collect();
@@ -87,7 +148,7 @@ fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
         service: service.id.to_string(),
         service_name: service.spec.name.to_string(),
         version: service.version,
-        slot: waiting.slot,
+        slot,
         node: String::new(),
         wanted: true,
         status: Some(v1::TaskStatus {
@@ -96,9 +157,9 @@ fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
             since_ms: waiting.since_ms,
             ..v1::TaskStatus::default()
         }),
-        addresses: Vec::new(),
         created_ms: waiting.since_ms,
         revision: service.revision,
+        ..v1::Task::default()
     }
 }
 

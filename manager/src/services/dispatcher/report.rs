@@ -6,9 +6,7 @@
 use crate::services::ManagerContext;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{
-    EndpointId, Engine, NodeId, Readiness, SessionId, TaskId, TaskStatus, is_control_character,
-};
+use swarm_model::{EndpointId, Engine, NodeId, Readiness, SessionId, TaskId, TaskStatus};
 use swarm_proto::v1;
 use swarm_state::{
     Command, MAX_READINESS_PER_COMMAND, MAX_TASKS_PER_COMMAND, NoteEngine, ReportTasks, SetReadiness, State,
@@ -20,8 +18,6 @@ use tokio::time::timeout;
 const RETRY: Duration = Duration::from_secs(1);
 /// The pause while the cluster's feature level is too low.
 const WAIT_FOR_LEVEL: Duration = Duration::from_secs(5);
-/// The longest text that a node can record with a task.
-const MAX_TEXT: usize = 1000;
 
 /// Something that a node reports.
 pub trait Report: Clone + Send + Sync + 'static {
@@ -121,39 +117,24 @@ impl Report for ReportedReadiness {
 pub struct ReportedTasks(Vec<(TaskId, TaskStatus)>);
 
 impl From<v1::TaskReport> for ReportedTasks {
-    /// Leaves out tasks with an invalid id or without a status. Shortens their texts to one line.
+    /// Leaves out tasks with an invalid id or without a status.
     fn from(report: v1::TaskReport) -> Self {
-        let one = |one: v1::ReportedTask| {
-            let mut status = TaskStatus::from(one.status?);
-            status.message = one_line(&status.message);
-            status.container = one_line(&status.container);
-            Some((one.task.parse().ok()?, status))
-        };
+        let one = |one: v1::ReportedTask| Some((one.task.parse().ok()?, one.status?.into()));
         Self(report.tasks.into_iter().filter_map(one).collect())
     }
 }
 
-fn one_line(text: &str) -> String {
-    let mut line = String::new();
-    for c in text.chars().map(|c| if is_control_character(c) { ' ' } else { c }) {
-        if line.len() + c.len_utf8() > MAX_TEXT {
-            break;
-        }
-        line.push(c);
-    }
-    line.trim().to_owned()
-}
-
 impl Report for ReportedTasks {
     fn next(&self, state: &State, node: NodeId) -> Option<Command> {
-        let differs = |(id, status): &&(TaskId, TaskStatus)| {
-            let record = state.task(id).filter(|task| task.node == node && !task.status.state.is_final());
+        let outdated = |(id, status): &(TaskId, TaskStatus)| {
+            let recorded =
+                &state.task(id).filter(|task| task.node == node && !task.status.state.is_final())?.status;
             // The managers set `since_ms`, so it is not compared.
-            record.is_some_and(|task| {
-                TaskStatus { since_ms: status.since_ms, ..task.status.clone() } != *status
-            })
+            let status = TaskStatus { since_ms: recorded.since_ms, ..status.clone() }
+                .as_recorded(state.feature_level());
+            (status != *recorded).then_some((*id, status))
         };
-        let tasks: Vec<_> = self.0.iter().filter(differs).take(MAX_TASKS_PER_COMMAND).cloned().collect();
+        let tasks: Vec<_> = self.0.iter().filter_map(outdated).take(MAX_TASKS_PER_COMMAND).collect();
         (!tasks.is_empty()).then_some(Command::ReportTasks(ReportTasks { node, tasks }))
     }
 }
@@ -171,16 +152,5 @@ impl Report for ReportedEngine {
         let is_current = state.session(&node).is_some_and(|current| current.id == session);
         let differs = state.node(&node).is_some_and(|record| record.engine != engine);
         (is_current && differs).then_some(Command::NoteEngine(NoteEngine { node, session, engine }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_an_engine_says_is_kept_as_one_short_line() {
-        assert_eq!(one_line("pull failed:\n no such image\u{1b}[0m\n"), "pull failed:  no such image [0m");
-        assert_eq!(one_line(&"é".repeat(800)).len(), MAX_TEXT);
     }
 }

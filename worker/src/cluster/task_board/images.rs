@@ -48,6 +48,7 @@ impl Images {
         if !docker.has_image(image).await? {
             docker.pull_image(image, login, REGISTRY_WAIT).await?;
             self.change(|pulled| pulled.insert(image.to_owned(), false));
+            *asked = Some(Instant::now());
             return Ok(());
         }
         if is_fixed(image) || asked.is_some_and(|at| at.elapsed() < FRESH) {

@@ -1,6 +1,6 @@
 //! Finds the tasks whose status the managers have not recorded yet.
 
-use super::TaskBoard;
+use super::{KnownTask, TaskBoard};
 use crate::cluster::assignment::Assignments;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,9 @@ use tokio_util::sync::CancellationToken;
 
 /// The pause after a report. Changes that follow each other closely are reported together.
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// The most tasks in one report. The rest follow as these are recorded, so a report costs the same however many tasks change.
+const MAX_REPORTED: usize = 512;
 
 /// Tasks with the status that they should have.
 pub(crate) type Outdated = Vec<(TaskId, TaskStatus)>;
@@ -44,16 +47,16 @@ impl TaskBoard {
         }
         assignments.read(|assigned| {
             tasks.retain(|id, _| assigned.tasks.contains_key(id));
-            let differs = |(id, status): &(TaskId, TaskStatus)| {
-                let recorded = assigned.tasks.get(id).map(|task| &task.status);
-                // Ignore `since_ms`, which the managers set. The record of an ended task does not change any more.
-                recorded.is_some_and(|recorded| {
-                    !recorded.state.is_final()
-                        && TaskStatus { since_ms: recorded.since_ms, ..status.clone() } != *recorded
-                })
+            let level = assigned.settings.feature_level;
+            let outdated = |(id, known): (&TaskId, &KnownTask)| {
+                // The record of an ended task does not change any more.
+                let recorded = &assigned.tasks.get(id).filter(|task| !task.status.state.is_final())?.status;
+                let status = known.status.as_ref().filter(|status| *status != recorded)?;
+                // The managers set `since_ms`.
+                let status = TaskStatus { since_ms: recorded.since_ms, ..status.clone() }.as_recorded(level);
+                (status != *recorded).then_some((*id, status))
             };
-            let known = tasks.iter().filter_map(|(id, known)| Some((*id, known.status.clone()?)));
-            known.filter(differs).collect()
+            tasks.iter().filter_map(outdated).take(MAX_REPORTED).collect()
         })
     }
 }

@@ -1,0 +1,111 @@
+//! Sorts the tasks of a slot into named sets. Each task is judged by the spec that it was made from, never by a newer one.
+
+use crate::obstacle::mismatch;
+use crate::slots::{ServiceView, SlotView};
+use crate::volumes;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use swarm_model::{Availability, Revision, Task, TaskId, TaskState};
+
+/// After this many failures of a task, another node is tried.
+pub const MANY_FAILURES: u32 = 5;
+
+/// Why a task is to be replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Replacement {
+    /// It has another version. It stays until a replacement is possible.
+    Outdated,
+    /// Its node is drained, or no longer matches the task's own placement rules. It stops even if nothing can replace it.
+    Evicted,
+    /// It keeps failing on its node.
+    Failing,
+}
+
+/// The unfinished tasks of one slot. Each is in exactly one set.
+#[derive(Default)]
+pub struct SlotTasks<'a> {
+    /// Has the version that the slot should have, on a node where it can stay.
+    pub current: Option<&'a Task>,
+    /// Holds the slot until `current` takes over.
+    pub old: Option<(&'a Task, Replacement)>,
+    /// Left over from replacements that were not finished. They stop without being replaced.
+    pub superseded: Vec<&'a Task>,
+    /// On lost nodes. They are stopped once they have a replacement, and continue if their node returns before that.
+    pub lost: Vec<&'a Task>,
+    /// Told to stop, with a container that may still run.
+    pub stopping: Vec<&'a Task>,
+}
+
+impl<'a> SlotTasks<'a> {
+    /// `version`: the one that the slot should have. `adopted`: tasks that get the service's current version in this plan.
+    pub fn classify(
+        view: &ServiceView<'a>,
+        slot: &SlotView<'a>,
+        version: Revision,
+        adopted: &BTreeSet<TaskId>,
+    ) -> Self {
+        let (mut sets, mut current, mut old) = (Self::default(), Vec::new(), Vec::new());
+        for task in slot.tasks.iter().copied() {
+            let has = if adopted.contains(&task.id) { view.service.version } else { task.version };
+            match () {
+                () if !task.wanted => {
+                    sets.stopping.extend((!task.is_held && !view.is_lost(task)).then_some(task))
+                }
+                () if view.is_lost(task) => sets.lost.push(task),
+                () if task.is_held && (has != version || !can_start(view, task, has)) => {
+                    sets.superseded.push(task)
+                }
+                () if is_evicted(view, task, has) => old.push((task, Replacement::Evicted)),
+                () if has != version => old.push((task, Replacement::Outdated)),
+                () => current.push(task),
+            }
+        }
+        current.sort_by_key(|task| {
+            (!task.is_running(), keeps_failing(task), task.is_held, task.status.since_ms, task.id)
+        });
+        let mut current = current.into_iter();
+        sets.current = current.next();
+        for task in current {
+            match keeps_failing(task) && sets.current.is_some_and(|kept| kept.is_held) {
+                true => old.push((task, Replacement::Failing)),
+                false => sets.superseded.push(task),
+            }
+        }
+        let slot_version = slot.record.as_ref().map(|record| record.version);
+        old.sort_by_key(|(task, why)| {
+            (!task.is_running(), Some(task.version) != slot_version, *why, task.status.since_ms, task.id)
+        });
+        let mut old = old.into_iter();
+        sets.old = old.next();
+        sets.superseded.extend(old.map(|(task, _)| task));
+        sets
+    }
+
+    /// True if the old task runs, so that stopping it takes a replica down.
+    pub fn is_old_serving(&self) -> bool {
+        self.old.is_some_and(|(task, _)| task.is_running())
+    }
+}
+
+/// True if the task has to leave its node. A run of a job is not interrupted for a constraint.
+pub fn is_evicted(view: &ServiceView<'_>, task: &Task, version: Revision) -> bool {
+    let (Some(node), Some(spec)) = (view.state.node(&task.node), view.service.spec_of(version)) else {
+        return true;
+    };
+    let is_running_job = spec.mode.is_job() && task.is_running();
+    node.is_drained() || (!is_running_job && mismatch(spec, node).is_some())
+}
+
+/// False if a held task will never be allowed to start on its node.
+fn can_start(view: &ServiceView<'_>, task: &Task, version: Revision) -> bool {
+    let is_active = view.state.node(&task.node).is_some_and(|node| node.availability == Availability::Active);
+    let home = volumes::home(view, task.slot_id(), version);
+    let is_at_home =
+        home.is_ok_and(|home| home.is_none_or(|home| !home.is_binding || home.node.id == task.node));
+    is_active && is_at_home && !is_evicted(view, task, version)
+}
+
+/// True if another node should be tried.
+pub fn keeps_failing(task: &Task) -> bool {
+    task.status.failures >= MANY_FAILURES && task.status.state == TaskState::Starting
+}

@@ -1,0 +1,58 @@
+//! Turns the decisions of a plan into commands that all managers of the cluster can read.
+
+use crate::slots::ServiceView;
+use alloc::vec::Vec;
+use swarm_model::{RolloutCause, SlotId};
+use swarm_state::{ChangeTasks, Command, JudgeVersion, MAX_TASKS_PER_COMMAND, TaskChange, Verdict};
+
+pub fn from_decisions(
+    view: &ServiceView<'_>,
+    changes: Vec<TaskChange>,
+    verdict: Option<(Verdict, Option<RolloutCause>)>,
+) -> Vec<Command> {
+    let (service, has_slots) = (view.service, view.state.has_slots());
+    // A failed rollout takes no further step with its version.
+    let has_failed = matches!(verdict, Some((Verdict::Pause(_) | Verdict::RollBack(_), _)));
+    let change = |changes: &[TaskChange]| {
+        Command::ChangeTasks(ChangeTasks {
+            service: service.id,
+            if_revision: service.revision,
+            changes: changes.to_vec(),
+        })
+    };
+    let mut commands = match has_slots {
+        _ if has_failed => Vec::new(),
+        true => changes.chunks(MAX_TASKS_PER_COMMAND).map(change).collect(),
+        false => without_slots(view, changes),
+    };
+    commands.extend(verdict.map(|(verdict, cause)| {
+        let (cause, if_revision) = (cause.filter(|_| has_slots), has_slots.then_some(service.revision));
+        Command::JudgeVersion(JudgeVersion {
+            service: service.id,
+            version: service.version,
+            verdict,
+            cause,
+            if_revision,
+        })
+    }));
+    commands
+}
+
+/// The commands of clusters below `SLOTS_LEVEL`. Their plans neither hold nor adopt tasks. A task on a lost node is stopped by the next
+/// plan, once its replacement exists.
+fn without_slots(view: &ServiceView<'_>, changes: Vec<TaskChange>) -> Vec<Command> {
+    let (mut stop, mut place) = (Vec::new(), Vec::new());
+    for change in changes {
+        match change {
+            TaskChange::Place { task, .. } => place.push(task),
+            TaskChange::Stop(task) => stop.push(task),
+            TaskChange::RemoveSlot(number) => {
+                let tasks = view.state.tasks_in(&view.service.id, SlotId::Replica(number));
+                stop.extend(tasks.filter(|task| task.is_live()).map(|task| task.id));
+            }
+            TaskChange::Release { .. } | TaskChange::Adopt(_) => {}
+        }
+    }
+    let stop = stop.chunks(MAX_TASKS_PER_COMMAND).map(|tasks| Command::StopTasks(tasks.to_vec()));
+    stop.chain(place.chunks(MAX_TASKS_PER_COMMAND).map(|tasks| Command::PlaceTasks(tasks.to_vec()))).collect()
+}

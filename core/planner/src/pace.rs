@@ -1,0 +1,73 @@
+//! Says how long a new task is watched before the next step.
+
+use crate::slots::{ServiceView, SlotView};
+use crate::timers::Timers;
+use swarm_model::{Task, UpdateRules};
+use swarm_services::{RESET_FAILURES_AFTER, has_update_config};
+
+/// Without an `update_config`, a rollout does not wait for `monitor` between tasks. It watches the first task for this long …
+const FIRST_TASK_MS: u64 = 2_500;
+/// … and each further one for this long. A later failure still stops it, and the last task is watched for the whole `monitor`.
+const FURTHER_TASK_MS: u64 = 1_000;
+
+pub struct Pace<'t> {
+    timers: &'t Timers,
+    is_rollout: bool,
+    pub rules: UpdateRules,
+    /// How long a task of a rollout runs before the next slot is replaced.
+    between_tasks_ms: u64,
+    /// The time until the next of the waits that were asked for is over.
+    pub due_in_ms: Option<u64>,
+}
+
+impl<'t> Pace<'t> {
+    pub fn new(view: &ServiceView<'_>, timers: &'t Timers) -> Self {
+        let service = view.service;
+        let is_rollout = service.is_in_update();
+        let rules = if is_rollout { *service.update_rules() } else { service.spec.update };
+        let is_default = is_rollout && rules == UpdateRules::default() && !has_update_config(&service.spec);
+        let new_tasks =
+            view.wanted.iter().flat_map(SlotView::live).filter(|task| task.version == service.version);
+        let between_tasks_ms = match is_default {
+            true if new_tasks.take(2).count() < 2 => FIRST_TASK_MS,
+            true => FURTHER_TASK_MS,
+            false => rules.monitor_ms.max(rules.delay_ms),
+        };
+        Self { timers, is_rollout, rules, between_tasks_ms, due_in_ms: None }
+    }
+
+    fn has_run_for(&mut self, task: &Task, duration_ms: u64) -> bool {
+        let left_ms = self.timers.until_run_for(task, duration_ms);
+        self.due_in_ms = self.due_in_ms.into_iter().chain(left_ms.filter(|left| *left > 0)).min();
+        left_ms == Some(0)
+    }
+
+    /// True if the task has run, and been healthy, for `monitor`.
+    pub fn is_stable(&mut self, task: &Task) -> bool {
+        task.was_good || self.has_run_for(task, self.rules.monitor_ms)
+    }
+
+    /// True if a task that failed in the last rollout has run well since.
+    pub fn has_recovered(&mut self, task: &Task) -> bool {
+        self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// True if `old` can stop now that `new` runs beside it. A version that `old` has proven only needs to be healthy.
+    pub fn can_take_over(&mut self, new: &Task, old: &Task) -> bool {
+        let is_proven = new.version == old.version && new.status.failures == 0;
+        self.has_run_for(new, if is_proven { 0 } else { self.rules.monitor_ms })
+    }
+
+    /// True if the next slot need not wait for this task. Outside of a rollout, a failure holds nothing up: a drain has to end.
+    pub fn is_settled(&mut self, task: &Task) -> bool {
+        match self.is_rollout {
+            true => (task.was_good && !task.is_running()) || self.has_run_for(task, self.between_tasks_ms),
+            false => task.is_running() || has_been_tried(task),
+        }
+    }
+}
+
+/// True if a container of the task has exited, or could not start.
+pub fn has_been_tried(task: &Task) -> bool {
+    task.status.failures > 0 || task.status.exit_code.is_some()
+}

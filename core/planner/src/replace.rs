@@ -1,0 +1,363 @@
+//! Takes the next step in each slot. Every replacement follows the same path, whether for an update, a drain or a failing node:
+//!
+//! - start-first: place the new task → it is healthy → stop the old one.
+//! - stop-first: place the new task, held → its node has the image → stop the old one → it has exited → release the new one.
+//!
+//! So no running task is stopped for a replacement that has no node or no image. Nodes and managers below `SLOTS_LEVEL` cannot hold a
+//! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
+
+use crate::Waiting;
+use crate::adopt::adoptable;
+use crate::budget::{Budget, Stage};
+use crate::choose::{Candidates, Request};
+use crate::classify::{Replacement, SlotTasks, keeps_failing};
+use crate::load::Loads;
+use crate::obstacle::{Blocked, Prospect, WaitCause, unavailability};
+use crate::pace::Pace;
+use crate::rollout::SlotStatus;
+use crate::room::Room;
+use crate::slots::{ServiceView, SlotView};
+use crate::surplus;
+use crate::timers::Timers;
+use crate::volumes;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::vec::Vec;
+use core::cell::OnceCell;
+use swarm_model::{
+    EndpointId, Id, Node, Revision, SLOTS_LEVEL, ServiceMode, ServiceSpec, SlotResult, Task, TaskId,
+    UpdateOrder,
+};
+use swarm_services::asks_for_stop_first;
+use swarm_state::{NewTask, TaskChange, endpoints_of_task};
+
+/// A plan places at most this many tasks, so that other services get their turn.
+const MAX_PLACED: usize = 1024;
+
+/// What one pass over the slots has decided and found.
+#[derive(Default)]
+pub struct Steps {
+    pub changes: Vec<TaskChange>,
+    pub waiting: Vec<Waiting>,
+    /// One for each wanted slot, or one for a global service without any.
+    pub statuses: Vec<SlotStatus>,
+    pub due_in_ms: Option<u64>,
+}
+
+/// A slot on its way to a version.
+struct Target<'v, 'a> {
+    slot: &'v SlotView<'a>,
+    version: Revision,
+    spec: &'a ServiceSpec,
+    tasks: SlotTasks<'a>,
+    stage: Stage,
+}
+
+pub struct Pass<'v, 'a> {
+    view: &'v ServiceView<'a>,
+    random: &'v mut dyn FnMut() -> [u8; 16],
+    pace: Pace<'v>,
+    budget: Budget,
+    candidates: Candidates<'v, 'a>,
+    room: Room<'a>,
+    adopted: BTreeSet<TaskId>,
+    /// Read from the service's document when a drain first needs it.
+    asks_for_stop_first: OnceCell<bool>,
+    placed: usize,
+    steps: Steps,
+}
+
+impl<'v, 'a> Pass<'v, 'a> {
+    pub fn run(
+        view: &'v ServiceView<'a>,
+        timers: &'v Timers,
+        random: &'v mut dyn FnMut() -> [u8; 16],
+    ) -> Steps {
+        let (pace, mut loads) = (Pace::new(view, timers), Loads::new(view));
+        let adopted = adoptable(view, &mut loads);
+        let mut pass = Self {
+            view,
+            random,
+            budget: Budget::new(if view.service.spec.mode.is_job() { 0 } else { pace.rules.parallelism }),
+            pace,
+            candidates: Candidates::new(view, loads),
+            room: Room::new(view),
+            steps: Steps {
+                changes: adopted.iter().copied().map(TaskChange::Adopt).collect(),
+                ..Steps::default()
+            },
+            adopted,
+            asks_for_stop_first: OnceCell::new(),
+            placed: 0,
+        };
+        let mut targets: Vec<_> = view.wanted.iter().filter_map(|slot| pass.first_target(slot)).collect();
+        // Slots that are down come first: they use up the budget before a running task is touched. Drains come before updates.
+        targets.sort_by_key(|target| {
+            target.tasks.old.filter(|(old, _)| old.is_running()).map(|(_, why)| why == Replacement::Outdated)
+        });
+        targets.into_iter().for_each(|target| pass.advance_slot(target));
+        pass.steps.changes.extend(surplus::remove(view, &mut pass.budget));
+        pass.note_missing_nodes();
+        Steps { due_in_ms: pass.pace.due_in_ms, ..pass.steps }
+    }
+
+    /// A slot should have the current version. While the rollout is paused, it keeps the one that it has.
+    fn first_target(&mut self, slot: &'v SlotView<'a>) -> Option<Target<'v, 'a>> {
+        let service = self.view.service;
+        let version = self.own_version(slot).filter(|_| service.is_paused()).unwrap_or(service.version);
+        let mut target = self.target(slot, version, Stage::Idle)?;
+        let stage =
+            Stage::of(&target.tasks, service.is_in_update() && slot.has_failed_rollout(), &mut self.pace);
+        self.budget.set(&mut target.stage, stage);
+        Some(target)
+    }
+
+    /// The earlier version that a slot has, if it can still run.
+    fn own_version(&self, slot: &SlotView<'_>) -> Option<Revision> {
+        let (state, service) = (self.view.state, self.view.service);
+        let version = slot.record.as_ref()?.version;
+        let can_run = || {
+            slot.live().any(|task| task.version == version)
+                || service.spec_of(version).is_some_and(|spec| state.has_attachments(spec))
+        };
+        (version != service.version && can_run()).then_some(version)
+    }
+
+    fn target(&self, slot: &'v SlotView<'a>, version: Revision, stage: Stage) -> Option<Target<'v, 'a>> {
+        let tasks = SlotTasks::classify(self.view, slot, version, &self.adopted);
+        Some(Target { slot, version, spec: self.view.service.spec_of(version)?, tasks, stage })
+    }
+
+    fn advance_slot(&mut self, mut target: Target<'v, 'a>) {
+        let (service, slot) = (self.view.service, target.slot);
+        let blocked = self.advance(&mut target).err();
+        self.steps.statuses.push(SlotStatus::of(
+            self.view,
+            slot,
+            target.version,
+            &target.tasks,
+            blocked.as_ref(),
+            &mut self.pace,
+        ));
+        let Some(mut blocked) = blocked else { return };
+        self.note_waiting(slot, target.tasks.current, &blocked);
+        if target.tasks.current.is_some() {
+            return;
+        }
+        if blocked.prospect == Prospect::NoMatch
+            && volumes::is_only_reserved(self.view, slot.id, target.version)
+        {
+            // The reservation ends with the slot's tasks, none of which has had a container. Then any node can be chosen.
+            let view = self.view;
+            return self.stop(slot.live().filter(|task| !view.is_lost(task)));
+        }
+        // A version that cannot be placed must not keep the slot from recovering with the one that it has.
+        let own_version = self.own_version(slot).filter(|_| service.is_in_update());
+        if let Some(own) = own_version.and_then(|version| self.target(slot, version, target.stage)) {
+            target = own;
+            match self.advance(&mut target) {
+                Err(again) if target.tasks.current.is_none() => blocked = again,
+                _ => return,
+            }
+        }
+        self.stop(target.tasks.superseded.iter().copied());
+        let must_stop = |(_, why): &(&Task, Replacement)| {
+            *why == Replacement::Evicted && blocked.prospect != Prospect::Soon
+        };
+        self.stop(target.tasks.old.filter(must_stop).map(|(old, _)| old));
+    }
+
+    fn advance(&mut self, target: &mut Target<'v, 'a>) -> Result<(), Blocked> {
+        if let Some(result) = target.slot.result(self.view.service, target.version) {
+            self.finish(&target.tasks, result);
+            return Ok(());
+        }
+        let Some(new) = target.tasks.current else { return self.begin(target) };
+        self.stop(target.tasks.superseded.iter().chain(&target.tasks.lost).copied());
+        match target.tasks.old {
+            Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
+            None if new.is_held => self.release(target, new)?,
+            Some((old, _)) if self.pace.can_take_over(new, old) => self.stop([old]),
+            None if keeps_failing(new) => self.leave_failing_node(target, new),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A finished slot gets no new task. If the new version has given up, an outdated task keeps running.
+    fn finish(&mut self, tasks: &SlotTasks<'a>, result: SlotResult) {
+        let old =
+            tasks.old.filter(|(_, why)| result == SlotResult::Completed || *why != Replacement::Outdated);
+        let unstarted = tasks.current.filter(|task| task.is_held);
+        self.stop(tasks.superseded.iter().copied().chain(old.map(|(task, _)| task)).chain(unstarted));
+    }
+
+    /// Places the new task of a slot that has none.
+    fn begin(&mut self, target: &mut Target<'v, 'a>) -> Result<(), Blocked> {
+        let Target { slot, version, spec, ref tasks, stage } = *target;
+        if self.view.state.is_scheduling_paused() {
+            let reason = "scheduling is paused; `swarmctl update --scheduling resume` resumes it";
+            return Err(Blocked::new(WaitCause::SchedulingPaused, Prospect::Soon, reason));
+        }
+        let has_turn = stage != Stage::Idle || !tasks.is_old_serving() || self.budget.may_begin();
+        if !has_turn || self.placed >= MAX_PLACED {
+            return Ok(());
+        }
+        let old = tasks.old.map(|(task, _)| task);
+        let replaces: Vec<&Task> =
+            old.iter().chain(&tasks.stopping).chain(&tasks.superseded).copied().collect();
+        let volumes = self.view.service.volumes_of(version, slot.id.number());
+        let stops_first = !volumes.is_empty() || self.orders_stop_first(target);
+        let choice = self.candidates.choose(&Request {
+            slot: slot.id,
+            version,
+            spec,
+            replaces: &replaces,
+            stops_first,
+        })?;
+        self.room.check_tables(slot.record.is_none(), volumes.len())?;
+        let needs_their_addresses = self.room.check_addresses(version, spec, false, &[]).is_err();
+        self.room.check_addresses(version, spec, false, &replaces)?;
+
+        let waits_for_exit =
+            !replaces.is_empty() && (stops_first || choice.needs_their_room || needs_their_addresses);
+        let closing = volumes.iter().find_map(|name| self.view.state.closing_user(choice.node.id, name));
+        let is_held = waits_for_exit || closing.is_some();
+        self.stop(tasks.superseded.iter().copied());
+        if is_held && !self.can_hold(choice.node) {
+            if let Some(old) = old {
+                self.take_down(target, old);
+            }
+            return Ok(());
+        }
+        self.candidates.place(spec, choice.node, &replaces);
+        self.place(target, choice.node, is_held);
+        let stage = if target.tasks.is_old_serving() { Stage::Preparing } else { Stage::Switching };
+        self.budget.set(&mut target.stage, stage);
+        Ok(())
+    }
+
+    /// The order of the update rules applies to new versions. A drain starts the new task first, unless the service says otherwise.
+    fn orders_stop_first(&self, target: &Target<'v, 'a>) -> bool {
+        let spec = &self.view.service.spec;
+        match target.tasks.old {
+            _ if spec.mode.is_job() => true,
+            Some((old, Replacement::Evicted)) if old.version == target.version => {
+                *self.asks_for_stop_first.get_or_init(|| asks_for_stop_first(spec))
+            }
+            _ => self.pace.rules.order == UpdateOrder::StopFirst,
+        }
+    }
+
+    fn can_hold(&self, node: &Node) -> bool {
+        self.view.state.has_slots() && node.features >= SLOTS_LEVEL
+    }
+
+    fn place(&mut self, target: &Target<'v, 'a>, node: &Node, is_held: bool) {
+        let (service, record) = (self.view.service, target.slot.record.as_ref());
+        let task = NewTask {
+            id: Id::from_random((self.random)()),
+            service: service.id,
+            version: target.version,
+            slot: target.slot.id.number(),
+            node: node.id,
+            endpoints: if is_held { Vec::new() } else { self.endpoint_ids(target.spec) },
+            earlier_failures: record
+                .map_or(0, |record| record.runs_of(service.container_of(target.version)).failures),
+        };
+        let (after, instead_of) = (
+            record.map_or(0, |record| record.placed),
+            target.tasks.lost.iter().map(|task| task.id).collect(),
+        );
+        self.steps.changes.push(TaskChange::Place { task, is_held, after, instead_of });
+        self.placed += 1;
+    }
+
+    fn endpoint_ids(&mut self, spec: &ServiceSpec) -> Vec<EndpointId> {
+        (0..endpoints_of_task(spec)).map(|_| Id::from_random((self.random)())).collect()
+    }
+
+    /// Stops the old task once the held one could start at once.
+    fn make_way(&mut self, target: &mut Target<'v, 'a>, new: &Task, old: &'a Task) -> Result<(), Blocked> {
+        let is_reachable = self.view.state.node(&new.node).is_some_and(|node| unavailability(node).is_none());
+        if new.status.is_prepared && is_reachable {
+            self.room.check_addresses(target.version, target.spec, true, &[old])?;
+            self.take_down(target, old);
+        }
+        Ok(())
+    }
+
+    fn take_down(&mut self, target: &mut Target<'v, 'a>, old: &'a Task) {
+        if !old.is_running() || self.budget.may_take_down() {
+            self.stop([old]);
+            self.budget.set(&mut target.stage, Stage::Switching);
+        }
+    }
+
+    /// Lets a held task start once the tasks before it, and the previous users of its volumes, have exited.
+    fn release(&mut self, target: &Target<'v, 'a>, new: &Task) -> Result<(), Blocked> {
+        let (state, tasks) = (self.view.state, &target.tasks);
+        let in_slot = tasks.stopping.iter().chain(&tasks.superseded).copied().filter(|task| !task.is_held);
+        let mut before =
+            in_slot.chain(new.volumes.iter().filter_map(|name| state.closing_user(new.node, name)));
+        if let Some(task) = before.next() {
+            let reason =
+                format!("waiting for task {} of service {} to exit", task.id.short(), task.service_name);
+            return Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason));
+        }
+        self.room.check_addresses(target.version, target.spec, true, &[])?;
+        let endpoints = self.endpoint_ids(target.spec);
+        self.steps.changes.push(TaskChange::Release { task: new.id, endpoints });
+        Ok(())
+    }
+
+    /// Tries another node for a task that keeps failing. The task does not run, so this takes nothing down. If there is no node without
+    /// such failures, it stays.
+    fn leave_failing_node(&mut self, target: &Target<'v, 'a>, failing: &'a Task) {
+        let Target { slot, version, spec, .. } = *target;
+        let is_tied = slot.id.node().is_some()
+            || !volumes::home(self.view, slot.id, version)
+                .is_ok_and(|home| home.is_none_or(|home| !home.is_binding));
+        let has_room = |room: &mut Room<'a>| {
+            room.check_tables(false, 0).and_then(|()| room.check_addresses(version, spec, false, &[])).is_ok()
+        };
+        if !is_tied
+            && slot.tasks.len() == 1
+            && has_room(&mut self.room)
+            && let Some(node) =
+                self.candidates.choose_without_failures(version, spec).filter(|node| node.id != failing.node)
+        {
+            self.candidates.place(spec, node, &[failing]);
+            self.place(target, node, self.can_hold(node));
+        }
+    }
+
+    /// Gives the rollout of a global service that no node can run its reason.
+    fn note_missing_nodes(&mut self) {
+        let service = self.view.service;
+        if self.view.wanted.is_empty()
+            && service.spec.mode == ServiceMode::Global
+            && (service.is_in_update() || service.is_paused())
+        {
+            let blocked = self.candidates.why_none(service.version, &service.spec);
+            let (cause, reason, since_ms) = (blocked.cause, blocked.reason.clone(), service.updated_ms);
+            self.steps.waiting.push(Waiting { slot: None, task: None, cause, reason, since_ms });
+            self.steps.statuses.push(SlotStatus::Skipped(blocked));
+        }
+    }
+
+    fn note_waiting(&mut self, slot: &SlotView<'_>, held: Option<&Task>, blocked: &Blocked) {
+        let (cause, reason, since_ms) = (blocked.cause, blocked.reason.clone(), self.view.empty_since(slot));
+        self.steps.waiting.push(Waiting {
+            slot: Some(slot.id),
+            task: held.map(|task| task.id),
+            cause,
+            reason,
+            since_ms,
+        });
+    }
+
+    fn stop(&mut self, tasks: impl IntoIterator<Item = &'a Task>) {
+        self.steps.changes.extend(tasks.into_iter().map(|task| TaskChange::Stop(task.id)));
+    }
+}

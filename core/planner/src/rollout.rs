@@ -1,0 +1,211 @@
+//! Judges the current version of a service: it completes a rollout, pauses it or rolls it back, and marks a version as stable.
+
+use crate::classify::SlotTasks;
+use crate::count_finished;
+use crate::obstacle::{Blocked, Prospect};
+use crate::pace::Pace;
+use crate::replace::Steps;
+use crate::slots::{ServiceView, SlotView};
+use crate::timers::{Progress, Timers};
+use alloc::format;
+use alloc::string::String;
+use swarm_model::{Availability, FailureAction, Revision, RolloutCause, ServiceMode, SlotResult};
+use swarm_state::Verdict;
+
+/// A rollout that makes no progress for this time has failed.
+const PROGRESS_MS: u64 = 10 * 60_000;
+/// The same if no node of the cluster matches the placement rules. That is a mistake, unless a node is about to get its label.
+const NO_MATCH_MS: u64 = 60_000;
+/// `UpdateRules::accepted_failures` counts millionths of a service's tasks.
+const MILLION: usize = 1_000_000;
+
+/// What a slot says about the current version.
+#[derive(Debug, Clone)]
+pub enum SlotStatus {
+    Stable,
+    Failed,
+    /// It waits for its turn, or for its new task, which was last reported at this revision.
+    Open(Revision),
+    /// It runs an old task, and cannot get a new one.
+    Blocked(Blocked),
+    /// It has no usable node, and catches up later.
+    Skipped(Blocked),
+}
+
+impl SlotStatus {
+    /// `tasks` are classified for `version`.
+    pub fn of(
+        view: &ServiceView<'_>,
+        slot: &SlotView<'_>,
+        version: Revision,
+        tasks: &SlotTasks<'_>,
+        blocked: Option<&Blocked>,
+        pace: &mut Pace<'_>,
+    ) -> Self {
+        let service = view.service;
+        let is_judged = service.is_in_update() || !service.is_good;
+        let is_on_paused_node = |(old, _): (&swarm_model::Task, _)| {
+            view.state.node(&old.node).is_some_and(|node| node.availability == Availability::Pause)
+        };
+        match (slot.result(service, service.version), tasks.current, blocked) {
+            _ if version != service.version || !is_judged => Self::Open(0),
+            (None, Some(new), _)
+                if slot.has_failed_rollout() && !service.is_in_update() && pace.has_recovered(new) =>
+            {
+                Self::Stable
+            }
+            (Some(SlotResult::Completed), ..) => Self::Stable,
+            (Some(SlotResult::GaveUp), ..) => Self::Failed,
+            _ if slot.has_failed_rollout() => Self::Failed,
+            (None, Some(new), _) if pace.is_stable(new) => Self::Stable,
+            (None, _, Some(blocked)) if blocked.prospect == Prospect::Soon => Self::Open(0),
+            (None, None, Some(blocked))
+                if !tasks.is_old_serving() || tasks.old.is_some_and(is_on_paused_node) =>
+            {
+                Self::Skipped(blocked.clone())
+            }
+            (None, _, Some(blocked)) => Self::Blocked(blocked.clone()),
+            (None, new, None) => Self::Open(new.map_or(0, |task| task.revision)),
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Judgment {
+    /// With the cause of a failure.
+    pub verdict: Option<(Verdict, Option<RolloutCause>)>,
+    pub due_in_ms: Option<u64>,
+}
+
+impl From<Verdict> for Judgment {
+    fn from(verdict: Verdict) -> Self {
+        Self { verdict: Some((verdict, None)), due_in_ms: None }
+    }
+}
+
+/// The statuses of all slots.
+#[derive(Default)]
+struct Tally<'s> {
+    stable: usize,
+    failed: usize,
+    /// Open or blocked.
+    open: usize,
+    last_report: Revision,
+    blocked: Option<&'s Blocked>,
+    skipped: Option<&'s Blocked>,
+}
+
+impl<'s> Tally<'s> {
+    fn of(statuses: &'s [SlotStatus]) -> Self {
+        let mut tally = Self::default();
+        for status in statuses {
+            match status {
+                SlotStatus::Stable => tally.stable += 1,
+                SlotStatus::Failed => tally.failed += 1,
+                SlotStatus::Open(reported) => {
+                    (tally.open, tally.last_report) = (tally.open + 1, tally.last_report.max(*reported))
+                }
+                SlotStatus::Blocked(blocked) => {
+                    (tally.open, tally.blocked) = (tally.open + 1, tally.blocked.or(Some(blocked)))
+                }
+                SlotStatus::Skipped(blocked) => tally.skipped = tally.skipped.or(Some(blocked)),
+            }
+        }
+        tally
+    }
+}
+
+pub fn judge(view: &ServiceView<'_>, steps: &Steps, timers: &mut Timers) -> Judgment {
+    let (service, tally) = (view.service, Tally::of(&steps.statuses));
+    if !service.is_in_update() {
+        timers.stalled_for(None);
+        let is_stable = !service.is_good
+            && match service.spec.mode {
+                ServiceMode::ReplicatedJob { completions, .. } => {
+                    completions > 0
+                        && count_finished(view.state, service, SlotResult::Completed) >= completions as usize
+                }
+                ServiceMode::GlobalJob => {
+                    !view.wanted.is_empty()
+                        && view
+                            .wanted
+                            .iter()
+                            .all(|slot| slot.result(service, service.version) == Some(SlotResult::Completed))
+                }
+                ServiceMode::Replicated { .. } | ServiceMode::Global => {
+                    tally.stable > 0 && tally.open + tally.failed == 0
+                }
+            };
+        return if is_stable { Verdict::Good.into() } else { Judgment::default() };
+    }
+    let rules = service.update_rules();
+    let accepted = (rules.accepted_failures as usize).saturating_mul(steps.statuses.len()) / MILLION;
+    let has_too_many = tally.failed > accepted && rules.on_failure != FailureAction::Continue;
+    match tally {
+        _ if has_too_many => fail(view, RolloutCause::TaskFailed, first_failure(view)),
+        Tally { open: 0, stable: 1.., failed: 0, .. } => Verdict::Good.into(),
+        Tally { open: 0, stable: 1.., .. } => Verdict::Accepted.into(),
+        Tally { open: 0, failed: 1.., .. } => fail(view, RolloutCause::TaskFailed, first_failure(view)),
+        Tally { open: 0, skipped: None, .. } if view.state.has_slots() => Verdict::Untested.into(),
+        Tally { open: 0, skipped: None, .. } => Verdict::Accepted.into(),
+        _ => judge_progress(view, steps, &tally, timers),
+    }
+}
+
+/// Fails a rollout that has stalled for too long.
+fn judge_progress(view: &ServiceView<'_>, steps: &Steps, tally: &Tally<'_>, timers: &mut Timers) -> Judgment {
+    let blocked = tally.blocked.or(tally.skipped.filter(|_| tally.open == 0));
+    // These waits end by themselves, or when an operator brings a node back.
+    let awaits_nodes =
+        tally.open == 0 && blocked.is_some_and(|blocked| blocked.prospect <= Prospect::NodeUnavailable);
+    let awaits_exit =
+        view.wanted.iter().flat_map(|slot| &slot.tasks).any(|task| !task.wanted && !view.is_lost(task));
+    let awaits_other_service =
+        steps.waiting.iter().any(|waiting| waiting.cause == crate::WaitCause::Predecessor);
+    let is_stalled = !awaits_nodes && !awaits_exit && !awaits_other_service && steps.due_in_ms.is_none();
+    let progress =
+        Progress { service: view.service.revision, open_slots: tally.open, last_report: tally.last_report };
+    let stalled_ms = timers.stalled_for(is_stalled.then_some(progress));
+    let (limit_ms, cause, reason) = match blocked {
+        Some(Blocked { prospect: Prospect::NoMatch, reason, .. }) => {
+            (NO_MATCH_MS, RolloutCause::NoSuitableNode, reason.clone())
+        }
+        Some(Blocked { reason, .. }) => {
+            (PROGRESS_MS, RolloutCause::NoSuitableNode, format!("no progress for ten minutes: {reason}"))
+        }
+        None => (
+            PROGRESS_MS,
+            RolloutCause::NoProgress,
+            format!("no progress for ten minutes: {}", why_not_running(view, steps)),
+        ),
+    };
+    match limit_ms.saturating_sub(stalled_ms) {
+        0 => fail(view, cause, reason),
+        left_ms => Judgment { verdict: None, due_in_ms: is_stalled.then_some(left_ms) },
+    }
+}
+
+fn fail(view: &ServiceView<'_>, cause: RolloutCause, reason: String) -> Judgment {
+    // A rollback is never rolled back.
+    let is_update = view.service.update.as_ref().is_some_and(|update| !update.phase.is_rollback());
+    let rolls_back = is_update && view.service.spec.update.on_failure == FailureAction::Rollback;
+    let verdict = if rolls_back { Verdict::RollBack(reason) } else { Verdict::Pause(reason) };
+    Judgment { verdict: Some((verdict, Some(cause))), due_in_ms: None }
+}
+
+/// The message begins like Docker's.
+fn first_failure(view: &ServiceView<'_>) -> String {
+    let Some(failure) = view.wanted.iter().find_map(|slot| slot.record.as_ref()?.failure.as_ref()) else {
+        return "failure or early termination of a task".into();
+    };
+    let host = view.state.node(&failure.node).map_or("a removed node", |node| node.hostname.as_str());
+    format!("failure or early termination of task {} on {host}: {}", failure.task, failure.description)
+}
+
+fn why_not_running<'s>(view: &ServiceView<'s>, steps: &'s Steps) -> &'s str {
+    let new_tasks =
+        view.wanted.iter().flat_map(SlotView::live).filter(|task| task.version == view.service.version);
+    let mut reasons =
+        steps.waiting.iter().map(|waiting| &waiting.reason).chain(new_tasks.map(|task| &task.status.message));
+    reasons.find(|reason| !reason.is_empty()).map_or("its tasks do not run", String::as_str)
+}

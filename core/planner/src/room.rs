@@ -1,0 +1,77 @@
+//! Checks that the cluster has addresses and table space for a new task, so that a full network shows as a reason instead of as
+//! rejected commands.
+
+use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::slots::ServiceView;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use swarm_model::{NetworkId, Revision, ServiceNetwork, ServiceSpec, Task};
+use swarm_state::{MAX_ENDPOINTS, MAX_SLOTS, MAX_TASKS, MAX_VOLUMES, State, endpoints_of_task};
+
+/// The most addresses that are set aside for held tasks. It bounds the search for free ones.
+const MAX_RESERVED: usize = 16;
+
+/// Answers once per plan whether there is room for one more task. If a plan places more than fit, `apply` rejects the rest, and the next
+/// plan knows why.
+pub struct Room<'a> {
+    state: &'a State,
+    has_addresses: BTreeMap<(Revision, NetworkId, bool), bool>,
+}
+
+impl<'a> Room<'a> {
+    pub fn new(view: &ServiceView<'a>) -> Self {
+        Self { state: view.state, has_addresses: BTreeMap::new() }
+    }
+
+    /// `needs_slot`, `volumes`: the records that the task adds.
+    pub fn check_tables(&self, needs_slot: bool, volumes: usize) -> Result<(), Blocked> {
+        match self.state {
+            state if state.tasks().len() >= MAX_TASKS => Err(at_limit("tasks", MAX_TASKS)),
+            state if needs_slot && state.slot_count() >= MAX_SLOTS => Err(at_limit("slots", MAX_SLOTS)),
+            state if volumes > state.room_for_volumes() => Err(at_limit("volumes", MAX_VOLUMES)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the addresses for a task, once the tasks in `freed` have exited. Unless the task is held already, it leaves addresses for
+    /// the held ones, whose predecessors may have been stopped.
+    pub fn check_addresses(
+        &mut self,
+        version: Revision,
+        spec: &ServiceSpec,
+        is_held: bool,
+        freed: &[&Task],
+    ) -> Result<(), Blocked> {
+        let state = self.state;
+        let freed = || freed.iter().flat_map(|task| &task.endpoints).filter_map(|id| state.endpoint(id));
+        if endpoints_of_task(spec) > state.room_for_endpoints() + freed().count() {
+            return Err(at_limit("endpoints", MAX_ENDPOINTS));
+        }
+        let mut is_full = |attached: &&ServiceNetwork| {
+            let network = attached.network;
+            let reserved = || if is_held { 0 } else { held_on(state, network) };
+            let has_addresses = self.has_addresses.entry((version, network, is_held));
+            !*has_addresses.or_insert_with(|| state.has_addresses(spec, attached, reserved()))
+                && !freed().any(|endpoint| endpoint.network == network)
+        };
+        let Some(full) = spec.networks.iter().find(&mut is_full) else { return Ok(()) };
+        let reason = match state.network(&full.network) {
+            Some(network) => format!("network {} has no free address", network.name()),
+            None => format!("network {} not found", full.network),
+        };
+        Err(Blocked::new(WaitCause::NetworkFull, Prospect::NoRoom, reason))
+    }
+}
+
+fn held_on(state: &State, network: NetworkId) -> usize {
+    let specs = state.held_tasks().filter_map(|task| state.service(&task.service)?.spec_of(task.version));
+    specs.filter(|spec| spec.networks.iter().any(|one| one.network == network)).take(MAX_RESERVED).count()
+}
+
+fn at_limit(what: &str, limit: usize) -> Blocked {
+    Blocked::new(
+        WaitCause::Limit,
+        Prospect::NoRoom,
+        format!("the cluster has reached its limit of {limit} {what}"),
+    )
+}

@@ -1,0 +1,70 @@
+//! What slots remember when their tasks are gone.
+
+use super::*;
+
+fn numbers(cluster: &Cluster) -> Vec<u32> {
+    let mut numbers: Vec<u32> = cluster.live(1).iter().map(|task| task.slot).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+#[test]
+fn scaling_down_removes_failing_slots_first_and_numbers_stay() {
+    let mut cluster = Cluster::new();
+    cluster.set_task_history(0);
+    cluster.create(1, replicated(3));
+    cluster.settle();
+    cluster.fail(cluster.live(1).iter().find(|task| task.slot == 1).unwrap().id);
+    cluster.scale(1, 2);
+    cluster.settle();
+    assert_eq!(numbers(&cluster), [2, 3]);
+    cluster.update(1, |spec| spec.template = "2".into());
+    cluster.settle();
+    cluster.remove_node(cluster.node_of(1));
+    cluster.settle();
+    assert_eq!(numbers(&cluster), [2, 3]);
+}
+
+#[test]
+fn completed_job_runs_again_only_for_another_container() {
+    let mut cluster = Cluster::new();
+    cluster.create(
+        1,
+        constrained(
+            spec("job", ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 }),
+            "node.role == worker",
+        ),
+    );
+    cluster.settle();
+    let node = cluster.node_of(1);
+    cluster.report(cluster.live(1)[0].id, TaskState::Complete);
+    cluster.remove_node(node);
+    cluster.update(1, |spec| spec.placement.constraints.clear());
+    cluster.settle();
+    assert_eq!((cluster.state.tasks().len(), cluster.service(1).is_good), (0, true));
+    assert_eq!(count_finished(&cluster.state, &cluster.service(1), SlotResult::Completed), 1);
+    cluster.update(1, |spec| spec.template = "2".into());
+    cluster.settle();
+    assert_eq!(cluster.live(1).len(), 1);
+}
+
+#[test]
+fn attempts_follow_the_slot_to_another_node() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, constrained(replicated(1), "node.role == worker"));
+    cluster.settle();
+    cluster.report_status(cluster.live(1)[0].id, |status| TaskStatus { attempts: 3, ..status });
+    cluster.remove_node(cluster.node_of(1));
+    cluster.settle();
+    assert_eq!(cluster.live(1)[0].earlier_attempts, 3);
+}
+
+#[test]
+fn plan_of_a_former_leader_is_rejected() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, replicated(1));
+    let outdated = cluster.plan(&cluster.service(1)).commands.remove(0);
+    cluster.lead();
+    assert!(matches!(cluster.ask(outdated), Reply::Placed { refused } if refused.len() == 1));
+    assert_eq!(cluster.live(1).len(), 1);
+}

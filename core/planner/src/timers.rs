@@ -1,0 +1,82 @@
+//! Measures how long tasks have run and how long a rollout has stalled.
+//!
+//! The times in records come from the wall clocks of several managers, which differ and can jump. So the leader measures on its own
+//! steady clock, and uses a recorded time only for a task that was running before it first looked.
+
+use crate::slots::ServiceView;
+use alloc::collections::BTreeMap;
+use swarm_model::{Revision, Task, TaskId};
+
+#[derive(Debug, Clone, Copy)]
+pub struct Now {
+    /// Milliseconds since 1970.
+    pub wall_ms: u64,
+    /// From a clock that never jumps.
+    pub steady_ms: u64,
+}
+
+/// What the leader has seen of one service.
+#[derive(Debug, Clone, Default)]
+pub struct Timers {
+    steady_ms: u64,
+    tasks: BTreeMap<TaskId, Seen>,
+    /// The last progress of the rollout, and when it was first seen.
+    progress: Option<(Progress, u64)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Seen {
+    /// Identifies the state: whether the task runs, when it began to, and its failures.
+    state: (bool, u64, u32),
+    at_ms: u64,
+    /// How long the task had been in that state by then.
+    head_start_ms: u64,
+}
+
+/// Changes whenever a rollout gets further.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Progress {
+    pub service: Revision,
+    pub open_slots: usize,
+    pub last_report: Revision,
+}
+
+impl Timers {
+    pub(crate) fn observe(&mut self, view: &ServiceView<'_>, now: Now) {
+        let is_judged = !view.service.is_good || view.service.is_in_update();
+        let slots = view.wanted.iter().filter(|slot| is_judged || slot.tasks.len() > 1);
+        let see = |task: &Task| {
+            let state = (task.is_running(), task.status.since_ms, task.status.failures);
+            let seen = match self.tasks.get(&task.id) {
+                Some(seen) if seen.state == state => *seen,
+                Some(_) => Seen { state, at_ms: now.steady_ms, head_start_ms: 0 },
+                None => Seen {
+                    state,
+                    at_ms: now.steady_ms,
+                    head_start_ms: now.wall_ms.saturating_sub(task.status.since_ms),
+                },
+            };
+            (task.id, seen)
+        };
+        self.tasks = slots.flat_map(|slot| slot.live()).map(see).collect();
+        self.steady_ms = now.steady_ms;
+    }
+
+    /// The time until a task has been running for `duration_ms`; 0 if it has. `None` if it is not running.
+    pub(crate) fn until_run_for(&self, task: &Task, duration_ms: u64) -> Option<u64> {
+        let ran_ms =
+            |seen: &Seen| self.steady_ms.saturating_sub(seen.at_ms).saturating_add(seen.head_start_ms);
+        task.is_running()
+            .then(|| duration_ms.saturating_sub(self.tasks.get(&task.id).map_or(u64::MAX, ran_ms)))
+    }
+
+    /// How long the rollout has been at this point. `None` restarts the count, because the rollout waits for something that will end.
+    pub(crate) fn stalled_for(&mut self, progress: Option<Progress>) -> u64 {
+        let since_ms = self
+            .progress
+            .filter(|(seen, _)| Some(*seen) == progress)
+            .map_or(self.steady_ms, |(_, since_ms)| since_ms);
+        self.progress = progress.map(|progress| (progress, since_ms));
+        self.steady_ms.saturating_sub(since_ms)
+    }
+}

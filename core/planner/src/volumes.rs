@@ -1,0 +1,56 @@
+//! Finds the node that holds a slot's local volumes.
+
+use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::slots::ServiceView;
+use alloc::format;
+use alloc::vec::Vec;
+use swarm_model::{Node, NodeState, Revision, SlotId, Volume};
+
+pub struct Home<'v> {
+    pub node: &'v Node,
+    pub volume: &'v Volume,
+    /// False if the service may leave its volumes behind. The node is still preferred then.
+    pub is_binding: bool,
+}
+
+/// `None` if the slot has no local volumes, or only new ones.
+pub fn home<'v>(
+    view: &'v ServiceView<'_>,
+    slot: SlotId,
+    version: Revision,
+) -> Result<Option<Home<'v>>, Blocked> {
+    let SlotId::Replica(number) = slot else { return Ok(None) };
+    let record = |name: &str| {
+        let own =
+            view.volumes.binary_search_by_key(&(number, name), |volume| (volume.slot, volume.name.as_str()));
+        let own = own.ok().and_then(|index| view.volumes.get(index)).map(|volume| &**volume);
+        own.or_else(|| view.state.volume_for(view.service, number, name))
+    };
+    let mut records: Vec<&Volume> =
+        view.service.volumes_of(version, number).iter().filter_map(|name| record(name)).collect();
+    records.sort_by_key(|volume| !volume.has_data);
+    let Some(volume) = records.first().copied() else { return Ok(None) };
+    let member = |volume: &Volume| {
+        view.state.node(&volume.node).filter(|node| node.status.state != NodeState::Disconnected)
+    };
+    let is_binding = !view.service.spec.leaves_volumes;
+    if is_binding && let Some(lost) = records.iter().find(|volume| member(volume).is_none()) {
+        return Err(Blocked::by_lost_volume(&lost.name, &lost.hostname));
+    }
+    if is_binding && let Some(other) = records.iter().find(|other| other.node != volume.node) {
+        let reason = format!(
+            "no suitable node (its volume {} is on {}, but its volume {} is on {})",
+            volume.name, volume.hostname, other.name, other.hostname
+        );
+        return Err(Blocked::new(WaitCause::Volume, Prospect::NoMatch, reason));
+    }
+    Ok(member(volume).map(|node| Home { node, volume, is_binding }))
+}
+
+/// True if the slot's volumes are tied to a node only by the slot's own reservation, and have no data there.
+pub fn is_only_reserved(view: &ServiceView<'_>, slot: SlotId, version: Revision) -> bool {
+    let is_reservation = |home: Home<'_>| {
+        home.is_binding && !home.volume.has_data && home.volume.service == view.service.spec.name
+    };
+    home(view, slot, version).is_ok_and(|home| home.is_some_and(is_reservation))
+}

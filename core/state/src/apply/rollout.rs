@@ -1,0 +1,78 @@
+//! Records how a rollout ends: it completes, pauses, or turns into a rollback.
+
+use super::service::existing;
+use super::version::{put, roll_back};
+use super::{Step, size};
+use crate::limits::MAX_OBJECT_BYTES;
+use crate::{JudgeVersion, Refusal, Reply, Verdict};
+use alloc::format;
+use alloc::string::String;
+use swarm_model::{RolloutCause, Service, UpdatePhase};
+
+pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply, Refusal> {
+    let before = existing(step, judge.service)?;
+    if let Verdict::Pause(reason) | Verdict::RollBack(reason) = &judge.verdict {
+        size::check_text("the reason", reason, MAX_OBJECT_BYTES)?;
+    }
+    let has_changed = step.state.has_slots() && judge.if_revision.is_some_and(|seen| seen != before.revision);
+    if before.version != judge.version || has_changed {
+        return Ok(Reply::Done);
+    }
+    let cause = judge.cause.unwrap_or(RolloutCause::TaskFailed);
+    let mut service = match &judge.verdict {
+        Verdict::Good => complete(step, Service { is_good: true, ..(*before).clone() }, false),
+        Verdict::Accepted => {
+            complete(step, Service { is_good: false, ..(*before).clone() }, step.state.has_slots())
+        }
+        Verdict::Untested => complete(step, (*before).clone(), false),
+        Verdict::Pause(reason) => pause(step, &before, reason, cause),
+        Verdict::RollBack(reason) => {
+            let message = format!("update rolled back due to {reason}");
+            roll_back(step, &before, before.previous.as_ref(), &message, cause).unwrap_or_else(|refusal| {
+                pause(step, &before, &format!("{reason}; there is no way back: {refusal}"), cause)
+            })
+        }
+    };
+    // Clients send the revision that they have read with their next change. So it rises only for changes that they can see.
+    if service.update != before.update {
+        service.revision = step.index;
+    }
+    put(step, &before, service);
+    Ok(Reply::Done)
+}
+
+fn complete(step: &Step<'_>, service: Service, has_failures: bool) -> Service {
+    let Some(update) = &service.update else { return service };
+    let cause = update.cause.filter(|cause| *cause != RolloutCause::Requested || !has_failures);
+    let (phase, message) = match update.phase.is_rollback() {
+        // Operators still need to know what was wrong.
+        true => (UpdatePhase::RolledBack, format!("rollback completed: {}", update.message)),
+        false if has_failures => {
+            (UpdatePhase::Completed, "update completed, but some tasks have failed".into())
+        }
+        false => (UpdatePhase::Completed, "update completed".into()),
+    };
+    end(step, service, phase, message, cause.unwrap_or(RolloutCause::TaskFailed))
+}
+
+fn pause(step: &Step<'_>, before: &Service, reason: &str, cause: RolloutCause) -> Service {
+    let (phase, what) = match before.update.as_ref().is_some_and(|update| update.phase.is_rollback()) {
+        true => (UpdatePhase::RollbackPaused, "rollback"),
+        false => (UpdatePhase::Paused, "update"),
+    };
+    end(step, before.clone(), phase, format!("{what} paused due to {reason}"), cause)
+}
+
+fn end(
+    step: &Step<'_>,
+    mut service: Service,
+    phase: UpdatePhase,
+    message: String,
+    cause: RolloutCause,
+) -> Service {
+    if let Some(update) = service.update.as_mut().filter(|update| update.phase.is_open()) {
+        (update.phase, update.message, update.ended_ms) = (phase, message, Some(step.wall_ms));
+        update.cause = step.state.has_slots().then_some(cause);
+    }
+    service
+}

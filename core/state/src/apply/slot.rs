@@ -1,0 +1,135 @@
+//! Keeps the records of slots in step with their tasks.
+
+use super::{Step, task};
+use crate::legacy;
+use crate::limits::MAX_SLOTS;
+use alloc::vec::Vec;
+use swarm_model::{RolloutFailure, Service, ServiceId, Slot, SlotId, SlotResult, SlotRuns, Task, TaskState};
+
+/// Writes the records of slots and volumes when the cluster reaches `SLOTS_LEVEL`. No node gets another assignment by it.
+pub fn migrate(step: &mut Step<'_>) {
+    for service in step.state.tables.services.values().cloned().collect::<Vec<_>>() {
+        let (slots, volumes) = (legacy::slots(step.state, &service), legacy::volumes(step.state, &service));
+        for slot in slots {
+            let has_live_task = step.state.tasks_in(&service.id, slot.id).any(Task::is_live);
+            // Every task may need a slot, so the others leave room for those.
+            if has_live_task || step.state.slot_count() + step.state.tasks().len() < MAX_SLOTS {
+                step.state.put_slot(slot);
+            }
+        }
+        volumes
+            .into_iter()
+            .take(step.state.room_for_volumes())
+            .for_each(|volume| step.state.put_volume(volume, &mut step.events));
+        let unfinished = step.state.tasks_of(&service.id).filter(|task| !task.status.state.is_final());
+        for mut task in unfinished.cloned().collect::<Vec<_>>() {
+            task::note_resources(&service, &mut task);
+            step.state.put_task(task, &mut Vec::new());
+        }
+        let mut service = Service::clone(&service);
+        let cause = service.rollout_cause();
+        service.update.iter_mut().for_each(|update| update.cause = cause);
+        service.last_changed.clone_from(&service.previous);
+        step.state.put_service(service, &mut step.events);
+    }
+}
+
+/// Call this after the task has been stored.
+pub fn note_placed(step: &mut Step<'_>, task: &Task) {
+    let (service, id, placed) = (task.service, task.slot_id(), step.index);
+    let slot = match step.state.slot(service, id) {
+        Some(slot) => Slot { placed, ..slot.clone() },
+        None => Slot { service, id, version: task.version, placed, runs: Vec::new(), failure: None },
+    };
+    step.state.put_slot(slot);
+    follow_tasks(step, service, id);
+}
+
+/// Gives a slot the version of its only live task, and drops the runs of containers that it no longer needs.
+pub fn follow_tasks(step: &mut Step<'_>, service: ServiceId, id: SlotId) {
+    let (Some(before), Some(service)) = (step.state.slot(service, id), step.state.service(&service)) else {
+        return;
+    };
+    let live: Vec<&Task> = step.state.tasks_in(&service.id, id).filter(|task| task.is_live()).collect();
+    let mut slot = before.clone();
+    if let Some(first) = live.first().filter(|_| live.iter().all(|task| task.version != slot.version)) {
+        slot.version = first.version;
+    }
+    let versions = || live.iter().map(|task| task.version).chain([slot.version, service.version]);
+    slot.runs.retain(|runs| versions().any(|version| service.container_of(version) == runs.container));
+    if slot != *before {
+        step.state.put_slot(slot);
+    }
+}
+
+/// Call this after the reported task has been stored.
+pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
+    let slot = step.state.slot(task.service, task.slot_id());
+    let (Some(mut slot), Some(service)) = (slot.cloned(), step.state.service(&task.service)) else { return };
+    let has_successor = !task.wanted
+        && step.state.tasks_in(&task.service, slot.id).any(|other| other.is_live() && !other.is_held);
+    let runs = runs_after(slot.runs_of(service.container_of(task.version)), before, task, has_successor);
+    if runs != slot.runs_of(runs.container) {
+        slot.runs.retain(|other| other.container != runs.container);
+        slot.runs.push(runs);
+    }
+    // A task that was stable before the rollout, and was kept, is no new task.
+    let is_new =
+        service.update.as_ref().is_some_and(|update| !task.was_good || task.created_ms >= update.started_ms);
+    if service.is_in_update() && task.version == service.version && is_new && fails_rollout(before, task) {
+        let description = task.status.describe_failure();
+        slot.failure.get_or_insert(RolloutFailure { task: task.id, node: task.node, description });
+    }
+    step.state.put_slot(slot);
+    follow_tasks(step, task.service, task.slot_id());
+}
+
+fn runs_after(mut runs: SlotRuns, before: &Task, task: &Task, has_successor: bool) -> SlotRuns {
+    if task.is_held {
+        return runs;
+    }
+    // Only changes are taken over, because an operator may have reset the counts. A task that reports after its successor has started
+    // was on a lost node, and its counts are outdated.
+    let status = &task.status;
+    if status.attempts != before.status.attempts && !has_successor {
+        runs.attempts = status.attempts;
+    }
+    if status.failures != before.status.failures && task.wanted {
+        runs.failures =
+            if status.failures == 0 { 0 } else { task.earlier_failures.saturating_add(status.failures) };
+    }
+    match status.state {
+        TaskState::Complete => runs.result = Some(SlotResult::Completed),
+        TaskState::Failed if task.wanted => runs.result = runs.result.or(Some(SlotResult::GaveUp)),
+        _ => {}
+    }
+    runs
+}
+
+/// Any failure counts while the rollout is open. An exit with 0 counts if it is restarted and came before the task was stable.
+fn fails_rollout(before: &Task, task: &Task) -> bool {
+    let status = &task.status;
+    let is_first_exit = status.exit_code.is_some() && before.status.exit_code.is_none();
+    let exited_early = is_first_exit && !task.was_good && status.state != TaskState::Complete;
+    task.wanted
+        && (status.has_new_failure(&before.status) || status.state == TaskState::Failed || exited_early)
+}
+
+/// Lets slots that have given up on the current container try again. A new rollout also begins without failures.
+pub fn forgive_failures(step: &mut Step<'_>, service: &Service, is_new_rollout: bool) {
+    let is_forgiven =
+        |runs: &SlotRuns| runs.container == service.container() && runs.result != Some(SlotResult::Completed);
+    let is_affected =
+        |slot: &&Slot| slot.runs.iter().any(is_forgiven) || (is_new_rollout && slot.failure.is_some());
+    let affected: Vec<Slot> = step.state.recorded_slots(service.id).filter(is_affected).cloned().collect();
+    for mut slot in affected {
+        slot.runs.retain(|runs| !is_forgiven(runs));
+        slot.failure.take_if(|_| is_new_rollout);
+        step.state.put_slot(slot);
+    }
+}
+
+pub fn remove_all(step: &mut Step<'_>, service: ServiceId) {
+    let slots: Vec<SlotId> = step.state.recorded_slots(service).map(|slot| slot.id).collect();
+    slots.into_iter().for_each(|id| step.state.remove_slot(service, id));
+}

@@ -1,0 +1,106 @@
+//! Records what nodes report about their tasks, and trims the history of ended tasks.
+
+use super::task::check_task_count;
+use super::{Step, file, node, size, slot, task_endpoints, volume};
+use crate::limits::{MAX_FAILED_ATTEMPTS, MAX_MESSAGE_BYTES, MAX_TASKS};
+use crate::{Refusal, Reply, ReportTasks, State};
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use swarm_model::{FailedAttempt, NodeId, ServiceId, SlotId, Task, TaskId, TaskStatus};
+
+pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
+    check_task_count(report.tasks.len())?;
+    node::active_node(step, report.node)?;
+    for (_, status) in &report.tasks {
+        size::check_text("the message", &status.message, MAX_MESSAGE_BYTES)?;
+        size::check_text("the container's id", &status.container, MAX_MESSAGE_BYTES)?;
+        size::check_text("the container's output", &status.output, MAX_MESSAGE_BYTES)?;
+        for text in status.last_attempt.iter().flat_map(|attempt| [&attempt.message, &attempt.container]) {
+            size::check_text("the last attempt", text, MAX_MESSAGE_BYTES)?;
+        }
+    }
+    for (id, status) in &report.tasks {
+        record_status(step, report.node, *id, status);
+    }
+    if report.tasks.iter().any(|(_, status)| status.state.is_final()) && !step.events.is_empty() {
+        file::forget_unused_versions(step);
+    }
+    Ok(Reply::Done)
+}
+
+fn record_status(step: &mut Step<'_>, node: NodeId, id: TaskId, status: &TaskStatus) {
+    let before =
+        step.state.tables.tasks.get(&id).filter(|task| task.node == node && !task.status.state.is_final());
+    let Some(before) = before.cloned() else { return };
+    let since_ms = if status.state == before.status.state { before.status.since_ms } else { step.wall_ms };
+    let status = TaskStatus { since_ms, ..status.clone() };
+    if status == before.status {
+        return;
+    }
+    let has_ended = status.state.is_final();
+    let ran_ms = step.wall_ms.saturating_sub(before.status.since_ms);
+    let was_good = before.was_good || (before.is_running() && ran_ms >= step.state.monitor_ms(&before));
+    let mut task =
+        Task { status, was_good, reported_ms: step.wall_ms, revision: step.index, ..Task::clone(&before) };
+    if has_ended {
+        task_endpoints::release_all(step, &mut task);
+    } else if task.status.has_new_failure(&before.status) {
+        keep_failed_attempt(step, &mut task);
+    }
+    step.state.put_task(task.clone(), &mut step.events);
+    if step.state.has_slots() {
+        slot::note_report(step, &before, &task);
+        volume::note_report(step, &before, &task);
+    }
+    if has_ended {
+        trim_history(step, task.service, task.slot_id());
+    }
+}
+
+fn keep_failed_attempt(step: &Step<'_>, task: &mut Task) {
+    let Some(end) = task.status.last_attempt.clone() else { return };
+    let Some(failure) = end.failure else { return };
+    let exit_code = task.status.exit_code.filter(|_| failure.is_exit());
+    task.failed_attempts.push(FailedAttempt { end, exit_code, ended_ms: step.wall_ms });
+    let surplus =
+        task.failed_attempts.len().saturating_sub(history_limit(step.state).min(MAX_FAILED_ATTEMPTS));
+    task.failed_attempts.drain(..surplus);
+}
+
+fn history_limit(state: &State) -> usize {
+    // A negative limit keeps all.
+    state.cluster().map_or(0, |cluster| usize::try_from(cluster.settings.task_history).unwrap_or(usize::MAX))
+}
+
+fn trim_history(step: &mut Step<'_>, service: ServiceId, slot: SlotId) {
+    let mut ended: Vec<&Task> =
+        step.state.tasks_in(&service, slot).filter(|task| task.status.state.is_final()).collect();
+    ended.sort_by_key(|task| (task.revision, task.id));
+    let kept = history_to_keep(step.state, service, slot, &ended);
+    let surplus: Vec<TaskId> = ended.iter().map(|task| task.id).filter(|id| !kept.contains(id)).collect();
+    for id in surplus {
+        step.state.remove_task(id, &mut step.events);
+    }
+    step.state.forget_unused_versions(service);
+}
+
+/// Chooses which ended tasks of one slot are kept: the latest ones, or none if the slot was removed. `ended` is sorted by time.
+fn history_to_keep(state: &State, service: ServiceId, slot: SlotId, ended: &[&Task]) -> BTreeSet<TaskId> {
+    let is_removed = state.has_slots() && state.slot(service, slot).is_none();
+    let Some(service) = state.service(&service).filter(|_| !is_removed) else { return BTreeSet::new() };
+    // The task that finished the slot is kept whatever the limit is: it has the result and the logs, and Docker's client counts it.
+    let finished = ended.iter().rev().find(|task| task.has_finished(service.version));
+    // When the table is half full, history is dropped to leave space for running tasks.
+    if state.tables.tasks.len() > MAX_TASKS / 2 {
+        return finished.iter().map(|task| task.id).collect();
+    }
+    // Without records of slots, a task of an earlier version shows that the slot is being updated.
+    let earlier = || ended.iter().rev().find(|task| !state.has_slots() && task.version != service.version);
+    ended
+        .iter()
+        .rev()
+        .take(history_limit(state))
+        .chain(finished.or_else(earlier))
+        .map(|task| task.id)
+        .collect()
+}

@@ -1,0 +1,170 @@
+//! Rules for local volumes: a task starts only on the node that holds its data, and only after the previous user has exited.
+
+use super::{Step, node};
+use crate::limits::MAX_VOLUMES;
+use crate::tables::VolumeKey;
+use crate::tables::rows::Row;
+use crate::{ReassignVolumes, Refusal, Reply};
+use alloc::collections::BTreeSet;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use swarm_model::{NodeId, NodeState, Service, Task, Volume};
+
+/// Rejects a task that would run away from its data, or start beside the previous user of a volume.
+pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
+    let state = &*step.state;
+    let mut homes = task.volumes.iter().filter_map(|name| state.volume_for(service, task.slot, name));
+    if !service.spec.leaves_volumes && homes.any(|home| home.node != task.node) {
+        return Err(Refusal::TaskOutdated(task.id));
+    }
+    let is_new = |name: &&String| task.slot > 0 && !state.tables.volumes.contains_key(&key(task, name));
+    if task.volumes.iter().filter(is_new).count() > state.room_for_volumes() {
+        return Err(Refusal::Limit { what: "volumes".into(), limit: MAX_VOLUMES });
+    }
+    let is_predecessor = |other: &&Task| {
+        other.id != task.id && other.node == task.node && !other.is_held && !other.status.state.is_final()
+    };
+    for name in task.volumes.iter().filter(|_| !task.is_held) {
+        let predecessors = state.tasks_in(&service.id, task.slot_id()).filter(is_predecessor);
+        let mut users = predecessors
+            .filter(|other| other.volumes.contains(name))
+            .chain(state.closing_user(task.node, name));
+        if let Some(user) = users.next() {
+            return Err(in_use(step, name, user));
+        }
+    }
+    Ok(())
+}
+
+fn key(task: &Task, name: &str) -> VolumeKey {
+    (task.service_name.clone(), task.slot, name.to_string())
+}
+
+fn in_use(step: &Step<'_>, name: &str, user: &Task) -> Refusal {
+    Refusal::VolumeInUse {
+        name: name.to_string(),
+        service: user.service_name.to_string(),
+        host: step.host(user.node),
+    }
+}
+
+fn record(step: &Step<'_>, task: &Task, name: &str, has_data: bool) -> Volume {
+    let (service, slot, name) = key(task, name);
+    Volume {
+        service,
+        slot,
+        name,
+        node: task.node,
+        hostname: step.host(task.node),
+        has_data,
+        scaled_down: None,
+    }
+}
+
+/// True if the slot gets a record of its own. A job only visits the volume of another service, and follows it when it moves.
+fn keeps_record(step: &Step<'_>, service: &Service, task: &Task, name: &str) -> bool {
+    let home = step.state.volume_for(service, task.slot, name);
+    let visits = service.spec.mode.is_job() && home.is_some_and(|home| home.service != service.spec.name);
+    let has_room =
+        step.state.room_for_volumes() > 0 || step.state.tables.volumes.contains_key(&key(task, name));
+    task.slot > 0 && !visits && has_room
+}
+
+/// Reserves the node of a new task for its volumes, so that other tasks with these volumes join it there.
+pub fn claim(step: &mut Step<'_>, service: &Service, task: &Task) {
+    for name in &task.volumes {
+        let has_data = match step.state.volume_for(service, task.slot, name) {
+            None => false,
+            Some(home) if home.node == task.node => home.has_data,
+            // The task leaves its data behind. The record moves once it has a container.
+            Some(_) => continue,
+        };
+        if keeps_record(step, service, task, name) {
+            step.state.put_volume(record(step, task, name, has_data), &mut step.events);
+        }
+    }
+}
+
+/// Call this after the reported task has been stored.
+pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
+    let has_first_container = before.status.container.is_empty() && !task.status.container.is_empty();
+    let service = step.state.tables.services.get(&task.service).cloned();
+    match service.filter(|_| has_first_container && task.wanted) {
+        Some(service) => task.volumes.iter().for_each(|name| note_data(step, &service, task, name)),
+        None if has_first_container || task.status.state.is_final() => {
+            step.state.settle_volume_claims(task, has_first_container, &mut step.events);
+        }
+        None => {}
+    }
+}
+
+/// Records that the current data of a volume is on the task's node.
+fn note_data(step: &mut Step<'_>, service: &Service, task: &Task, name: &str) {
+    let home = step.state.volume_for(service, task.slot, name).cloned();
+    if !keeps_record(step, service, task, name) {
+        // The job may have written to a volume that its owner has only reserved.
+        if let Some(home) = home.filter(|home| home.node == task.node && !home.has_data) {
+            step.state.put_volume(Volume { has_data: true, ..home }, &mut step.events);
+        }
+        return;
+    }
+    let volume = record(step, task, name, true);
+    // The slot takes over from jobs and from removed services. Their records would be outdated after a move.
+    let nodes = [Some(task.node), home.map(|home| home.node)];
+    let is_superseded = |other: &&Volume| {
+        let user = step.state.service_named(&other.service);
+        nodes.contains(&Some(other.node))
+            && !service.spec.mode.is_job()
+            && user.is_none_or(|user| user.spec.mode.is_job())
+    };
+    let others = step.state.volumes_of_others(service, task.slot, name);
+    let superseded: Vec<VolumeKey> = others.filter(is_superseded).map(Row::key).collect();
+    superseded.iter().for_each(|key| step.state.remove_volume(key, &mut step.events));
+    step.state.put_volume(volume, &mut step.events);
+}
+
+pub fn note_scaled_down(step: &mut Step<'_>, service: &Service, slot: u32) {
+    let volumes =
+        step.state.recorded_volumes(&service.spec.name, slot).take_while(|volume| volume.slot == slot);
+    for volume in volumes.cloned().collect::<Vec<_>>() {
+        step.state.put_volume(Volume { scaled_down: Some(step.index), ..volume }, &mut step.events);
+    }
+}
+
+pub fn reassign(step: &mut Step<'_>, reassign: &ReassignVolumes) -> Result<Reply, Refusal> {
+    let to = node::active_node(step, reassign.to)?;
+    if step.state.node(&reassign.from).is_some_and(|from| from.status.state != NodeState::Disconnected) {
+        return Err(Refusal::VolumeNodeIsMember(step.host(reassign.from)));
+    }
+    let volumes: Vec<Volume> =
+        step.state.volumes().filter(|volume| volume.node == reassign.from).cloned().collect();
+    if volumes.is_empty() {
+        return Err(Refusal::NoVolumesOnNode(step.host(reassign.from)));
+    }
+    let reply = names_of(&volumes);
+    for volume in volumes {
+        step.state
+            .put_volume(Volume { node: to.id, hostname: to.hostname.clone(), ..volume }, &mut step.events);
+    }
+    Ok(reply)
+}
+
+pub fn forget(step: &mut Step<'_>, name: &str, node: Option<NodeId>) -> Result<Reply, Refusal> {
+    let matches = |volume: &&Volume| volume.name == name && node.is_none_or(|node| volume.node == node);
+    let volumes: Vec<Volume> = step.state.volumes().filter(matches).cloned().collect();
+    if volumes.is_empty() {
+        return Err(Refusal::VolumeNotFound(name.to_string()));
+    }
+    let nodes: BTreeSet<NodeId> = volumes.iter().map(|volume| volume.node).collect();
+    let uses = |task: &&Task| !task.status.state.is_final() && task.volumes.iter().any(|used| used == name);
+    if let Some(user) = nodes.iter().flat_map(|node| step.state.tasks_on(node)).find(uses) {
+        return Err(in_use(step, name, user));
+    }
+    volumes.iter().for_each(|volume| step.state.remove_volume(&volume.key(), &mut step.events));
+    Ok(names_of(&volumes))
+}
+
+fn names_of(volumes: &[Volume]) -> Reply {
+    let names: BTreeSet<&String> = volumes.iter().map(|volume| &volume.name).collect();
+    Reply::Volumes(names.into_iter().cloned().collect())
+}

@@ -1,0 +1,94 @@
+//! Derives slots and volumes from the task history, for clusters below `SLOTS_LEVEL`. The scheduler reads these while a cluster is half
+//! upgraded, and the migration stores them. So the result for a given state must never change.
+
+use crate::State;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use swarm_model::{
+    RolloutFailure, Service, ServiceMode, Slot, SlotId, SlotResult, SlotRuns, Task, TaskState, Volume,
+};
+
+fn tasks_by_slot<'s>(state: &'s State, service: &Service) -> BTreeMap<SlotId, Vec<&'s Task>> {
+    let mut slots: BTreeMap<SlotId, Vec<&Task>> = BTreeMap::new();
+    state.tasks_of(&service.id).for_each(|task| slots.entry(task.slot_id()).or_default().push(task));
+    slots
+}
+
+/// Sorted by id.
+pub fn slots(state: &State, service: &Service) -> Vec<Slot> {
+    let is_occupied =
+        |tasks: &[&Task]| tasks.iter().any(|task| task.is_live() || task.has_finished(service.version));
+    let (mut kept, mut empty): (Vec<_>, Vec<_>) =
+        tasks_by_slot(state, service).into_iter().partition(|(_, tasks)| is_occupied(tasks));
+    // A slot without a task is between two tasks, or was scaled away. The ones that were used last are the former.
+    if let ServiceMode::Replicated { replicas } = service.spec.mode {
+        empty.sort_by_key(|(id, tasks)| (Reverse(tasks.iter().map(|task| task.revision).max()), *id));
+        empty.truncate((replicas as usize).saturating_sub(kept.len()));
+    }
+    kept.append(&mut empty);
+    kept.sort_by_key(|(id, _)| *id);
+    kept.into_iter().map(|(id, tasks)| slot(service, id, &tasks)).collect()
+}
+
+fn slot(service: &Service, id: SlotId, tasks: &[&Task]) -> Slot {
+    let live = tasks.iter().filter(|task| task.is_live());
+    let version = live.map(|task| task.version).min().unwrap_or(service.version);
+    let current = || tasks.iter().filter(|task| task.wanted && task.version == service.version);
+    let is_in = |state| current().any(|task| task.status.state == state);
+    let result = is_in(TaskState::Complete)
+        .then_some(SlotResult::Completed)
+        .or(is_in(TaskState::Failed).then_some(SlotResult::GaveUp));
+    let failures = current()
+        .map(|task| task.earlier_failures.saturating_add(task.status.failures))
+        .max()
+        .unwrap_or_default();
+    let runs = SlotRuns { container: service.version, attempts: 0, failures, result };
+    let failed = current().find(|task| service.is_in_update() && has_failed_rollout(service, task));
+    let failure = failed.map(|task| RolloutFailure {
+        task: task.id,
+        node: task.node,
+        description: task.status.describe_failure(),
+    });
+    let runs = (failures > 0 || result.is_some()).then_some(runs).into_iter().collect();
+    Slot { service: service.id, id, version, placed: 0, runs, failure }
+}
+
+fn has_failed_rollout(service: &Service, task: &Task) -> bool {
+    let (status, started_ms) = (&task.status, service.update.as_ref().map_or(0, |update| update.started_ms));
+    let has_exited = status.failures > 0 || (status.exit_code.is_some() && !task.was_good);
+    let is_new = task.created_ms >= started_ms || (!task.was_good && task.reported_ms >= started_ms);
+    status.state == TaskState::Failed || (status.state != TaskState::Complete && has_exited && is_new)
+}
+
+/// Each volume of each slot is where its last container ran. Sorted by slot and name.
+pub fn volumes(state: &State, service: &Service) -> Vec<Volume> {
+    if service.spec.mode.is_global() || service.versions().all(|(_, spec)| spec.local_volumes.is_empty()) {
+        return Vec::new();
+    }
+    let slots = slots(state, service);
+    let has_data =
+        |task: &Task| !task.status.container.is_empty() || task.was_good || task.status.exit_code.is_some();
+    let mut tasks: Vec<&Task> =
+        state.tasks_of(&service.id).filter(|task| has_data(task) || task.is_live()).collect();
+    // The last task in this order decides.
+    tasks.sort_by_key(|task| (has_data(task), task.is_live(), task.created_ms, task.id));
+    let mut volumes: BTreeMap<(u32, String), Volume> = BTreeMap::new();
+    for task in tasks {
+        let is_kept = slots.binary_search_by_key(&task.slot_id(), |slot| slot.id).is_ok();
+        for name in service.volumes_of(task.version, task.slot) {
+            let volume = Volume {
+                service: service.spec.name.clone(),
+                slot: task.slot,
+                name: name.clone(),
+                node: task.node,
+                hostname: state.node(&task.node).map(|node| node.hostname.clone()).unwrap_or_default(),
+                has_data: has_data(task),
+                scaled_down: (!is_kept).then_some(task.revision),
+            };
+            volumes.insert((task.slot, name), volume);
+        }
+    }
+    volumes.into_values().collect()
+}

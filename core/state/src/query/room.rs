@@ -1,0 +1,55 @@
+//! Says whether a network has addresses for another task, so that the scheduler proposes none that would be rejected.
+
+use super::services::publishes_on_ingress;
+use crate::State;
+use crate::limits::{MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST};
+use crate::pool::find_address;
+use alloc::collections::BTreeSet;
+use core::net::IpAddr;
+use swarm_model::{Discovery, DnsName, Network, NetworkId, NodeId, ServiceNetwork, ServiceSpec, mac_for_ip};
+
+impl State {
+    /// True if a task of this spec would get its addresses on a network, after `reserved` other tasks have got one each. Addresses that
+    /// were released a moment ago count as free.
+    pub fn has_addresses(&self, spec: &ServiceSpec, attached: &ServiceNetwork, reserved: usize) -> bool {
+        let id = attached.network;
+        let (Some(network), Some(leases)) = (self.network(&id), self.tables.leases.get(&id)) else {
+            return false;
+        };
+        let has_virtual_ips = spec.discovery == Discovery::VirtualAddress;
+        let names: BTreeSet<&DnsName> =
+            attached.aliases.iter().chain([&spec.name]).filter(|_| has_virtual_ips).collect();
+        let new_virtual_ips = names.iter().filter(|name| self.virtual_address(&id, name).is_none()).count();
+        let kept = names.iter().filter_map(|name| self.virtual_address(&id, name));
+        let mut found: BTreeSet<IpAddr> = kept.map(|address| address.addr()).collect();
+        let has_family =
+            |ipv4: &bool| network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == *ipv4);
+        [true, false].into_iter().filter(has_family).all(|ipv4| {
+            (0..=reserved + if ipv4 { new_virtual_ips } else { 0 }).all(|_| {
+                let is_taken = |ip| {
+                    found.contains(&ip)
+                        || self.indices.holder(id, ip).is_some()
+                        || self.indices.macs.contains_key(&(id, mac_for_ip(ip)))
+                };
+                find_address(network, leases, ipv4, u64::MAX, &is_taken)
+                    .is_ok_and(|free| found.insert(free.address.addr()))
+            })
+        })
+    }
+
+    /// The networks on which a task of this spec has endpoints.
+    pub fn networks_of_task<'s>(&'s self, spec: &'s ServiceSpec) -> impl Iterator<Item = &'s Network> {
+        let ingress = self.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
+        spec.networks.iter().map(|one| &one.network).chain(ingress).filter_map(|id| self.network(id))
+    }
+
+    /// How many more endpoints fit on a network of one node.
+    pub fn room_for_endpoints_on(&self, network: NetworkId, node: NodeId) -> usize {
+        MAX_ENDPOINTS_PER_HOST.saturating_sub(self.indices.count_on(network, node))
+    }
+
+    /// How many more endpoints fit in the cluster.
+    pub fn room_for_endpoints(&self) -> usize {
+        MAX_ENDPOINTS.saturating_sub(self.tables.endpoints.len())
+    }
+}

@@ -1,0 +1,40 @@
+//! Conversions of the phase and cause of a rollout.
+
+use crate::v1;
+use swarm_model as model;
+
+impl From<model::UpdatePhase> for v1::RolloutPhase {
+    fn from(phase: model::UpdatePhase) -> Self {
+        match phase {
+            model::UpdatePhase::Updating => Self::Updating,
+            model::UpdatePhase::Paused => Self::Paused,
+            model::UpdatePhase::Completed => Self::Completed,
+            model::UpdatePhase::RollingBack => Self::RollingBack,
+            model::UpdatePhase::RollbackPaused => Self::RollbackPaused,
+            model::UpdatePhase::RolledBack => Self::RolledBack,
+        }
+    }
+}
+
+impl From<model::RolloutCause> for v1::RolloutCause {
+    fn from(cause: model::RolloutCause) -> Self {
+        match cause {
+            model::RolloutCause::Requested => Self::Requested,
+            model::RolloutCause::TaskFailed => Self::TaskFailed,
+            model::RolloutCause::NoSuitableNode => Self::NoSuitableNode,
+            model::RolloutCause::NoProgress => Self::NoProgress,
+        }
+    }
+}
+
+impl v1::ServiceUpdate {
+    /// The phase, also from older managers, which send only Docker's name for it.
+    pub fn rollout_phase(&self) -> v1::RolloutPhase {
+        match self.state() {
+            v1::RolloutPhase::Unspecified => {
+                self.phase.parse::<model::UpdatePhase>().map(Into::into).unwrap_or_default()
+            }
+            known => known,
+        }
+    }
+}
