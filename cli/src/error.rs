@@ -1,5 +1,6 @@
 //! Errors of `swarmctl`: a message and an exit code.
 
+use swarm_proto::ErrorHelp;
 use tonic::{Code, Status};
 
 /// Exit codes. The help text lists them too.
@@ -37,6 +38,9 @@ pub enum CliError {
     /// Several errors, which were already printed. Holds the exit code of the first.
     #[error("several errors")]
     Reported(u8),
+    /// An error and the next step, which is printed on a `help:` line.
+    #[error("{error}")]
+    WithHelp { error: Box<CliError>, help: String },
 }
 
 impl CliError {
@@ -48,6 +52,7 @@ impl CliError {
             Self::Unavailable(_) => exit::UNAVAILABLE,
             Self::NotPermitted(_) => exit::NOT_PERMITTED,
             Self::RunFailed { code, .. } | Self::Ended(code) | Self::Reported(code) => *code,
+            Self::WithHelp { error, .. } => error.exit_code(),
         }
     }
 
@@ -57,6 +62,10 @@ impl CliError {
             Self::Ended(_) | Self::Reported(_) => None,
             other => Some(format!("error: {other}")),
         }
+    }
+
+    pub fn with_help(self, help: impl Into<String>) -> Self {
+        Self::WithHelp { error: Box::new(self), help: help.into() }
     }
 
     /// The same error for `run`. Exit codes below 125 belong to its command, so its own errors get 125. Usage errors keep 2, like those that
@@ -84,11 +93,15 @@ impl From<Status> for CliError {
             "" => default_message(status.code()).to_owned(),
             message => message.to_owned(),
         };
-        match status.code() {
+        let error = match status.code() {
             Code::NotFound => Self::NotFound(said),
             Code::Unavailable | Code::DeadlineExceeded => Self::Unavailable(said),
             Code::PermissionDenied | Code::Unauthenticated => Self::NotPermitted(said),
             _ => Self::Failed(said),
+        };
+        match status.help() {
+            Some(help) => error.with_help(help),
+            None => error,
         }
     }
 }

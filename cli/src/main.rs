@@ -79,8 +79,6 @@ fn exit_after_parser_error(error: &clap::Error) -> ExitCode {
 }
 
 fn exit_with(error: &error::CliError) -> ExitCode {
-    if let Some(message) = error.message() {
-        stdio::say(&message);
-    }
+    stdio::print_error(error);
     ExitCode::from(error.exit_code())
 }

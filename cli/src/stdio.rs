@@ -1,6 +1,6 @@
 //! Prints results on standard output, and messages and errors on standard error.
 
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use crate::render::plain::{self, Printable};
 use std::io::{ErrorKind, Write};
 
@@ -24,6 +24,16 @@ pub fn say(message: &str) {
     let _ = writeln!(std::io::stderr(), "{}", plain::line(message));
 }
 
+/// Prints an error on standard error, and its next step if it has one.
+pub fn print_error(error: &CliError) {
+    if let Some(message) = error.message() {
+        say(&message);
+    }
+    if let CliError::WithHelp { help, .. } = error {
+        say(&format!("help: {help}"));
+    }
+}
+
 /// Collects errors of a command that is given several objects. Each error is printed when it occurs, and the first one decides the exit
 /// code.
 #[derive(Default)]
@@ -38,10 +48,8 @@ impl ErrorReport {
         match result {
             Ok(value) => Some(value),
             Err(error) => {
-                if let Some(message) = error.message() {
-                    say(&message);
-                }
-                self.no_answer |= matches!(error, CliError::Unavailable(_));
+                print_error(&error);
+                self.no_answer |= error.exit_code() == exit::UNAVAILABLE;
                 self.first.get_or_insert(error.exit_code());
                 None
             }

@@ -151,8 +151,15 @@ impl DockerClient {
     }
 
     pub async fn has_image(&self, image: &str) -> Result<bool, DockerError> {
-        let path = self.path(&format!("/images/{}/json", utf8_percent_encode(image, NON_ALPHANUMERIC)));
-        match self.transport.request(Method::GET, &path, String::new()).await {
+        self.exists(&format!("/images/{}/json", utf8_percent_encode(image, NON_ALPHANUMERIC))).await
+    }
+
+    pub async fn has_volume(&self, name: &str) -> Result<bool, DockerError> {
+        self.exists(&format!("/volumes/{}", checked(name)?)).await
+    }
+
+    async fn exists(&self, path: &str) -> Result<bool, DockerError> {
+        match self.transport.request(Method::GET, &self.path(path), String::new()).await {
             Ok(_) => Ok(true),
             Err(DockerError::Refused { status: 404, .. }) => Ok(false),
             Err(e) => Err(e),

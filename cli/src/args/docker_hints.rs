@@ -38,7 +38,10 @@ const COMMAND_HINTS: &[(&str, &str)] = &[
     ("images", IMAGES),
     ("pull", IMAGES),
     ("build", IMAGES),
-    ("volume", FILES),
+    ("volume create", VOLUMES),
+    ("volume inspect", VOLUMES),
+    ("volume rm", VOLUMES),
+    ("volume prune", VOLUMES),
     ("cp", FILES),
     ("system", "swarmctl info, events or network prune"),
     ("context", "swarmctl -H tcp://HOST:PORT --identity FILE, or SWARM_HOST and SWARM_IDENTITY"),
@@ -51,6 +54,8 @@ const COMMAND_HINTS: &[(&str, &str)] = &[
 ];
 const SERVICES: &str = "Docker's own client does this here: docker -H unix:///run/swarmd/docker.sock service create, update, inspect and so on";
 const IMAGES: &str = "there are no images: swarmctl run starts a program of this host";
+const VOLUMES: &str =
+    "run `docker volume` on the node that holds the volume; swarmctl volume ls names that node";
 const FILES: &str = "a command sees the files of its host, so nothing has to be copied or mounted";
 const LOGS: &str =
     "what a sandbox prints is not kept: let its command write to a file. For services: swarmctl service logs";

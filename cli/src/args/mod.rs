@@ -18,6 +18,7 @@ pub mod trace;
 pub mod ui;
 pub mod user;
 pub mod values;
+pub mod volume;
 
 use crate::error::CliError;
 use clap::parser::ValueSource;
@@ -147,6 +148,9 @@ pub enum Command {
     /// Configuration files for the containers of services
     #[command(subcommand)]
     Config(service::FileCommand),
+    /// Local volumes of services, and the nodes that hold them
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
     /// Run a command in network, mount and UTS namespaces of its own
     Run(sandbox::RunArgs),
     /// Attach an existing network namespace to a network

@@ -262,6 +262,15 @@ pub struct UpdateArgs {
     /// Old Raft snapshots kept on each manager, 0 to 100; a new cluster has 0 by default
     #[arg(long, value_name = "N", value_parser = count::<u32>("0 to 100"))]
     pub max_snapshots: Option<u32>,
+    /// Pause or resume scheduling; while it is paused, running containers keep running and no task is started or replaced
+    #[arg(long, value_name = "pause|resume", value_enum, ignore_case = true, hide_possible_values = true)]
+    pub scheduling: Option<SchedulingArg>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum SchedulingArg {
+    Pause,
+    Resume,
 }
 
 #[derive(Debug, Args)]

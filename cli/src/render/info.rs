@@ -115,6 +115,8 @@ struct ClusterView {
     max_snapshots: u32,
     /// Time between two renewals of the secrets of encrypted networks and gossip; empty if the manager's release does not report it.
     key_rotation: String,
+    /// No task is started or replaced.
+    scheduling_paused: bool,
     /// The managers' files are locked.
     autolock: bool,
     /// How long an expired certificate can still be renewed; empty if the manager's release does not report it.
@@ -235,6 +237,7 @@ fn cluster_view(answer: v1::GetClusterResponse) -> ClusterView {
         snapshot_interval: settings.snapshot_interval,
         max_snapshots: settings.max_snapshots,
         key_rotation: settings.key_rotation_ms.map(duration).unwrap_or_default(),
+        scheduling_paused: settings.is_scheduling_paused,
         autolock: settings.autolock,
         cert_grace: settings.cert_grace_ms.map(duration).unwrap_or_default(),
         root_rotation_in_progress: answer.rotation.is_some(),
@@ -360,6 +363,9 @@ impl ClusterView {
         lines.indented(1, "Certificates", format!("valid {}{grace}", self.cert_expiry));
         if let Some(rotation) = &self.root_rotation {
             lines.indented(1, "Root rotation", &rotation.sentence);
+        }
+        if self.scheduling_paused {
+            lines.indented(1, "Scheduling", "paused");
         }
         lines.indented(1, "Autolock", if self.autolock { "on" } else { "off" });
         lines.indented(1, "Heartbeat", &self.dispatcher_heartbeat);

@@ -19,6 +19,7 @@ mod table;
 mod template;
 pub mod time;
 pub mod trace;
+pub mod volume;
 pub mod words;
 
 use crate::args::output::{Format, InspectOutput, ListOutput, OneOutput};

@@ -22,7 +22,7 @@ const TOPICS: [(&str, &str, &[&str]); 7] = [
     (
         "Services",
         "[Services](services.md), [Stack files](stack-files.md)",
-        &["stack", "service", "secret", "config"],
+        &["stack", "service", "secret", "config", "volume"],
     ),
     (
         "Sandboxes",

@@ -14,6 +14,7 @@ mod stack;
 mod swarm;
 mod trace;
 mod user;
+mod volume;
 
 use crate::args::Command;
 use crate::args::network::NetworkCommand;
@@ -77,6 +78,7 @@ pub async fn dispatch(target: &Target, command: Command) -> Result<(), CliError>
         Command::Service(command) => service::dispatch(target, command).await,
         Command::Secret(command) => service::files::dispatch(target, FileKind::Secret, command).await,
         Command::Config(command) => service::files::dispatch(target, FileKind::Config, command).await,
+        Command::Volume(command) => volume::dispatch(target, command).await,
         Command::Run(args) => sandbox::run::run(target, args).await,
         Command::Attach(args) => sandbox::attach::run(target, args).await,
         Command::Detach(args) => sandbox::detach::run(target, args).await,

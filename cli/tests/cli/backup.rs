@@ -107,12 +107,14 @@ async fn restore_sends_the_file_and_prints_the_result() {
     {
         assert!(outcome.out.contains(part), "{outcome:?}");
     }
+    assert!(!outcome.out.contains("--scheduling"), "{outcome:?}");
     let asked = test.daemon.asked().join("\n");
     assert!(asked.contains(r#"advertise_addr: "eth0""#) && asked.contains(r#""zone": "a""#), "{asked}");
     fs::write(&file, vec![7; 3 << 20]).unwrap();
     let outcome = test.run("restore", "right one", &file).await;
     assert!(outcome.code == 0 && outcome.err.contains("n2 (192.0.2.2:2377)"), "{outcome:?}");
     assert!(outcome.err.contains("leave --force"), "{outcome:?}");
+    assert!(outcome.out.contains("swarmctl update --scheduling resume"), "{outcome:?}");
 }
 
 #[tokio::test]

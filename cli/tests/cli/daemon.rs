@@ -505,6 +505,17 @@ answers! {
         |daemon, _| control_answer(daemon, v1::RemoveFileResponse::default());
     list_files(ListFilesRequest) -> ListFilesResponse =
         |daemon, _| control_answer(daemon, v1::ListFilesResponse::default());
+    list_volumes(ListVolumesRequest) -> ListVolumesResponse =
+        |daemon, _| control_answer(daemon, v1::ListVolumesResponse { volumes: data::volumes() });
+    adopt_volumes(AdoptVolumesRequest) -> AdoptVolumesResponse = |daemon, request| {
+        let warnings = vec![format!("{} runs an older release and cannot confirm that it has these volumes", request.node)];
+        control_answer(daemon, v1::AdoptVolumesResponse { hostname: request.node, names: vec!["shop_data".into()], warnings })
+    };
+    forget_volume(ForgetVolumeRequest) -> ForgetVolumeResponse = |daemon, request| match request.name.as_str() {
+        "nope" => not_found("volume", "nope"),
+        "busy" => Err(swarm_proto::ErrorHelp::with_help(Status::failed_precondition("volume \"busy\" is in use"), "scale\nit to 0")),
+        _ => control_answer(daemon, v1::ForgetVolumeResponse {}),
+    };
     list_endpoints(ListEndpointsRequest) -> ListEndpointsResponse =
         |daemon, _| control_answer(daemon, v1::ListEndpointsResponse { endpoints: daemon.cluster().endpoints });
     create_join_token(CreateJoinTokenRequest) -> CreateJoinTokenResponse = |daemon, _| {

@@ -387,6 +387,7 @@ pub fn restored(file_bytes: usize) -> v1::RestoreResponse {
         backup: Some(summary(0)),
         still_there,
         autolock: file_bytes > 10,
+        is_scheduling_paused: file_bytes > 10,
     }
 }
 
@@ -451,5 +452,21 @@ pub fn events() -> Vec<Option<v1::ClusterEvent>> {
         None,
         event("endpoint", "create", "7endpoint", "web", &[("network", "my_net"), ("node", "n10")]),
         event("cluster", "no-leader", "", "", &[]),
+    ]
+}
+
+pub fn volumes() -> Vec<v1::Volume> {
+    let volume = |name: &str, slot, hostname: &str, status: v1::VolumeStatus| v1::Volume {
+        name: name.into(),
+        service: "shop_db".into(),
+        slot,
+        node: format!("{hostname:0>25}"),
+        hostname: hostname.into(),
+        status: status.into(),
+    };
+    vec![
+        volume("shop_data", 1, "n1", v1::VolumeStatus::InUse),
+        volume("shop_data", 2, "n2", v1::VolumeStatus::NodeGone),
+        volume("shop_dumps", 1, "n1", v1::VolumeStatus::Unused),
     ]
 }

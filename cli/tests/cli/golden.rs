@@ -71,6 +71,10 @@ async fn swarm() {
             "unlock --key-file /dev/null",
             "update --cert-expiry 48h --cert-grace 7d --key-rotation 6h",
             "update --cert-expiry 59m",
+            // The mock ignores this setting, like an older manager.
+            "update --scheduling pause",
+            "update --scheduling resume",
+            "update --scheduling off",
             "update --dispatcher-heartbeat 0s",
             "ca",
             "ca --rotate",
@@ -193,6 +197,24 @@ async fn network() {
     text += &transcript(&Daemon::worker(), &["network ls", "network inspect bridge -q", "network create a"])
         .await;
     compare("network", &text);
+}
+
+#[tokio::test]
+async fn volume() {
+    let lines = [
+        "volume ls",
+        "volume ls -q",
+        "volume ls --format json",
+        "volume ls --format '{{.Name}} {{.NodeID}}'",
+        "volume adopt n2",
+        "volume adopt n2 --from ''",
+        "volume forget shop_data --node n2",
+        "volume forget shop_data --node ''",
+        "volume forget nope",
+        "volume forget busy",
+        "volume rm shop_data",
+    ];
+    compare("volume", &transcript(&Daemon::manager(), &lines).await);
 }
 
 #[tokio::test]

@@ -287,6 +287,14 @@ pub fn activate_node() -> String {
     "swarmctl node update --availability active NODE".into()
 }
 
+pub fn resume_scheduling() -> String {
+    "swarmctl update --scheduling resume".to_string()
+}
+
+pub fn list_volumes() -> String {
+    "swarmctl volume ls".to_string()
+}
+
 pub fn show_service_logs(service: &str) -> String {
     format!("swarmctl service logs --tail 20 {service}")
 }

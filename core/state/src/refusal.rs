@@ -282,9 +282,7 @@ pub enum Refusal {
     VolumeInUse { name: String, service: String, host: String },
     #[error("node {0:?} holds no volumes")]
     NoVolumesOnNode(String),
-    #[error(
-        "node {0:?} is still a member of the cluster\nhelp: if it is gone permanently, remove it with `swarmctl node rm`"
-    )]
+    #[error("node {0:?} is still a member of the cluster")]
     VolumeNodeIsMember(String),
     #[error("{kind} {reference} not found")]
     FileNotFound { kind: FileKind, reference: String },

@@ -78,6 +78,9 @@ pass_on! {
     update_file(UpdateFileRequest) -> UpdateFileResponse;
     remove_file(RemoveFileRequest) -> RemoveFileResponse;
     list_files(ListFilesRequest) -> ListFilesResponse;
+    list_volumes(ListVolumesRequest) -> ListVolumesResponse;
+    adopt_volumes(AdoptVolumesRequest) -> AdoptVolumesResponse;
+    forget_volume(ForgetVolumeRequest) -> ForgetVolumeResponse;
     get_unlock_key(GetUnlockKeyRequest) -> UnlockKeyResponse;
     create_join_token(CreateJoinTokenRequest) -> CreateJoinTokenResponse;
     list_join_tokens(ListJoinTokensRequest) -> ListJoinTokensResponse;

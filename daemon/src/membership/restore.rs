@@ -171,8 +171,19 @@ async fn answer(
         server.manager.read(|state| state.cluster().is_some_and(|cluster| cluster.unlock_key.is_some()))
     };
     let autolock = running.manager_server().is_some_and(locked);
+    let is_scheduling_paused = running
+        .manager_server()
+        .is_some_and(|server| server.manager.read(|state| state.is_scheduling_paused()));
     let backup = Some(backup);
-    Ok(pb::RestoreResponse { node, join_token_worker, advertise_addr, backup, still_there, autolock })
+    Ok(pb::RestoreResponse {
+        node,
+        join_token_worker,
+        advertise_addr,
+        backup,
+        still_there,
+        autolock,
+        is_scheduling_paused,
+    })
 }
 
 fn unusable(error: BackupError) -> Status {

@@ -158,7 +158,7 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             LocalOperator | Anonymous | User(_) => false,
         },
         GetCluster | ListNodes | GetNode | ListNetworks | GetNetwork | ListEndpoints | ListJoinTokens
-        | ListUsers | Examine | AskNode | WatchEvents => match caller_role {
+        | ListUsers | ListVolumes | Examine | AskNode | WatchEvents => match caller_role {
             LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
             Worker | Anonymous => false,
         },
@@ -180,7 +180,8 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             }
         }
         GetJoinToken | RotateJoinToken | CreateJoinToken | RevokeJoinToken | CreateUser | RemoveUser
-        | RemoveNode | Backup | SetLock | GetUnlockKey | UpdateCluster | RotateRoot => match caller_role {
+        | RemoveNode | Backup | SetLock | GetUnlockKey | UpdateCluster | RotateRoot | AdoptVolumes
+        | ForgetVolume => match caller_role {
             LocalOperator | Manager | User(Admin) => true,
             Worker | Anonymous | User(Viewer | Operator) => false,
         },
@@ -204,6 +205,7 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
     match question {
         question::Kind::Examine(_) | question::Kind::ReadTraffic(_) => permits(Method::Examine, caller_role),
         question::Kind::ReadLog(_) => permits(Method::ListTasks, caller_role),
+        question::Kind::FindVolumes(_) => permits(Method::AdoptVolumes, caller_role),
         // The node's log may name everything that happens there, so only those who may make a backup can read it.
         question::Kind::Describe(_) => permits(Method::Backup, caller_role),
         // A trace sends packets in the name of a sandbox.
@@ -225,11 +227,11 @@ fn needs_certificate_only(method: Method) -> bool {
         | RotateJoinToken | ListNodes | GetNode | UpdateNode | RemoveNode | CreateNetwork | ListNetworks
         | GetNetwork | RemoveNetwork | PruneNetworks | ListEndpoints | CreateService | UpdateService
         | RemoveService | ListServices | ListTasks | CreateFile | UpdateFile | RemoveFile | ListFiles
-        | Backup | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens | RevokeJoinToken
-        | CreateUser | ListUsers | RemoveUser | Examine | AskNode | WatchEvents | Session | Leave
-        | CreateEndpoints | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets | FetchFile
-        | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose | PassQuestion | CollectFindings
-        | AwaitProgrammed => false,
+        | ListVolumes | AdoptVolumes | ForgetVolume | Backup | SetLock | GetUnlockKey | CreateJoinToken
+        | ListJoinTokens | RevokeJoinToken | CreateUser | ListUsers | RemoveUser | Examine | AskNode
+        | WatchEvents | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint
+        | OfferNetworks | FollowPackets | FetchFile | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh
+        | Propose | PassQuestion | CollectFindings | AwaitProgrammed => false,
     }
 }
 

@@ -74,6 +74,8 @@ impl AuditSummary for v1::UpdateClusterRequest {
             count("old snapshots", self.max_snapshots.map(u64::from)),
             count("log entries kept", self.log_entries_kept),
             self.task_history.map(|limit| format!("task history {limit}")),
+            self.is_scheduling_paused
+                .map(|is_paused| format!("{} scheduling", if is_paused { "pause" } else { "resume" })),
         ];
         named.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
@@ -289,6 +291,24 @@ impl AuditSummary for v1::RemoveFileRequest {
 impl AuditSummary for v1::FetchFileRequest {
     fn audit_summary(&self) -> String {
         format!("secret or config {}", self.file)
+    }
+}
+
+impl AuditSummary for v1::AdoptVolumesRequest {
+    fn audit_summary(&self) -> String {
+        match self.from.as_str() {
+            "" => format!("volumes to node {}", self.node),
+            from => format!("volumes from node {from} to node {}", self.node),
+        }
+    }
+}
+
+impl AuditSummary for v1::ForgetVolumeRequest {
+    fn audit_summary(&self) -> String {
+        match self.node.as_str() {
+            "" => format!("volume {}", self.name),
+            node => format!("volume {} on node {node}", self.name),
+        }
     }
 }
 

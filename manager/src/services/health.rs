@@ -132,6 +132,7 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
                 })
                 .collect(),
             services: ill_services(state, now_ms),
+            is_scheduling_paused: state.is_scheduling_paused(),
             managers,
         }
     });

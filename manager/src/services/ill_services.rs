@@ -102,8 +102,8 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
         WaitCause::NoSuitableNode => Some(ServiceTrouble::Unplaced(waiting.reason)),
         WaitCause::Volume => Some(ServiceTrouble::VolumeAway(waiting.reason)),
         WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
-        WaitCause::SchedulingPaused => Some(ServiceTrouble::SchedulingPaused),
-        WaitCause::Predecessor => None,
+        // The pause has one finding for the whole cluster.
+        WaitCause::SchedulingPaused | WaitCause::Predecessor => None,
     })
 }
 

@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 11] = [
+const VIEWER_METHODS: [&str; 12] = [
     "Control/GetCluster",
     "Control/ListNodes",
     "Control/GetNode",
@@ -32,6 +32,7 @@ const VIEWER_METHODS: [&str; 11] = [
     "Control/ListEndpoints",
     "Control/ListJoinTokens",
     "Control/ListUsers",
+    "Control/ListVolumes",
     "Control/WatchEvents",
     "Control/Examine",
     "Control/AskNode",

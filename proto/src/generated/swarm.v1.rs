@@ -441,7 +441,7 @@ pub struct Question {
     #[prost(uint64, tag = "2")]
     pub deadline_ms: u64,
     /// A node answers that it does not know a question if its release is too old for it.
-    #[prost(oneof = "question::Kind", tags = "10, 11, 20, 21, 22, 23, 24, 30, 60")]
+    #[prost(oneof = "question::Kind", tags = "10, 11, 20, 21, 22, 23, 24, 30, 60, 61")]
     pub kind: ::core::option::Option<question::Kind>,
 }
 /// Nested message and enum types in `Question`.
@@ -468,6 +468,9 @@ pub mod question {
         /// since feature level 9
         #[prost(message, tag = "60")]
         ReadLog(super::ReadLog),
+        /// since feature level 10
+        #[prost(message, tag = "61")]
+        FindVolumes(super::FindVolumes),
     }
 }
 /// Runs all checks of the node now. Answered with `findings`.
@@ -486,7 +489,7 @@ pub struct Answer {
     /// gRPC status code of the error
     #[prost(int32, tag = "3")]
     pub code: i32,
-    #[prost(oneof = "answer::Kind", tags = "10, 11, 20, 21, 22, 23, 30, 60")]
+    #[prost(oneof = "answer::Kind", tags = "10, 11, 20, 21, 22, 23, 30, 60, 61")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -509,6 +512,8 @@ pub mod answer {
         Traffic(super::Traffic),
         #[prost(message, tag = "60")]
         LogPiece(super::LogPiece),
+        #[prost(message, tag = "61")]
+        FoundVolumes(super::FoundVolumes),
     }
 }
 /// Reads the output of a task's container. Answered with `log_piece`.
@@ -532,6 +537,17 @@ pub struct LogPiece {
     /// there is more already
     #[prost(bool, tag = "3")]
     pub is_cut: bool,
+}
+/// Looks for volumes in the node's engine. Answered with `found_volumes`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindVolumes {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FoundVolumes {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Description {
@@ -2900,6 +2916,64 @@ pub struct ServiceFile {
     #[prost(uint64, tag = "7")]
     pub updated_ms: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListVolumesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListVolumesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<Volume>,
+}
+/// Where the data of a local volume is, for one slot of a service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Volume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// its name; the service may have been removed
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub slot: u32,
+    /// id; the node may no longer be a member
+    #[prost(string, tag = "4")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(enumeration = "VolumeStatus", tag = "6")]
+    pub status: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdoptVolumesRequest {
+    /// as in GetNodeRequest, but of several nodes with this hostname the one that is ready
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// hostname, id or unique id prefix of the former node; empty: the hostname of `node`
+    #[prost(string, tag = "2")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdoptVolumesResponse {
+    #[prost(string, tag = "1")]
+    pub hostname: ::prost::alloc::string::String,
+    /// of the adopted volumes
+    #[prost(string, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// hostname, id or unique id prefix, also of a former node; empty: all nodes
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetVolumeResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct SetLockRequest {
@@ -3033,6 +3107,46 @@ impl RolloutCause {
             "ROLLOUT_CAUSE_TASK_FAILED" => Some(Self::TaskFailed),
             "ROLLOUT_CAUSE_NO_SUITABLE_NODE" => Some(Self::NoSuitableNode),
             "ROLLOUT_CAUSE_NO_PROGRESS" => Some(Self::NoProgress),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum VolumeStatus {
+    Unspecified = 0,
+    InUse = 1,
+    Unused = 2,
+    /// for a task that has not had a container yet
+    Reserved = 3,
+    NodeDown = 4,
+    /// the node has left or was removed
+    NodeGone = 5,
+}
+impl VolumeStatus {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "VOLUME_STATUS_UNSPECIFIED",
+            Self::InUse => "VOLUME_STATUS_IN_USE",
+            Self::Unused => "VOLUME_STATUS_UNUSED",
+            Self::Reserved => "VOLUME_STATUS_RESERVED",
+            Self::NodeDown => "VOLUME_STATUS_NODE_DOWN",
+            Self::NodeGone => "VOLUME_STATUS_NODE_GONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "VOLUME_STATUS_UNSPECIFIED" => Some(Self::Unspecified),
+            "VOLUME_STATUS_IN_USE" => Some(Self::InUse),
+            "VOLUME_STATUS_UNUSED" => Some(Self::Unused),
+            "VOLUME_STATUS_RESERVED" => Some(Self::Reserved),
+            "VOLUME_STATUS_NODE_DOWN" => Some(Self::NodeDown),
+            "VOLUME_STATUS_NODE_GONE" => Some(Self::NodeGone),
             _ => None,
         }
     }
@@ -3738,6 +3852,81 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "ListFiles"));
             self.inner.unary(req, path, codec).await
         }
+        /// The records of which node holds each local volume.
+        pub async fn list_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListVolumesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVolumesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ListVolumes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ListVolumes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives a node the volumes of nodes that have left or were removed. Rejected if its engine lacks one of them.
+        pub async fn adopt_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdoptVolumesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AdoptVolumesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/AdoptVolumes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "AdoptVolumes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes the records of a volume, not its data. Rejected while a task uses the volume.
+        pub async fn forget_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForgetVolumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetVolumeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ForgetVolume",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ForgetVolume"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns an encrypted backup: a summary, then the file in pieces of about 1 MiB. The backup is complete only if the
         /// stream ends without an error.
         pub async fn backup(
@@ -4206,6 +4395,30 @@ pub mod control_server {
             request: tonic::Request<super::ListFilesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListFilesResponse>,
+            tonic::Status,
+        >;
+        /// The records of which node holds each local volume.
+        async fn list_volumes(
+            &self,
+            request: tonic::Request<super::ListVolumesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVolumesResponse>,
+            tonic::Status,
+        >;
+        /// Gives a node the volumes of nodes that have left or were removed. Rejected if its engine lacks one of them.
+        async fn adopt_volumes(
+            &self,
+            request: tonic::Request<super::AdoptVolumesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AdoptVolumesResponse>,
+            tonic::Status,
+        >;
+        /// Removes the records of a volume, not its data. Rejected while a task uses the volume.
+        async fn forget_volume(
+            &self,
+            request: tonic::Request<super::ForgetVolumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetVolumeResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Backup method.
@@ -5435,6 +5648,141 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListFilesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ListVolumes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListVolumesSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ListVolumesRequest>
+                    for ListVolumesSvc<T> {
+                        type Response = super::ListVolumesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListVolumesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::list_volumes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListVolumesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/AdoptVolumes" => {
+                    #[allow(non_camel_case_types)]
+                    struct AdoptVolumesSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::AdoptVolumesRequest>
+                    for AdoptVolumesSvc<T> {
+                        type Response = super::AdoptVolumesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AdoptVolumesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::adopt_volumes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AdoptVolumesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ForgetVolume" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForgetVolumeSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ForgetVolumeRequest>
+                    for ForgetVolumeSvc<T> {
+                        type Response = super::ForgetVolumeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForgetVolumeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::forget_volume(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForgetVolumeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7913,6 +8261,8 @@ pub struct RestoreResponse {
     /// the managers' files are locked, with the unlock key from the backup
     #[prost(bool, tag = "6")]
     pub autolock: bool,
+    #[prost(bool, tag = "7")]
+    pub is_scheduling_paused: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]

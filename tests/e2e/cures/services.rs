@@ -32,7 +32,15 @@ fn services_that_do_not_run_are_named_and_mended() {
         swarm(h1, &format!("{create} --name lost no-such-image:1"))?.ok()?;
         let found = finding(h1, "service-image")?;
         ensure!(text(&found, "What").starts_with("h1 cannot get the image of service lost"), "{found:#}");
-        h1.ctl("service rm lost")?.ok()?;
+        h1.ctl("service rm lost app")?.ok()?;
+
+        h1.ctl("update --scheduling pause")?.ok()?;
+        swarm(h1, &format!("{create} --name db --mount src=data,dst=/data {IMAGE} sleep 1000"))?.ok()?;
+        Cure::new("scheduling-paused", commands::resume_scheduling()).mends(h1, h1)?;
+        all_run(h1, "db", 1)?;
+        h1.ctl("node update --availability drain h1")?.ok()?;
+        Cure::new("service-unplaced", commands::list_volumes()).run(h1, h1)?;
+        h1.ctl("service rm db")?.ok()?;
         eventually("everything is healthy", || ensure_healthy(h1))
     });
 }

@@ -11,9 +11,11 @@ mod networks;
 mod runner;
 mod supervisor;
 mod teardown;
+mod volumes;
 
 pub(crate) use consent::takes_tasks;
 pub(crate) use log::read_log;
 pub(crate) use networks::task_networks;
 pub(crate) use supervisor::TASK_LABEL;
 pub(crate) use teardown::{remove_all, run_while_member};
+pub(crate) use volumes::find_volumes;

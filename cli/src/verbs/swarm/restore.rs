@@ -49,6 +49,12 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     }
     let answer = answer?.into_inner();
     print(&restore_message(&answer))?;
+    if answer.is_scheduling_paused {
+        print(
+            "Scheduling is paused: no containers will start. When no other cluster runs these services and the nodes with \
+             their volumes have rejoined, resume it:\n\n    swarmctl update --scheduling resume\n\n",
+        )?;
+    }
     if answer.autolock {
         say(
             "This swarm's managers are locked, as they were when it was saved: after a restart this one needs the unlock key, \

@@ -1,7 +1,7 @@
 //! `update`: changes settings of the cluster.
 
 use super::unlock_key;
-use crate::args::swarm::UpdateArgs;
+use crate::args::swarm::{SchedulingArg, UpdateArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::stdio::{print, say};
@@ -45,7 +45,7 @@ fn is_away(node: &v1::Node) -> bool {
     node.manager.as_ref().is_some_and(|manager| manager.reachability() == v1::Reachability::Unreachable)
 }
 
-/// The settings that are numbers. A separate request changes them.
+/// All settings except the lock, which has its own request.
 fn wanted(args: &UpdateArgs) -> SettingsChange {
     SettingsChange {
         cert_expiry_ms: args.cert_expiry,
@@ -54,11 +54,12 @@ fn wanted(args: &UpdateArgs) -> SettingsChange {
         key_rotation_ms: args.key_rotation,
         snapshot_interval: args.snapshot_interval,
         max_snapshots: args.max_snapshots,
+        is_scheduling_paused: args.scheduling.map(|scheduling| scheduling == SchedulingArg::Pause),
         ..SettingsChange::default()
     }
 }
 
-/// Changes the settings that are numbers, if any was given.
+/// Changes the settings, if any was given.
 async fn change(client: &Client, wanted: SettingsChange) -> Result<(), CliError> {
     if wanted == SettingsChange::default() {
         return Ok(());
@@ -70,8 +71,17 @@ async fn change(client: &Client, wanted: SettingsChange) -> Result<(), CliError>
         key_rotation_ms: wanted.key_rotation_ms,
         snapshot_interval: wanted.snapshot_interval,
         max_snapshots: wanted.max_snapshots,
+        is_scheduling_paused: wanted.is_scheduling_paused,
         request_id: request_id()?,
         ..Default::default()
     };
-    call(client.control().update_cluster(request)).await.map(drop)
+    let cluster = call(client.control().update_cluster(request)).await?.cluster;
+    let is_paused =
+        cluster.and_then(|cluster| cluster.settings).is_some_and(|settings| settings.is_scheduling_paused);
+    // An older manager ignores the field.
+    match wanted.is_scheduling_paused == Some(true) && !is_paused {
+        true => Err(CliError::Failed("cannot pause scheduling: the manager runs an older release".into())
+            .with_help("upgrade all managers")),
+        false => Ok(()),
+    }
 }

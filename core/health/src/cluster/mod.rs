@@ -12,8 +12,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use findings::{full_network, no_leader, shared_name, trouble, without_session};
-use services::ill_service;
 pub use services::{ServiceFacts, ServiceTrouble};
+use services::{ill_service, scheduling_paused};
 use swarm_model::{NodeId, NodeState};
 
 /// The code of the finding that a node is dead.
@@ -47,6 +47,7 @@ pub struct ClusterFacts {
     pub full_networks: Vec<(String, String)>,
     /// Only the services that do not run as they should.
     pub services: Vec<ServiceFacts>,
+    pub is_scheduling_paused: bool,
 }
 
 /// A host name that several nodes have.
@@ -173,6 +174,7 @@ impl ClusterCheck {
         report.findings.extend(facts.root_end());
         report.findings.extend(facts.shared_names.iter().filter_map(shared_name));
         report.findings.extend(facts.full_networks.iter().map(full_network));
+        report.findings.extend(facts.is_scheduling_paused.then(scheduling_paused));
         report.findings.extend(facts.services.iter().map(ill_service));
         // A finding without a time of its own gets the time at which it first appeared.
         for finding in report.findings.iter_mut().filter(|finding| finding.since_ms == 0) {

@@ -1,6 +1,6 @@
 //! The findings about services, with their texts.
 
-use crate::commands::{activate_node, roll_service_back, show_service_logs};
+use crate::commands::{activate_node, list_volumes, resume_scheduling, roll_service_back, show_service_logs};
 use crate::{Finding, Severity};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -22,25 +22,12 @@ pub enum ServiceTrouble {
     VolumeAway(String),
     /// A network has no free address, or the cluster is at a limit.
     NoRoom(String),
-    SchedulingPaused,
     /// A host cannot get its image.
-    NoImage {
-        host: String,
-        why: String,
-        has_earlier_version: bool,
-    },
+    NoImage { host: String, why: String, has_earlier_version: bool },
     /// The registry wants a login, or another one.
-    NoLogin {
-        host: String,
-        why: String,
-    },
+    NoLogin { host: String, why: String },
     /// A container fails again and again, or is not started again.
-    Fails {
-        host: String,
-        failures: u32,
-        why: String,
-        has_earlier_version: bool,
-    },
+    Fails { host: String, failures: u32, why: String, has_earlier_version: bool },
 }
 
 pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
@@ -57,17 +44,12 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
         ServiceTrouble::VolumeAway(reason) => (
             "service-unplaced",
             format!("Service {name} waits for its data: {reason}."),
-            "Make the node with the volume available again. `swarmctl volume ls` shows where each volume is.".to_string(),
+            format!("Make the node with the volume available again. `{}` shows where each volume is.", list_volumes()),
         ),
         ServiceTrouble::NoRoom(reason) => (
             "service-unplaced",
             format!("Service {name} cannot get more tasks: {reason}."),
             "Scale this service or another one down, or move it to a network with a larger subnet.".to_string(),
-        ),
-        ServiceTrouble::SchedulingPaused => (
-            "service-unplaced",
-            format!("Service {name} gets no tasks, because scheduling is paused."),
-            "If no other cluster runs these services, resume it: `swarmctl update --scheduling resume`".to_string(),
         ),
         ServiceTrouble::NoLogin { host, why } => (
             "service-login",
@@ -101,6 +83,18 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
         _ => (format!("The service runs with {running} of {wanted} containers."), Severity::Risk),
     };
     Finding { object: name.clone(), what, breaks, cure, ..Finding::new(code, severity) }
+}
+
+pub(super) fn scheduling_paused() -> Finding {
+    Finding {
+        what: "Scheduling is paused.".to_string(),
+        breaks: "No task is started or replaced, even if its node fails.".to_string(),
+        cure: format!(
+            "If no other cluster runs these services, resume scheduling: `{}`",
+            resume_scheduling()
+        ),
+        ..Finding::new("scheduling-paused", Severity::Risk)
+    }
 }
 
 fn way_back(name: &str, has_earlier_version: bool) -> String {

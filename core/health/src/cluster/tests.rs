@@ -276,3 +276,11 @@ fn service_that_does_not_run_is_worse_than_one_with_few_containers() {
     assert_eq!(failing.breaks, "The service runs with 2 of 3 containers.");
     assert!(failing.cure.ends_with("`swarmctl service rollback web`"), "{}", failing.cure);
 }
+
+#[test]
+fn paused_scheduling_is_a_finding_without_a_missing_task() {
+    assert_eq!(
+        codes(&lasting(ClusterFacts { is_scheduling_paused: true, ..cluster() })),
+        ["scheduling-paused"]
+    );
+}

@@ -13,9 +13,11 @@ mod network;
 mod node;
 mod root;
 mod service;
+mod service_warnings;
 mod task;
 mod token;
 mod user;
+mod volume;
 
 use crate::access::{ApiListener, Authorized, Method};
 use crate::audit::{AuditSummary, PendingRecord};
@@ -376,6 +378,30 @@ impl Control for ControlService {
     async fn list_files(&self, request: Request<ListFilesRequest>) -> Answer<ListFilesResponse> {
         let (permit, freshness) = self.admit_read(Method::ListFiles, request).await?;
         Ok(freshness.mark(freshness.explain_error(file::list(&self.ctx, permit.request()))?))
+    }
+
+    async fn list_volumes(&self, request: Request<ListVolumesRequest>) -> Answer<ListVolumesResponse> {
+        let (_, freshness) = self.admit_read(Method::ListVolumes, request).await?;
+        Ok(freshness.mark(self.ctx.replica.read(volume::list)))
+    }
+
+    async fn adopt_volumes(&self, request: Request<AdoptVolumesRequest>) -> Answer<AdoptVolumesResponse> {
+        let opened = self.open(Method::AdoptVolumes, &request);
+        let object = opened.object();
+        let call = async {
+            let permit = self.admit_fresh(Method::AdoptVolumes, request).await?;
+            volume::adopt(&self.ctx, permit, &object).await.map(Response::new)
+        };
+        opened.close(call).await
+    }
+
+    async fn forget_volume(&self, request: Request<ForgetVolumeRequest>) -> Answer<ForgetVolumeResponse> {
+        let opened = self.open(Method::ForgetVolume, &request);
+        let call = async {
+            let permit = self.admit_fresh(Method::ForgetVolume, request).await?;
+            volume::forget(&self.ctx, permit).await.map(Response::new)
+        };
+        opened.close(call).await
     }
 
     type BackupStream = BackupStream;

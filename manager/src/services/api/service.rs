@@ -1,5 +1,6 @@
 //! Creates, changes, removes and lists services.
 
+use super::service_warnings::{cluster_warnings, spec_warnings};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::clock::now_ms;
@@ -7,9 +8,7 @@ use crate::services::failure::{refusal, unexpected};
 use crate::services::{ManagerContext, request_id};
 use std::sync::Arc;
 use swarm_identity::random;
-use swarm_model::{
-    DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec, SlotResult, UpdateOrder,
-};
+use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec, SlotResult};
 use swarm_planner::{count_finished, count_running, count_wanted};
 use swarm_proto::v1;
 use swarm_services::{
@@ -32,7 +31,7 @@ pub async fn create(
     let command = permit.map(|_| Command::CreateService(Box::new(CreateService { id, spec })));
     match ctx.proposer.propose(command, request).await?.reply {
         Reply::Service { service, .. } => {
-            let warnings = ctx.replica.read(engine_warnings).into_iter().chain(warnings).collect();
+            let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
             Ok(v1::CreateServiceResponse { id: service.to_string(), warnings })
         }
         other => Err(unexpected(&other)),
@@ -56,32 +55,8 @@ fn read_spec(
         DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
         _ => Status::invalid_argument(e.to_string()),
     })?;
-    accepted.warnings.extend(stop_first_warning(&accepted.spec));
+    accepted.warnings.extend(spec_warnings(&accepted.spec));
     Ok(accepted)
-}
-
-fn engine_warnings(state: &State) -> Vec<String> {
-    match state.nodes().any(|node| node.engine.is_some()) {
-        true => Vec::new(),
-        false => vec![
-            "no node takes tasks: each needs a Docker engine, and members from before services existed need \
-             `services = \"on\"` in their settings"
-                .to_owned(),
-        ],
-    }
-}
-
-/// A warning if new tasks cannot start before old ones have stopped, although the service asks for that.
-fn stop_first_warning(spec: &ServiceSpec) -> Option<String> {
-    let port = spec.fixed_host_ports().next().map(|port| {
-        format!("unless another node has it free, updates stop the old task first, because only one task at a time can have port {port} of the host")
-    });
-    let volume = spec.local_volumes.first().map(|volume| {
-        format!(
-            "updates stop the old task first, because only one task at a time can have the volume {volume}"
-        )
-    });
-    volume.or(port).filter(|_| spec.update.order == UpdateOrder::StartFirst)
 }
 
 /// Changes a service. The caller must have waited for current records, because the reference is resolved in them.
@@ -114,7 +89,7 @@ pub async fn update(
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
     match ctx.proposer.propose(command, request).await?.reply {
         Reply::Service { .. } => {
-            let warnings = ctx.replica.read(engine_warnings).into_iter().chain(warnings).collect();
+            let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
             Ok(v1::UpdateServiceResponse { warnings })
         }
         other => Err(unexpected(&other)),

@@ -1,0 +1,20 @@
+//! `volume ls`: lists which node holds each local volume.
+
+use crate::args::volume::VolumeLsArgs;
+use crate::client::{Client, Target, allowing_stale, call_allowing_stale};
+use crate::error::CliError;
+use crate::render::{Printer, volume::VolumeRow};
+use crate::stdio::print;
+use swarm_proto::v1;
+
+pub async fn run(target: &Target, args: VolumeLsArgs) -> Result<(), CliError> {
+    let printer = Printer::<VolumeRow>::list(&args.output)?;
+    let client = Client::connect(target).await?;
+    let request = allowing_stale(v1::ListVolumesRequest {});
+    let mut volumes = call_allowing_stale(client.control().list_volumes(request)).await?.volumes;
+    if args.output.quiet {
+        volumes.dedup_by(|a, b| a.name == b.name);
+    }
+    let rows: Vec<_> = volumes.into_iter().map(VolumeRow::new).collect();
+    print(&printer.rows(&rows, true)?)
+}

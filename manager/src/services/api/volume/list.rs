@@ -1,0 +1,45 @@
+//! Lists the records of local volumes with their status.
+
+use super::holders::{Holder, holders};
+use std::collections::BTreeSet;
+use swarm_model::{NodeId, NodeState, Task};
+use swarm_proto::v1::{self, VolumeStatus};
+use swarm_state::State;
+
+pub fn list(state: &State) -> v1::ListVolumesResponse {
+    let mut volumes: Vec<v1::Volume> =
+        holders(state).into_iter().flat_map(|holder| to_messages(state, holder)).collect();
+    volumes.sort_by(|a, b| (&a.name, &a.service, a.slot).cmp(&(&b.name, &b.service, b.slot)));
+    v1::ListVolumesResponse { volumes }
+}
+
+fn to_messages(state: &State, holder: Holder) -> impl Iterator<Item = v1::Volume> {
+    let used = used_volumes(state, holder.id);
+    holder.volumes.into_iter().map(move |volume| {
+        let status = match holder.state {
+            None => VolumeStatus::NodeGone,
+            Some(NodeState::Down) => VolumeStatus::NodeDown,
+            Some(_) if !volume.has_data => VolumeStatus::Reserved,
+            Some(_) if used.contains(&volume.name) => VolumeStatus::InUse,
+            Some(_) => VolumeStatus::Unused,
+        };
+        v1::Volume {
+            name: volume.name,
+            service: volume.service.to_string(),
+            slot: volume.slot,
+            node: holder.id.to_string(),
+            hostname: holder.hostname.clone(),
+            status: status.into(),
+        }
+    })
+}
+
+/// The volumes of the node's tasks that have not exited.
+fn used_volumes(state: &State, node: NodeId) -> BTreeSet<String> {
+    // Below `SLOTS_LEVEL`, tasks do not list their volumes.
+    let volumes = |task: &Task| match state.service(&task.service).filter(|_| !state.has_slots()) {
+        Some(service) => service.volumes_of(task.version, task.slot),
+        None => task.volumes.clone(),
+    };
+    state.tasks_on(&node).filter(|task| !task.status.state.is_final()).flat_map(volumes).collect()
+}

@@ -1,0 +1,10 @@
+//! Lists and changes the records of local volumes.
+
+mod adopt;
+mod forget;
+mod holders;
+mod list;
+
+pub use adopt::adopt;
+pub use forget::forget;
+pub use list::list;
