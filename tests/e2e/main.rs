@@ -71,6 +71,7 @@ mod top;
 mod trace;
 mod ui;
 mod unit;
+mod volume_commands;
 mod zones;
 
 /// The documented exit codes of `swarmctl`.

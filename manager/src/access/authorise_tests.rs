@@ -157,7 +157,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     };
     let (viewer, operator, admin) = (of(VIEWER), of(OPERATOR), of(ADMIN));
     assert!(viewer.is_subset(&operator) && operator.is_subset(&admin));
-    assert_eq!((viewer.len(), operator.len(), admin.len()), (12, 19, 37));
+    assert_eq!((viewer.len(), operator.len(), admin.len()), (13, 20, 40));
     assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control"]));
     assert!(
         !permits(Method::Issue, ADMIN) && !permits(Method::Renew, ADMIN) && !permits(Method::Propose, ADMIN)
@@ -168,6 +168,11 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     // In the order of `CallerRole::ALL`: local operator, manager, worker, anonymous, viewer, operator, admin.
     let log = asks(question::Kind::Describe(v1::Describe {}));
     assert_eq!(log, [true, true, false, false, false, false, true], "the log is for admins");
+    assert_eq!(
+        asks(question::Kind::FindVolumes(v1::FindVolumes::default())),
+        log,
+        "only admins adopt volumes"
+    );
     for for_all_users in
         [question::Kind::Examine(v1::Examine {}), question::Kind::ReadTraffic(v1::ReadTraffic {})]
     {

@@ -546,8 +546,12 @@ pub struct FindVolumes {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FoundVolumes {
+    /// those that exist
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// names of running containers that mount one of them, and are tasks of another node id
+    #[prost(string, repeated, tag = "2")]
+    pub leftovers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Description {
@@ -3877,7 +3881,8 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "ListVolumes"));
             self.inner.unary(req, path, codec).await
         }
-        /// Gives a node the volumes of nodes that have left or were removed. Rejected if its engine lacks one of them.
+        /// Gives a node the volumes of nodes that have left or were removed. Rejected if its engine lacks one of them, or if a
+        /// container of a former node still uses one.
         pub async fn adopt_volumes(
             &mut self,
             request: impl tonic::IntoRequest<super::AdoptVolumesRequest>,
@@ -4405,7 +4410,8 @@ pub mod control_server {
             tonic::Response<super::ListVolumesResponse>,
             tonic::Status,
         >;
-        /// Gives a node the volumes of nodes that have left or were removed. Rejected if its engine lacks one of them.
+        /// Gives a node the volumes of nodes that have left or were removed. Rejected if its engine lacks one of them, or if a
+        /// container of a former node still uses one.
         async fn adopt_volumes(
             &self,
             request: tonic::Request<super::AdoptVolumesRequest>,

@@ -51,8 +51,8 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     print(&restore_message(&answer))?;
     if answer.is_scheduling_paused {
         print(
-            "Scheduling is paused: no containers will start. When no other cluster runs these services and the nodes with \
-             their volumes have rejoined, resume it:\n\n    swarmctl update --scheduling resume\n\n",
+            "\nScheduling is paused: no containers will start. When no other cluster runs these services and the nodes with \
+             their volumes have rejoined, resume it:\n\n    swarmctl update --scheduling resume\n",
         )?;
     }
     if answer.autolock {

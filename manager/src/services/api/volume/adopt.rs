@@ -101,8 +101,8 @@ fn name_on(node: &Node, recorded: &str) -> Option<String> {
     (!name.contains("{{")).then_some(name)
 }
 
-/// Fails if the target's engine lacks a volume with data, because a task would start there on an empty one. Returns warnings about
-/// volumes that cannot be checked.
+/// Fails if the target's engine lacks a volume with data, or if a former task still uses one: the next task would start on an empty
+/// volume, or beside another writer. Returns warnings about volumes that cannot be checked.
 async fn check_engine(
     ctx: &ManagerContext,
     target: &Node,
@@ -115,8 +115,8 @@ async fn check_engine(
     let question = v1::Question { number: 0, deadline_ms: ENGINE_DEADLINE_MS, kind };
     let too_old =
         || Ok(vec![format!("{host} runs an older release and cannot confirm that it has these volumes")]);
-    let found: BTreeSet<String> = match ask(ctx, target.id, question).await {
-        Ok(answer::Kind::FoundVolumes(found)) => found.names.into_iter().collect(),
+    let v1::FoundVolumes { names, leftovers } = match ask(ctx, target.id, question).await {
+        Ok(answer::Kind::FoundVolumes(found)) => found,
         Ok(_) => return Err(Status::internal(format!("{host} responded to another request"))),
         Err(AskFailed::TooOld { .. }) => return too_old(),
         Err(AskFailed::Refused(status)) if status.code() == Code::Unimplemented => return too_old(),
@@ -124,6 +124,12 @@ async fn check_engine(
             return Err(Status::unavailable(format!("cannot check the volumes on {host}: {failed}")));
         }
     };
+    if !leftovers.is_empty() {
+        let message = format!("containers of a former node still use the volumes on {host}");
+        let help = format!("run `docker rm -f {}` on {host}, and try again", leftovers.join(" "));
+        return Err(Status::failed_precondition(message).with_help(&help));
+    }
+    let found = BTreeSet::from_iter(names);
     let mut warnings = BTreeSet::new();
     for volume in volumes() {
         match name_on(target, &volume.name) {
