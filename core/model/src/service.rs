@@ -216,6 +216,9 @@ pub struct ServiceUpdate {
     /// Since `SLOTS_LEVEL`. Use [`Service::rollout_cause`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<RolloutCause>,
+    /// The revision at which it began. Since `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started: Option<Revision>,
 }
 
 /// A version of a service that is not the current one.

@@ -52,6 +52,9 @@ pub struct Task {
     /// `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_held: bool,
+    /// True if it was placed to replace a running task that has another container.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub replaces_running: bool,
     /// The attempts of earlier tasks in its slot that count against the limit of the restart policy.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub earlier_attempts: u32,
@@ -140,6 +143,13 @@ impl TaskStatus {
     /// Why the last attempt failed. `None` if it did not, or if the node's release does not say.
     pub fn failure(&self) -> Option<FailureReason> {
         self.last_attempt.as_ref()?.failure
+    }
+
+    /// True if a container of the task exists, or has run.
+    pub fn has_had_container(&self) -> bool {
+        !self.container.is_empty()
+            || self.exit_code.is_some()
+            || self.failure() == Some(FailureReason::ContainerRemoved)
     }
 
     /// True if this status reports a failure that `before` does not.

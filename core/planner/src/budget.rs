@@ -18,7 +18,7 @@ impl Stage {
     pub fn of(tasks: &SlotTasks<'_>, has_failed: bool, pace: &mut Pace<'_>) -> Self {
         let is_stopping = !tasks.stopping.is_empty();
         match (tasks.current, tasks.old) {
-            (Some(_), _) if has_failed => Self::Idle,
+            (Some(new), _) if has_failed && has_been_tried(new) && !is_stopping => Self::Idle,
             (Some(new), Some(_)) if !new.is_running() && pace.is_settled(new) => Self::Idle,
             (Some(_), Some(_)) => Self::Preparing,
             (Some(new), None) if is_stopping || !pace.is_settled(new) => Self::Switching,

@@ -88,13 +88,13 @@ impl<'v, 'a> Candidates<'v, 'a> {
                 Err(obstacle) if home.is_binding => {
                     return Err(Blocked::by_volume(&home.volume.name, &node.hostname, &obstacle));
                 }
-                Ok(choice) => return Ok(choice),
-                Err(_) => {}
+                Ok(choice) if home.is_binding || !self.failing.contains(&node.id) => return Ok(choice),
+                _ => {}
             }
         }
         let best = self.best(request.version, request.spec);
-        let own = request.replaces.first().and_then(|task| view.state.node(&task.node));
-        let own = own.and_then(|node| self.try_node(request, node).ok());
+        let mut own_nodes = request.replaces.iter().filter_map(|task| view.state.node(&task.node));
+        let own = own_nodes.find_map(|node| self.try_node(request, node).ok());
         match (own, best) {
             (Some(own), Some(best))
                 if (request.stops_first || !own.needs_their_room)
@@ -139,7 +139,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     /// True if staying on the old task's node spreads the service as well as moving to `best` would.
     fn is_as_good(&self, request: &Request<'_, 'a>, own: &Node, best: &Node) -> bool {
         let Some(ranking) = self.rankings.get(&request.version) else { return true };
-        let is_live = request.replaces.first().is_some_and(|task| task.wanted);
+        let is_live = request.replaces.iter().any(|task| task.wanted && task.node == own.id);
         let own_groups = groups(request.spec, own);
         let without_old_task = |node: &Node| {
             let tasks_in = |group: &Vec<String>| {

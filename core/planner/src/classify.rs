@@ -73,7 +73,7 @@ impl<'a> SlotTasks<'a> {
         }
         let slot_version = slot.record.as_ref().map(|record| record.version);
         old.sort_by_key(|(task, why)| {
-            (!task.is_running(), Some(task.version) != slot_version, *why, task.status.since_ms, task.id)
+            (!task.is_running(), *why, Some(task.version) != slot_version, task.status.since_ms, task.id)
         });
         let mut old = old.into_iter();
         sets.old = old.next();

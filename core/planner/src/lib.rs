@@ -36,6 +36,7 @@ mod surplus;
 mod timers;
 mod volumes;
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 pub use lost::is_task_lost;
@@ -114,8 +115,8 @@ pub fn count_wanted(state: &State, service: &Service, now_ms: u64) -> usize {
     }
 }
 
-/// How many slots have this result for the current version.
-pub fn count_finished(state: &State, service: &Service, result: SlotResult) -> usize {
+/// The slots that have this result for the current version.
+pub fn finished_slots(state: &State, service: &Service, result: SlotResult) -> BTreeSet<SlotId> {
     let last = match service.spec.mode {
         ServiceMode::ReplicatedJob { completions, .. } => completions,
         _ => u32::MAX,
@@ -124,7 +125,8 @@ pub fn count_finished(state: &State, service: &Service, result: SlotResult) -> u
     slots
         .iter()
         .filter(|slot| slot.id.number() <= last && slot.runs_of(service.container()).result == Some(result))
-        .count()
+        .map(|slot| slot.id)
+        .collect()
 }
 
 #[cfg(test)]

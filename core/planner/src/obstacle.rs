@@ -35,8 +35,12 @@ pub enum WaitCause {
     Volume,
     /// A network has no free address.
     NetworkFull,
+    /// An alias or a published port belongs to an endpoint of something else.
+    NameOrPort,
     /// The cluster has the maximum number of tasks, endpoints, slots or volumes.
     Limit,
+    /// The restart policy allows no further attempt, and the failed task is gone with its node or the history.
+    GaveUp,
     SchedulingPaused,
     /// Another task has to exit first. That is part of a normal replacement.
     Predecessor,

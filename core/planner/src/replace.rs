@@ -25,8 +25,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 use swarm_model::{
-    EndpointId, Id, Node, Revision, SLOTS_LEVEL, ServiceMode, ServiceSpec, SlotResult, Task, TaskId,
-    UpdateOrder,
+    EndpointId, Id, Node, Revision, SLOTS_LEVEL, ServiceSpec, SlotResult, Task, TaskId, UpdateOrder,
 };
 use swarm_services::asks_for_stop_first;
 use swarm_state::{NewTask, TaskChange, endpoints_of_task};
@@ -39,7 +38,7 @@ const MAX_PLACED: usize = 1024;
 pub struct Steps {
     pub changes: Vec<TaskChange>,
     pub waiting: Vec<Waiting>,
-    /// One for each wanted slot, or one for a global service without any.
+    /// One for each slot that counts for the rollout.
     pub statuses: Vec<SlotStatus>,
     pub due_in_ms: Option<u64>,
 }
@@ -98,6 +97,11 @@ impl<'v, 'a> Pass<'v, 'a> {
         targets.into_iter().for_each(|target| pass.advance_slot(target));
         pass.steps.changes.extend(surplus::remove(view, &mut pass.budget));
         pass.note_missing_nodes();
+        // A failure still counts when the node of a global slot is lost or drained afterward.
+        let failed = view.surplus.iter().filter(|slot| {
+            view.service.is_in_update() && slot.id.node().is_some() && slot.has_failed_rollout()
+        });
+        pass.steps.statuses.extend(failed.map(|_| SlotStatus::Failed));
         Steps { due_in_ms: pass.pace.due_in_ms, ..pass.steps }
     }
 
@@ -141,15 +145,16 @@ impl<'v, 'a> Pass<'v, 'a> {
         ));
         let Some(mut blocked) = blocked else { return };
         self.note_waiting(slot, target.tasks.current, &blocked);
-        if target.tasks.current.is_some() {
+        if target.tasks.current.is_some() || blocked.cause == WaitCause::GaveUp {
             return;
         }
-        if blocked.prospect == Prospect::NoMatch
-            && volumes::is_only_reserved(self.view, slot.id, target.version)
+        if let Some(volume) = volumes::own_reservation(self.view, slot.id, target.version)
+            .filter(|_| blocked.prospect == Prospect::NoMatch)
         {
-            // The reservation ends with the slot's tasks, none of which has had a container. Then any node can be chosen.
+            // The reservation ends with the tasks that have made it, none of which has had a container. Then any node can be chosen.
             let view = self.view;
-            return self.stop(slot.live().filter(|task| !view.is_lost(task)));
+            return self
+                .stop(slot.live().filter(|task| !view.is_lost(task) && task.volumes.contains(volume)));
         }
         // A version that cannot be placed must not keep the slot from recovering with the one that it has.
         let own_version = self.own_version(slot).filter(|_| service.is_in_update());
@@ -169,12 +174,16 @@ impl<'v, 'a> Pass<'v, 'a> {
 
     fn advance(&mut self, target: &mut Target<'v, 'a>) -> Result<(), Blocked> {
         if let Some(result) = target.slot.result(self.view.service, target.version) {
-            self.finish(&target.tasks, result);
-            return Ok(());
+            return self.finish(target, result);
         }
         let Some(new) = target.tasks.current else { return self.begin(target) };
         self.stop(target.tasks.superseded.iter().chain(&target.tasks.lost).copied());
         match target.tasks.old {
+            // The next plan places it again, on another node.
+            Some(_) if keeps_failing(new) && self.node_without_failures(target, new).is_some() => {
+                self.stop([new])
+            }
+            Some((old, Replacement::Evicted)) if !old.is_running() => self.stop([old]),
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
             None if new.is_held => self.release(target, new)?,
             Some((old, _)) if self.pace.can_take_over(new, old) => self.stop([old]),
@@ -185,11 +194,22 @@ impl<'v, 'a> Pass<'v, 'a> {
     }
 
     /// A finished slot gets no new task. If the new version has given up, an outdated task keeps running.
-    fn finish(&mut self, tasks: &SlotTasks<'a>, result: SlotResult) {
+    fn finish(
+        &mut self,
+        Target { slot, tasks, .. }: &Target<'v, 'a>,
+        result: SlotResult,
+    ) -> Result<(), Blocked> {
         let old =
             tasks.old.filter(|(_, why)| result == SlotResult::Completed || *why != Replacement::Outdated);
         let unstarted = tasks.current.filter(|task| task.is_held);
         self.stop(tasks.superseded.iter().copied().chain(old.map(|(task, _)| task)).chain(unstarted));
+        match result {
+            SlotResult::GaveUp if slot.tasks.is_empty() && slot.ended_ms == 0 => {
+                let reason = "its last task has failed, and the restart policy allows no further attempt";
+                Err(Blocked::new(WaitCause::GaveUp, Prospect::NoRoom, reason))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Places the new task of a slot that has none.
@@ -207,7 +227,9 @@ impl<'v, 'a> Pass<'v, 'a> {
         let replaces: Vec<&Task> =
             old.iter().chain(&tasks.stopping).chain(&tasks.superseded).copied().collect();
         let volumes = self.view.service.volumes_of(version, slot.id.number());
-        let stops_first = !volumes.is_empty() || self.orders_stop_first(target);
+        // A task that has to leave its node and does not run stops at once, so that its attempts count for the next one.
+        let idle = tasks.old.filter(|(old, why)| *why == Replacement::Evicted && !old.is_running());
+        let stops_first = !volumes.is_empty() || idle.is_some() || self.orders_stop_first(target);
         let choice = self.candidates.choose(&Request {
             slot: slot.id,
             version,
@@ -216,14 +238,16 @@ impl<'v, 'a> Pass<'v, 'a> {
             stops_first,
         })?;
         self.room.check_tables(slot.record.is_none(), volumes.len())?;
-        let needs_their_addresses = self.room.check_addresses(version, spec, false, &[]).is_err();
-        self.room.check_addresses(version, spec, false, &replaces)?;
+        let needs_their_addresses = self.room.check_endpoints(version, spec, false, &[]).is_err();
+        self.room.check_endpoints(version, spec, false, &replaces)?;
 
         let waits_for_exit =
             !replaces.is_empty() && (stops_first || choice.needs_their_room || needs_their_addresses);
-        let closing = volumes.iter().find_map(|name| self.view.state.closing_user(choice.node.id, name));
+        let closing = volumes
+            .iter()
+            .find_map(|name| self.view.state.closing_user(self.view.service, choice.node.id, name));
         let is_held = waits_for_exit || closing.is_some();
-        self.stop(tasks.superseded.iter().copied());
+        self.stop(tasks.superseded.iter().copied().chain(idle.map(|(old, _)| old)));
         if is_held && !self.can_hold(choice.node) {
             if let Some(old) = old {
                 self.take_down(target, old);
@@ -281,7 +305,7 @@ impl<'v, 'a> Pass<'v, 'a> {
     fn make_way(&mut self, target: &mut Target<'v, 'a>, new: &Task, old: &'a Task) -> Result<(), Blocked> {
         let is_reachable = self.view.state.node(&new.node).is_some_and(|node| unavailability(node).is_none());
         if new.status.is_prepared && is_reachable {
-            self.room.check_addresses(target.version, target.spec, true, &[old])?;
+            self.room.check_endpoints(target.version, target.spec, true, &[old])?;
             self.take_down(target, old);
         }
         Ok(())
@@ -298,46 +322,53 @@ impl<'v, 'a> Pass<'v, 'a> {
     fn release(&mut self, target: &Target<'v, 'a>, new: &Task) -> Result<(), Blocked> {
         let (state, tasks) = (self.view.state, &target.tasks);
         let in_slot = tasks.stopping.iter().chain(&tasks.superseded).copied().filter(|task| !task.is_held);
-        let mut before =
-            in_slot.chain(new.volumes.iter().filter_map(|name| state.closing_user(new.node, name)));
+        let mut before = in_slot.chain(
+            new.volumes.iter().filter_map(|name| state.closing_user(self.view.service, new.node, name)),
+        );
         if let Some(task) = before.next() {
             let reason =
                 format!("waiting for task {} of service {} to exit", task.id.short(), task.service_name);
             return Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason));
         }
-        self.room.check_addresses(target.version, target.spec, true, &[])?;
+        self.room.check_endpoints(target.version, target.spec, true, &[])?;
         let endpoints = self.endpoint_ids(target.spec);
         self.steps.changes.push(TaskChange::Release { task: new.id, endpoints });
         Ok(())
     }
 
-    /// Tries another node for a task that keeps failing. The task does not run, so this takes nothing down. If there is no node without
-    /// such failures, it stays.
+    /// Replaces a task that keeps failing. It does not run, so this takes nothing down.
     fn leave_failing_node(&mut self, target: &Target<'v, 'a>, failing: &'a Task) {
         let Target { slot, version, spec, .. } = *target;
-        let is_tied = slot.id.node().is_some()
-            || !volumes::home(self.view, slot.id, version)
-                .is_ok_and(|home| home.is_none_or(|home| !home.is_binding));
-        let has_room = |room: &mut Room<'a>| {
-            room.check_tables(false, 0).and_then(|()| room.check_addresses(version, spec, false, &[])).is_ok()
-        };
-        if !is_tied
-            && slot.tasks.len() == 1
-            && has_room(&mut self.room)
-            && let Some(node) =
-                self.candidates.choose_without_failures(version, spec).filter(|node| node.id != failing.node)
+        let has_room = self
+            .room
+            .check_tables(false, 0)
+            .and_then(|()| self.room.check_endpoints(version, spec, false, &[failing]))
+            .is_ok();
+        if let Some(node) =
+            self.node_without_failures(target, failing).filter(|_| has_room && slot.tasks.len() == 1)
         {
             self.candidates.place(spec, node, &[failing]);
             self.place(target, node, self.can_hold(node));
         }
     }
 
-    /// Gives the rollout of a global service that no node can run its reason.
+    /// Another node for a task that keeps failing. `None` if the task is tied to its node, or tasks have kept failing on all others too.
+    fn node_without_failures(&mut self, target: &Target<'v, 'a>, failing: &Task) -> Option<&'a Node> {
+        let home = volumes::home(self.view, target.slot.id, target.version).ok()?;
+        if target.slot.id.node().is_some() || home.is_some_and(|home| home.is_binding) {
+            return None;
+        }
+        self.candidates
+            .choose_without_failures(target.version, target.spec)
+            .filter(|node| node.id != failing.node)
+    }
+
+    /// Gives a global service or job its reason if no node can run it, and its version has never run.
     fn note_missing_nodes(&mut self) {
         let service = self.view.service;
         if self.view.wanted.is_empty()
-            && service.spec.mode == ServiceMode::Global
-            && (service.is_in_update() || service.is_paused())
+            && service.spec.mode.is_global()
+            && (!service.is_good || service.is_in_update())
         {
             let blocked = self.candidates.why_none(service.version, &service.spec);
             let (cause, reason, since_ms) = (blocked.cause, blocked.reason.clone(), service.updated_ms);

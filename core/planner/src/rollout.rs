@@ -1,7 +1,7 @@
 //! Judges the current version of a service: it completes a rollout, pauses it or rolls it back, and marks a version as stable.
 
 use crate::classify::SlotTasks;
-use crate::count_finished;
+use crate::finished_slots;
 use crate::obstacle::{Blocked, Prospect};
 use crate::pace::Pace;
 use crate::replace::Steps;
@@ -123,7 +123,8 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps, timers: &mut Timers) -> Judg
             && match service.spec.mode {
                 ServiceMode::ReplicatedJob { completions, .. } => {
                     completions > 0
-                        && count_finished(view.state, service, SlotResult::Completed) >= completions as usize
+                        && finished_slots(view.state, service, SlotResult::Completed).len()
+                            >= completions as usize
                 }
                 ServiceMode::GlobalJob => {
                     !view.wanted.is_empty()
@@ -195,7 +196,9 @@ fn fail(view: &ServiceView<'_>, cause: RolloutCause, reason: String) -> Judgment
 
 /// The message begins like Docker's.
 fn first_failure(view: &ServiceView<'_>) -> String {
-    let Some(failure) = view.wanted.iter().find_map(|slot| slot.record.as_ref()?.failure.as_ref()) else {
+    let Some(failure) =
+        view.wanted.iter().chain(&view.surplus).find_map(|slot| slot.record.as_ref()?.failure.as_ref())
+    else {
         return "failure or early termination of a task".into();
     };
     let host = view.state.node(&failure.node).map_or("a removed node", |node| node.hostname.as_str());

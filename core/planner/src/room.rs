@@ -1,12 +1,13 @@
-//! Checks that the cluster has addresses and table space for a new task, so that a full network shows as a reason instead of as
+//! Checks that the cluster has addresses, ports and table space for a new task, so that a full network shows as a reason instead of as
 //! rejected commands.
 
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use alloc::format;
-use swarm_model::{NetworkId, Revision, ServiceNetwork, ServiceSpec, Task};
-use swarm_state::{MAX_ENDPOINTS, MAX_SLOTS, MAX_TASKS, MAX_VOLUMES, State, endpoints_of_task};
+use alloc::string::ToString;
+use swarm_model::{NetworkId, Revision, Service, ServiceNetwork, ServiceSpec, Task};
+use swarm_state::{MAX_ENDPOINTS, MAX_SLOTS, MAX_TASKS, MAX_VOLUMES, Refusal, State, endpoints_of_task};
 
 /// The most addresses that are set aside for held tasks. It bounds the search for free ones.
 const MAX_RESERVED: usize = 16;
@@ -15,12 +16,23 @@ const MAX_RESERVED: usize = 16;
 /// plan knows why.
 pub struct Room<'a> {
     state: &'a State,
-    has_addresses: BTreeMap<(Revision, NetworkId, bool), bool>,
+    service: &'a Service,
+    /// By version, network and number of tasks.
+    has_addresses: BTreeMap<(Revision, NetworkId, usize), bool>,
+    held_tasks: BTreeMap<NetworkId, usize>,
+    /// Whether the names and published ports of each version are free.
+    names_and_ports: BTreeMap<Revision, Result<(), Blocked>>,
 }
 
 impl<'a> Room<'a> {
     pub fn new(view: &ServiceView<'a>) -> Self {
-        Self { state: view.state, has_addresses: BTreeMap::new() }
+        Self {
+            state: view.state,
+            service: view.service,
+            has_addresses: BTreeMap::new(),
+            held_tasks: BTreeMap::new(),
+            names_and_ports: BTreeMap::new(),
+        }
     }
 
     /// `needs_slot`, `volumes`: the records that the task adds.
@@ -33,26 +45,37 @@ impl<'a> Room<'a> {
         }
     }
 
-    /// Checks the addresses for a task, once the tasks in `freed` have exited. Unless the task is held already, it leaves addresses for
+    /// Checks the endpoints of a task, once the tasks in `freed` have exited. Unless the task is held already, it leaves addresses for
     /// the held ones, whose predecessors may have been stopped.
-    pub fn check_addresses(
+    pub fn check_endpoints(
         &mut self,
         version: Revision,
         spec: &ServiceSpec,
         is_held: bool,
         freed: &[&Task],
     ) -> Result<(), Blocked> {
-        let state = self.state;
+        let (state, service) = (self.state, self.service);
+        let taken =
+            |refusal: Refusal| Blocked::new(WaitCause::NameOrPort, Prospect::NoRoom, refusal.to_string());
+        self.names_and_ports
+            .entry(version)
+            .or_insert_with(|| state.check_task_endpoints(service, version).map_err(taken))
+            .clone()?;
         let freed = || freed.iter().flat_map(|task| &task.endpoints).filter_map(|id| state.endpoint(id));
         if endpoints_of_task(spec) > state.room_for_endpoints() + freed().count() {
             return Err(at_limit("endpoints", MAX_ENDPOINTS));
         }
         let mut is_full = |attached: &&ServiceNetwork| {
             let network = attached.network;
-            let reserved = || if is_held { 0 } else { held_on(state, network) };
-            let has_addresses = self.has_addresses.entry((version, network, is_held));
-            !*has_addresses.or_insert_with(|| state.has_addresses(spec, attached, reserved()))
-                && !freed().any(|endpoint| endpoint.network == network)
+            let tasks = match is_held {
+                _ if freed().any(|endpoint| endpoint.network == network) => 0,
+                true => 1,
+                false => 1 + *self.held_tasks.entry(network).or_insert_with(|| held_on(state, network)),
+            };
+            !*self
+                .has_addresses
+                .entry((version, network, tasks))
+                .or_insert_with(|| state.has_addresses(spec, attached, tasks))
         };
         let Some(full) = spec.networks.iter().find(&mut is_full) else { return Ok(()) };
         let reason = match state.network(&full.network) {

@@ -19,8 +19,8 @@ pub struct SlotView<'a> {
     pub record: Option<Cow<'a, Slot>>,
     /// The tasks that have not ended.
     pub tasks: Vec<&'a Task>,
-    /// When its last task ended.
-    ended_ms: u64,
+    /// When its last task ended; 0 if the history has none.
+    pub ended_ms: u64,
 }
 
 impl<'a> SlotView<'a> {

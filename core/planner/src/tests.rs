@@ -220,7 +220,11 @@ impl Cluster {
                     {
                         continue;
                     }
-                    TaskState::Starting if is_missing || (is_broken && !task.is_held) => self.fail(task.id),
+                    TaskState::Starting if is_missing => self.report_status(task.id, |status| TaskStatus {
+                        failures: status.failures + 1,
+                        ..status
+                    }),
+                    TaskState::Starting if is_broken && !task.is_held => self.fail(task.id),
                     TaskState::Starting if task.is_held => {
                         self.report_status(task.id, |status| TaskStatus { is_prepared: true, ..status })
                     }
@@ -417,6 +421,11 @@ fn waiting_tasks_say_why_for_all_nodes_together() {
     cluster.connect(4);
     cluster.settle();
     assert_eq!((cluster.hosts(1).as_str(), cluster.reasons(1).len()), ("h1 h2 h3 h4", 1));
+    cluster.create(2, constrained(self::spec("job", ServiceMode::GlobalJob), "node.hostname == tpyo"));
+    assert_eq!(
+        cluster.reasons(2),
+        ["no suitable node (h0, h1, h2 and 2 more do not fulfil node.hostname==tpyo)"]
+    );
 }
 
 #[test]

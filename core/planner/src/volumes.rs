@@ -3,6 +3,7 @@
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::ServiceView;
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{Node, NodeState, Revision, SlotId, Volume};
 
@@ -47,10 +48,8 @@ pub fn home<'v>(
     Ok(member(volume).map(|node| Home { node, volume, is_binding }))
 }
 
-/// True if the slot's volumes are tied to a node only by the slot's own reservation, and have no data there.
-pub fn is_only_reserved(view: &ServiceView<'_>, slot: SlotId, version: Revision) -> bool {
-    let is_reservation = |home: Home<'_>| {
-        home.is_binding && !home.volume.has_data && home.volume.service == view.service.spec.name
-    };
-    home(view, slot, version).is_ok_and(|home| home.is_some_and(is_reservation))
+/// The volume that ties the slot to a node, if that is only the slot's own reservation and no data is there.
+pub fn own_reservation<'v>(view: &'v ServiceView<'_>, slot: SlotId, version: Revision) -> Option<&'v String> {
+    let Home { volume, is_binding, .. } = home(view, slot, version).ok()??;
+    (is_binding && !volume.has_data && volume.service == view.service.spec.name).then_some(&volume.name)
 }

@@ -127,6 +127,8 @@ impl TaskHistory {
     pub fn note_prepared(&mut self) {
         (self.is_prepared, self.next_start) = (true, None);
         self.reason.clear();
+        // Failed pulls say nothing about the container.
+        self.failures = if self.exit_code.is_none() { 0 } else { self.failures };
     }
 
     /// Call this when something that the container needs is not there yet. That is no failure of the task.

@@ -51,6 +51,8 @@ pub const MAX_HAND_OVERS_PER_COMMAND: usize = 256;
 /// How long a released address rests, that is, is not allocated automatically. This is thirty times as long as other hosts may
 /// take to learn that the address has moved. It is short enough to start eighty short-lived sandboxes a second in a /24.
 pub const REST_MS: u64 = 3_000;
+/// How long an address rests before a task gets it, if the network has no other.
+pub const SHORT_REST_MS: u64 = 1_000;
 /// How long the address of a task stays retired after its release: four of Traefik's polling intervals. At most `MAX_STEP_MS`, or it
 /// would not expire in an idle cluster.
 pub const RETIRED_MS: u64 = 60_000;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 use swarm_health::{ServiceFacts, ServiceTrouble};
-use swarm_model::{FailureReason, Service, ServiceMode, Task, TaskState, TaskStatus};
-use swarm_planner::{WaitCause, count_running, count_wanted, is_task_lost, waiting};
+use swarm_model::{FailureReason, Service, ServiceMode, SlotResult, Task, TaskState, TaskStatus};
+use swarm_planner::{WaitCause, count_running, count_wanted, finished_slots, is_task_lost, waiting};
 use swarm_services::RESET_FAILURES_AFTER;
 use swarm_state::State;
 
@@ -28,16 +28,17 @@ pub fn ill_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
 
 /// The task that has failed most often.
 fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
+    let given_up = finished_slots(state, service, SlotResult::GaveUp);
     let is_ill = |task: &&Task| {
         let status = &task.status;
-        let is_given_up = status.state == TaskState::Failed && task.version == service.version;
+        let is_given_up = status.state.is_final() && given_up.contains(&task.slot_id());
         task.wanted && (is_given_up || keeps_failing(status, task.earlier_failures, now_ms))
     };
     let task = state
         .tasks_of(&service.id)
         .filter(is_ill)
-        .max_by_key(|task| failures(&task.status, task.earlier_failures))?;
-    let host = state.node(&task.node).map_or_else(|| task.node.to_string(), |node| node.hostname.clone());
+        .max_by_key(|task| (failures(&task.status, task.earlier_failures), task.revision))?;
+    let host = state.hostname(task.node);
     let status = &task.status;
     // Docker's prefix would not fit into the sentence of the finding.
     let message = status
@@ -99,7 +100,9 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
         .into_iter()
         .filter(|waiting| now_ms.abs_diff(waiting.since_ms) >= UNPLACED_MS);
     lasting.find_map(|waiting| match waiting.cause {
-        WaitCause::NoSuitableNode => Some(ServiceTrouble::Unplaced(waiting.reason)),
+        WaitCause::NoSuitableNode | WaitCause::NameOrPort | WaitCause::GaveUp => {
+            Some(ServiceTrouble::Unplaced(waiting.reason))
+        }
         WaitCause::Volume => Some(ServiceTrouble::VolumeAway(waiting.reason)),
         WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
         // The pause has one finding for the whole cluster.

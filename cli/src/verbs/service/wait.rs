@@ -187,7 +187,8 @@ fn standing(service: &v1::Service, tasks: &[v1::Task], host: &dyn Fn(&str) -> St
         _ if service.given_up.is_some_and(|slots| slots > 0) => {
             Standing::Failed("a task has failed, and its restart policy allows no further attempt".to_owned())
         }
-        true if service.completed >= service.wanted => {
+        // A global job that no node can run has a pending task.
+        true if service.completed >= service.wanted && (service.wanted > 0 || current.is_empty()) => {
             Standing::Good(format!("{} of {} completed", service.completed, service.wanted))
         }
         true => Standing::Waits(format!(

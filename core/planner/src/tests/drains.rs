@@ -54,3 +54,13 @@ fn replacement_that_gives_up_is_not_tried_again() {
     cluster.settle();
     assert_eq!((cluster.hosts(1).as_str(), cluster.state.tasks().len()), ("", 2));
 }
+
+#[test]
+fn replacement_that_keeps_failing_is_tried_on_another_node() {
+    let mut cluster = on_h1(1, "{}");
+    cluster.set_availability(1, Availability::Drain);
+    cluster.lead();
+    let new = cluster.live(1).into_iter().find(|task| task.node == id(0)).unwrap();
+    (0..6).for_each(|_| cluster.fail(new.id));
+    assert_eq!((cluster.settle_and_count().0, cluster.hosts(1).as_str()), (1, "h2"));
+}

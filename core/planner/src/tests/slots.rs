@@ -42,7 +42,7 @@ fn completed_job_runs_again_only_for_another_container() {
     cluster.update(1, |spec| spec.placement.constraints.clear());
     cluster.settle();
     assert_eq!((cluster.state.tasks().len(), cluster.service(1).is_good), (0, true));
-    assert_eq!(count_finished(&cluster.state, &cluster.service(1), SlotResult::Completed), 1);
+    assert_eq!(finished_slots(&cluster.state, &cluster.service(1), SlotResult::Completed).len(), 1);
     cluster.update(1, |spec| spec.template = "2".into());
     cluster.settle();
     assert_eq!(cluster.live(1).len(), 1);
@@ -67,4 +67,45 @@ fn plan_of_a_former_leader_is_rejected() {
     cluster.lead();
     assert!(matches!(cluster.ask(outdated), Reply::Placed { refused } if refused.len() == 1));
     assert_eq!(cluster.live(1).len(), 1);
+}
+
+#[test]
+fn late_report_of_a_replaced_task_does_not_finish_its_slot() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, replicated(1));
+    cluster.settle();
+    let lost = cluster.live(1)[0].id;
+    cluster.lose(0);
+    cluster.settle();
+    cluster.connect(0);
+    cluster.report(lost, TaskState::Complete);
+    cluster.set_availability(1, Availability::Drain);
+    cluster.settle();
+    assert_eq!(cluster.hosts(1), "h0");
+}
+
+#[test]
+fn finished_replica_starts_again_with_another_restart_policy() {
+    for state in [TaskState::Complete, TaskState::Failed] {
+        let mut cluster = Cluster::new();
+        cluster.create(1, constrained(replicated(1), "node.role == worker"));
+        cluster.settle();
+        cluster.report(cluster.live(1)[0].id, state);
+        cluster.remove_node(1);
+        cluster.settle();
+        assert_eq!(
+            (cluster.live(1).len(), cluster.reasons(1).len()),
+            (0, usize::from(state == TaskState::Failed))
+        );
+        let Service { spec, version, .. } = cluster.service(1);
+        let change = ServiceChange::To(Box::new(ServiceSpec { template: "any".into(), ..(*spec).clone() }));
+        cluster.ask(Command::UpdateService(Box::new(UpdateService {
+            service: id(1),
+            change,
+            if_revision: None,
+            same_container: vec![version],
+        })));
+        cluster.settle();
+        assert_eq!((cluster.live(1).len(), cluster.service(1).version), (1, version), "{state}");
+    }
 }

@@ -334,3 +334,54 @@ fn a_lost_task_keeps_its_version_while_the_update_is_paused() {
     let running = cluster.live(1).into_iter().filter(|task| task.node != lost.node).count();
     assert_eq!((running, cluster.templates()), (4, BTreeMap::from([("1".into(), 4)])));
 }
+
+#[test]
+fn version_that_exits_with_zero_instead_of_serving_is_rolled_back() {
+    let mut cluster = running(rules(UpdateOrder::StartFirst, FailureAction::Rollback));
+    let before = cluster.ids();
+    cluster.set_template("2");
+    cluster.lead();
+    let new = cluster.ids().into_iter().find(|id| !before.contains(id)).unwrap();
+    cluster.report_status(new, |status| TaskStatus {
+        state: TaskState::Complete,
+        exit_code: Some(0),
+        ..status
+    });
+    cluster.settle();
+    assert_eq!((cluster.ids(), cluster.phase()), (before, Some(UpdatePhase::RolledBack)));
+}
+
+#[test]
+fn task_keeps_running_while_its_new_port_belongs_to_tasks_of_another_service() {
+    let port = |published| {
+        vec![ServicePort {
+            protocol: Protocol::Tcp,
+            target: 80,
+            published: Some(published),
+            mode: PublishMode::Ingress,
+        }]
+    };
+    let mut cluster = Cluster::new();
+    cluster.create(1, ServiceSpec { ports: port(8081), ..replicated(1) });
+    cluster.create(
+        2,
+        ServiceSpec { ports: port(8080), ..spec("blue", ServiceMode::Replicated { replicas: 1 }) },
+    );
+    cluster.settle();
+    cluster.missing = "2";
+    cluster.update(2, |spec| (spec.ports, spec.template) = (port(8082), "2".into()));
+    cluster.update(1, |spec| spec.ports = port(8080));
+    cluster.lead();
+    assert!(cluster.reasons(1)[0].contains("8080"), "{:?}", cluster.reasons(1));
+    assert_eq!(cluster.settle_and_count().0, 1);
+}
+
+#[test]
+fn label_that_reaches_the_container_replaces_the_tasks() {
+    let mut cluster = running(UpdateRules::default());
+    let before = cluster.ids();
+    // The proposer names no version with the same container.
+    cluster.update(1, |spec| spec.labels = [("volume".into(), "other".into())].into());
+    cluster.settle();
+    assert!(cluster.ids().iter().all(|id| !before.contains(id)));
+}

@@ -124,3 +124,34 @@ fn recreated_service_takes_the_slots_that_have_the_newest_data() {
         assert_eq!((cluster.hosts(2).as_str(), cluster.live(2)[0].slot), ("h1", 2), "{volume}");
     }
 }
+
+#[test]
+fn task_waits_for_a_user_that_is_about_to_be_stopped() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, with_volume("new", 0, "data"));
+    cluster.create(2, with_volume("old", 1, "data"));
+    cluster.settle();
+    cluster.scale(2, 0);
+    cluster.scale(1, 1);
+    assert_eq!((cluster.settle_and_count().1, cluster.hosts(1).as_str()), (1, "h0"));
+}
+
+#[test]
+fn volume_of_a_removed_service_passes_to_one_replica() {
+    let mut cluster = database();
+    cluster.ask(Command::RemoveService { service: id(1) });
+    cluster.create(2, with_volume("renamed", 3, "data"));
+    cluster.settle();
+    assert_eq!(cluster.hosts(2), "h0 h1 h2");
+}
+
+#[test]
+fn mistyped_constraint_stops_only_the_task_that_reserved_a_volume() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, replicated(1));
+    cluster.settle();
+    cluster.update(1, |spec| (spec.template, spec.local_volumes) = ("2".into(), vec!["data".into()]));
+    cluster.lead();
+    cluster.update(1, |spec| *spec = constrained(spec.clone(), "node.hostname == tpyo"));
+    assert_eq!(cluster.settle_and_count().0, 1);
+}

@@ -3,7 +3,8 @@
 
 use super::{Step, names, network, ports, size, task_names};
 use crate::limits::{
-    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_RELEASES_PER_COMMAND,
+    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_RELEASES_PER_COMMAND, REST_MS,
+    SHORT_REST_MS,
 };
 use crate::pool::{FreeAddress, find_address, is_reserved};
 use crate::{CreateEndpoints, NameEndpoint, NewEndpoint, Refusal, Reply};
@@ -159,9 +160,9 @@ fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal
     size::check_object("the endpoint", size::of_endpoint(new))?;
     placement.check_node(new)?;
     placement.check_encryption()?;
-    names::check_endpoint(step, new)?;
+    names::check_endpoint(step.state, new)?;
     placement.check_free(new)?;
-    ports::check(step, new, placement.discovery.is_some(), placement.planned())?;
+    ports::check(step.state, new, placement.discovery.is_some(), placement.planned())?;
     let (addresses, mut found) = placement.addresses(new)?;
     let virtuals = placement.virtuals(&new.aliases, &new.virtuals, &addresses, &mut found)?;
     let mac = placement.mac(new, &addresses)?;
@@ -323,17 +324,25 @@ impl Placement<'_> {
                 || (with_mac && self.mac_holder(mac_for_ip(ip)).is_some())
         };
         let now_ms = tables.clock.ms;
-        find_address(self.network, leases, ipv4, now_ms, &taken).map_err(|full| {
-            let network = self.network.name().clone();
-            match full.resting {
-                0 if self.network.predefined => Refusal::IngressFull { network, subnets: self.cidrs() },
-                0 => Refusal::AddressesExhausted { network, subnets: self.cidrs() },
-                resting => {
-                    let wait_ms = full.first_free_ms.saturating_sub(now_ms);
-                    Refusal::AddressesResting { network, resting, wait_ms }
+        let found = find_address(self.network, leases, ipv4, now_ms, &taken);
+        // A missing task is worse than a short rest.
+        let is_urgent = self.discovery.is_some() && self.step.state.has_slots();
+        let now_ms = now_ms.saturating_add(if is_urgent { REST_MS - SHORT_REST_MS } else { 0 });
+        found
+            .or_else(|full| {
+                if is_urgent { find_address(self.network, leases, ipv4, now_ms, &taken) } else { Err(full) }
+            })
+            .map_err(|full| {
+                let network = self.network.name().clone();
+                match full.resting {
+                    0 if self.network.predefined => Refusal::IngressFull { network, subnets: self.cidrs() },
+                    0 => Refusal::AddressesExhausted { network, subnets: self.cidrs() },
+                    resting => {
+                        let wait_ms = full.first_free_ms.saturating_sub(now_ms);
+                        Refusal::AddressesResting { network, resting, wait_ms }
+                    }
                 }
-            }
-        })
+            })
     }
 
     fn mac(&self, new: &NewEndpoint, addresses: &[IpNet]) -> Result<MacAddr, Refusal> {
@@ -399,7 +408,7 @@ pub fn rename(step: &mut Step<'_>, named: &NameEndpoint) -> Result<Reply, Refusa
     // An alias may be equal to the name of another sandbox followed by its network (`web.lab1`). It is accepted here, because an
     // engine does not know which names are allowed and nobody would see a refusal. Such a name always means the other sandbox
     // (`swarm_overlay::dns`).
-    names::check(step, new.names())?;
+    names::check(step.state, new.names())?;
     let holder = step.state.indices.endpoint_names.get(&(new.network, new.name.clone()));
     let holder = holder.filter(|id| **id != new.id).and_then(|id| step.state.endpoint(id));
     if let (Some(other), Some(network)) = (holder, step.state.network(&new.network)) {

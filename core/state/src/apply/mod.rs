@@ -135,9 +135,8 @@ impl Step<'_> {
         }
     }
 
-    /// The host name of a node.
     fn host(&self, node: NodeId) -> String {
-        self.state.node(&node).map_or_else(|| node.to_string(), |node| node.hostname.clone())
+        self.state.hostname(node)
     }
 
     fn network_name(&self, network: NetworkId) -> String {

@@ -92,7 +92,7 @@ fn check_new_network(step: &Step<'_>, id: NetworkId, spec: &NetworkSpec) -> Resu
     if HOST_NETWORKS.contains(&spec.name.key().as_str()) {
         return Err(Refusal::NetworkNameReserved(spec.name.clone()));
     }
-    names::check(step, core::iter::once(&spec.name))?;
+    names::check(step.state, core::iter::once(&spec.name))?;
     if let Some(id) = step.state.indices.network_names.get(&spec.name) {
         return Err(Refusal::NetworkNameTaken { name: spec.name.clone(), id: *id });
     }

@@ -5,8 +5,7 @@
 //! (`service`), and no other sandbox can publish them. Every node learns of published ports, because they
 //! are part of the endpoints on `ingress`, which every node is assigned.
 
-use super::Step;
-use crate::{NewEndpoint, Refusal};
+use crate::{NewEndpoint, Refusal, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{DnsName, Endpoint, GOSSIP_PORT, HostPort, MAX_PORTS, Network, Protocol};
@@ -24,7 +23,7 @@ pub fn check_network(network: &Network, new: &NewEndpoint) -> Result<(), Refusal
 
 /// `planned`: the endpoints that the same command creates. `is_of_task`: the endpoint belongs to a service.
 pub fn check<'a>(
-    step: &'a Step<'_>,
+    state: &'a State,
     new: &NewEndpoint,
     is_of_task: bool,
     planned: impl Iterator<Item = &'a Endpoint> + Clone,
@@ -37,19 +36,19 @@ pub fn check<'a>(
         if !own.insert(port) {
             return Err(Refusal::PortTwice(port));
         }
-        if let Some(what) = reserved_for(step, port) {
+        if let Some(what) = reserved_for(state, port) {
             return Err(Refusal::PortReserved { port, what: what.into() });
         }
-        if let Some(service) = step.state.service_with_port(port).filter(|_| !is_of_task) {
+        if let Some(service) = state.service_with_port(port).filter(|_| !is_of_task) {
             let (name, id) = (service.spec.name.clone(), service.id);
             return Err(Refusal::PortOfService { port, service: name, id });
         }
-        let placed = step.state.indices.ports.get(&port).into_iter().flatten();
-        let placed = placed.filter_map(|id| step.state.endpoint(id));
+        let placed = state.indices.ports.get(&port).into_iter().flatten();
+        let placed = placed.filter_map(|id| state.endpoint(id));
         let mut holders =
             placed.chain(planned.clone().filter(|e| e.ports.iter().any(|p| p.host_port() == port)));
         if let Some(other) = holders.find(|holder| !is_one_service(holder, new)) {
-            let (user, host) = (sandbox_name(other), step.host(other.node));
+            let (user, host) = (sandbox_name(other), state.hostname(other.node));
             return Err(Refusal::PortTaken { port, user, host });
         }
     }
@@ -67,9 +66,9 @@ pub fn sandbox_name(endpoint: &Endpoint) -> DnsName {
 }
 
 /// The purpose for which the nodes themselves use the port; `None` if it is free.
-pub fn reserved_for(step: &Step<'_>, port: HostPort) -> Option<&'static str> {
-    let data_path = step.state.cluster().map(|cluster| cluster.settings.data_path_port);
-    let manages = || step.state.managers().iter().any(|manager| manager.addr.port() == port.port);
+pub fn reserved_for(state: &State, port: HostPort) -> Option<&'static str> {
+    let data_path = state.cluster().map(|cluster| cluster.settings.data_path_port);
+    let manages = || state.managers().iter().any(|manager| manager.addr.port() == port.port);
     match port.protocol {
         _ if port.port == GOSSIP_PORT => Some("gossip among nodes"),
         Protocol::Udp if Some(port.port) == data_path => Some("the data path"),

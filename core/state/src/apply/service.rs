@@ -146,7 +146,7 @@ fn chosen_before(service: &Service, port: &ServicePort) -> Option<HostPort> {
 
 /// A port on all nodes belongs to one service, or to sandboxes of one name.
 fn check_port(step: &Step<'_>, port: HostPort, own: Option<ServiceId>) -> Result<(), Refusal> {
-    if let Some(what) = ports::reserved_for(step, port) {
+    if let Some(what) = ports::reserved_for(step.state, port) {
         return Err(Refusal::PortReserved { port, what: what.into() });
     }
     if let Some(other) = step.state.service_with_port(port).filter(|service| Some(service.id) != own) {

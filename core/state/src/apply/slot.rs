@@ -68,14 +68,16 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     let (Some(mut slot), Some(service)) = (slot.cloned(), step.state.service(&task.service)) else { return };
     let has_successor = !task.wanted
         && step.state.tasks_in(&task.service, slot.id).any(|other| other.is_live() && !other.is_held);
-    let runs = runs_after(slot.runs_of(service.container_of(task.version)), before, task, has_successor);
+    let mut runs = runs_after(slot.runs_of(service.container_of(task.version)), before, task, has_successor);
+    runs.result =
+        result_of(service, task).filter(|_| runs.result != Some(SlotResult::Completed)).or(runs.result);
     if runs != slot.runs_of(runs.container) {
         slot.runs.retain(|other| other.container != runs.container);
         slot.runs.push(runs);
     }
     // A task that was stable before the rollout, and was kept, is no new task.
     let is_new =
-        service.update.as_ref().is_some_and(|update| !task.was_good || task.created_ms >= update.started_ms);
+        !task.was_good || service.update.as_ref().is_some_and(|update| Some(slot.placed) > update.started);
     if service.is_in_update() && task.version == service.version && is_new && fails_rollout(before, task) {
         let description = task.status.describe_failure();
         slot.failure.get_or_insert(RolloutFailure { task: task.id, node: task.node, description });
@@ -98,27 +100,44 @@ fn runs_after(mut runs: SlotRuns, before: &Task, task: &Task, has_successor: boo
         runs.failures =
             if status.failures == 0 { 0 } else { task.earlier_failures.saturating_add(status.failures) };
     }
-    match status.state {
-        TaskState::Complete => runs.result = Some(SlotResult::Completed),
-        TaskState::Failed if task.wanted => runs.result = runs.result.or(Some(SlotResult::GaveUp)),
-        _ => {}
-    }
     runs
 }
 
-/// Any failure counts while the rollout is open. An exit with 0 counts if it is restarted and came before the task was stable.
+/// Set if the task has ended by itself and finishes its slot.
+fn result_of(service: &Service, task: &Task) -> Option<SlotResult> {
+    match task.status.state {
+        // A job has done its work, even if it had been told to stop.
+        TaskState::Complete if service.spec.mode.is_job() => Some(SlotResult::Completed),
+        _ if !task.wanted => None,
+        TaskState::Complete if is_early_termination(task) => Some(SlotResult::GaveUp),
+        TaskState::Complete => Some(SlotResult::Completed),
+        TaskState::Failed => Some(SlotResult::GaveUp),
+        _ => None,
+    }
+}
+
+/// True if an exit with 0 shows that a new version does not keep running as the one before it did.
+fn is_early_termination(task: &Task) -> bool {
+    !task.was_good && (task.replaces_running || task.status.state != TaskState::Complete)
+}
+
+/// Any failure counts while the rollout is open. So does an early exit with 0, unless the service is one that runs to completion.
 fn fails_rollout(before: &Task, task: &Task) -> bool {
     let status = &task.status;
     let is_first_exit = status.exit_code.is_some() && before.status.exit_code.is_none();
-    let exited_early = is_first_exit && !task.was_good && status.state != TaskState::Complete;
+    let exited_early = is_first_exit && is_early_termination(task);
     task.wanted
         && (status.has_new_failure(&before.status) || status.state == TaskState::Failed || exited_early)
 }
 
-/// Lets slots that have given up on the current container try again. A new rollout also begins without failures.
+/// Lets slots that have given up on the current container try again. A new rollout also begins without failures. Without one, the restart
+/// policy has changed, so the replicas of a service that have completed start again too.
 pub fn forgive_failures(step: &mut Step<'_>, service: &Service, is_new_rollout: bool) {
-    let is_forgiven =
-        |runs: &SlotRuns| runs.container == service.container() && runs.result != Some(SlotResult::Completed);
+    let keeps_completed = is_new_rollout || service.spec.mode.is_job();
+    let is_forgiven = |runs: &SlotRuns| {
+        runs.container == service.container()
+            && !(keeps_completed && runs.result == Some(SlotResult::Completed))
+    };
     let is_affected =
         |slot: &&Slot| slot.runs.iter().any(is_forgiven) || (is_new_rollout && slot.failure.is_some());
     let affected: Vec<Slot> = step.state.recorded_slots(service.id).filter(is_affected).cloned().collect();

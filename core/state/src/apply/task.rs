@@ -91,6 +91,7 @@ fn place_one(step: &mut Step<'_>, service: &Service, new: &NewTask, is_held: boo
         created_ms: step.wall_ms,
         revision: step.index,
         is_held,
+        replaces_running: false,
         earlier_attempts: 0,
         volumes: Vec::new(),
         host_ports: Vec::new(),
@@ -100,6 +101,11 @@ fn place_one(step: &mut Step<'_>, service: &Service, new: &NewTask, is_held: boo
         if step.state.slot(service.id, task.slot_id()).is_none() && step.state.slot_count() >= MAX_SLOTS {
             return Err(Refusal::Limit { what: "slots".into(), limit: MAX_SLOTS });
         }
+        let is_other = |old: &Task| service.container_of(old.version) != service.container_of(task.version);
+        task.replaces_running = step
+            .state
+            .tasks_in(&service.id, task.slot_id())
+            .any(|old| old.is_live() && old.is_running() && is_other(old));
         note_resources(service, &mut task);
         inherit_runs(step, service, &mut task)?;
         volume::check(step, service, &task)?;

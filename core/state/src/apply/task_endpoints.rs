@@ -1,13 +1,13 @@
 //! Creates and releases the endpoints of tasks.
 
-use super::{Step, endpoint};
+use super::{Step, endpoint, names, ports, size};
 use crate::query::services::publishes_on_ingress;
-use crate::{NewEndpoint, NewTask, Refusal};
+use crate::{NewEndpoint, NewTask, Refusal, State, endpoints_of_task};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    Alias, DnsName, EndpointId, NetworkId, Publication, Readiness, Service, ServiceSpec, Task,
+    Alias, DnsName, EndpointId, Id, NetworkId, Publication, Readiness, Revision, Service, ServiceSpec, Task,
 };
 
 /// The longest name of an endpoint, and the length of the shortened task id at its end.
@@ -21,8 +21,27 @@ pub fn create(
     spec: &ServiceSpec,
     new: &NewTask,
 ) -> Result<(), Refusal> {
-    let endpoints = endpoints_for(step, service, spec, new);
+    let endpoints = endpoints_for(step.state, service, spec, new);
     endpoint::create_for_task(step, new.node, &endpoints, spec.discovery)
+}
+
+impl State {
+    /// Checks the names and published ports that the endpoints of a new task would have, as `create` does. Addresses are not checked.
+    pub fn check_task_endpoints(&self, service: &Service, version: Revision) -> Result<(), Refusal> {
+        let Some(spec) = service.spec_of(version) else { return Ok(()) };
+        let (id, node, endpoints) = (
+            Id::from_random([0; 16]),
+            Id::from_random([0; 16]),
+            alloc::vec![Id::from_random([0; 16]); endpoints_of_task(spec)],
+        );
+        let sample =
+            NewTask { id, service: service.id, version, slot: 0, node, endpoints, earlier_failures: 0 };
+        endpoints_for(self, service, spec, &sample).iter().try_for_each(|new| {
+            size::check_object("the endpoint", size::of_endpoint(new))?;
+            names::check_endpoint(self, new)?;
+            ports::check(self, new, true, core::iter::empty())
+        })
+    }
 }
 
 /// Sends no new connections to a task that has to stop, not even those to its own addresses.
@@ -41,8 +60,8 @@ pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
 }
 
 /// One endpoint for each network of the service, then one on `ingress` if it publishes ports there.
-fn endpoints_for(step: &Step<'_>, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
-    let ingress = step.state.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
+fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
+    let ingress = state.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
     let networks = spec.networks.iter().map(|one| (one.network, one.aliases.as_slice(), Vec::new()));
     // The task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too.
     let is_in_spec = |open: &&Publication| {

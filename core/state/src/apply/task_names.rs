@@ -28,7 +28,7 @@ pub fn set(
         return Ok(Reply::Endpoints { endpoints: Vec::from([existing]), revision: since });
     }
     size::check_object("the endpoint", size::of_names(&existing.name, &aliases))?;
-    names::check(step, aliases.iter())?;
+    names::check(step.state, aliases.iter())?;
     let new = Arc::new(Endpoint { aliases, ..Endpoint::clone(&existing) });
     step.state.rename_endpoint(Arc::clone(&new), &mut step.events);
     Ok(Reply::Endpoints { endpoints: Vec::from([new]), revision: step.index })

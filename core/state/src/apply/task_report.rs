@@ -6,7 +6,7 @@ use crate::limits::{MAX_FAILED_ATTEMPTS, MAX_MESSAGE_BYTES, MAX_TASKS};
 use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{FailedAttempt, NodeId, ServiceId, SlotId, Task, TaskId, TaskStatus};
+use swarm_model::{FailedAttempt, ServiceId, SlotId, Task, TaskId, TaskStatus};
 
 pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
     check_task_count(report.tasks.len())?;
@@ -19,19 +19,24 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
             size::check_text("the last attempt", text, MAX_MESSAGE_BYTES)?;
         }
     }
+    let is_open = |state: &State, id| {
+        state.task(id).is_some_and(|task| task.node == report.node && !task.status.state.is_final())
+    };
+    let has_any_ended =
+        report.tasks.iter().any(|(id, status)| status.state.is_final() && is_open(step.state, id));
     for (id, status) in &report.tasks {
-        record_status(step, report.node, *id, status);
+        if is_open(step.state, id) {
+            record_status(step, *id, status);
+        }
     }
-    if report.tasks.iter().any(|(_, status)| status.state.is_final()) && !step.events.is_empty() {
+    if has_any_ended {
         file::forget_unused_versions(step);
     }
     Ok(Reply::Done)
 }
 
-fn record_status(step: &mut Step<'_>, node: NodeId, id: TaskId, status: &TaskStatus) {
-    let before =
-        step.state.tables.tasks.get(&id).filter(|task| task.node == node && !task.status.state.is_final());
-    let Some(before) = before.cloned() else { return };
+fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
+    let Some(before) = step.state.tables.tasks.get(&id).cloned() else { return };
     let since_ms = if status.state == before.status.state { before.status.since_ms } else { step.wall_ms };
     let status = TaskStatus { since_ms, ..status.clone() };
     if status == before.status {

@@ -86,7 +86,8 @@ fn with_spec(
         return Ok(service);
     }
     let is_same = |(version, known): &(Revision, &Arc<ServiceSpec>)| {
-        (same_container.contains(version) || known.template == spec.template)
+        (same_container.contains(version)
+            || (&known.template, &known.labels) == (&spec.template, &spec.labels))
             && known.has_same_attachments(&spec)
     };
     let container = before.versions().find(is_same).map(|(version, _)| before.container_of(version));
@@ -137,8 +138,8 @@ fn choose_version(
 }
 
 fn new_rollout(step: &Step<'_>, phase: UpdatePhase, message: &str, cause: RolloutCause) -> ServiceUpdate {
-    let cause = step.state.has_slots().then_some(cause);
-    ServiceUpdate { phase, message: message.into(), started_ms: step.wall_ms, ended_ms: None, cause }
+    let (cause, started) = step.state.has_slots().then_some((cause, step.index)).unzip();
+    ServiceUpdate { phase, message: message.into(), started_ms: step.wall_ms, ended_ms: None, cause, started }
 }
 
 /// The service with the spec of `target` again.

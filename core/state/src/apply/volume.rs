@@ -28,7 +28,7 @@ pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refu
         let predecessors = state.tasks_in(&service.id, task.slot_id()).filter(is_predecessor);
         let mut users = predecessors
             .filter(|other| other.volumes.contains(name))
-            .chain(state.closing_user(task.node, name));
+            .chain(state.closing_user(service, task.node, name));
         if let Some(user) = users.next() {
             return Err(in_use(step, name, user));
         }
@@ -87,7 +87,7 @@ pub fn claim(step: &mut Step<'_>, service: &Service, task: &Task) {
 
 /// Call this after the reported task has been stored.
 pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
-    let has_first_container = before.status.container.is_empty() && !task.status.container.is_empty();
+    let has_first_container = !before.status.has_had_container() && task.status.has_had_container();
     let service = step.state.tables.services.get(&task.service).cloned();
     match service.filter(|_| has_first_container && task.wanted) {
         Some(service) => task.volumes.iter().for_each(|name| note_data(step, &service, task, name)),

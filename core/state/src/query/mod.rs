@@ -13,7 +13,7 @@ use crate::tables::Session;
 use crate::{Refusal, Reply, State, Verb};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::str::FromStr;
@@ -76,6 +76,11 @@ impl State {
         let Some(leases) = self.tables.leases.get(&network.id) else { return false };
         let found = find_address(network, leases, true, self.tables.clock.ms, &taken);
         found.is_err_and(|full| full.resting == 0)
+    }
+
+    /// The node's hostname, or its id if it has been removed.
+    pub fn hostname(&self, node: NodeId) -> String {
+        self.node(&node).map_or_else(|| node.to_string(), |node| node.hostname.clone())
     }
 
     pub fn ingress(&self) -> Option<&Network> {

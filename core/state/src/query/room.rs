@@ -9,9 +9,9 @@ use core::net::IpAddr;
 use swarm_model::{Discovery, DnsName, Network, NetworkId, NodeId, ServiceNetwork, ServiceSpec, mac_for_ip};
 
 impl State {
-    /// True if a task of this spec would get its addresses on a network, after `reserved` other tasks have got one each. Addresses that
-    /// were released a moment ago count as free.
-    pub fn has_addresses(&self, spec: &ServiceSpec, attached: &ServiceNetwork, reserved: usize) -> bool {
+    /// True if a network has addresses for this many tasks of a spec, and for the virtual IPs that it does not have yet. Addresses that were
+    /// released a moment ago count as free.
+    pub fn has_addresses(&self, spec: &ServiceSpec, attached: &ServiceNetwork, tasks: usize) -> bool {
         let id = attached.network;
         let (Some(network), Some(leases)) = (self.network(&id), self.tables.leases.get(&id)) else {
             return false;
@@ -25,7 +25,7 @@ impl State {
         let has_family =
             |ipv4: &bool| network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == *ipv4);
         [true, false].into_iter().filter(has_family).all(|ipv4| {
-            (0..=reserved + if ipv4 { new_virtual_ips } else { 0 }).all(|_| {
+            (0..tasks + if ipv4 { new_virtual_ips } else { 0 }).all(|_| {
                 let is_taken = |ip| {
                     found.contains(&ip)
                         || self.indices.holder(id, ip).is_some()

@@ -6,7 +6,7 @@ use alloc::borrow::Cow;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
-use swarm_model::{DnsName, NodeId, Service, Task, Volume};
+use swarm_model::{DnsName, NodeId, Service, ServiceMode, Task, Volume};
 
 impl State {
     /// Sorted by service, slot and name.
@@ -35,7 +35,14 @@ impl State {
         let others = || {
             let order =
                 |other: &&Volume| (!other.has_data, other.scaled_down.map(Reverse), other.slot != slot);
-            self.volumes_of_others(service, slot, name).min_by_key(order)
+            // Replicas share the volume of a service that still exists. Of a removed one, each record passes to one slot.
+            let applies = |other: &&Volume| {
+                other.slot == slot
+                    || slot == 1
+                    || service.spec.mode.is_job()
+                    || self.service_named(&other.service).is_some()
+            };
+            self.volumes_of_others(service, slot, name).filter(applies).min_by_key(order)
         };
         own.or_else(others).filter(|_| slot > 0)
     }
@@ -60,9 +67,30 @@ impl State {
         })
     }
 
-    /// A task of any service that has been told to stop and may still use this volume.
-    pub fn closing_user(&self, node: NodeId, volume: &str) -> Option<&Task> {
-        self.task(self.indices.closing_volumes.get(&(node, volume.to_string()))?.first()?)
+    /// A task that may still use this volume and is on its way out: it has been told to stop, or will be because its service, which is
+    /// not `user`, has no replicas or no longer mounts the volume.
+    pub fn closing_user(&self, user: &Service, node: NodeId, volume: &str) -> Option<&Task> {
+        let stopping = self
+            .indices
+            .closing_volumes
+            .get(&(node, volume.to_string()))
+            .and_then(|tasks| self.task(tasks.first()?));
+        let is_leaving = |other: &Service, slot: u32| {
+            other.spec.mode == (ServiceMode::Replicated { replicas: 0 })
+                || !other.volumes_of(other.version, slot).iter().any(|name| name == volume)
+        };
+        let uses = |task: &&Task| {
+            task.node == node
+                && task.is_live()
+                && !task.is_held
+                && task.volumes.iter().any(|name| name == volume)
+        };
+        stopping.or_else(|| {
+            self.indices.volume_slots.get(volume)?.iter().find_map(|(name, slots)| {
+                let other = self.service_named(name).filter(|other| other.id != user.id)?;
+                is_leaving(other, *slots.first()?).then(|| self.tasks_of(&other.id).find(uses))?
+            })
+        })
     }
 
     pub fn service_named(&self, name: &DnsName) -> Option<&Service> {

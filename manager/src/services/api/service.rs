@@ -9,7 +9,7 @@ use crate::services::{ManagerContext, request_id};
 use std::sync::Arc;
 use swarm_identity::random;
 use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec, SlotResult};
-use swarm_planner::{count_finished, count_running, count_wanted};
+use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
 use swarm_services::{
     AcceptedService, DocumentError, FoundNetwork, is_built_in_network, is_same_container, read_service,
@@ -163,8 +163,8 @@ fn to_message(state: &State, service: &Service) -> v1::Service {
         addresses: networks.filter_map(address).collect(),
         wanted: count_u32(count_wanted(state, service, now_ms())),
         running: count_u32(count_running(state, service, now_ms())),
-        completed: count_u32(count_finished(state, service, SlotResult::Completed)),
-        given_up: Some(count_u32(count_finished(state, service, SlotResult::GaveUp))),
+        completed: count_u32(finished_slots(state, service, SlotResult::Completed).len()),
+        given_up: Some(count_u32(finished_slots(state, service, SlotResult::GaveUp).len())),
         update: service.update.as_ref().map(|update| v1::ServiceUpdate {
             phase: update.phase.to_string(),
             message: update.message.clone(),
