@@ -1,0 +1,104 @@
+//! The services that operators deploy, and how their containers behave.
+
+use serde_json::{Value, json};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Web,
+    /// One replica with the local volume `data`.
+    Database,
+    Agent,
+    Job,
+    /// Its restart policy allows `MAX_ATTEMPTS`.
+    Limited,
+}
+
+pub const KINDS: [Kind; 5] = [Kind::Web, Kind::Database, Kind::Agent, Kind::Job, Kind::Limited];
+pub const MAX_ATTEMPTS: u32 = 6;
+
+/// What an image does. It is the first part of the image's name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Behavior {
+    Serves,
+    /// Exits with 0.
+    Finishes,
+    /// Fails before `monitor` is over.
+    Crashes,
+    /// Fails after `monitor`.
+    CrashesLate,
+    CannotStart,
+    /// The registry does not have it.
+    Missing,
+}
+
+impl Behavior {
+    pub const BAD: [Self; 4] = [Self::Crashes, Self::CrashesLate, Self::CannotStart, Self::Missing];
+
+    pub fn of(image: &str) -> Self {
+        let mut all = Self::BAD.into_iter().chain([Self::Serves, Self::Finishes]);
+        all.find(|behavior| image.split(':').next() == Some(&behavior.name())).unwrap()
+    }
+
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    /// When the container exits by itself, and its exit code.
+    pub fn exit(self) -> Option<(u64, i32)> {
+        match self {
+            Self::Finishes => Some((2_000, 0)),
+            Self::Crashes => Some((1_000, 1)),
+            Self::CrashesLate => Some((8_000, 1)),
+            Self::Serves | Self::CannotStart | Self::Missing => None,
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+pub struct App {
+    pub kind: Kind,
+    pub name: String,
+    pub behavior: Behavior,
+    /// Tells releases with the same behavior apart.
+    pub tag: u64,
+    pub replicas: u32,
+    pub constraint: Option<&'static str>,
+    pub max_per_node: u32,
+    pub reserved_gib: u64,
+    pub has_network: bool,
+    pub order: Option<&'static str>,
+    pub parallelism: u32,
+    pub failure_action: &'static str,
+}
+
+impl App {
+    pub fn good_behavior(kind: Kind) -> Behavior {
+        if kind == Kind::Job { Behavior::Finishes } else { Behavior::Serves }
+    }
+
+    /// Docker's `ServiceSpec`.
+    pub fn document(&self) -> String {
+        let mode = match self.kind {
+            Kind::Agent => json!({ "Global": {} }),
+            Kind::Job => {
+                json!({ "ReplicatedJob": { "MaxConcurrent": 2, "TotalCompletions": self.replicas } })
+            }
+            _ => json!({ "Replicated": { "Replicas": self.replicas } }),
+        };
+        let only_if = |condition: bool, value: Value| if condition { value } else { Value::Null };
+        let rules =
+            |action| json!({ "Parallelism": self.parallelism, "Order": self.order, "FailureAction": action });
+        let template = json!({
+            "ContainerSpec": {
+                "Image": format!("{}:{}", self.behavior.name(), self.tag),
+                "Mounts": only_if(self.kind == Kind::Database, json!([{ "Type": "volume", "Source": "data", "Target": "/data" }])),
+            },
+            "Placement": { "Constraints": Vec::from_iter(self.constraint), "MaxReplicas": self.max_per_node },
+            "Resources": { "Reservations": { "MemoryBytes": self.reserved_gib << 30 } },
+            "RestartPolicy": only_if(self.kind == Kind::Limited, json!({ "MaxAttempts": MAX_ATTEMPTS, "Delay": 100_000_000 })),
+            "Networks": only_if(self.has_network, json!([{ "Target": "small" }])),
+        });
+        let (update, rollback) = (rules(self.failure_action), rules("pause"));
+        json!({ "Name": self.name, "Mode": mode, "TaskTemplate": template, "UpdateConfig": update, "RollbackConfig": rollback }).to_string()
+    }
+}

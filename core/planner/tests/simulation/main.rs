@@ -1,0 +1,64 @@
+//! Simulates services under random operator actions and faults, and checks the invariants O1 to O8 of ARCHITECTURE.md.
+//!
+//! The scheduler, the replicated state, the reading of specs and the nodes' restart logic are the real code. Engines, registries, sessions
+//! and clocks are models. A seed always gives the same run.
+//!
+//! `SIM_SEEDS=n` runs seeds 0 to n-1 (default 150). `SIM_SEED=s` runs only that seed. A failure prints the events that led to it.
+
+mod actions;
+mod app;
+mod checks;
+mod host;
+mod world;
+
+use std::collections::BTreeSet;
+use std::thread;
+use world::World;
+
+/// Steps with operator actions and faults. After them, the cluster must come to rest.
+const STEPS: usize = 400;
+
+/// What must happen in a run of many seeds. Without it, the checks would prove nothing.
+const EXPECTED: [&str; 10] = [
+    "job completed",
+    "level raised",
+    "restart limit reached",
+    "rollout Completed",
+    "rollout Paused",
+    "rollout RolledBack",
+    "slot taken down",
+    "task adopted",
+    "volume adopted",
+    "volume reused",
+];
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable)
+        .ok()
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text:?} is not a number")))
+}
+
+fn run(seed: u64) -> Result<BTreeSet<String>, (u64, String)> {
+    let mut world = World::new(seed);
+    match (0..STEPS).try_for_each(|_| world.random_step()).and_then(|()| world.converge()) {
+        Ok(()) => Ok(world.seen),
+        Err(problem) => Err((seed, format!("{}\nseed {seed}: {problem}", world.recent_events()))),
+    }
+}
+
+#[test]
+fn every_seed_keeps_the_invariants() {
+    let seeds = number("SIM_SEED").map_or(0..number("SIM_SEEDS").unwrap_or(150), |seed| seed..seed + 1);
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let run_share = |core| seeds.clone().skip(core).step_by(cores).map(run).collect::<Result<Vec<_>, _>>();
+    let shares: Vec<_> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..cores).map(|core| scope.spawn(move || run_share(core))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+    });
+    if let Some((seed, problem)) = shares.iter().filter_map(|share| share.as_ref().err()).min() {
+        panic!("{problem}\nreproduce: SIM_SEED={seed} cargo test -p swarm-planner --test simulation");
+    }
+    let seen: BTreeSet<String> = shares.into_iter().flatten().flatten().flatten().collect();
+    let missing = EXPECTED.into_iter().find(|what| !seen.contains(*what));
+    assert!(seeds.count() < 100 || missing.is_none(), "over all seeds this never happened: {missing:?}");
+}
