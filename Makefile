@@ -93,7 +93,8 @@ bench-vm: bench-packages ## measure encryption in virtual machines: make bench-v
 crash: packages ## run the full storage crash test (root)
 	CRASH_ROUNDS=$${CRASH_ROUNDS:-60} cargo test --locked -p swarm-raft --test crash -- --nocapture
 
-sim: ## simulate clusters with random faults: make sim SEEDS=10000
+sim: ## simulate services (10,000 seeds) and clusters (1,000) with random faults; SEEDS=n sets both
+	SIM_SEEDS=$${SEEDS:-10000} cargo test --locked --release -p swarm-planner --test simulation
 	SIM_SEEDS=$${SEEDS:-1000} cargo test --locked --release -p swarm-tests -p swarm-gossip --test sim --test members -- --nocapture
 
 chaos: packages ## run a real cluster under random faults: make chaos SEED=1 SECONDS=300 ROUNDS=100 (root)

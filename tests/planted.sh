@@ -24,8 +24,15 @@ run_test_for() {
     erased-too-early) finds sim every_seed 'Raft counts on it' SIM_SEEDS=200 ;;
     level-too-early) finds sim every_seed 'cannot read commands' SIM_SEEDS=200 ;;
     good-too-soon) finds planner the_next_task_waits_until_the_last_one_is_good 'the monitor time' ;;
-    too-many-at-once) finds planner no_update_takes_more_tasks_than_it_may 'tasks run, not' ;;
     lost-for-ever) finds planner tasks_of_a_lost_node_run_elsewhere 'h0 h0 h1 h3 h4' ;;
+    too-many-at-once) finds simulation every_seed 'O1: .* down at once' SIM_SEEDS=500 ;;
+    stop-before-pull) finds simulation every_seed 'O1: .* before its replacement' SIM_SEEDS=500 ;;
+    drain-starts-first) finds simulation every_seed 'O2: ' SIM_SEEDS=500 ;;
+    late-failure-ignored) finds simulation every_seed 'O3: ' SIM_SEEDS=500 ;;
+    scale-down-keeps-broken) finds simulation every_seed 'O4: ' SIM_SEEDS=500 ;;
+    attempts-per-node) finds simulation every_seed 'O5: ' SIM_SEEDS=500 ;;
+    silent-full-network) finds simulation every_seed 'O6: ' SIM_SEEDS=500 ;;
+    volume-forgotten) finds simulation every_seed 'away from its data' SIM_SEEDS=500 ;;
     *) echo "no test is named for $1 in $0" >&2; return 2 ;;
   esac
 }
@@ -37,6 +44,7 @@ finds() {
   shift 3
   local where=(--workspace --test "$program")
   [ "$program" != planner ] || where=(-p swarm-planner --lib)
+  [ "$program" != simulation ] || where=(-p swarm-planner --test simulation)
   echo "$* cargo test ${where[*]} $test"
   [ "$program" != chaos ] || cargo_in build --workspace --bins || return 2
   cargo_in test --no-run "${where[@]}" || return 2

@@ -9,7 +9,7 @@
 //! 2. `classify`: sorts the tasks of each slot into named sets, after `adopt` has found those that a new version keeps.
 //! 3. `replace`: the next step for each slot. Updates, drains and failing nodes all take this path, within one `budget`. `choose`
 //!    picks the nodes.
-//! 4. `rollout`: whether the current version is stable, or has failed.
+//! 4. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![forbid(unsafe_code)]
@@ -24,6 +24,7 @@ mod budget;
 mod choose;
 mod classify;
 mod commands;
+mod counts;
 mod load;
 mod lost;
 mod obstacle;
@@ -32,18 +33,18 @@ mod replace;
 mod rollout;
 mod room;
 mod slots;
+mod status;
 mod surplus;
 mod timers;
 mod volumes;
 
-use alloc::collections::BTreeSet;
-use alloc::string::String;
 use alloc::vec::Vec;
+pub use counts::{count_running, count_wanted, finished_slots};
 pub use lost::is_task_lost;
-pub use obstacle::WaitCause;
+pub use obstacle::{WaitCause, Waiting};
 use replace::Pass;
 use slots::ServiceView;
-use swarm_model::{Service, ServiceMode, SlotId, SlotResult, TaskId};
+use swarm_model::Service;
 use swarm_state::{Command, State};
 pub use timers::{Now, Timers};
 
@@ -55,19 +56,6 @@ pub struct Plan {
     pub due_in_ms: Option<u64>,
     /// True if a task waits for something that another service may free.
     pub is_waiting: bool,
-}
-
-/// A task that cannot be placed or started now.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waiting {
-    /// `None` for a global service that no node can run.
-    pub slot: Option<SlotId>,
-    /// Set if the task is on a node already.
-    pub task: Option<TaskId>,
-    pub cause: WaitCause,
-    /// One sentence for operators.
-    pub reason: String,
-    pub since_ms: u64,
 }
 
 /// Returns the next step. `timers` belongs to this service and lives as long as the leadership. `random` returns the bytes for an id.
@@ -98,35 +86,6 @@ pub fn waiting(state: &State, service: &Service, now_ms: u64) -> Vec<Waiting> {
     let (view, mut timers) = (ServiceView::new(state, service, now_ms), Timers::default());
     timers.observe(&view, Now { wall_ms: now_ms, steady_ms: 0 });
     Pass::run(&view, &timers, &mut || [0; 16]).waiting
-}
-
-/// How many of the service's tasks are running, except those that have been told to stop, or are lost with their node.
-pub fn count_running(state: &State, service: &Service, now_ms: u64) -> usize {
-    let running = state.tasks_of(&service.id).filter(|task| task.wanted && task.is_running());
-    running.filter(|task| !is_task_lost(state, task, now_ms)).count()
-}
-
-/// How many tasks the service should have.
-pub fn count_wanted(state: &State, service: &Service, now_ms: u64) -> usize {
-    match service.spec.mode {
-        ServiceMode::Replicated { replicas } => replicas as usize,
-        ServiceMode::ReplicatedJob { completions, .. } => completions as usize,
-        ServiceMode::Global | ServiceMode::GlobalJob => ServiceView::new(state, service, now_ms).wanted.len(),
-    }
-}
-
-/// The slots that have this result for the current version.
-pub fn finished_slots(state: &State, service: &Service, result: SlotResult) -> BTreeSet<SlotId> {
-    let last = match service.spec.mode {
-        ServiceMode::ReplicatedJob { completions, .. } => completions,
-        _ => u32::MAX,
-    };
-    let slots = state.slots_of(service);
-    slots
-        .iter()
-        .filter(|slot| slot.id.number() <= last && slot.runs_of(service.container()).result == Some(result))
-        .map(|slot| slot.id)
-        .collect()
 }
 
 #[cfg(test)]

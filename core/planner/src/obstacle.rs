@@ -4,7 +4,9 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{Availability, Constraint, DnsName, HostPort, Node, NodeState, ServiceSpec};
+use swarm_model::{
+    Availability, Constraint, DnsName, HostPort, Node, NodeState, ServiceSpec, SlotId, TaskId,
+};
 
 /// How many nodes a sentence names for each reason.
 const MAX_NAMED: usize = 3;
@@ -25,6 +27,19 @@ pub enum Obstacle {
     Full(u32),
     /// The node has the maximum number of endpoints on this network.
     Endpoints(DnsName),
+}
+
+/// A task that cannot be placed or started now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Waiting {
+    /// `None` for a global service that no node can run.
+    pub slot: Option<SlotId>,
+    /// Set if the task is on a node already.
+    pub task: Option<TaskId>,
+    pub cause: WaitCause,
+    /// One sentence for operators.
+    pub reason: String,
+    pub since_ms: u64,
 }
 
 /// What a missing task waits for.
@@ -99,7 +114,7 @@ impl Blocked {
     pub fn by_lost_volume(volume: &str, host: &str) -> Self {
         let reason = format!(
             "no suitable node (its volume {volume} is on {host}, which is no longer a member); if that host has rejoined, run \
-             `swarmctl volume adopt {host}`; to start without the data, run `swarmctl volume forget {volume}`"
+             `swarmctl volume adopt {host}`; to start without the data, run `swarmctl volume forget --node {host} {volume}`"
         );
         Self::new(WaitCause::Volume, Prospect::NodeUnavailable, reason)
     }

@@ -6,17 +6,16 @@
 //! So no running task is stopped for a replacement that has no node or no image. Nodes and managers below `SLOTS_LEVEL` cannot hold a
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
 
-use crate::Waiting;
 use crate::adopt::adoptable;
 use crate::budget::{Budget, Stage};
 use crate::choose::{Candidates, Request};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
 use crate::load::Loads;
-use crate::obstacle::{Blocked, Prospect, WaitCause, unavailability};
+use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
-use crate::rollout::SlotStatus;
 use crate::room::Room;
 use crate::slots::{ServiceView, SlotView};
+use crate::status::SlotStatus;
 use crate::surplus;
 use crate::timers::Timers;
 use crate::volumes;
@@ -135,14 +134,10 @@ impl<'v, 'a> Pass<'v, 'a> {
     fn advance_slot(&mut self, mut target: Target<'v, 'a>) {
         let (service, slot) = (self.view.service, target.slot);
         let blocked = self.advance(&mut target).err();
-        self.steps.statuses.push(SlotStatus::of(
-            self.view,
-            slot,
-            target.version,
-            &target.tasks,
-            blocked.as_ref(),
-            &mut self.pace,
-        ));
+        let is_judged = target.version == service.version && (service.is_in_update() || !service.is_good);
+        let status = is_judged
+            .then(|| SlotStatus::of(self.view, slot, &target.tasks, blocked.as_ref(), &mut self.pace));
+        self.steps.statuses.push(status.unwrap_or(SlotStatus::Open(0)));
         let Some(mut blocked) = blocked else { return };
         self.note_waiting(slot, target.tasks.current, &blocked);
         if target.tasks.current.is_some() || blocked.cause == WaitCause::GaveUp {

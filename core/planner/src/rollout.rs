@@ -1,15 +1,14 @@
 //! Judges the current version of a service: it completes a rollout, pauses it or rolls it back, and marks a version as stable.
 
-use crate::classify::SlotTasks;
-use crate::finished_slots;
-use crate::obstacle::{Blocked, Prospect};
-use crate::pace::Pace;
+use crate::counts::finished_slots;
+use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::replace::Steps;
 use crate::slots::{ServiceView, SlotView};
+use crate::status::SlotStatus;
 use crate::timers::{Progress, Timers};
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{Availability, FailureAction, Revision, RolloutCause, ServiceMode, SlotResult};
+use swarm_model::{FailureAction, Revision, RolloutCause, ServiceMode, SlotResult};
 use swarm_state::Verdict;
 
 /// A rollout that makes no progress for this time has failed.
@@ -18,57 +17,6 @@ const PROGRESS_MS: u64 = 10 * 60_000;
 const NO_MATCH_MS: u64 = 60_000;
 /// `UpdateRules::accepted_failures` counts millionths of a service's tasks.
 const MILLION: usize = 1_000_000;
-
-/// What a slot says about the current version.
-#[derive(Debug, Clone)]
-pub enum SlotStatus {
-    Stable,
-    Failed,
-    /// It waits for its turn, or for its new task, which was last reported at this revision.
-    Open(Revision),
-    /// It runs an old task, and cannot get a new one.
-    Blocked(Blocked),
-    /// It has no usable node, and catches up later.
-    Skipped(Blocked),
-}
-
-impl SlotStatus {
-    /// `tasks` are classified for `version`.
-    pub fn of(
-        view: &ServiceView<'_>,
-        slot: &SlotView<'_>,
-        version: Revision,
-        tasks: &SlotTasks<'_>,
-        blocked: Option<&Blocked>,
-        pace: &mut Pace<'_>,
-    ) -> Self {
-        let service = view.service;
-        let is_judged = service.is_in_update() || !service.is_good;
-        let is_on_paused_node = |(old, _): (&swarm_model::Task, _)| {
-            view.state.node(&old.node).is_some_and(|node| node.availability == Availability::Pause)
-        };
-        match (slot.result(service, service.version), tasks.current, blocked) {
-            _ if version != service.version || !is_judged => Self::Open(0),
-            (None, Some(new), _)
-                if slot.has_failed_rollout() && !service.is_in_update() && pace.has_recovered(new) =>
-            {
-                Self::Stable
-            }
-            (Some(SlotResult::Completed), ..) => Self::Stable,
-            (Some(SlotResult::GaveUp), ..) => Self::Failed,
-            _ if slot.has_failed_rollout() => Self::Failed,
-            (None, Some(new), _) if pace.is_stable(new) => Self::Stable,
-            (None, _, Some(blocked)) if blocked.prospect == Prospect::Soon => Self::Open(0),
-            (None, None, Some(blocked))
-                if !tasks.is_old_serving() || tasks.old.is_some_and(is_on_paused_node) =>
-            {
-                Self::Skipped(blocked.clone())
-            }
-            (None, _, Some(blocked)) => Self::Blocked(blocked.clone()),
-            (None, new, None) => Self::Open(new.map_or(0, |task| task.revision)),
-        }
-    }
-}
 
 #[derive(Default)]
 pub struct Judgment {
@@ -161,8 +109,7 @@ fn judge_progress(view: &ServiceView<'_>, steps: &Steps, tally: &Tally<'_>, time
         tally.open == 0 && blocked.is_some_and(|blocked| blocked.prospect <= Prospect::NodeUnavailable);
     let awaits_exit =
         view.wanted.iter().flat_map(|slot| &slot.tasks).any(|task| !task.wanted && !view.is_lost(task));
-    let awaits_other_service =
-        steps.waiting.iter().any(|waiting| waiting.cause == crate::WaitCause::Predecessor);
+    let awaits_other_service = steps.waiting.iter().any(|waiting| waiting.cause == WaitCause::Predecessor);
     let is_stalled = !awaits_nodes && !awaits_exit && !awaits_other_service && steps.due_in_ms.is_none();
     let progress =
         Progress { service: view.service.revision, open_slots: tally.open, last_report: tally.last_report };

@@ -147,8 +147,7 @@ impl TaskHistory {
         &mut self,
         task: &AssignedTask,
         policy: &RestartPolicy,
-        failure: FailureReason,
-        message: String,
+        (failure, message): (FailureReason, String),
         now: Duration,
     ) {
         self.output.clear();

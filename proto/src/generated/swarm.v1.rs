@@ -2740,6 +2740,9 @@ pub struct Service {
     /// slots whose restart policy allows no further attempt; absent from older releases
     #[prost(uint32, optional, tag = "16")]
     pub given_up: ::core::option::Option<u32>,
+    /// in the whole cluster, so its tasks do not change
+    #[prost(bool, tag = "17")]
+    pub is_scheduling_paused: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceUpdate {

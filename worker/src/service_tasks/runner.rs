@@ -160,7 +160,8 @@ impl Runner {
             }
             Err(StartError::Refused(failure, message)) => {
                 tracing::info!("a task of service {} cannot start: {message}", task.service_name);
-                tasks.with(task.id, |known| known.history.note_refusal(task, policy, failure, message, now));
+                tasks
+                    .with(task.id, |known| known.history.note_refusal(task, policy, (failure, message), now));
             }
         }
         Ok(())

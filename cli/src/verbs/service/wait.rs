@@ -89,7 +89,14 @@ impl<'c> Watch<'c> {
             let request = v1::ListTasksRequest { service: service.id.clone(), ..Default::default() };
             let tasks = call(self.client.control().list_tasks(request)).await?.tasks;
             let host = |id: &str| hosts.get(id).cloned().unwrap_or_default();
-            match standing(&service, &tasks, &host) {
+            let status = match standing(&service, &tasks, &host) {
+                Standing::Waits(_) if service.is_scheduling_paused => Standing::Failed(
+                    "the change is stored, and takes effect after `swarmctl update --scheduling resume`"
+                        .to_owned(),
+                ),
+                status => status,
+            };
+            match status {
                 Standing::Good(text) => {
                     self.print_if_changed(name, text)?;
                     return Ok(Outcome::Good);

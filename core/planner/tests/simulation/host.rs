@@ -122,16 +122,14 @@ impl Host {
                         None => history.note_refusal(
                             task,
                             policy,
-                            FailureReason::ImagePull,
-                            "no such image".into(),
+                            (FailureReason::ImagePull, "no such image".into()),
                             now,
                         ),
                         Some(_) if action == Action::Prepare => history.note_prepared(),
                         Some(_) if behavior == Behavior::CannotStart => history.note_refusal(
                             task,
                             policy,
-                            FailureReason::StartError,
-                            "no such file".into(),
+                            (FailureReason::StartError, "no such file".into()),
                             now,
                         ),
                         Some(_) => history.note_start(now),

@@ -199,7 +199,7 @@ fn restart_limit_covers_containers_that_cannot_start() {
     let policy = RestartPolicy { max_attempts: 1, ..RestartPolicy::default() };
     let mut refuse = |now| {
         assert_eq!(history.next(&task, &policy, None, now).0, Action::Start);
-        history.note_refusal(&task, &policy, FailureReason::StartError, "no such file".into(), now);
+        history.note_refusal(&task, &policy, (FailureReason::StartError, "no such file".into()), now);
         let (action, status) = history.next(&task, &policy, None, now);
         (action, status.state, status.message)
     };
@@ -212,7 +212,7 @@ fn held_task_gets_its_image_and_starts_when_released() {
     let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::None));
     let held = AssignedTask { is_held: true, ..task() };
     assert_eq!(history.next(&held, &policy, None, SECOND).0, Action::Prepare);
-    history.note_refusal(&held, &policy, FailureReason::ImagePull, "No such image".into(), SECOND);
+    history.note_refusal(&held, &policy, (FailureReason::ImagePull, "No such image".into()), SECOND);
     let (action, status) = history.next(&held, &policy, None, SECOND);
     assert_eq!((action, status.is_prepared, status.attempts), (Action::WaitUntil(SECOND * 6), false, 0));
     assert_eq!(history.next(&held, &policy, None, SECOND * 6).0, Action::Prepare);

@@ -174,6 +174,7 @@ fn to_message(state: &State, service: &Service) -> v1::Service {
             cause: service.rollout_cause().map(v1::RolloutCause::from).unwrap_or_default().into(),
         }),
         is_good: service.is_good,
+        is_scheduling_paused: state.is_scheduling_paused(),
     }
 }
 

@@ -1,0 +1,54 @@
+//! Says what each slot shows about the current version of its service.
+
+use crate::classify::SlotTasks;
+use crate::obstacle::{Blocked, Prospect};
+use crate::pace::Pace;
+use crate::slots::{ServiceView, SlotView};
+use swarm_model::{Availability, Revision, SlotResult};
+
+#[derive(Debug, Clone)]
+pub enum SlotStatus {
+    Stable,
+    Failed,
+    /// It waits for its turn, or for its new task, which was last reported at this revision.
+    Open(Revision),
+    /// It runs an old task, and cannot get a new one.
+    Blocked(Blocked),
+    /// It has no usable node, and catches up later.
+    Skipped(Blocked),
+}
+
+impl SlotStatus {
+    /// `tasks` are classified for the current version. `blocked`: why the slot could not take its next step.
+    pub fn of(
+        view: &ServiceView<'_>,
+        slot: &SlotView<'_>,
+        tasks: &SlotTasks<'_>,
+        blocked: Option<&Blocked>,
+        pace: &mut Pace<'_>,
+    ) -> Self {
+        let service = view.service;
+        match (slot.result(service, service.version), tasks.current) {
+            (Some(SlotResult::Completed), _) => Self::Stable,
+            (Some(SlotResult::GaveUp), _) => Self::Failed,
+            (None, new) if slot.has_failed_rollout() => {
+                let has_recovered = !service.is_in_update() && new.is_some_and(|new| pace.has_recovered(new));
+                if has_recovered { Self::Stable } else { Self::Failed }
+            }
+            (None, Some(new)) if pace.is_stable(new) => Self::Stable,
+            (None, new) => match blocked.filter(|blocked| blocked.prospect != Prospect::Soon) {
+                None => Self::Open(new.map_or(0, |task| task.revision)),
+                Some(blocked) if new.is_none() && !has_usable_node(view, tasks) => {
+                    Self::Skipped(blocked.clone())
+                }
+                Some(blocked) => Self::Blocked(blocked.clone()),
+            },
+        }
+    }
+}
+
+/// True if the slot's old task runs, on a node that is not paused.
+fn has_usable_node(view: &ServiceView<'_>, tasks: &SlotTasks<'_>) -> bool {
+    let node = tasks.old.and_then(|(old, _)| view.state.node(&old.node));
+    tasks.is_old_serving() && node.is_some_and(|node| node.availability != Availability::Pause)
+}
