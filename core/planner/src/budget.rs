@@ -21,7 +21,7 @@ impl Stage {
             (Some(new), _) if has_failed && has_been_tried(new) && !is_stopping => Self::Idle,
             (Some(new), Some(_)) if !new.is_running() && pace.is_settled(new) => Self::Idle,
             (Some(_), Some(_)) => Self::Preparing,
-            (Some(new), None) if is_stopping || !pace.is_settled(new) => Self::Switching,
+            (Some(new), None) if new.is_held || !pace.is_settled(new) => Self::Switching,
             (None, Some((old, _))) if !old.is_running() && !has_been_tried(old) => Self::Switching,
             (None, Some(_)) if is_stopping || !tasks.superseded.is_empty() => Self::Preparing,
             (None, None) if is_stopping || !tasks.superseded.is_empty() => Self::Switching,

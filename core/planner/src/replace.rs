@@ -61,6 +61,7 @@ pub struct Pass<'v, 'a> {
     adopted: BTreeSet<TaskId>,
     /// Read from the service's document when a drain first needs it.
     asks_for_stop_first: OnceCell<bool>,
+    is_any_stopping: bool,
     placed: usize,
     steps: Steps,
 }
@@ -86,6 +87,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             },
             adopted,
             asks_for_stop_first: OnceCell::new(),
+            is_any_stopping: view.is_any_stopping(),
             placed: 0,
         };
         let mut targets: Vec<_> = view.wanted.iter().filter_map(|slot| pass.first_target(slot)).collect();
@@ -236,8 +238,12 @@ impl<'v, 'a> Pass<'v, 'a> {
         let needs_their_addresses = self.room.check_endpoints(version, spec, false, &[]).is_err();
         self.room.check_endpoints(version, spec, false, &replaces)?;
 
-        let waits_for_exit =
-            !replaces.is_empty() && (stops_first || choice.needs_their_room || needs_their_addresses);
+        let needs_room = choice.needs_their_room || needs_their_addresses;
+        if needs_room && !stops_first && tasks.is_old_serving() && self.is_any_stopping {
+            // That exit may make room without taking this slot down.
+            return Ok(());
+        }
+        let waits_for_exit = !replaces.is_empty() && (stops_first || needs_room);
         let closing = volumes
             .iter()
             .find_map(|name| self.view.state.closing_user(self.view.service, choice.node.id, name));

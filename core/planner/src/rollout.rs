@@ -107,10 +107,9 @@ fn judge_progress(view: &ServiceView<'_>, steps: &Steps, tally: &Tally<'_>, time
     // These waits end by themselves, or when an operator brings a node back.
     let awaits_nodes =
         tally.open == 0 && blocked.is_some_and(|blocked| blocked.prospect <= Prospect::NodeUnavailable);
-    let awaits_exit =
-        view.wanted.iter().flat_map(|slot| &slot.tasks).any(|task| !task.wanted && !view.is_lost(task));
     let awaits_other_service = steps.waiting.iter().any(|waiting| waiting.cause == WaitCause::Predecessor);
-    let is_stalled = !awaits_nodes && !awaits_exit && !awaits_other_service && steps.due_in_ms.is_none();
+    let is_stalled =
+        !awaits_nodes && !view.is_any_stopping() && !awaits_other_service && steps.due_in_ms.is_none();
     let progress =
         Progress { service: view.service.revision, open_slots: tally.open, last_report: tally.last_report };
     let stalled_ms = timers.stalled_for(is_stalled.then_some(progress));

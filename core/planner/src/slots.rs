@@ -89,6 +89,11 @@ impl<'a> ServiceView<'a> {
         is_task_lost(self.state, task, self.now_ms)
     }
 
+    /// True if a task has been told to stop, and its node can still report that it has.
+    pub fn is_any_stopping(&self) -> bool {
+        self.wanted.iter().flat_map(|slot| &slot.tasks).any(|task| !task.wanted && !self.is_lost(task))
+    }
+
     /// The recorded slots, with more or fewer to make `replicas`. New slots first take the numbers that have data, newest data first.
     fn replicas(&self, slots: &SlotMap<'a>, replicas: usize) -> BTreeSet<SlotId> {
         let recorded: Vec<&SlotView<'a>> = slots.values().filter(|slot| slot.record.is_some()).collect();
