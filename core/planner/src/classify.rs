@@ -87,13 +87,13 @@ impl<'a> SlotTasks<'a> {
     }
 }
 
-/// True if the task has to leave its node. A run of a job is not interrupted for a constraint.
+/// True if the task has to leave its node. A run of a job is not interrupted.
 pub fn is_evicted(view: &ServiceView<'_>, task: &Task, version: Revision) -> bool {
     let (Some(node), Some(spec)) = (view.state.node(&task.node), view.service.spec_of(version)) else {
         return true;
     };
     let is_running_job = spec.mode.is_job() && task.is_running();
-    node.is_drained() || (!is_running_job && mismatch(spec, node).is_some())
+    !is_running_job && (node.is_drained() || mismatch(spec, node).is_some())
 }
 
 /// False if a held task will never be allowed to start on its node.

@@ -44,10 +44,15 @@ impl<'t> Pace<'t> {
 
     /// True if the task has run, and been healthy, for `monitor`.
     pub fn is_stable(&mut self, task: &Task) -> bool {
-        task.was_good || self.has_run_for(task, self.rules.monitor_ms)
+        task.was_good || self.has_run_for_monitor(task)
     }
 
-    /// True if a task that failed in the last rollout has run well since.
+    /// The same, for the task's current container.
+    pub fn has_run_for_monitor(&mut self, task: &Task) -> bool {
+        self.has_run_for(task, self.rules.monitor_ms)
+    }
+
+    /// True if a task that has paused the last rollout has run well since.
     pub fn has_recovered(&mut self, task: &Task) -> bool {
         self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
     }

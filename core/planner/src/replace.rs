@@ -15,7 +15,7 @@ use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
 use crate::room::Room;
 use crate::slots::{ServiceView, SlotView};
-use crate::status::SlotStatus;
+use crate::status::{SlotStatus, has_usable_node};
 use crate::surplus;
 use crate::timers::Timers;
 use crate::volumes;
@@ -141,7 +141,13 @@ impl<'v, 'a> Pass<'v, 'a> {
             .then(|| SlotStatus::of(self.view, slot, &target.tasks, blocked.as_ref(), &mut self.pace));
         self.steps.statuses.push(status.unwrap_or(SlotStatus::Open(0)));
         let Some(mut blocked) = blocked else { return };
-        self.note_waiting(slot, target.tasks.current, &blocked);
+        // Nothing is missing while a paused node keeps its task of a global service.
+        let is_kept = slot.id.node().is_some()
+            && target.tasks.is_old_serving()
+            && !has_usable_node(self.view, &target.tasks);
+        if !is_kept {
+            self.note_waiting(slot, target.tasks.current, &blocked);
+        }
         if target.tasks.current.is_some() || blocked.cause == WaitCause::GaveUp {
             return;
         }

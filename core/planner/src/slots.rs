@@ -171,7 +171,9 @@ impl<'a> ServiceView<'a> {
             {
                 true
             }
-            () if !self.suits(node) => false,
+            () if !self.suits(node) => {
+                is_job && live(node).any(|task| task.version == service.version && task.is_running())
+            }
             // A rollout does not wait for a lost node. A job waits for a run that has begun there.
             () if is_node_lost(node, self.now_ms) => {
                 is_job && live(node).any(|task| task.version == service.version)

@@ -32,8 +32,15 @@ impl SlotStatus {
             (Some(SlotResult::Completed), _) => Self::Stable,
             (Some(SlotResult::GaveUp), _) => Self::Failed,
             (None, new) if slot.has_failed_rollout() => {
-                let has_recovered = !service.is_in_update() && new.is_some_and(|new| pace.has_recovered(new));
-                if has_recovered { Self::Stable } else { Self::Failed }
+                // After a rollout that has accepted the failure, the task only has to be stable again.
+                let has_recovered = |new| {
+                    if service.is_paused() { pace.has_recovered(new) } else { pace.has_run_for_monitor(new) }
+                };
+                if !service.is_in_update() && new.is_some_and(has_recovered) {
+                    Self::Stable
+                } else {
+                    Self::Failed
+                }
             }
             (None, Some(new)) if pace.is_stable(new) => Self::Stable,
             (None, new) => match blocked.filter(|blocked| blocked.prospect != Prospect::Soon) {
@@ -48,7 +55,7 @@ impl SlotStatus {
 }
 
 /// True if the slot's old task runs, on a node that is not paused.
-fn has_usable_node(view: &ServiceView<'_>, tasks: &SlotTasks<'_>) -> bool {
+pub fn has_usable_node(view: &ServiceView<'_>, tasks: &SlotTasks<'_>) -> bool {
     let node = tasks.old.and_then(|(old, _)| view.state.node(&old.node));
     tasks.is_old_serving() && node.is_some_and(|node| node.availability != Availability::Pause)
 }

@@ -10,15 +10,19 @@ use swarm_state::TaskChange;
 pub fn remove(view: &ServiceView<'_>, budget: &mut Budget) -> Vec<TaskChange> {
     let (service, slots) = (view.service, view.surplus.iter());
     let stop = |task: &Task| TaskChange::Stop(task.id);
+    let remove = |slot: &SlotView<'_>| TaskChange::RemoveSlot(slot.id.number());
     match service.spec.mode {
-        ServiceMode::Replicated { .. } => slots
-            .filter(|slot| slot.record.is_some())
-            .map(|slot| TaskChange::RemoveSlot(slot.id.number()))
-            .collect(),
+        ServiceMode::Replicated { .. } => slots.filter(|slot| slot.record.is_some()).map(remove).collect(),
         // A run that has begun continues.
         ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => {
             let has_to_stop = |task: &&Task| task.version != service.version || cannot_stay(view, task);
-            slots.flat_map(SlotView::live).filter(has_to_stop).map(stop).collect()
+            let is_scaled_away = |slot: &&SlotView<'_>| {
+                matches!(service.spec.mode, ServiceMode::ReplicatedJob { completions, .. } if slot.id.number() > completions)
+                    && slot.record.is_some()
+                    && slot.tasks.is_empty()
+            };
+            let removed = slots.clone().filter(is_scaled_away).map(remove);
+            slots.flat_map(SlotView::live).filter(has_to_stop).map(stop).chain(removed).collect()
         }
         ServiceMode::Global => on_excluded_nodes(view, budget).into_iter().map(stop).collect(),
     }

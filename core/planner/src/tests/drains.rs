@@ -64,3 +64,20 @@ fn replacement_that_keeps_failing_is_tried_on_another_node() {
     (0..6).for_each(|_| cluster.fail(new.id));
     assert_eq!((cluster.settle_and_count().0, cluster.hosts(1).as_str()), (1, "h2"));
 }
+
+#[test]
+fn running_job_is_left_to_finish() {
+    for mode in [ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 }, ServiceMode::GlobalJob] {
+        let mut cluster = Cluster::new();
+        cluster.create(1, spec("job", mode));
+        cluster.settle();
+        let before = cluster.live(1);
+        cluster.set_availability(cluster.node_of(1), Availability::Drain);
+        cluster.settle();
+        assert_eq!(
+            (cluster.live(1), count_wanted(&cluster.state, &cluster.service(1), 0)),
+            (before.clone(), before.len()),
+            "{mode:?}"
+        );
+    }
+}

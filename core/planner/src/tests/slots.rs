@@ -109,3 +109,17 @@ fn finished_replica_starts_again_with_another_restart_policy() {
         assert_eq!((cluster.live(1).len(), cluster.service(1).version), (1, version), "{state}");
     }
 }
+
+#[test]
+fn scaled_down_job_keeps_only_the_tasks_of_its_slots() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, spec("job", ServiceMode::ReplicatedJob { concurrent: 3, completions: 3 }));
+    cluster.settle();
+    cluster.live(1).into_iter().for_each(|task| cluster.report(task.id, TaskState::Complete));
+    cluster.update(1, |spec| spec.mode = ServiceMode::ReplicatedJob { concurrent: 3, completions: 1 });
+    cluster.settle();
+    assert_eq!(
+        cluster.state.tasks().map(|task| (task.slot, task.status.state)).collect::<Vec<_>>(),
+        [(1, TaskState::Complete)]
+    );
+}

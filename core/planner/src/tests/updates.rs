@@ -385,3 +385,32 @@ fn label_that_reaches_the_container_replaces_the_tasks() {
     cluster.settle();
     assert!(cluster.ids().iter().all(|id| !before.contains(id)));
 }
+
+#[test]
+fn version_with_an_accepted_failure_becomes_stable_when_its_task_recovers() {
+    let mut cluster = running(UpdateRules {
+        accepted_failures: 500_000,
+        ..rules(UpdateOrder::StartFirst, FailureAction::Pause)
+    });
+    let before = cluster.ids();
+    cluster.set_template("2");
+    cluster.lead();
+    cluster.fail(cluster.ids().into_iter().find(|id| !before.contains(id)).unwrap());
+    cluster.settle();
+    let service = cluster.service(1);
+    assert!(service.is_good && cluster.now_ms - service.update.unwrap().started_ms < 60_000);
+}
+
+#[test]
+fn paused_node_of_a_global_service_lacks_no_task() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, spec("agent", ServiceMode::Global));
+    cluster.settle();
+    cluster.set_availability(2, Availability::Pause);
+    cluster.set_template("2");
+    cluster.settle();
+    assert_eq!(
+        (cluster.phase(), cluster.reasons(1).len(), cluster.live(1).len()),
+        (Some(UpdatePhase::Completed), 0, 5)
+    );
+}

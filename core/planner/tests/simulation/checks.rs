@@ -67,6 +67,9 @@ impl World {
                 && !state.tasks_in(service, *slot).any(|task| task.is_live() && task.is_running())
         };
         self.ledger.taken_down.retain(is_still_down);
+        let is_scaled_away =
+            |(service, slot): &SlotKey| self.apps.get(service).is_none_or(|app| slot.number() > app.replicas);
+        self.ledger.completed.retain(|key, _| !is_scaled_away(key));
         for event in events {
             match event {
                 Event::TaskChanged { task, .. } => {

@@ -157,6 +157,20 @@ fn command() -> impl Strategy<Value = Command> {
             };
             Command::PlaceTasks((0..3).map(new).collect())
         }),
+        15 => (0..TASKS, 0..SERVICES, (0..NODES, 0u32..3), (version(), version()), 0u8..6).prop_map(
+            |(n, service, (node, slot), (version, if_revision), kind)| {
+                let (task, service) = (services::task_id(n), id(service));
+                let new = NewTask { id: task, service, version, slot, node: id(node), endpoints: Vec::new(), earlier_failures: 0 };
+                let change = match kind {
+                    0 | 1 => TaskChange::Place { task: new, is_held: true, after: 0, instead_of: Vec::new() },
+                    2 => TaskChange::Release { task, endpoints: (0..u64::from(slot)).map(|i| id(5000 + n * 10 + i)).collect() },
+                    3 => TaskChange::Stop(task),
+                    4 => TaskChange::Adopt(task),
+                    _ => TaskChange::RemoveSlot(slot),
+                };
+                Command::ChangeTasks(ChangeTasks { service, if_revision, changes: vec![change] })
+            }
+        ),
         2 => (0..TASKS).prop_map(|n| Command::StopTasks(vec![services::task_id(n)])),
         8 => (0..NODES, 0..TASKS, select(Vec::from([TaskState::Running, TaskState::Failed, TaskState::Shutdown])))
             .prop_map(|(n, task, state)| {

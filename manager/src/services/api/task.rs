@@ -5,9 +5,9 @@ use crate::services::ManagerContext;
 use crate::services::failure::refusal;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{
-    FailedAttempt, NodeId, Purpose, Revision, Service, ServiceId, SlotId, Task, TaskId, TaskState,
+    FailedAttempt, NodeId, Purpose, Revision, Service, ServiceId, SlotId, SlotResult, Task, TaskId, TaskState,
 };
-use swarm_planner::{Waiting, waiting};
+use swarm_planner::{Waiting, finished_slots, waiting};
 use swarm_proto::v1;
 use swarm_state::{Refusal, State};
 use tonic::Status;
@@ -29,6 +29,7 @@ fn select(state: &State, request: &v1::ListTasksRequest) -> Result<v1::ListTasks
     let matches_node = |on: Option<NodeId>| node.is_none_or(|node| on == Some(node));
     let (mut unplaced, mut held) = (Vec::new(), BTreeMap::new());
     for service in state.services().filter(|service| matches_service(service.id)) {
+        unplaced.extend(completed_without_task(state, service).filter(|_| node.is_none()));
         for waiting in waiting(state, service, now_ms()) {
             match waiting.task {
                 Some(task) => drop(held.insert(task, waiting.reason)),
@@ -133,31 +134,52 @@ fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
     })
 }
 
-/// A task that has no record yet, because no node can run it. Its id stays the same while it waits.
+/// A task that has no record yet, because no node can run it.
 fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
-    // An id has 25 characters: here 6 for the place (the node or the slot) and 19 of the service's id.
-    let slot = waiting.slot.map_or(0, SlotId::number);
-    let place = match waiting.slot.and_then(SlotId::node) {
-        Some(node) => node.short().chars().take(6).collect(),
-        None => format!("{slot:0>6}"),
+    let status = v1::TaskStatus {
+        state: v1::TaskState::Pending.into(),
+        message: waiting.reason,
+        since_ms: waiting.since_ms,
+        ..v1::TaskStatus::default()
     };
-    // The place comes first, because lists show only the beginning of an id.
-    let id: String = place.chars().chain(service.id.as_str().chars().take(19)).collect();
+    task_without_record(service, waiting.slot, status)
+}
+
+/// A task for each completed slot of a job whose own task is gone with its node. Docker's client counts tasks, not slots.
+fn completed_without_task<'s>(state: &'s State, service: &'s Service) -> impl Iterator<Item = v1::Task> + 's {
+    let completed = service.spec.mode.is_job().then(|| finished_slots(state, service, SlotResult::Completed));
+    let has_task = |slot: &SlotId| {
+        state
+            .tasks_in(&service.id, *slot)
+            .any(|task| task.status.state == TaskState::Complete && task.version == service.version)
+    };
+    completed.into_iter().flatten().filter(move |slot| !has_task(slot)).map(|slot| {
+        let status = v1::TaskStatus {
+            state: v1::TaskState::Complete.into(),
+            since_ms: service.updated_ms,
+            ..v1::TaskStatus::default()
+        };
+        task_without_record(service, Some(slot), status)
+    })
+}
+
+/// Its id depends only on the service and the slot.
+fn task_without_record(service: &Service, slot: Option<SlotId>, status: v1::TaskStatus) -> v1::Task {
+    let number = slot.map_or(0, SlotId::number);
+    // An id has 25 characters: 6 for the slot, because lists show only the beginning of an id, and 19 of the service's id.
+    let prefix = match slot.and_then(SlotId::node) {
+        Some(node) => node.short().chars().take(6).collect(),
+        None => format!("{number:0>6}"),
+    };
     v1::Task {
-        id,
+        id: prefix.chars().chain(service.id.as_str().chars().take(19)).collect(),
         service: service.id.to_string(),
         service_name: service.spec.name.to_string(),
         version: service.version,
-        slot,
-        node: String::new(),
+        slot: number,
         wanted: true,
-        status: Some(v1::TaskStatus {
-            state: v1::TaskState::Pending.into(),
-            message: waiting.reason,
-            since_ms: waiting.since_ms,
-            ..v1::TaskStatus::default()
-        }),
-        created_ms: waiting.since_ms,
+        created_ms: status.since_ms,
+        status: Some(status),
         revision: service.revision,
         ..v1::Task::default()
     }
