@@ -2,7 +2,7 @@
 //! able to read them.
 
 use prost::Message;
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::fs;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub struct Golden {
     pub messages: Vec<(String, Vec<u8>)>,
 }
 
-fn dir(level: u32) -> PathBuf {
+fn dir(level: impl Display) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/level-{level}"))
 }
 
@@ -32,7 +32,8 @@ pub fn exists(level: u32) -> bool {
     dir(level).exists()
 }
 
-pub fn read(level: u32) -> Golden {
+/// `level` is a number, or the name of a further sample such as `9-services`.
+pub fn read(level: impl Display + Copy) -> Golden {
     let text = |name: &str| fs::read_to_string(dir(level).join(name)).unwrap();
     let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let log = text("log.txt");

@@ -8,6 +8,7 @@ use prost::Message;
 use serde_json::Value;
 use std::fmt::Debug;
 use swarm_model::{Assignment, Epoch, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, Node, NodeUpdate, Role};
+use swarm_planner::{Now, Timers, plan};
 use swarm_proto::v1;
 use swarm_state::{Command, Entry, LeaderRecords, Reply, Snapshot, State, UpdateNode, apply};
 
@@ -65,6 +66,38 @@ fn f36_earlier_logs_give_the_same_results() {
         let state = replayed(level, &golden);
         assert!(keeps(&value(&pack(&state.snapshot())), &value(&golden.snapshot)), "level {level}");
         assert_eq!(state.cluster().unwrap().feature_level, level);
+    }
+}
+
+/// The release of level 9 wrote this sample: updates, rollbacks, a changed secret, a job, a volume, a drain and a removed node.
+#[test]
+fn services_of_level_9_give_the_same_state_and_migrate_without_a_new_task() {
+    let golden = golden::read("9-services");
+    let mut state = replayed(9, &golden);
+    assert!(state == restored(&golden), "managers of both releases would differ");
+    let assigned =
+        |state: &State| state.nodes().map(|node| state.assigned(&node.id).tasks).collect::<Vec<_>>();
+    let before = assigned(&state);
+    let features = state.nodes().map(|node| (node.id, FEATURE_LEVEL)).collect();
+    let leader_records = Some(LeaderRecords { epoch: Epoch::default(), features, past: Vec::new() });
+    let now_ms = state.tasks().map(|task| task.reported_ms).max().unwrap();
+    let (index, command) =
+        (state.revision() + 1, Command::SetFeatureLevel { level: FEATURE_LEVEL, leader_records });
+    assert_eq!(apply(&mut state, index, &Entry { request: None, now_ms, command }).reply, Reply::Done);
+    state.check_invariants().unwrap();
+    assert_eq!(assigned(&state), before);
+    let volumes: Vec<_> = state
+        .volumes()
+        .map(|volume| (volume.name.as_str(), volume.hostname.as_str(), volume.has_data))
+        .collect();
+    assert_eq!(volumes, [("data-1", "h3", true)]);
+    for service in state.services() {
+        let plan =
+            plan(&state, service, Now { wall_ms: now_ms, steady_ms: 0 }, &mut Timers::default(), &mut || {
+                [0; 16]
+            });
+        let changes_tasks = |command: &Command| matches!(command, Command::ChangeTasks(_));
+        assert!(!plan.commands.iter().any(changes_tasks), "{}: {plan:?}", service.spec.name);
     }
 }
 
