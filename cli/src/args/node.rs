@@ -44,7 +44,7 @@ pub struct NodeRmArgs {
 
 #[derive(Debug, Args)]
 pub struct NodeUpdateArgs {
-    /// Whether new endpoints may be placed on the node; existing ones stay, even with drain
+    /// Whether the node gets new tasks and endpoints; drain also moves its tasks to other nodes
     #[arg(long, value_enum, ignore_case = true)]
     pub availability: Option<AvailabilityArg>,
     /// Add a label, or change its value (may be repeated)

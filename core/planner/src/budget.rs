@@ -9,7 +9,7 @@ pub enum Stage {
     Idle,
     /// The new task gets ready while the old one holds the slot.
     Preparing,
-    /// The old task has been told to stop, and the new one has not settled yet.
+    /// The old task does not run or has been told to stop, and the new one has not settled yet.
     Switching,
 }
 
@@ -20,7 +20,8 @@ impl Stage {
         match (tasks.current, tasks.old) {
             (Some(new), _) if has_failed && has_been_tried(new) && !is_stopping => Self::Idle,
             (Some(new), Some(_)) if !new.is_running() && pace.is_settled(new) => Self::Idle,
-            (Some(_), Some(_)) => Self::Preparing,
+            (Some(_), Some((old, _))) if old.is_running() => Self::Preparing,
+            (Some(_), Some(_)) => Self::Switching,
             (Some(new), None) if new.is_held || !pace.is_settled(new) => Self::Switching,
             (None, Some((old, _))) if !old.is_running() && !has_been_tried(old) => Self::Switching,
             (None, Some(_)) if is_stopping || !tasks.superseded.is_empty() => Self::Preparing,

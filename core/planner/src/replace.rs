@@ -25,6 +25,7 @@ use alloc::vec::Vec;
 use core::cell::OnceCell;
 use swarm_model::{
     EndpointId, Id, Node, Revision, SLOTS_LEVEL, ServiceSpec, SlotResult, Task, TaskId, UpdateOrder,
+    UpdatePhase,
 };
 use swarm_services::asks_for_stop_first;
 use swarm_state::{NewTask, TaskChange, endpoints_of_task};
@@ -159,8 +160,10 @@ impl<'v, 'a> Pass<'v, 'a> {
             return self
                 .stop(slot.live().filter(|task| !view.is_lost(task) && task.volumes.contains(volume)));
         }
-        // A version that cannot be placed must not keep the slot from recovering with the one that it has.
-        let own_version = self.own_version(slot).filter(|_| service.is_in_update());
+        // An update that cannot be placed must not keep the slot from recovering with the version that it has. In a rollback, that
+        // version is the bad one.
+        let is_updating = service.update.as_ref().is_some_and(|update| update.phase == UpdatePhase::Updating);
+        let own_version = self.own_version(slot).filter(|_| is_updating);
         if let Some(own) = own_version.and_then(|version| self.target(slot, version, target.stage)) {
             target = own;
             match self.advance(&mut target) {

@@ -300,8 +300,10 @@ impl State {
             let claim =
                 self.tables.volumes.get(&key).filter(|volume| !volume.has_data && volume.node == task.node);
             let Some(claim) = claim else { continue };
-            let service = self.indices.service_names.get(&task.service_name);
-            let mut in_slot = service.into_iter().flat_map(|service| self.tasks_in(service, task.slot_id()));
+            // The task's service may have been removed, and another one may have its name.
+            let services = [Some(&task.service), self.indices.service_names.get(&task.service_name)];
+            let mut in_slot =
+                services.into_iter().flatten().flat_map(|service| self.tasks_in(service, task.slot_id()));
             let still_claims = |other: &Task| {
                 !other.status.state.is_final() && other.node == task.node && other.volumes.contains(name)
             };

@@ -9,11 +9,14 @@ use swarm_state::State;
 
 /// A task that cannot be placed is reported after this time. A port or an address that is just being freed is there sooner.
 const UNPLACED_MS: u64 = 1_000;
-/// Fewer failures are not reported: the task may only be waiting for another service to start.
+/// A task that runs again is reported after this many failures. With fewer, it may only have waited for another service to start.
 const MANY_FAILURES: u32 = 3;
 
 pub fn ill_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
-    let troubles = |service| [failing(state, service, now_ms), unplaced(state, service, now_ms)];
+    let troubles = |service| match [failing(state, service, now_ms), unplaced(state, service, now_ms)] {
+        [None, None] => [paused(service), None],
+        found => found,
+    };
     let facts = state.services().flat_map(|service| {
         let troubles = troubles(service).into_iter().flatten();
         troubles.map(|trouble| ServiceFacts {
@@ -24,6 +27,15 @@ pub fn ill_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
         })
     });
     facts.collect()
+}
+
+fn paused(service: &Service) -> Option<ServiceTrouble> {
+    // A version that has become stable since needs no attention.
+    let update = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)?;
+    Some(ServiceTrouble::RolloutPaused {
+        message: update.message.clone(),
+        has_earlier_version: service.previous.is_some(),
+    })
 }
 
 /// The task that has failed most often.
@@ -70,14 +82,7 @@ fn failures(status: &TaskStatus, earlier: u32) -> u32 {
 }
 
 fn keeps_failing(status: &TaskStatus, earlier_failures: u32, now_ms: u64) -> bool {
-    // An image that is missing now will be missing at the next attempt, too.
-    let threshold = if status.state == TaskState::Starting
-        && status.failure().is_some_and(FailureReason::is_missing_image)
-    {
-        1
-    } else {
-        MANY_FAILURES
-    };
+    let threshold = if status.state == TaskState::Starting { 1 } else { MANY_FAILURES };
     let since = Duration::from_millis(now_ms.saturating_sub(status.since_ms));
     let has_recovered = status.state == TaskState::Running && since >= RESET_FAILURES_AFTER;
     !status.state.is_final() && !has_recovered && failures(status, earlier_failures) >= threshold
@@ -119,10 +124,11 @@ mod tests {
     }
 
     #[test]
-    fn task_that_fails_on_the_next_node_too_keeps_failing() {
-        assert!(!keeps_failing(&status(TaskState::Starting, 1), 0, 0));
+    fn task_is_reported_while_it_is_down_or_after_many_failures_on_all_nodes() {
+        assert!(keeps_failing(&status(TaskState::Starting, 1), 0, 0));
+        assert!(!keeps_failing(&status(TaskState::Running, 1), 0, 0));
         assert!(!keeps_failing(&status(TaskState::Running, 0), 5, 0));
-        assert!(keeps_failing(&status(TaskState::Starting, 1), 5, 0));
+        assert!(keeps_failing(&status(TaskState::Running, 1), 5, 0));
     }
 
     #[test]

@@ -90,9 +90,9 @@ impl<'c> Watch<'c> {
             let tasks = call(self.client.control().list_tasks(request)).await?.tasks;
             let host = |id: &str| hosts.get(id).cloned().unwrap_or_default();
             let status = match standing(&service, &tasks, &host) {
-                Standing::Waits(_) if service.is_scheduling_paused => Standing::Failed(
-                    "the change is stored, and takes effect after `swarmctl update --scheduling resume`"
-                        .to_owned(),
+                // As with `--detach`. So a stack can be stored completely before scheduling resumes.
+                Standing::Waits(_) if service.is_scheduling_paused => Standing::Good(
+                    "stored; takes effect after `swarmctl update --scheduling resume`".to_owned(),
                 ),
                 status => status,
             };

@@ -22,6 +22,8 @@ pub enum ServiceTrouble {
     VolumeAway(String),
     /// A network has no free address, or the cluster is at a limit.
     NoRoom(String),
+    /// Its rollout has stopped, with this message.
+    RolloutPaused { message: String, has_earlier_version: bool },
     /// A host cannot get its image.
     NoImage { host: String, why: String, has_earlier_version: bool },
     /// The registry wants a login, or another one.
@@ -37,19 +39,24 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
             "service-unplaced",
             format!("No node can run more containers of service {name}: {reason}."),
             format!(
-                "Change a node so that it can run them, or what the service asks for. For a node that is paused or drained: `{}`",
+                "Change a node so that it can run them, or correct the service's placement rules. For a node that is paused or drained: `{}`",
                 activate_node()
             ),
         ),
         ServiceTrouble::VolumeAway(reason) => (
             "service-unplaced",
             format!("Service {name} waits for its data: {reason}."),
-            format!("Make the node with the volume available again. `{}` shows where each volume is.", list_volumes()),
+            format!("Make the node with the volume available again, or correct the placement rules that exclude it. `{}` shows where each volume is.", list_volumes()),
         ),
         ServiceTrouble::NoRoom(reason) => (
             "service-unplaced",
             format!("Service {name} cannot get more tasks: {reason}."),
             "Scale this service or another one down, or move it to a network with a larger subnet.".to_string(),
+        ),
+        ServiceTrouble::RolloutPaused { message, has_earlier_version } => (
+            "service-update-paused",
+            format!("Service {name} has not got its new version: {message}."),
+            format!("Correct the service and deploy it again.{}", way_back(name, *has_earlier_version)),
         ),
         ServiceTrouble::NoLogin { host, why } => (
             "service-login",
@@ -80,6 +87,7 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
     };
     let (breaks, severity) = match running {
         0 => ("The service does not run.".to_string(), Severity::Broken),
+        _ if running >= wanted => ("Nothing yet: all its tasks are running.".to_string(), Severity::Risk),
         _ => (format!("The service runs with {running} of {wanted} containers."), Severity::Risk),
     };
     Finding { object: name.clone(), what, breaks, cure, ..Finding::new(code, severity) }

@@ -155,3 +155,18 @@ fn mistyped_constraint_stops_only_the_task_that_reserved_a_volume() {
     cluster.update(1, |spec| *spec = constrained(spec.clone(), "node.hostname == tpyo"));
     assert_eq!(cluster.settle_and_count().0, 1);
 }
+
+#[test]
+fn container_that_is_reported_after_its_service_was_removed_records_its_volume() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, with_volume("db", 1, "data"));
+    cluster.lead();
+    let first = cluster.live(1)[0].id;
+    cluster.update(1, |spec| spec.template = "2".into());
+    cluster.lead();
+    let held = cluster.live(1).into_iter().find(|task| task.is_held).unwrap().id;
+    cluster.ask(Command::RemoveService { service: id(1) });
+    cluster.report_status(held, |status| TaskStatus { state: TaskState::Shutdown, ..status });
+    cluster.report(first, TaskState::Shutdown);
+    assert_eq!(cluster.state.volumes().map(|volume| volume.has_data).collect::<Vec<_>>(), [true]);
+}

@@ -114,6 +114,13 @@ impl World {
             self.ledger.placed.entry(task.id).or_insert(state.revision());
             return Ok(());
         };
+        if status.state == TaskState::Shutdown && !status.container.is_empty() {
+            // An attempt that the scheduler has interrupted does not count.
+            self.ledger
+                .attempts
+                .entry(((service.id, task.slot_id()), task.version))
+                .and_modify(|attempts| *attempts = attempts.saturating_sub(1));
+        }
         if before.version != task.version {
             self.seen.insert("task adopted".into());
         }
