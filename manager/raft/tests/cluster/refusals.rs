@@ -58,7 +58,8 @@ async fn store_opens_only_with_its_own_key_and_id() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn start_error_names_a_damaged_snapshot() {
     let mut rig = Rig::group(1).await;
-    for n in 0..250u32 {
+    // Enough entries for one snapshot only. A second one could replace the damaged file.
+    for n in 0..150u32 {
         rig.propose(&[1], &n.to_be_bytes()).await;
     }
     let snapshots = rig.dir(1).join("snapshots");
