@@ -14,7 +14,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// `has_failed`: the new version has failed in this slot, and the rollout goes on anyway.
+    /// `has_failed`: the new version has failed in this slot, and the rollout continues anyway.
     pub fn of(tasks: &SlotTasks<'_>, has_failed: bool, pace: &mut Pace<'_>) -> Self {
         let is_stopping = !tasks.stopping.is_empty();
         match (tasks.current, tasks.old) {

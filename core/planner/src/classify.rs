@@ -15,7 +15,7 @@ pub const MANY_FAILURES: u32 = 5;
 pub enum Replacement {
     /// It has another version. It stays until a replacement is possible.
     Outdated,
-    /// Its node is drained, or no longer matches the task's own placement rules. It stops even if nothing can replace it.
+    /// The node is drained, or no longer matches the task's own placement rules. The task stops even if nothing can replace it.
     Evicted,
     /// It keeps failing on its node.
     Failing,

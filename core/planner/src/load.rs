@@ -49,7 +49,7 @@ impl<'a> Loads<'a> {
         self.placed.get(&node).copied().unwrap_or_default()
     }
 
-    /// What the node lacks for another task, once the tasks in `freed` have exited.
+    /// Returns the resource that the node lacks for another task, once the tasks in `freed` have exited.
     pub fn shortage(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
         let state = self.state;
         let freed = || freed.iter().filter(|task| task.node == node.id);

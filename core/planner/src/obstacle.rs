@@ -42,7 +42,7 @@ pub struct Waiting {
     pub since_ms: u64,
 }
 
-/// What a missing task waits for.
+/// The reason why a task is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitCause {
     NoSuitableNode,

@@ -33,7 +33,7 @@ use swarm_state::{NewTask, TaskChange, endpoints_of_task};
 /// A plan places at most this many tasks, so that other services get their turn.
 const MAX_PLACED: usize = 1024;
 
-/// What one pass over the slots has decided and found.
+/// The result of one pass over the slots.
 #[derive(Default)]
 pub struct Steps {
     pub changes: Vec<TaskChange>,

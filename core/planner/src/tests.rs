@@ -480,7 +480,11 @@ fn a_task_that_keeps_failing_is_tried_on_each_node_once() {
     let tried: alloc::collections::BTreeSet<NodeId> =
         cluster.state.tasks_of(&id(1)).map(|task| task.node).collect();
     assert_eq!(tried.len(), NODES as usize);
-    assert_eq!(cluster.live(1)[0].earlier_failures, 6 * (NODES as u32 - 1), "its pauses go on to grow");
+    assert_eq!(
+        cluster.live(1)[0].earlier_failures,
+        6 * (NODES as u32 - 1),
+        "its restart delay keeps growing"
+    );
 }
 
 #[test]

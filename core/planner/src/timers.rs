@@ -15,7 +15,7 @@ pub struct Now {
     pub steady_ms: u64,
 }
 
-/// What the leader has seen of one service.
+/// The leader's timers for one service.
 #[derive(Debug, Clone, Default)]
 pub struct Timers {
     steady_ms: u64,

@@ -22,7 +22,7 @@ pub enum ServiceTrouble {
     VolumeAway(String),
     /// A network has no free address, or the cluster is at a limit.
     NoRoom(String),
-    /// Its rollout has stopped, with this message.
+    /// The service's rollout is paused.
     RolloutPaused { message: String, has_earlier_version: bool },
     /// A host cannot get its image.
     NoImage { host: String, why: String, has_earlier_version: bool },

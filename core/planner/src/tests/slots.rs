@@ -1,4 +1,4 @@
-//! What slots remember when their tasks are gone.
+//! Tests that slot records outlive their tasks.
 
 use super::*;
 

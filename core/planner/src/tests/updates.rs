@@ -352,7 +352,7 @@ fn version_that_exits_with_zero_instead_of_serving_is_rolled_back() {
 }
 
 #[test]
-fn task_keeps_running_while_its_new_port_belongs_to_tasks_of_another_service() {
+fn task_keeps_running_while_another_service_has_its_new_port() {
     let port = |published| {
         vec![ServicePort {
             protocol: Protocol::Tcp,

@@ -47,7 +47,7 @@ fn task_waits_for_its_node_unless_it_may_leave_its_volumes() {
 }
 
 #[test]
-fn next_service_with_the_volume_starts_there_after_the_last_one_has_exited() {
+fn next_user_of_a_volume_starts_there_after_the_last_has_exited() {
     for name in ["db", "renamed"] {
         let mut cluster = database();
         cluster.ask(Command::RemoveService { service: id(1) });
@@ -157,7 +157,7 @@ fn mistyped_constraint_stops_only_the_task_that_reserved_a_volume() {
 }
 
 #[test]
-fn container_that_is_reported_after_its_service_was_removed_records_its_volume() {
+fn late_report_for_a_removed_service_records_its_volume() {
     let mut cluster = Cluster::new();
     cluster.create(1, with_volume("db", 1, "data"));
     cluster.lead();

@@ -1,4 +1,4 @@
-//! What operators do and what goes wrong, at random, and the repairs after which the cluster must come to rest.
+//! Generates random operator actions and faults, and the repairs after which the cluster must converge.
 
 use crate::app::{App, Behavior, KINDS, Kind};
 use crate::world::{Checked, HOSTS, World};

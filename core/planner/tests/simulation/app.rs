@@ -9,14 +9,14 @@ pub enum Kind {
     Database,
     Agent,
     Job,
-    /// Its restart policy allows `MAX_ATTEMPTS`.
+    /// The restart policy allows `MAX_ATTEMPTS`.
     Limited,
 }
 
 pub const KINDS: [Kind; 5] = [Kind::Web, Kind::Database, Kind::Agent, Kind::Job, Kind::Limited];
 pub const MAX_ATTEMPTS: u32 = 6;
 
-/// What an image does. It is the first part of the image's name.
+/// The behavior of an image. It is the first part of the image's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Behavior {
     Serves,

@@ -18,7 +18,7 @@ use world::World;
 /// Steps with operator actions and faults. After them, the cluster must come to rest.
 const STEPS: usize = 400;
 
-/// What must happen in a run of many seeds. Without it, the checks would prove nothing.
+/// These events must occur in a run of many seeds. Without them, the checks would prove nothing.
 const EXPECTED: [&str; 10] = [
     "job completed",
     "level raised",

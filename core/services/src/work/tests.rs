@@ -11,7 +11,7 @@ fn task() -> AssignedTask {
 }
 
 fn container(id: &str, state: ContainerState) -> Container {
-    Container { id: id.into(), state, output: "last words".into(), ports: Vec::new(), lost_network: None }
+    Container { id: id.into(), state, output: "last log line".into(), ports: Vec::new(), lost_network: None }
 }
 
 fn ended(id: &str, exit_code: i32) -> Container {
@@ -127,7 +127,7 @@ fn the_pauses_of_a_task_that_moved_go_on_to_grow() {
     let task = AssignedTask { earlier_failures: 5, ..task() };
     let (action, status) = history.next(&task, &policy, Some(&ended("a", 3)), SECOND);
     assert_eq!((action, status.failures), (Action::WaitUntil(SECOND * 161), 1));
-    assert_eq!(status.output, "last words");
+    assert_eq!(status.output, "last log line");
 }
 
 #[test]
