@@ -24,6 +24,10 @@ pub fn say(message: &str) {
     let _ = writeln!(std::io::stderr(), "{}", plain::line(message));
 }
 
+pub fn print_warnings(warnings: &[String]) {
+    warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+}
+
 /// Prints an error on standard error, and its next step if it has one.
 pub fn print_error(error: &CliError) {
     if let Some(message) = error.message() {

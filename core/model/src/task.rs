@@ -58,10 +58,10 @@ pub struct Task {
     /// The attempts of earlier tasks in its slot that count against the limit of the restart policy.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub earlier_attempts: u32,
-    /// Its local volumes, by [`crate::volume_name`]. Kept here because the task uses them until it exits, even if its service is removed.
+    /// The local volumes, by [`crate::volume_name`]. The task uses them until it exits, even if its service is removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<String>,
-    /// The fixed ports that it opens on its host. Kept here for the same reason.
+    /// The fixed host ports. Like the volumes, they stay in use until the task exits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub host_ports: Vec<HostPort>,
     /// The last attempts that failed and were followed by a restart, oldest first.
@@ -168,9 +168,18 @@ impl TaskStatus {
         if self.output.is_empty() { error } else { format!("{error}; its output: {}", self.output) }
     }
 
-    /// The status as a cluster of this feature level records it: texts are one short line, and later fields are unset. Nodes and
-    /// managers both compare this form with the record.
-    pub fn as_recorded(self, level: u32) -> Self {
+    /// Returns the status that should replace `recorded`. `None` if nothing differs, or if the record is final and cannot change.
+    pub fn to_record(&self, recorded: &Self, level: u32) -> Option<Self> {
+        if recorded.state.is_final() {
+            return None;
+        }
+        // The managers set `since_ms`, so it is not compared.
+        let status = Self { since_ms: recorded.since_ms, ..self.clone() }.into_recorded(level);
+        (status != *recorded).then_some(status)
+    }
+
+    /// The status as a cluster of this feature level records it: texts are one short line, and later fields are unset.
+    fn into_recorded(self, level: u32) -> Self {
         let status = Self {
             message: one_line(&self.message),
             container: one_line(&self.container),

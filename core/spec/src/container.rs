@@ -134,6 +134,16 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
 ];
 
 impl ContainerSpec {
+    /// `hosts` in the form of containers and stack files: `ADDRESS NAME NAME` becomes `NAME:ADDRESS` twice.
+    pub fn extra_hosts(&self) -> Vec<String> {
+        let entries = self.hosts.iter().flat_map(|line| {
+            let mut words = line.split_whitespace();
+            let address = words.next().unwrap_or_default();
+            words.map(move |name| format!("{name}:{address}"))
+        });
+        entries.collect()
+    }
+
     /// True if it adds a capability that containers do not have by default.
     pub(crate) fn adds_capabilities(&self) -> bool {
         self.capability_add.iter().any(|one| !DEFAULT_CAPABILITIES.contains(&capability_name(one).as_str()))

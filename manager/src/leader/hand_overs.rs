@@ -56,7 +56,7 @@ async fn finish_hand_overs(ctx: &ManagerContext) {
 async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
     wait_for_nodes(ctx, &tasks).await;
     for tasks in tasks.chunks(MAX_HAND_OVERS_PER_COMMAND) {
-        if let Err(reason) = write(ctx, Command::FinishHandOvers(tasks.to_vec())).await {
+        if let Err(reason) = ctx.write_own(Command::FinishHandOvers(tasks.to_vec())).await {
             tracing::debug!(reason, "the hand-over of tasks was not recorded yet");
             sleep(RETRY).await;
             break;
@@ -93,15 +93,9 @@ async fn expire_addresses(ctx: &ManagerContext) {
         sleep(EXPIRY_INTERVAL).await;
         if leader_now(&ctx.raft) == Leader::Here
             && ctx.replica.read(|state| state.has_expired_addresses(now_ms()))
-            && let Err(reason) = write(ctx, Command::ExpireRetiredAddresses).await
+            && let Err(reason) = ctx.write_own(Command::ExpireRetiredAddresses).await
         {
             tracing::debug!(reason, "retired addresses were not expired yet");
         }
     }
-}
-
-async fn write(ctx: &ManagerContext, command: Command) -> Result<(), String> {
-    let done = ctx.propose_own(command).await.map_err(|e| e.to_string())?;
-    // Otherwise the same changes would be found and written again.
-    ctx.linearizer.applied_here(done.index).await.map_err(|e| e.to_string())
 }

@@ -130,10 +130,7 @@ async fn advance(ctx: &ManagerContext, id: ServiceId, schedule: &mut Schedule, b
 async fn propose_all(ctx: &ManagerContext, commands: Vec<Command>) -> Result<(), String> {
     let mut result = Ok(());
     for command in commands {
-        let done = ctx.propose_own(command).await.map_err(|e| e.to_string())?;
-        // The next plan is made from the records, so they must include this command.
-        ctx.linearizer.applied_here(done.index).await.map_err(|e| e.to_string())?;
-        if let Reply::Placed { refused } = done.reply
+        if let Reply::Placed { refused } = ctx.write_own(command).await?.reply
             && let Some((_, refusal)) = refused.first()
         {
             result = Err(refusal.to_string());

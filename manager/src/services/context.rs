@@ -101,6 +101,14 @@ impl ManagerContext {
         let permit = Authorized::of_this_manager(self.me(), command);
         self.proposer.propose(permit, random::new_id()).await
     }
+
+    /// Like [`Self::propose_own`], and returns once this manager has applied the command. A loop that decides from the records would
+    /// otherwise propose it again. The error is for the log.
+    pub async fn write_own(&self, command: Command) -> Result<Done, String> {
+        let done = self.propose_own(command).await.map_err(|e| e.to_string())?;
+        self.linearizer.applied_here(done.index).await.map_err(|e| e.to_string())?;
+        Ok(done)
+    }
 }
 
 /// The request id that the caller chose, or a new one.

@@ -3,7 +3,7 @@
 use crate::args::network::NetworkCreateArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_warnings, say};
 use ipnet::IpNet;
 use std::net::IpAddr;
 use swarm_model::{Driver, IpamConfig, NetworkSpec, SpecError};
@@ -27,7 +27,7 @@ pub async fn run(target: &Target, args: NetworkCreateArgs) -> Result<(), CliErro
     let request =
         v1::CreateNetworkRequest { spec: Some((&spec).into()), request_id: request_id()?, is_ingress: false };
     let answer = call(client.control().create_network(request)).await?;
-    answer.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    print_warnings(&answer.warnings);
     print(&format!("{}\n", answer.network.unwrap_or_default().id))
 }
 
@@ -36,7 +36,7 @@ async fn create_on_host(target: &Target, spec: &NetworkSpec) -> Result<(), CliEr
     let client = Client::connect(target).await?;
     let request = v1::CreateLocalNetworkRequest { spec: Some(spec.into()) };
     let answer = call(client.local()?.create_local_network(request)).await?;
-    answer.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    print_warnings(&answer.warnings);
     print(&format!("{}\n", answer.network.unwrap_or_default().id))
 }
 

@@ -4,7 +4,7 @@ use crate::args::node::NodeLsArgs;
 use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
 use crate::error::CliError;
 use crate::render::{Printer, node::NodeRow, sort::natural};
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_warnings, say};
 use crate::verbs::filter;
 use std::collections::BTreeMap;
 use swarm_proto::v1;
@@ -21,7 +21,7 @@ pub async fn run(target: &Target, args: NodeLsArgs) -> Result<(), CliError> {
     )?;
     shared_address_warnings(&nodes.nodes).iter().for_each(|warning| say(warning));
     if !args.output.quiet {
-        nodes.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+        print_warnings(&nodes.warnings);
     }
     let rows = nodes.nodes.into_iter().map(|node| NodeRow::new(node, &own_id));
     let mut rows: Vec<_> = rows.filter(|row| filter::node(row, &args.filters)).collect();

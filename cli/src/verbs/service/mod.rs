@@ -14,7 +14,6 @@ pub mod wait;
 use crate::args::service::ServiceCommand;
 use crate::client::{Client, DEADLINE, Target, call};
 use crate::error::CliError;
-use crate::stdio::say;
 use std::path::Path;
 use swarm_engine::transport::{self, Transport};
 use swarm_proto::v1;
@@ -35,10 +34,6 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
 pub fn spec_of(service: &v1::Service) -> Result<ServiceSpec, CliError> {
     let parsed = ServiceSpec::parse(&service.document);
     parsed.map_err(|e| CliError::Failed(format!("cannot read the spec of service {}: {e}", service.name)))
-}
-
-pub fn print_warnings(warnings: &[String]) {
-    warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
 }
 
 /// The local daemon's socket for Docker's clients. `None` if there is none, or if the command talks to another host.

@@ -1,10 +1,11 @@
 //! `service scale` and `service rollback`.
 
+use super::spec_of;
 use super::wait::{Outcome, Watch};
-use super::{print_warnings, spec_of};
 use crate::args::service::{ScaleArgs, ServiceArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit};
+use crate::stdio::print_warnings;
 use swarm_proto::v1;
 use swarm_spec::Mode;
 

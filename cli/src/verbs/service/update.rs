@@ -3,10 +3,11 @@
 use super::images::Images;
 use super::logins::Logins;
 use super::scale::{find, request, set_replicas, wait};
-use super::{print_warnings, spec_of};
+use super::spec_of;
 use crate::args::service::UpdateArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
+use crate::stdio::print_warnings;
 use std::collections::BTreeMap;
 use swarm_proto::v1;
 use swarm_spec::ServiceSpec;

@@ -5,7 +5,7 @@ use super::unlock_key::{self, instructions};
 use crate::args::swarm::InitArgs;
 use crate::client::{Client, Target, call_as_typed};
 use crate::error::CliError;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_warnings};
 use swarm_model::{ClusterSettings, check_labels};
 use swarm_proto::v1;
 
@@ -14,7 +14,7 @@ pub async fn run(target: &Target, args: InitArgs) -> Result<(), CliError> {
     let request = request(args)?;
     let client = Client::connect(target).await?;
     let answer = call_as_typed(client.local()?.init(request)).await?;
-    answer.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    print_warnings(&answer.warnings);
     print(&if recovering { recovery_message(&answer) } else { init_message(&answer) })?;
     if autolock {
         unlock_key::lock(&client, |key| format!("\n{}", instructions(key))).await?;

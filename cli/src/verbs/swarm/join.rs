@@ -3,7 +3,7 @@
 use crate::args::swarm::{JoinArgs, TokenArgs};
 use crate::client::{Client, Target, call_as_typed};
 use crate::error::CliError;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_warnings, say};
 use std::future::Future;
 use std::io::IsTerminal;
 use std::path::Path;
@@ -30,7 +30,7 @@ pub async fn run(target: &Target, args: JoinArgs) -> Result<(), CliError> {
     if answer.pending {
         return Err(CliError::Unavailable(pending(&answer.message)));
     }
-    answer.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    print_warnings(&answer.warnings);
     match v1::Role::try_from(answer.role) {
         Ok(v1::Role::Manager) => print("This node joined a swarm as a manager.\n"),
         _ => print("This node joined a swarm as a worker.\n"),

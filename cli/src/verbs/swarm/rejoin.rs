@@ -3,7 +3,7 @@
 use crate::args::swarm::RejoinArgs;
 use crate::client::{Client, Target, call_as_typed};
 use crate::error::CliError;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_warnings, say};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: RejoinArgs) -> Result<(), CliError> {
@@ -21,7 +21,7 @@ pub async fn run(target: &Target, args: RejoinArgs) -> Result<(), CliError> {
         "Manager {manager} answers at {}; other nodes reach this one at {}.\n",
         found.addr, found.advertise_addr
     ))?;
-    found.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    print_warnings(&found.warnings);
     if !found.quorum {
         say(
             "the managers have no quorum yet: run 'swarmctl rejoin' on the others too, with the address of one that \

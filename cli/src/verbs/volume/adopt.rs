@@ -3,8 +3,7 @@
 use crate::args::volume::VolumeAdoptArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
-use crate::stdio::print;
-use crate::verbs::service::print_warnings;
+use crate::stdio::{print, print_warnings};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: VolumeAdoptArgs) -> Result<(), CliError> {

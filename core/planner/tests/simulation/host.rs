@@ -89,10 +89,7 @@ impl Host {
     /// The statuses that differ from the managers' records.
     pub fn reports(&self, level: u32) -> Vec<(TaskId, TaskStatus)> {
         let outdated = |runner: &Runner| {
-            let recorded = Some(&runner.task.status).filter(|status| !status.state.is_final())?;
-            let status =
-                TaskStatus { since_ms: recorded.since_ms, ..runner.status.clone()? }.as_recorded(level);
-            (status != *recorded).then_some((runner.task.id, status))
+            Some((runner.task.id, runner.status.as_ref()?.to_record(&runner.task.status, level)?))
         };
         self.runners.values().filter_map(outdated).collect()
     }

@@ -5,10 +5,8 @@ use super::security::security_options;
 use crate::expand::ExpandError;
 use crate::placeholders::Placeholders;
 use alloc::collections::BTreeMap;
-use alloc::format;
 use alloc::string::String;
 use alloc::vec;
-use alloc::vec::Vec;
 use swarm_spec::{DeviceRequest, Mount, NetworkAttachment, Resources, TaskTemplate, is_built_in_network};
 
 /// The only driver option of a network attachment that has an effect. The engine applies it itself.
@@ -73,7 +71,7 @@ fn host_config(template: &TaskTemplate) -> HostConfig {
             ..LogConfig::default()
         },
         network_mode: built_in.map(|one| one.target.clone()).unwrap_or_default(),
-        extra_hosts: spec.hosts.iter().flat_map(|line| extra_hosts(line)).collect(),
+        extra_hosts: spec.extra_hosts(),
         dns: spec.dns.nameservers.clone(),
         dns_search: spec.dns.search.clone(),
         dns_options: spec.dns.options.clone(),
@@ -93,13 +91,6 @@ fn memory_and_swap(resources: &Resources) -> Option<i64> {
 fn gpu_request(resources: &Resources) -> Option<DeviceRequest> {
     let count = Some(resources.reservations.gpus()).filter(|count| *count != 0)?;
     Some(DeviceRequest { count, capabilities: vec![vec!["gpu".into()]], ..DeviceRequest::default() })
-}
-
-/// `ADDRESS NAME NAME` in a service is `NAME:ADDRESS` twice in a container.
-fn extra_hosts(line: &str) -> Vec<String> {
-    let mut words = line.split_whitespace();
-    let address = words.next().unwrap_or_default();
-    words.map(|name| format!("{name}:{address}")).collect()
 }
 
 fn expand_mount(mount: &Mount, placeholders: &Placeholders<'_>) -> Result<Mount, ExpandError> {

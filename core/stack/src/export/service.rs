@@ -4,7 +4,6 @@ use super::{Names, without_own};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
 use swarm_model::{Discovery, FailureAction, FileKind, PublishMode, ServiceMode, UpdateOrder};
 use swarm_spec::{
@@ -97,7 +96,7 @@ fn container_keys(container: &ContainerSpec) -> Keys {
         ("oom_score_adj", nonzero(container.oom_score_adj).into()),
         ("labels", without_own(&container.labels)),
         ("healthcheck", healthcheck(&container.healthcheck)),
-        ("extra_hosts", container.hosts.iter().flat_map(|line| hosts(line)).collect()),
+        ("extra_hosts", container.extra_hosts().into()),
         ("dns", json!(container.dns.nameservers)),
         ("dns_search", json!(container.dns.search)),
         ("dns_opt", json!(container.dns.options)),
@@ -132,13 +131,6 @@ fn healthcheck(check: &Healthcheck) -> Json {
         ("start_period", duration_if_set(check.start_period)),
         ("start_interval", duration_if_set(check.start_interval)),
     ])
-}
-
-/// `ADDRESS NAME …` in a service is `NAME:ADDRESS` in a file.
-fn hosts(line: &str) -> Vec<String> {
-    let mut words = line.split_whitespace();
-    let address = words.next().unwrap_or_default();
-    words.map(|name| format!("{name}:{address}")).collect()
 }
 
 fn device(device: &Device) -> String {

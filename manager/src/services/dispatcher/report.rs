@@ -61,8 +61,8 @@ async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: wa
             };
             let pause = match is_readable {
                 false => WAIT_FOR_LEVEL,
-                true => match write_one(&ctx, command).await {
-                    Ok(()) => continue,
+                true => match ctx.write_own(command).await {
+                    Ok(_) => continue,
                     Err(e) => {
                         tracing::debug!(%node, reason = e, "a node's report was not recorded yet");
                         RETRY
@@ -75,12 +75,6 @@ async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: wa
             }
         }
     }
-}
-
-async fn write_one(ctx: &ManagerContext, command: Command) -> Result<(), String> {
-    let done = ctx.propose_own(command).await.map_err(|e| e.to_string())?;
-    // Otherwise the same changes would be found and written again.
-    ctx.linearizer.applied_here(done.index).await.map_err(|e| e.to_string())
 }
 
 /// The next command, and whether all managers can read it.
@@ -127,12 +121,8 @@ impl From<v1::TaskReport> for ReportedTasks {
 impl Report for ReportedTasks {
     fn next(&self, state: &State, node: NodeId) -> Option<Command> {
         let outdated = |(id, status): &(TaskId, TaskStatus)| {
-            let recorded =
-                &state.task(id).filter(|task| task.node == node && !task.status.state.is_final())?.status;
-            // The managers set `since_ms`, so it is not compared.
-            let status = TaskStatus { since_ms: recorded.since_ms, ..status.clone() }
-                .as_recorded(state.feature_level());
-            (status != *recorded).then_some((*id, status))
+            let recorded = &state.task(id).filter(|task| task.node == node)?.status;
+            Some((*id, status.to_record(recorded, state.feature_level())?))
         };
         let tasks: Vec<_> = self.0.iter().filter_map(outdated).take(MAX_TASKS_PER_COMMAND).collect();
         (!tasks.is_empty()).then_some(Command::ReportTasks(ReportTasks { node, tasks }))

@@ -49,12 +49,9 @@ impl TaskBoard {
             tasks.retain(|id, _| assigned.tasks.contains_key(id));
             let level = assigned.settings.feature_level;
             let outdated = |(id, known): (&TaskId, &KnownTask)| {
-                // The record of an ended task does not change any more.
-                let recorded = &assigned.tasks.get(id).filter(|task| !task.status.state.is_final())?.status;
+                let recorded = &assigned.tasks.get(id)?.status;
                 let status = known.status.as_ref().filter(|status| *status != recorded)?;
-                // The managers set `since_ms`.
-                let status = TaskStatus { since_ms: recorded.since_ms, ..status.clone() }.as_recorded(level);
-                (status != *recorded).then_some((*id, status))
+                Some((*id, status.to_record(recorded, level)?))
             };
             tasks.iter().filter_map(outdated).take(MAX_REPORTED).collect()
         })
