@@ -197,19 +197,20 @@ fn other_commands_of_docker_pass_through_unchanged() {
             ensure!(logged == "logged", "{logged}");
             Ok(())
         })?;
-        // A client that goes away ends its request at the engine.
-        let streams = "ss -xH state connected | grep -c /run/docker.sock || true";
-        let before = host.sh(streams)?.ok()?;
+        // A client that goes away ends its request at the engine. The daemon keeps one connection of its own, for the engine's events.
+        let only_own_connection = || {
+            // The engine closes its end of an attach or exec late. Such a socket has the peer 0.
+            let open = host.sh("ss -xH state connected | grep /run/docker.sock | awk '$8 != 0'")?.ok()?;
+            ensure!(open.lines().count() == 1, "open connections:\n{open}");
+            Ok(())
+        };
+        eventually("the daemon follows the engine", only_own_connection)?;
         script(
             host,
             "timeout 1 docker events; timeout 1 docker logs -f talker; timeout 1 docker stats talker; true",
         )?
         .ok()?;
-        eventually("no connection to the engine is left", || {
-            let now = host.sh(streams)?.ok()?;
-            ensure!(now.parse::<usize>()? <= before.parse::<usize>()?, "{now} connections after {before}");
-            Ok(())
-        })?;
+        eventually("no client's connection to the engine is left", only_own_connection)?;
         let events = script(
             host,
             "docker events --since 0 --until $(($(date +%s) + 3)) --format '{{.Type}} {{.Action}}' &\n\
