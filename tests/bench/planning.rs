@@ -4,7 +4,6 @@ use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::Sample;
 use anyhow::{Context, Result, ensure};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Instant;
 use swarm_identity::random;
@@ -147,12 +146,12 @@ impl Cluster {
     fn create(&mut self, number: u32) -> Result<()> {
         let spec = ServiceSpec {
             name: format!("service-{number}").parse().map_err(|e| anyhow::anyhow!("{e}"))?,
-            labels: BTreeMap::new(),
+            labels: Default::default(),
             mode: ServiceMode::Replicated { replicas: REPLICAS },
             networks: Vec::new(),
             ports: Vec::new(),
             discovery: Discovery::VirtualAddress,
-            files: Vec::new(),
+            files: Default::default(),
             placement: PlacementRules::default(),
             reserved: Resources { nano_cpus: 1_000_000, memory_bytes: 1 << 20 },
             update: UpdateRules::default(),

@@ -75,7 +75,7 @@ pub use id::{
 pub use level::{
     DATA_PATH_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL,
     HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL,
-    SERVICES_LEVEL, SLOTS_LEVEL, TEXT_LEVEL,
+    SERVICES_LEVEL, SHARED_SPECS_LEVEL, SLOTS_LEVEL, TEXT_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -102,8 +102,9 @@ pub use routes::{HostRoutes, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};
 pub use secrets::{Generation, GossipKey, MAX_GENERATIONS, SecretBytes, SecretRing};
 pub use service::{
-    Discovery, EarlierVersion, FailureAction, RegistryLogin, RolloutCause, Service, ServiceMode,
-    ServiceNetwork, ServicePort, ServiceSpec, ServiceUpdate, UpdateOrder, UpdatePhase, UpdateRules,
+    Discovery, EarlierVersion, FailureAction, MAX_SERVICE_BYTES, RegistryLogin, RolloutCause, Service,
+    ServiceMode, ServiceNetwork, ServicePort, ServiceSpec, ServiceUpdate, UpdateOrder, UpdatePhase,
+    UpdateRules,
 };
 pub use settings_change::SettingsChange;
 pub use silence::Silence;

@@ -5,6 +5,7 @@
 //! managers decide by the same values, also when their releases read a document differently.
 
 use crate::node::text_enum;
+use crate::task::OUTPUT_FOLLOWS;
 use crate::{
     DnsName, FileUse, HostPort, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources,
     Revision, ServiceId, UnknownValue, volume_name,
@@ -17,11 +18,15 @@ use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
+/// Size of one service in the log, with the documents that describe it.
+pub const MAX_SERVICE_BYTES: usize = 256 * 1024;
+
+/// The parts that may be large are shared with the assignments of its tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
     pub name: DnsName,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
+    pub labels: Arc<BTreeMap<String, String>>,
     pub mode: ServiceMode,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<ServiceNetwork>,
@@ -29,8 +34,8 @@ pub struct ServiceSpec {
     pub ports: Vec<ServicePort>,
     pub discovery: Discovery,
     /// The secrets and configs in its containers.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub files: Vec<FileUse>,
+    #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
+    pub files: Arc<[FileUse]>,
     #[serde(default)]
     pub placement: PlacementRules,
     /// The resources that each task reserves on its node.
@@ -56,7 +61,7 @@ pub struct ServiceSpec {
     pub template: Arc<str>,
     /// For the registry of the image. `None` if none was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub login: Option<RegistryLogin>,
+    pub login: Option<Arc<RegistryLogin>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -207,7 +212,7 @@ pub enum RolloutCause {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceUpdate {
     pub phase: UpdatePhase,
-    /// For operators: what the service is doing, or why it has stopped.
+    /// For operators: what the service is doing, or why it has stopped. May quote log lines: see [`Self::split_output`].
     pub message: String,
     pub started_ms: u64,
     /// `None` while it is open.
@@ -219,6 +224,13 @@ pub struct ServiceUpdate {
     /// The revision at which it began. Since `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started: Option<Revision>,
+}
+
+impl ServiceUpdate {
+    /// The message up to the log lines of a failed container, and the rest. Only callers that may read logs get the rest.
+    pub fn split_output(&self) -> (&str, &str) {
+        self.message.split_once(OUTPUT_FOLLOWS).unwrap_or((&self.message, ""))
+    }
 }
 
 /// A version of a service that is not the current one.

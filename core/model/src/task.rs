@@ -136,6 +136,8 @@ pub struct TaskStatus {
     pub last_attempt: Option<AttemptEnd>,
 }
 
+/// Precedes a container's log lines in the description of a failure. Released versions have stored such texts, so it must not change.
+pub(crate) const OUTPUT_FOLLOWS: &str = "; its output: ";
 /// The longest text that a node can record with a task.
 const MAX_TEXT_BYTES: usize = 1000;
 
@@ -165,7 +167,7 @@ impl TaskStatus {
             "" => format!("exit code {}", self.exit_code.unwrap_or_default()),
             message => message.to_string(),
         };
-        if self.output.is_empty() { error } else { format!("{error}; its output: {}", self.output) }
+        if self.output.is_empty() { error } else { format!("{error}{OUTPUT_FOLLOWS}{}", self.output) }
     }
 
     /// Returns the status that should replace `recorded`. `None` if nothing differs, or if the record is final and cannot change.
@@ -291,7 +293,7 @@ pub struct AssignedTask {
     pub service: ServiceId,
     pub service_name: DnsName,
     /// The service's labels, because templates in the document may name them.
-    pub service_labels: BTreeMap<String, String>,
+    pub service_labels: Arc<BTreeMap<String, String>>,
     pub slot: u32,
     /// A job is not started again once it has ended well.
     pub is_job: bool,
@@ -306,10 +308,10 @@ pub struct AssignedTask {
     /// Ports that only this node opens.
     pub host_ports: Vec<ServicePort>,
     /// The secrets and configs in its container. The node fetches their contents.
-    pub files: Vec<FileUse>,
+    pub files: Arc<[FileUse]>,
     /// Docker's `TaskTemplate`, as JSON. Empty once the service has been removed: the task only has to stop then.
     pub template: Arc<str>,
-    pub login: Option<RegistryLogin>,
+    pub login: Option<Arc<RegistryLogin>>,
     /// The node starts no container. Set for a held task (see [`Task`]), and for all tasks while scheduling is paused.
     #[serde(default)]
     pub is_held: bool,

@@ -357,11 +357,11 @@ fn admission(n: u64, role: Role) -> AdmitNode {
 fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
     ServiceSpec {
         name: name.parse().unwrap(),
-        labels: BTreeMap::new(),
+        labels: Default::default(),
         mode,
         networks: Vec::new(),
         ports: Vec::new(),
-        files: Vec::new(),
+        files: Default::default(),
         discovery: Discovery::VirtualAddress,
         placement: PlacementRules::default(),
         reserved: Resources::default(),

@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn service_label_counts_only_if_a_template_uses_it() {
         let labeled = |name: &str| StoredSpec {
-            labels: [(name.into(), "1".into())].into(),
+            labels: BTreeMap::from([(name.into(), "1".into())]).into(),
             ..with_container(json!({ "Env": ["A={{.Service.Labels.used}}"] }))
         };
         assert!(is_same_container(&labeled("a"), &labeled("b")));

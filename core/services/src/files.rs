@@ -48,6 +48,7 @@ swarm_spec::object! {
 /// Reads Docker's `SecretSpec` or `ConfigSpec`.
 pub fn read_file(kind: FileKind, document: &str) -> Result<FileSpec, FileError> {
     let invalid = |reason: String| FileError::Invalid(kind, reason);
+    swarm_spec::check_value_count(document.as_bytes()).map_err(|e| invalid(e.to_string()))?;
     let parsed = serde_json::from_str(document).map_err(|e| invalid(e.to_string()))?;
     let mut spec = FileDocument::read(&parsed).map_err(|expected| invalid(format!("expected {expected}")))?;
     let mut unparsed = Vec::new();

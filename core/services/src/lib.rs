@@ -17,6 +17,7 @@ mod expand;
 mod files;
 mod output;
 mod placeholders;
+mod redact;
 mod restart;
 #[cfg(test)]
 mod testing;
@@ -27,12 +28,13 @@ pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, Host, RequestError, container_request, fill_in,
     task_name,
 };
-pub use document::{AcceptedService, DocumentError, FoundNetwork, name_in, read_service, whole_document};
+pub use document::{AcceptedService, DocumentError, FoundNetwork, read_service, whole_document};
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::ExpandError;
 pub use files::{FileError, FileSpec, read_file};
 pub use output::last_lines;
-pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network};
+pub use redact::redacted_document;
+pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in};
 pub use work::{
     Action, Container, ContainerState, ExitCause, Health, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
 };

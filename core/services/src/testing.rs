@@ -1,6 +1,5 @@
 //! Builds a task for the tests of this crate.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use swarm_model::{AssignedTask, Id, TaskStatus};
 
@@ -10,7 +9,7 @@ pub fn task(template: &str) -> AssignedTask {
         id: Id::from_random([1; 16]),
         service: Id::from_random([2; 16]),
         service_name: "web".parse().unwrap(),
-        service_labels: BTreeMap::new(),
+        service_labels: Default::default(),
         slot: 1,
         is_job: false,
         wanted: true,
@@ -19,7 +18,7 @@ pub fn task(template: &str) -> AssignedTask {
         status: TaskStatus::default(),
         endpoints: Vec::new(),
         host_ports: Vec::new(),
-        files: Vec::new(),
+        files: Default::default(),
         template: template.into(),
         login: None,
         is_held: false,

@@ -19,6 +19,7 @@ mod older_clients;
 mod privileges;
 mod resources;
 mod service;
+mod size;
 mod task;
 
 pub use container::{
@@ -36,6 +37,7 @@ pub use resources::{ALL_GPUS, Amounts, DiscreteResource, GenericResource, NamedR
 pub use service::{
     EndpointSpec, Mode, Port, PortProtocol, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig,
 };
+pub use size::{SpecTooLarge, TooManyValues, check_spec_size, check_value_count, name_in};
 pub use task::{
     NetworkAttachment, Placement, Platform, Preference, RestartCondition, RestartPolicy, Spread,
     TaskTemplate, is_built_in_network,

@@ -33,6 +33,8 @@ pub struct Indices {
     pub virtuals: BTreeMap<(NetworkId, DnsName), SharedAddress>,
     pub virtual_ips: BTreeMap<(NetworkId, IpAddr), DnsName>,
     pub service_names: BTreeMap<DnsName, ServiceId>,
+    /// The size of all specs that services keep.
+    pub spec_bytes: usize,
     /// Also of services that have been removed. No empty sets.
     pub tasks_of: BTreeMap<ServiceId, BTreeSet<TaskId>>,
     /// No empty sets.

@@ -237,7 +237,7 @@ impl State {
             // The files of unfinished tasks of earlier versions must be there too.
             let tasks = self.tasks_of(&service.id).filter(|task| !task.status.state.is_final());
             let specs = tasks.filter_map(|task| service.spec_of(task.version)).chain([&service.spec]);
-            for used in specs.flat_map(|spec| &spec.files) {
+            for used in specs.flat_map(|spec| spec.files.iter()) {
                 let file = self.file(&used.file);
                 if file.is_none_or(|file| file.data_of(used.version).is_none()) {
                     let (id, kind, file, version) = (service.id, used.kind, used.file, used.version);

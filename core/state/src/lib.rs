@@ -34,6 +34,7 @@ mod tests;
 mod wipe;
 
 pub use apply::apply;
+pub use apply::capacity::check_service_size;
 pub use assigned::AffectedNodes;
 pub use entry::access::{AdmitByToken, CreateToken, CreateUser};
 pub use entry::files::{CreateFile, UpdateFile};
@@ -49,10 +50,10 @@ pub use entry::{
 };
 pub use event::Event;
 pub use limits::{
-    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_HAND_OVERS_PER_COMMAND,
-    MAX_NETWORKS, MAX_NODES, MAX_OBJECT_BYTES, MAX_READINESS_PER_COMMAND, MAX_RELEASES_PER_COMMAND,
-    MAX_REMEMBERED, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS,
-    MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
+    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_FILE_BYTES, MAX_FILES,
+    MAX_HAND_OVERS_PER_COMMAND, MAX_NETWORKS, MAX_NODES, MAX_OBJECT_BYTES, MAX_READINESS_PER_COMMAND,
+    MAX_RELEASES_PER_COMMAND, MAX_REMEMBERED, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_SLOTS, MAX_SPEC_BYTES,
+    MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS, MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
 };
 pub use pool::routes_to_avoid;
 pub use query::services::endpoints_of_task;

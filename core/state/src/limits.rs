@@ -1,5 +1,7 @@
 //! Limits of the replicated state.
 
+pub use swarm_model::MAX_SERVICE_BYTES;
+
 /// Nodes of one cluster. Nodes that have left count too, until a new one needs their place.
 pub const MAX_NODES: usize = 10_000;
 /// Networks of one cluster.
@@ -14,7 +16,8 @@ pub const MAX_TOKENS: usize = 1_000;
 pub const MAX_USERS: usize = 1_000;
 /// Services of one cluster.
 pub const MAX_SERVICES: usize = 1_000;
-/// Tasks of one cluster, with those that have ended.
+/// Tasks of one cluster, with those that have ended. The replicas of all services together have the same limit, whether they are placed
+/// or pending.
 pub const MAX_TASKS: usize = 20_000;
 /// Slots of all services. Completed jobs keep theirs without a task, and a global job has one on each node.
 pub const MAX_SLOTS: usize = 100_000;
@@ -26,8 +29,9 @@ pub const MAX_VOLUME_NAME_BYTES: usize = 512;
 pub const MAX_FAILED_ATTEMPTS: usize = 5;
 /// Tasks that one command can place, stop or report.
 pub const MAX_TASKS_PER_COMMAND: usize = 64;
-/// Size of one service in the log, with the documents that describe it.
-pub const MAX_SERVICE_BYTES: usize = 256 * 1024;
+/// Size of the specs of all services, with the earlier ones that tasks and rollbacks need. Each manager has them in memory, and in each
+/// snapshot.
+pub const MAX_SPEC_BYTES: usize = 128 * 1024 * 1024;
 /// Secrets and configs of one cluster.
 pub const MAX_FILES: usize = 2_000;
 /// Size of the contents of all secrets and configs. Each manager has them in memory, and in each snapshot.

@@ -300,6 +300,15 @@ pub enum Refusal {
     FileChanged { kind: FileKind, name: String, expected: Revision, found: Revision },
     #[error("{kind} '{name}' is in use by the following service{}", ServiceList(.services))]
     FileInUse { kind: FileKind, name: String, services: Vec<DnsName> },
+    #[error(
+        "service {name} cannot have {wanted} replicas: the other services have {others}, and the limit of the cluster is {limit}"
+    )]
+    TooManyReplicas { name: DnsName, wanted: usize, others: usize, limit: usize },
+    #[error(
+        "the cluster has no room for the spec of service {name}: the specs of all services would take {total} bytes, and the limit is \
+         {limit}"
+    )]
+    SpecsTooLarge { name: DnsName, total: usize, limit: usize },
 }
 
 fn count_nodes(number: u32) -> String {
@@ -416,6 +425,8 @@ impl Refusal {
             | Self::VolumeNodeIsMember(_)
             | Self::NetworkPredefined(_) => Kind::Precondition,
             Self::Limit { .. }
+            | Self::TooManyReplicas { .. }
+            | Self::SpecsTooLarge { .. }
             | Self::VnisExhausted
             | Self::PortsExhausted
             | Self::SubnetsExhausted { .. }

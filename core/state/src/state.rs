@@ -2,6 +2,7 @@
 //! here. Whether a change is allowed is decided in `apply`.
 
 use crate::Event;
+use crate::apply::size;
 use crate::indices::Indices;
 use crate::limits::REST_MS;
 use crate::pool::{FreeAddress, KeptAddress, Leases};
@@ -192,13 +193,16 @@ impl State {
     pub(crate) fn put_service(&mut self, service: Service, events: &mut Vec<Event>) {
         events.push(Event::ServiceChanged(service.id));
         self.indices.service_names.insert(service.spec.name.clone(), service.id);
-        self.tables.services.insert(service.id, Arc::new(service));
+        self.indices.spec_bytes += size::of_versions(&service);
+        let before = self.tables.services.insert(service.id, Arc::new(service));
+        self.indices.spec_bytes -= before.map_or(0, |before| size::of_versions(&before));
     }
 
     /// Removes a service. Its tasks stay.
     pub(crate) fn remove_service(&mut self, id: ServiceId, events: &mut Vec<Event>) {
         if let Some(service) = self.tables.services.remove(&id) {
             self.indices.service_names.remove(&service.spec.name);
+            self.indices.spec_bytes -= size::of_versions(&service);
             events.push(Event::ServiceChanged(id));
         }
     }
@@ -228,8 +232,10 @@ impl State {
             |version: &Revision| *version == current || is_used(version) || named.contains(&Some(*version));
         if !service.earlier.keys().all(is_used) || !service.containers.keys().all(is_known) {
             let service = Arc::make_mut(service);
+            let before = size::of_versions(service);
             service.earlier.retain(|version, _| is_used(version));
             service.containers.retain(|version, _| is_known(version));
+            self.indices.spec_bytes -= before - size::of_versions(service);
         }
     }
 

@@ -242,7 +242,7 @@ impl AuditSummary for v1::LeaveRaftRequest {
 
 impl AuditSummary for v1::CreateServiceRequest {
     fn audit_summary(&self) -> String {
-        format!("service {}", swarm_services::name_in(&self.document))
+        format!("service {}", swarm_services::name_in(self.document.as_bytes()))
     }
 }
 
@@ -272,7 +272,7 @@ fn file_kind(number: i32) -> &'static str {
 
 impl AuditSummary for v1::CreateFileRequest {
     fn audit_summary(&self) -> String {
-        format!("{} {}", file_kind(self.kind), swarm_services::name_in(&self.document))
+        format!("{} {}", file_kind(self.kind), swarm_services::name_in(self.document.as_bytes()))
     }
 }
 

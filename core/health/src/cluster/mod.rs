@@ -12,7 +12,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use findings::{full_network, no_leader, shared_name, trouble, without_session};
-pub use services::{ServiceFacts, ServiceTrouble};
+pub use services::{SERVICE_FAILS, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble};
 use services::{ill_service, scheduling_paused};
 use swarm_model::{NodeId, NodeState};
 

@@ -5,6 +5,10 @@ use crate::{Finding, Severity};
 use alloc::format;
 use alloc::string::{String, ToString};
 
+/// The codes of the findings that the log of a container may explain.
+pub const SERVICE_FAILS: &str = "service-fails";
+pub const SERVICE_UPDATE_PAUSED: &str = "service-update-paused";
+
 /// A service that does not run as it should, and the reason.
 #[derive(Debug, Clone)]
 pub struct ServiceFacts {
@@ -54,7 +58,7 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
             "Scale this service or another one down, or move it to a network with a larger subnet.".to_string(),
         ),
         ServiceTrouble::RolloutPaused { message, has_earlier_version } => (
-            "service-update-paused",
+            SERVICE_UPDATE_PAUSED,
             format!("Service {name} has not got its new version: {message}."),
             format!("Correct the service and deploy it again.{}", way_back(name, *has_earlier_version)),
         ),
@@ -75,7 +79,7 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
         ServiceTrouble::Fails { host, failures, why, has_earlier_version } => {
             let times = if *failures == 1 { "once".to_string() } else { format!("{failures} times") };
             (
-                "service-fails",
+                SERVICE_FAILS,
                 format!("A container of service {name} has failed {times} on {host}: {why}."),
                 format!(
                     "`{}` shows what it has written.{}",

@@ -381,7 +381,7 @@ fn label_that_reaches_the_container_replaces_the_tasks() {
     let mut cluster = running(UpdateRules::default());
     let before = cluster.ids();
     // The proposer names no version with the same container.
-    cluster.update(1, |spec| spec.labels = [("volume".into(), "other".into())].into());
+    cluster.update(1, |spec| spec.labels = alloc::sync::Arc::new([("volume".into(), "other".into())].into()));
     cluster.settle();
     assert!(cluster.ids().iter().all(|id| !before.contains(id)));
 }

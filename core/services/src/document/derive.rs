@@ -21,12 +21,12 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
     let reservations = &task.resources.reservations;
     Ok(StoredSpec {
         name: service_name(&spec.name)?,
-        labels: spec.labels.clone(),
+        labels: spec.labels.clone().into(),
         mode: spec.mode.resolve().ok_or_else(|| DocumentError::invalid("it must have one mode"))?,
         networks,
         ports: spec.endpoint.ports.iter().map(port).collect::<Result<_, _>>()?,
         discovery: spec.endpoint.mode.unwrap_or(Discovery::VirtualAddress),
-        files: read_uses(&task.container)?,
+        files: read_uses(&task.container)?.into(),
         placement: placement(&task.placement)?,
         reserved: Resources { nano_cpus: reservations.nano_cpus, memory_bytes: reservations.memory_bytes },
         update: update_rules(&spec.update)?,

@@ -5,7 +5,7 @@ use crate::files::FileError;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use swarm_model::ConstraintError;
-use swarm_spec::ParseError;
+use swarm_spec::{ParseError, SpecTooLarge};
 
 /// The texts are those of Docker where it has one, because scripts look for them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -14,6 +14,8 @@ pub enum DocumentError {
     Parse(#[from] ParseError),
     #[error("invalid service spec: {0}")]
     Invalid(String),
+    #[error(transparent)]
+    TooLarge(#[from] SpecTooLarge),
     #[error("name must be valid as a DNS name component")]
     Name,
     #[error("name must be 63 characters or fewer")]

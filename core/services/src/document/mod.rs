@@ -14,7 +14,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{Alias, DnsName, NetworkId, RegistryLogin, ServiceNetwork, ServiceSpec as StoredSpec};
-use swarm_spec::{NetworkAttachment, ServiceSpec, TaskTemplate};
+use swarm_spec::{NetworkAttachment, ServiceSpec, TaskTemplate, check_spec_size};
 
 /// The network that a document names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +40,7 @@ pub fn read_service(
     previous: Option<&StoredSpec>,
     find_network: &dyn Fn(&str) -> Option<FoundNetwork>,
 ) -> Result<AcceptedService, DocumentError> {
+    check_spec_size(document.as_bytes())?;
     let mut spec = ServiceSpec::parse(document)?;
     validate::check_present(&spec)?;
     if spec.name.is_empty() {
@@ -53,16 +54,11 @@ pub fn read_service(
     validate::check(&spec)?;
     let mut stored =
         derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
-    stored.login = login;
+    stored.login = login.map(Arc::new);
     if let Some((previous, parsed)) = previous {
         keep_unchanged_text(&mut stored, spec, (previous, parsed));
     }
     Ok(AcceptedService { spec: stored, warnings })
-}
-
-/// The name that a document gives to its object; empty if there is none.
-pub fn name_in(document: &str) -> String {
-    ServiceSpec::parse(document).map(|spec| spec.name).unwrap_or_default()
 }
 
 /// The document that clients get back.
@@ -71,7 +67,7 @@ pub fn whole_document(stored: &StoredSpec) -> String {
 }
 
 /// Cannot fail for a spec that [`read_service`] has accepted, in any release: parsing only needs JSON objects.
-fn parse_stored(stored: &StoredSpec) -> ServiceSpec {
+pub(crate) fn parse_stored(stored: &StoredSpec) -> ServiceSpec {
     let task = TaskTemplate::parse(&stored.template).unwrap_or_default();
     ServiceSpec { task, ..ServiceSpec::parse(&stored.document).unwrap_or_default() }
 }

@@ -100,7 +100,7 @@ pub fn choose_versions(
     step: &Step<'_>,
     files: &[FileUse],
     before: &[FileUse],
-) -> Result<Vec<FileUse>, Refusal> {
+) -> Result<Arc<[FileUse]>, Refusal> {
     let choose = |used: &FileUse| {
         let file = step.state.file(&used.file).filter(|file| file.kind == used.kind);
         let file = file.ok_or_else(|| missing(used))?;

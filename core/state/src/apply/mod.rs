@@ -5,6 +5,7 @@
 
 mod access;
 mod ca;
+pub(crate) mod capacity;
 mod cluster;
 mod endpoint;
 mod eviction;
@@ -21,7 +22,7 @@ mod recovery;
 mod role;
 mod rollout;
 mod service;
-mod size;
+pub(crate) mod size;
 mod slot;
 mod task;
 mod task_endpoints;

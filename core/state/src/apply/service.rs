@@ -1,9 +1,7 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
-use super::{Step, file, ports, size, slot, task};
-use crate::limits::{
-    MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES,
-};
+use super::{Step, capacity, file, ports, size, slot, task};
+use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::publishes_on_ingress;
 use crate::{CreateService, Refusal, Reply, endpoints_of_task};
 use alloc::collections::BTreeMap;
@@ -31,6 +29,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
     }
     check_new_name(spec.name.as_str()).map_err(|e| Refusal::Invalid(e.to_string()))?;
     let spec = ServiceSpec { files: file::choose_versions(step, &spec.files, &[])?, ..spec.clone() };
+    capacity::check_replicas(step.state, &spec, None)?;
     check_spec(step, &spec)?;
     let service = Service {
         id: *id,
@@ -47,6 +46,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         last_changed: None,
         containers: BTreeMap::new(),
     };
+    capacity::check_spec_bytes(step.state, &service, None)?;
     step.state.put_service(service, &mut step.events);
     Ok(Reply::Service { service: *id, revision: step.index })
 }
@@ -67,10 +67,7 @@ pub fn existing(step: &Step<'_>, id: ServiceId) -> Result<Arc<Service>, Refusal>
 }
 
 pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
-    let bytes = size::of_service(spec);
-    if bytes > MAX_SERVICE_BYTES {
-        return Err(Refusal::TooLong { what: "the service".into(), bytes, limit: MAX_SERVICE_BYTES });
-    }
+    capacity::check_service_size(spec)?;
     let tasks = match spec.mode {
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::ReplicatedJob { completions, .. } => completions,

@@ -6,7 +6,7 @@ use crate::{NewEndpoint, Refusal};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::fmt::Display;
-use swarm_model::{DnsName, Engine, IpamConfig, NetworkSpec, ServiceSpec};
+use swarm_model::{DnsName, Engine, IpamConfig, NetworkSpec, Service, ServiceSpec};
 
 /// Ids, numbers and field names of one object, with their encoding.
 const FIXED: usize = 512;
@@ -72,6 +72,12 @@ pub fn of_service(spec: &ServiceSpec) -> usize {
     let targets: usize = spec.files.iter().map(|file| file.target.len()).sum();
     let fixed = FIXED * (1 + spec.networks.len() + spec.ports.len() + spec.files.len() + rules);
     fixed + texts + targets + aliases.sum::<usize>() + names + of_map(&spec.labels)
+}
+
+/// The size of all specs that a service keeps.
+pub fn of_versions(service: &Service) -> usize {
+    let for_rollback = service.previous.iter().chain(&service.last_changed).map(|earlier| &earlier.spec);
+    service.versions().map(|(_, spec)| spec).chain(for_rollback).map(|spec| of_service(spec)).sum()
 }
 
 pub fn of_node(hostname: &str, labels: &BTreeMap<String, String>) -> usize {

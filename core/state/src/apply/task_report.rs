@@ -2,7 +2,7 @@
 
 use super::task::check_task_count;
 use super::{Step, file, node, size, slot, task_endpoints, volume};
-use crate::limits::{MAX_FAILED_ATTEMPTS, MAX_MESSAGE_BYTES, MAX_TASKS};
+use crate::limits::{MAX_FAILED_ATTEMPTS, MAX_MESSAGE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
 use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -95,8 +95,9 @@ fn history_to_keep(state: &State, service: ServiceId, slot: SlotId, ended: &[&Ta
     let Some(service) = state.service(&service).filter(|_| !is_removed) else { return BTreeSet::new() };
     // The task that finished the slot is kept whatever the limit is: it has the result and the logs, and Docker's client counts it.
     let finished = ended.iter().rev().find(|task| task.has_finished(service.version));
-    // When the table is half full, history is dropped to leave space for running tasks.
-    if state.tables.tasks.len() > MAX_TASKS / 2 {
+    // Past half of a limit, history is dropped to leave room for running tasks. An ended task keeps the spec of its version.
+    let has_large_specs = state.has_slots() && state.indices.spec_bytes > MAX_SPEC_BYTES / 2;
+    if state.tables.tasks.len() > MAX_TASKS / 2 || has_large_specs {
         return finished.iter().map(|task| task.id).collect();
     }
     // Without records of slots, a task of an earlier version shows that the slot is being updated.

@@ -1,7 +1,7 @@
 //! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
 use super::service::{check_spec, choose_ports, existing};
-use super::{Step, file, slot};
+use super::{Step, capacity, file, slot};
 use crate::{Event, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
 use alloc::sync::Arc;
@@ -26,6 +26,7 @@ pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refu
             let target = stable.or(before.last_changed.as_ref()).or(before.previous.as_ref());
             let service =
                 roll_back(step, &before, target, "manually requested rollback", RolloutCause::Requested)?;
+            capacity::check_replicas(step.state, &service.spec, Some(&before))?;
             let undone = Some(as_earlier(&before));
             let service = match step.state.has_slots() {
                 // An automatic rollback must never return to a version that has not run well.
@@ -60,8 +61,10 @@ fn change_to(
     let login = spec.login.clone().or_else(|| before.spec.login.clone());
     let files = file::choose_versions(step, &spec.files, &before.spec.files)?;
     let spec = Arc::new(ServiceSpec { login, files, ..spec.clone() });
+    capacity::check_replicas(step.state, &spec, Some(before))?;
     check_spec(step, &spec)?;
     let service = with_spec(step, before, spec, same_container)?;
+    capacity::check_spec_bytes(step.state, &service, Some(before))?;
     put(step, before, service);
     Ok(())
 }

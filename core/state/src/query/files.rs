@@ -62,7 +62,7 @@ impl State {
                 service.previous.iter().chain(&service.last_changed).map(|previous| &previous.spec);
             service.earlier.values().chain(previous).chain([&service.spec])
         });
-        let uses = specs.flat_map(|spec| &spec.files).filter(|used| used.file == *file);
+        let uses = specs.flat_map(|spec| spec.files.iter()).filter(|used| used.file == *file);
         uses.map(|used| used.version).collect()
     }
 
@@ -77,7 +77,7 @@ impl State {
     /// The files in a task's container. None once the task has ended.
     fn uses_of(&self, task: &Task) -> impl Iterator<Item = &FileUse> {
         let spec = self.service(&task.service).and_then(|service| service.spec_of(task.version));
-        spec.filter(|_| !task.status.state.is_final()).into_iter().flat_map(|spec| &spec.files)
+        spec.filter(|_| !task.status.state.is_final()).into_iter().flat_map(|spec| spec.files.iter())
     }
 }
 

@@ -45,6 +45,11 @@ impl State {
         ids.filter_map(|id| self.task(id))
     }
 
+    /// The services that have tasks, including removed ones.
+    pub fn services_with_tasks(&self) -> impl Iterator<Item = ServiceId> {
+        self.indices.tasks_of.keys().copied()
+    }
+
     /// Sorted by id.
     pub fn tasks_on<'s>(&'s self, node: &NodeId) -> impl Iterator<Item = &'s Task> + use<'s> {
         let ids = self.indices.tasks_on.get(node).into_iter().flatten();

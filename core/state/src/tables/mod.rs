@@ -2,6 +2,7 @@
 
 pub mod rows;
 
+use crate::apply::size;
 use crate::clock::Clock;
 use crate::indices::Indices;
 use crate::pool::{Cursors, Leases};
@@ -82,6 +83,7 @@ impl Tables {
         }
         for service in self.services.values() {
             indices.service_names.insert(service.spec.name.clone(), service.id);
+            indices.spec_bytes += size::of_versions(service);
         }
         self.tasks.values().for_each(|task| indices.add_task(task));
         self.slots.values().for_each(|slot| indices.add_slot(slot));

@@ -36,7 +36,7 @@ pub fn used(kind: FileKind, n: u64) -> FileUse {
 
 /// A service with the secret `n`.
 fn with_secret(text: &str, n: u64) -> ServiceSpec {
-    ServiceSpec { files: vec![used(FileKind::Secret, n)], ..service_spec(text, &[]) }
+    ServiceSpec { files: [used(FileKind::Secret, n)].into(), ..service_spec(text, &[]) }
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn secret_reaches_only_nodes_whose_tasks_use_it() {
     log.place(1, 1, (1, 1));
     let version = log.state.file(&id(5)).unwrap().version;
     let expected = FileUse { version, ..used(FileKind::Secret, 5) };
-    assert_eq!(log.state.assigned(&id(1)).tasks[&task_id(1)].files, [expected]);
+    assert_eq!(*log.state.assigned(&id(1)).tasks[&task_id(1)].files, [expected]);
     assert_eq!(log.state.file_for(&id(1), &id(5), version).map(|data| data.0.len()), Some(7));
     assert_eq!(log.state.file_for(&id(2), &id(5), version), None);
     log.report(1, 1, TaskState::Shutdown);
@@ -88,7 +88,7 @@ fn names_are_unique_for_each_kind() {
         let other = id::<()>(if found == 5 { 6 } else { 5 }).to_string();
         assert!(log.state.resolve_file(kind, &other, Purpose::Change).is_err(), "it is of the other kind");
     }
-    let as_config = ServiceSpec { files: vec![used(FileKind::Config, 5)], ..service_spec("web", &[]) };
+    let as_config = ServiceSpec { files: [used(FileKind::Config, 5)].into(), ..service_spec("web", &[]) };
     assert!(log.refused(service(1, as_config)).to_string().starts_with("config 0"));
 }
 
@@ -153,7 +153,7 @@ fn changed_data_gives_services_a_new_version_and_a_rollback_brings_the_old_data_
     assert_eq!((bytes(&log), record(&log).version), (7, first.version));
     log.ask(change(
         1,
-        ServiceSpec { labels: Labels::from([("a".into(), "b".into())]), ..with_secret("web", 5) },
+        ServiceSpec { labels: Labels::from([("a".into(), "b".into())]).into(), ..with_secret("web", 5) },
     ));
     assert_eq!(bytes(&log), 7, "another change does not bring the withdrawn data");
     log.ask(update(8));

@@ -6,6 +6,7 @@ mod access;
 mod bounds;
 mod builders;
 mod ca;
+mod capacity;
 mod endpoints;
 mod files;
 mod generators;

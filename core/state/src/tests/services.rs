@@ -3,7 +3,6 @@
 use super::builders::*;
 use crate::*;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use alloc::{format, vec};
@@ -12,12 +11,12 @@ use swarm_model::*;
 pub fn service_spec(text: &str, networks: &[u64]) -> ServiceSpec {
     ServiceSpec {
         name: name(text),
-        labels: BTreeMap::new(),
+        labels: Default::default(),
         mode: ServiceMode::Replicated { replicas: 2 },
         networks: networks.iter().map(|n| ServiceNetwork { network: id(*n), aliases: Vec::new() }).collect(),
         ports: Vec::new(),
         discovery: Discovery::VirtualAddress,
-        files: Vec::new(),
+        files: Default::default(),
         placement: PlacementRules::default(),
         reserved: Resources::default(),
         update: UpdateRules::default(),

@@ -1,21 +1,17 @@
-//! Creates, changes, removes and lists services.
+//! Creates, changes and removes services.
 
 use super::service_warnings::{cluster_warnings, spec_warnings};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
-use crate::clock::now_ms;
 use crate::services::failure::{refusal, unexpected};
 use crate::services::{ManagerContext, request_id};
-use std::sync::Arc;
 use swarm_identity::random;
-use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec, SlotResult};
-use swarm_planner::{count_running, count_wanted, finished_slots};
+use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec};
 use swarm_proto::v1;
 use swarm_services::{
     AcceptedService, DocumentError, FoundNetwork, is_built_in_network, is_same_container, read_service,
-    whole_document,
 };
-use swarm_state::{Command, CreateService, Reply, ServiceChange, State, UpdateService, Verb};
+use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
 use tonic::Status;
 
 pub async fn create(
@@ -55,6 +51,7 @@ fn read_spec(
         DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
         _ => Status::invalid_argument(e.to_string()),
     })?;
+    check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
     accepted.warnings.extend(spec_warnings(&accepted.spec));
     Ok(accepted)
 }
@@ -120,64 +117,4 @@ pub async fn remove(
         Reply::Done => Ok(v1::RemoveServiceResponse { id: id.to_string(), name: spec.name.to_string() }),
         other => Err(unexpected(&other)),
     }
-}
-
-pub fn list(
-    ctx: &ManagerContext,
-    request: &v1::ListServicesRequest,
-) -> Result<v1::ListServicesResponse, Status> {
-    let services = ctx.replica.read(|state| match request.reference.as_str() {
-        "" => Ok(state.services().map(|service| to_message(state, service)).collect()),
-        reference => {
-            let found = state.resolve_service(reference, Purpose::Show).map_err(|e| refusal(&e));
-            found.map(|service| vec![to_message(state, service)])
-        }
-    });
-    Ok(v1::ListServicesResponse { services: services? })
-}
-
-fn to_message(state: &State, service: &Service) -> v1::Service {
-    let spec = &service.spec;
-    let document = |spec: &Arc<ServiceSpec>| whole_document(spec);
-    let address = |network| {
-        let address = state.virtual_address(&network, &spec.name)?;
-        Some(v1::ServiceAddress { network: network.to_string(), address: address.to_string() })
-    };
-    let ingress = state.ingress().filter(|_| !service.ports.is_empty()).map(|network| network.id);
-    let networks = ingress.into_iter().chain(spec.networks.iter().map(|one| one.network));
-    v1::Service {
-        id: service.id.to_string(),
-        name: spec.name.to_string(),
-        document: document(spec),
-        previous: service
-            .last_changed
-            .as_ref()
-            .or(service.previous.as_ref().filter(|_| !state.has_slots()))
-            .map(|previous| document(&previous.spec))
-            .unwrap_or_default(),
-        revision: service.revision,
-        version: service.version,
-        created_ms: service.created_ms,
-        updated_ms: service.updated_ms,
-        ports: service.ports.iter().map(Into::into).collect(),
-        addresses: networks.filter_map(address).collect(),
-        wanted: count_u32(count_wanted(state, service, now_ms())),
-        running: count_u32(count_running(state, service, now_ms())),
-        completed: count_u32(finished_slots(state, service, SlotResult::Completed).len()),
-        given_up: Some(count_u32(finished_slots(state, service, SlotResult::GaveUp).len())),
-        update: service.update.as_ref().map(|update| v1::ServiceUpdate {
-            phase: update.phase.to_string(),
-            message: update.message.clone(),
-            started_ms: update.started_ms,
-            ended_ms: update.ended_ms.unwrap_or_default(),
-            state: v1::RolloutPhase::from(update.phase).into(),
-            cause: service.rollout_cause().map(v1::RolloutCause::from).unwrap_or_default().into(),
-        }),
-        is_good: service.is_good,
-        is_scheduling_paused: state.is_scheduling_paused(),
-    }
-}
-
-fn count_u32(count: usize) -> u32 {
-    u32::try_from(count).unwrap_or(u32::MAX)
 }

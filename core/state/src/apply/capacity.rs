@@ -1,0 +1,65 @@
+//! Rejects a service, or a change of one, that the cluster has no room for.
+//!
+//! A change that needs no more room is always accepted, and so is an automatic rollback. An operator can therefore scale down and remove
+//! services in a cluster that is past a limit.
+
+use super::size;
+use crate::limits::{MAX_SERVICE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
+use crate::{Refusal, State};
+use alloc::format;
+use swarm_model::{Service, ServiceMode, ServiceSpec};
+
+/// How much a spec grows at most when only its number of replicas changes.
+const SCALING_BYTES: usize = 32;
+
+/// Needs no state, so a manager can call it before it writes the spec to the log.
+pub fn check_service_size(spec: &ServiceSpec) -> Result<(), Refusal> {
+    match size::of_service(spec) {
+        0..=MAX_SERVICE_BYTES => Ok(()),
+        bytes => {
+            Err(Refusal::TooLong { what: format!("service {}", spec.name), bytes, limit: MAX_SERVICE_BYTES })
+        }
+    }
+}
+
+/// `before` is the service that gets the spec; `None` for a new one.
+pub fn check_replicas(state: &State, spec: &ServiceSpec, before: Option<&Service>) -> Result<(), Refusal> {
+    let wanted = replicas(spec).unwrap_or_default();
+    let had = before.and_then(|service| replicas(&service.spec)).unwrap_or_default();
+    if !state.has_slots() || wanted <= had {
+        return Ok(());
+    }
+    let tasks = |service: &Service| {
+        replicas(&service.spec)
+            .unwrap_or_else(|| state.tasks_of(&service.id).filter(|task| task.is_live()).count())
+    };
+    let others = state.services().map(tasks).sum::<usize>().saturating_sub(had);
+    match others.saturating_add(wanted) {
+        0..=MAX_TASKS => Ok(()),
+        _ => Err(Refusal::TooManyReplicas { name: spec.name.clone(), wanted, others, limit: MAX_TASKS }),
+    }
+}
+
+/// How many tasks run at a time. `None` if that depends on the nodes.
+fn replicas(spec: &ServiceSpec) -> Option<usize> {
+    match spec.mode {
+        ServiceMode::Replicated { replicas } => Some(replicas as usize),
+        ServiceMode::ReplicatedJob { concurrent, completions } => Some(concurrent.min(completions) as usize),
+        ServiceMode::Global | ServiceMode::GlobalJob => None,
+    }
+}
+
+/// `before` as in [`check_replicas`].
+pub fn check_spec_bytes(state: &State, service: &Service, before: Option<&Service>) -> Result<(), Refusal> {
+    let (bytes, had) = (size::of_versions(service), before.map_or(0, size::of_versions));
+    let total = state.indices.spec_bytes.saturating_sub(had) + bytes;
+    // Scaling keeps the spec before it for a rollback, so it may need room too.
+    let is_scaled = |before: &Service| {
+        before.spec.template == service.spec.template
+            && size::of_service(&service.spec) <= size::of_service(&before.spec) + SCALING_BYTES
+    };
+    if !state.has_slots() || total <= MAX_SPEC_BYTES || bytes <= had || before.is_some_and(is_scaled) {
+        return Ok(());
+    }
+    Err(Refusal::SpecsTooLarge { name: service.spec.name.clone(), total, limit: MAX_SPEC_BYTES })
+}
