@@ -138,24 +138,29 @@ impl TryFrom<v1::RetiredAddress> for model::RetiredAddress {
     }
 }
 
+pub(crate) fn without_tasks(assigned: &model::NodeAssignment) -> v1::CompleteAssignment {
+    let retired = assigned.retired.iter().flat_map(|(network, all)| {
+        all.iter().map(|(ip, service)| retired_address(network, ip, service.as_str()))
+    });
+    v1::CompleteAssignment {
+        revision: assigned.revision,
+        defaults: Some((&assigned.settings).into()),
+        managers: assigned.managers.iter().map(Into::into).collect(),
+        networks: assigned.networks.values().map(Into::into).collect(),
+        endpoints: assigned.endpoints.values().map(Into::into).collect(),
+        peers: assigned.peers.values().map(Into::into).collect(),
+        members: assigned.members.values().map(Into::into).collect(),
+        pairs: assigned.pairs.values().map(Into::into).collect(),
+        tasks: Vec::new(),
+        retired: retired.collect(),
+        role: assigned.role.map_or(v1::Role::Unspecified, v1::Role::from).into(),
+    }
+}
+
 impl From<&model::NodeAssignment> for v1::CompleteAssignment {
+    /// Each task has its own copy of its spec, as releases below `SHARED_SPECS_LEVEL` expect.
     fn from(assigned: &model::NodeAssignment) -> Self {
-        let retired = assigned.retired.iter().flat_map(|(network, all)| {
-            all.iter().map(|(ip, service)| retired_address(network, ip, service.as_str()))
-        });
-        Self {
-            revision: assigned.revision,
-            defaults: Some((&assigned.settings).into()),
-            managers: assigned.managers.iter().map(Into::into).collect(),
-            networks: assigned.networks.values().map(Into::into).collect(),
-            endpoints: assigned.endpoints.values().map(Into::into).collect(),
-            peers: assigned.peers.values().map(Into::into).collect(),
-            members: assigned.members.values().map(Into::into).collect(),
-            pairs: assigned.pairs.values().map(Into::into).collect(),
-            tasks: assigned.tasks.values().map(Into::into).collect(),
-            retired: retired.collect(),
-            role: assigned.role.map_or(v1::Role::Unspecified, v1::Role::from).into(),
-        }
+        Self { tasks: assigned.tasks.values().map(Into::into).collect(), ..without_tasks(assigned) }
     }
 }
 
@@ -249,6 +254,7 @@ impl TryFrom<v1::Change> for model::Change {
 }
 
 impl From<&model::Assignment> for v1::ManagerMessage {
+    /// Each task has its own copy of its spec, as releases below `SHARED_SPECS_LEVEL` expect.
     fn from(assignment: &model::Assignment) -> Self {
         let message = match assignment {
             model::Assignment::Complete(assigned) => Message::Complete(assigned.into()),
@@ -261,22 +267,5 @@ impl From<&model::Assignment> for v1::ManagerMessage {
             }
         };
         Self { message: Some(message) }
-    }
-}
-
-impl TryFrom<v1::CompleteAssignment> for model::Assignment {
-    type Error = ConvertError;
-
-    fn try_from(whole: v1::CompleteAssignment) -> Result<Self, ConvertError> {
-        model::NodeAssignment::try_from(whole).map(Self::Complete)
-    }
-}
-
-impl TryFrom<v1::IncrementalAssignment> for model::Assignment {
-    type Error = ConvertError;
-
-    fn try_from(step: v1::IncrementalAssignment) -> Result<Self, ConvertError> {
-        let changes = each("changes", step.changes)?;
-        Ok(Self::Incremental { applies_to: step.applies_to, results_in: step.results_in, changes })
     }
 }

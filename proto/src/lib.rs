@@ -6,6 +6,7 @@
 
 mod access;
 mod assignment;
+mod assignment_stream;
 mod cluster;
 mod convert;
 mod endpoint;
@@ -16,6 +17,7 @@ mod health;
 mod methods;
 mod network;
 mod node;
+mod pages;
 mod pair;
 mod port;
 mod rollout;
@@ -23,12 +25,14 @@ mod secret;
 mod task;
 pub mod v1;
 
+pub use assignment_stream::{AssignmentDecoder, AssignmentEncoder};
 pub use cluster::{lineage, past};
 pub use convert::{ConvertError, aliases, optional, parse, parse_all, required};
 pub use enums::{enum_field, enum_field_or, enum_field_or_none};
 pub use error_help::ErrorHelp;
 pub use error_reason::ErrorReason;
 pub use methods::methods_on_2377;
+pub use pages::{Paged, all_pages};
 pub use pair::incarnation;
 /// What the cluster knows about a node that left.
 pub use v1::Farewell as LeaveNotice;
@@ -46,6 +50,7 @@ pub const REPORT_ENDPOINTS: &str = "swarm-report-endpoints";
 /// Both sides refuse larger messages.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Size limit for complete assignments (`Dispatcher/Session`) and for lists of the control API. 100,000
-/// endpoints take about 25 MB. Clients that call these methods must raise their decoding limit to this value.
-pub const MAX_WHOLE_BYTES: usize = 64 * 1024 * 1024;
+/// Size limit for what managers send as a whole: complete assignments, and lists that have no pages. It holds 100,000 endpoints of the
+/// largest size together with all specs, so a client can read whatever the cluster has accepted. Clients that call these methods must
+/// raise their decoding limit to this value.
+pub const MAX_WHOLE_BYTES: usize = 1536 * 1024 * 1024;

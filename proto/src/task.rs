@@ -193,7 +193,7 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             id: task.id.to_string(),
             service: task.service.to_string(),
             service_name: task.service_name.to_string(),
-            service_labels: task.service_labels.clone(),
+            service_labels: (*task.service_labels).clone(),
             slot: task.slot,
             is_job: task.is_job,
             wanted: task.wanted,
@@ -207,6 +207,7 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             registry_login: task.login.as_ref().map(|login| login.0.clone()).unwrap_or_default(),
             is_held: task.is_held,
             earlier_attempts: task.earlier_attempts,
+            spec_of_task: String::new(),
         }
     }
 }
@@ -214,12 +215,16 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
 impl TryFrom<v1::AssignedTask> for model::AssignedTask {
     type Error = ConvertError;
 
+    /// A task that refers to another one for its spec needs an `AssignmentDecoder`.
     fn try_from(task: v1::AssignedTask) -> Result<Self, ConvertError> {
+        if !task.spec_of_task.is_empty() {
+            return Err(ConvertError::new("spec_of_task", &task.spec_of_task, "a task with its own spec"));
+        }
         Ok(Self {
             id: parse("id", &task.id, ID)?,
             service: parse("service", &task.service, ID)?,
             service_name: parse("service_name", &task.service_name, NAME)?,
-            service_labels: task.service_labels,
+            service_labels: task.service_labels.into(),
             slot: task.slot,
             is_job: task.is_job,
             wanted: task.wanted,
@@ -230,7 +235,8 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
             host_ports: each("host_ports", task.host_ports)?,
             files: each("files", task.files)?,
             template: task.template.into(),
-            login: Some(task.registry_login).filter(|login| !login.is_empty()).map(model::RegistryLogin),
+            login: (!task.registry_login.is_empty())
+                .then(|| model::RegistryLogin(task.registry_login).into()),
             is_held: task.is_held,
             earlier_attempts: task.earlier_attempts,
         })

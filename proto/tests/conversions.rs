@@ -10,6 +10,7 @@ use std::fmt::Debug;
 use std::net::IpAddr;
 use swarm_health::{Finding, NodeRef, Severity};
 use swarm_model::*;
+use swarm_proto::{AssignmentDecoder, AssignmentEncoder};
 use swarm_proto::{ConvertError, v1};
 
 fn id<K>() -> impl Strategy<Value = Id<K>> {
@@ -101,7 +102,8 @@ prop_compose! {
         host_ports in vec(service_port(), 0..3), files in vec(file_use(), 0..3), template in text(),
         login in "[a-z]{0,3}") -> AssignedTask {
         let ((id, service), (is_job, wanted, hands_over, is_held), (earlier_failures, earlier_attempts)) = (ids, flags, earlier);
-        let login = Some(login).filter(|login| !login.is_empty()).map(RegistryLogin);
+        let login = Some(login).filter(|login| !login.is_empty()).map(RegistryLogin).map(Into::into);
+        let (service_labels, files) = (service_labels.into(), files.into());
         AssignedTask {
             id, service, service_name, service_labels, slot, is_job, wanted, hands_over, earlier_failures, status, endpoints, host_ports,
             files, template: template.into(), login, is_held, earlier_attempts,
@@ -325,14 +327,33 @@ proptest! {
 
     #[test]
     fn assignments_survive_encoding_and_decoding(assignment in assignment()) {
-        use v1::manager_message::Message as Kind;
-        let message = v1::ManagerMessage::from(&assignment);
-        let back = match message.message {
-            Some(Kind::Complete(whole)) => Assignment::try_from(whole),
-            Some(Kind::Incremental(step)) => Assignment::try_from(step),
-            other => panic!("an assignment became {other:?}"),
-        };
-        prop_assert_eq!(back, Ok(assignment));
+        for message in [v1::ManagerMessage::from(&assignment), AssignmentEncoder::default().encode(&assignment)] {
+            prop_assert_eq!(AssignmentDecoder::default().decode(message), Some(Ok(assignment.clone())));
+        }
+    }
+
+    /// Four tasks of one service come, go and change between three specs.
+    #[test]
+    fn spec_is_sent_only_if_no_task_of_the_receiver_has_it(base in task(), steps in vec((0..4u8, 0..5usize), 1..40)) {
+        let (mut encoder, mut decoder) = (AssignmentEncoder::default(), AssignmentDecoder::default());
+        let mut held = NodeAssignment::default();
+        for (number, step) in steps {
+            let (id, template) = (TaskId::from_random([number; 16]), format!("<spec {step}>"));
+            let change = |change| Assignment::Incremental { applies_to: held.revision, results_in: held.revision + 1, changes: vec![change] };
+            let specs: std::collections::BTreeSet<&str> = held.tasks.values().map(|task| &*task.template).collect();
+            let (assignment, expected) = match step {
+                3 => (change(Change::DropTask(id)), 0),
+                4 => (Assignment::Complete(held.clone()), specs.len()),
+                _ => {
+                    let task = AssignedTask { id, template: template.as_str().into(), ..base.clone() };
+                    (change(Change::PutTask(Box::new(task))), usize::from(!specs.contains(template.as_str())))
+                }
+            };
+            let message = encoder.encode(&assignment);
+            prop_assert_eq!(message.encode_to_vec().windows(6).filter(|text| *text == b"<spec ").count(), expected);
+            prop_assert_eq!(decoder.decode(message), Some(Ok(assignment.clone())));
+            held.apply(assignment).unwrap();
+        }
     }
 
     /// Puts a random text into one field of a valid message.
@@ -367,11 +388,7 @@ proptest! {
         }
         for bytes in [&bytes[..], &damaged[..]] {
             let Ok(message) = v1::ManagerMessage::decode(bytes) else { continue };
-            match message.message {
-                Some(v1::manager_message::Message::Complete(whole)) => drop(Assignment::try_from(whole)),
-                Some(v1::manager_message::Message::Incremental(step)) => drop(Assignment::try_from(step)),
-                _ => {}
-            }
+            let _ = AssignmentDecoder::default().decode(message);
         }
         let _ = v1::Node::decode(&bytes[..]).map(Node::try_from);
     }

@@ -32,6 +32,8 @@ pub struct WorkerConfig {
     pub docker_api_socket: Option<PathBuf>,
     pub services: ServicesMode,
     pub fast_path: FastPathMode,
+    /// True if this host is a manager with autolock at the start.
+    pub is_locked: bool,
     /// The feature level this node announces.
     pub features: u32,
     /// Returns the daemon's last log lines.
@@ -101,12 +103,16 @@ impl WorkerConfig {
         self.state_dir.join("worker/assignment")
     }
 
-    pub(crate) fn departure_file(&self) -> PathBuf {
-        self.state_dir.join("worker/departure")
-    }
-
     pub(crate) fn gossip_keys_file(&self) -> PathBuf {
         self.run_dir.join("gossip-keys")
+    }
+
+    pub(crate) fn task_specs_file(&self) -> PathBuf {
+        self.run_dir.join("task-specs")
+    }
+
+    pub(crate) fn departure_file(&self) -> PathBuf {
+        self.state_dir.join("worker/departure")
     }
 
     pub(crate) fn gossip_run_file(&self) -> PathBuf {

@@ -13,25 +13,22 @@ pub mod socket;
 use crate::daemon::Daemon;
 pub use call_tasks::{CallTasks, STOP_DEADLINE};
 use std::sync::Arc;
-use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::control_server::ControlServer;
 use swarm_proto::v1::local_server::LocalServer;
+use swarm_proto::{MAX_MESSAGE_BYTES, MAX_WHOLE_BYTES};
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-/// The size limit of an answer. It is larger than that of a request.
-const MAX_ANSWER_BYTES: usize = MAX_MESSAGE_BYTES * 16;
-
 /// The services of the local socket.
 pub fn calls(daemon: &Arc<Daemon>) -> CallTasks {
     let local = LocalServer::new(service::LocalService(daemon.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_ANSWER_BYTES);
+        .max_encoding_message_size(MAX_WHOLE_BYTES);
     let control = ControlServer::new(control::LocalControl(daemon.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_ANSWER_BYTES);
+        .max_encoding_message_size(MAX_WHOLE_BYTES);
     let forwarder = forwarder::ControlForwarder { daemon: daemon.clone(), local: control };
     CallTasks::new(Routes::new(local).add_service(forwarder))
 }

@@ -48,6 +48,11 @@ impl Keys {
         self.0.lock().clone()
     }
 
+    /// True if the keys are open, and their file needs an unlock key.
+    pub fn has_unlock_key(&self) -> bool {
+        self.held().is_some_and(|held| held.unlock.is_some())
+    }
+
     pub fn forget(&self) {
         *self.0.lock() = None;
     }

@@ -35,6 +35,7 @@ async fn run(daemon: &Daemon, running: &RunningNode) {
             locks.mark_unchanged();
             match apply_wanted_lock(daemon, running, &server.manager).await {
                 Ok(true) => {
+                    lock_worker_files(daemon, running);
                     // The wait has a limit, because a stopped manager reports no changes and may have been replaced.
                     let _ = tokio::time::timeout(PAUSE * 5, locks.changed()).await;
                     continue;
@@ -43,8 +44,14 @@ async fn run(daemon: &Daemon, running: &RunningNode) {
                 Err(error) => tracing::warn!("this manager's files could not be locked as wanted: {error:#}"),
             }
         }
+        lock_worker_files(daemon, running);
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// Makes the worker's files follow the lock of the manager's, also after a demotion. Returns true once they do.
+fn lock_worker_files(daemon: &Daemon, running: &RunningNode) -> bool {
+    running.worker.set_locked(daemon.state.keys().has_unlock_key())
 }
 
 /// Waits until the files of this host's manager are locked or unlocked as the cluster wants.
@@ -55,7 +62,9 @@ pub async fn wait_until_sealed(daemon: &Daemon) -> Result<(), Status> {
     let running = daemon.running()?;
     let Some(server) = running.manager_server() else { return Ok(()) };
     let done = async {
-        while !matches!(apply_wanted_lock(daemon, &running, &server.manager).await, Ok(true)) {
+        while !matches!(apply_wanted_lock(daemon, &running, &server.manager).await, Ok(true))
+            || !lock_worker_files(daemon, &running)
+        {
             tokio::time::sleep(PAUSE).await;
         }
     };

@@ -10,11 +10,14 @@ use std::sync::Arc;
 use std::time::Instant;
 use swarm_identity::Dialler;
 use swarm_model::{ManagerPeer, NodeId};
+use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::membership_client::MembershipClient;
 use swarm_proto::v1::recovery_client::RecoveryClient;
-use swarm_proto::{MAX_MESSAGE_BYTES, MAX_WHOLE_BYTES};
 use swarm_raft::Member;
 use tonic::transport::Channel;
+
+/// Size limit for the responses of the Recovery service.
+const MAX_SURVEY_BYTES: usize = 64 << 20;
 
 /// Cheap to clone; all clones share the channels.
 #[derive(Clone)]
@@ -49,7 +52,7 @@ impl Links {
     pub async fn recovery(&self, peer: &ManagerPeer) -> Result<RecoveryClient<Channel>, Unreachable> {
         let channel = self.channel(&Member { node: peer.node.to_string(), addr: peer.addr }).await?;
         let client = RecoveryClient::new(channel);
-        Ok(client.max_decoding_message_size(MAX_WHOLE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
+        Ok(client.max_decoding_message_size(MAX_SURVEY_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
     }
 
     async fn channel(&self, member: &Member) -> Result<Channel, Unreachable> {

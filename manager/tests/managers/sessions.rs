@@ -3,7 +3,7 @@
 use crate::harness::{Host, WorkerHost};
 use crate::poll::until;
 use std::time::{Duration, Instant};
-use swarm_model::{Assignment, NodeAssignment};
+use swarm_model::NodeAssignment;
 use swarm_proto::v1::manager_message::Message;
 use swarm_proto::v1::{self, worker_message};
 use tokio::sync::mpsc;
@@ -17,6 +17,7 @@ const BEAT: Duration = Duration::from_millis(100);
 
 /// The worker's side of a session with its current assignment. Sends heartbeats until it is dropped.
 pub struct Session {
+    decoder: swarm_proto::AssignmentDecoder,
     _beats: Option<AbortOnDropHandle<()>>,
     from_manager: Streaming<v1::ManagerMessage>,
     /// The assignment after all messages so far.
@@ -87,7 +88,15 @@ impl Session {
         let mut client = worker.dispatcher(to).await;
         let from_manager = client.session(ReceiverStream::new(messages)).await?.into_inner();
         let (held, id) = (known, String::new());
-        let mut session = Self { _beats: None, from_manager, held, id, steps: 0, heard: String::new() };
+        let mut session = Self {
+            _beats: None,
+            decoder: Default::default(),
+            from_manager,
+            held,
+            id,
+            steps: 0,
+            heard: String::new(),
+        };
         let Some(Message::Welcome(welcome)) = session.next().await? else { panic!("no welcome") };
         session.id = welcome.session;
         session.step().await?;
@@ -104,15 +113,10 @@ impl Session {
     /// Takes the next assignment.
     pub async fn step(&mut self) -> Result<(), Status> {
         loop {
-            let assignment: Assignment = match self.next().await? {
-                Some(Message::Complete(whole)) => whole.try_into().unwrap(),
-                Some(Message::Incremental(step)) => {
-                    self.steps += 1;
-                    step.try_into().unwrap()
-                }
-                Some(Message::Welcome(_) | Message::Heartbeat(_) | Message::Question(_)) | None => continue,
-            };
-            self.held.apply(assignment).expect("each assignment must continue the one before");
+            let message = self.next().await?;
+            self.steps += usize::from(matches!(message, Some(Message::Incremental(_))));
+            let Some(assignment) = self.decoder.decode(v1::ManagerMessage { message }) else { continue };
+            self.held.apply(assignment.unwrap()).expect("each assignment must continue the one before");
             return Ok(());
         }
     }

@@ -7,7 +7,7 @@ use crate::golden::{self, Golden, id, pack, register};
 use prost::Message;
 use serde_json::Value;
 use std::fmt::Debug;
-use swarm_model::{Assignment, Epoch, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, Node, NodeUpdate, Role};
+use swarm_model::{Epoch, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, Node, NodeUpdate, Role};
 use swarm_planner::{Now, Timers, plan};
 use swarm_proto::v1;
 use swarm_state::{Command, Entry, LeaderRecords, Reply, Snapshot, State, UpdateNode, apply};
@@ -130,11 +130,9 @@ fn read_message(name: &str, bytes: &[u8]) {
             let asked = known::<v1::ProposeRequest>(bytes);
             rmp_serde::from_slice::<Command>(&asked.command).unwrap();
         }
-        "ManagerMessage" => match known::<v1::ManagerMessage>(bytes).message.unwrap() {
-            v1::manager_message::Message::Complete(whole) => drop(Assignment::try_from(whole).unwrap()),
-            v1::manager_message::Message::Incremental(step) => drop(Assignment::try_from(step).unwrap()),
-            other => panic!("{other:?}"),
-        },
+        "ManagerMessage" => {
+            drop(swarm_proto::AssignmentDecoder::default().decode(known(bytes)).unwrap().unwrap())
+        }
         other => panic!("{other} is not read by this test"),
     }
 }

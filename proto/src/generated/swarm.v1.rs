@@ -425,6 +425,9 @@ pub struct Finding {
     /// `node`.
     #[prost(message, repeated, tag = "10")]
     pub also: ::prost::alloc::vec::Vec<NodeRef>,
+    /// The last log lines of a service's failed container. Only in ExamineResponse, and only for callers that may read logs.
+    #[prost(string, tag = "11")]
+    pub output: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Findings {
@@ -2686,15 +2689,25 @@ pub struct RemoveServiceResponse {
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
 }
+/// Lists of services and tasks come in pages if the request has a `page`: empty for the first one, and after that the `next_page` of
+/// the last response. Pages are read one after the other, so an object that changes in the meantime may be missing from the list.
+/// Older releases return everything at once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListServicesRequest {
+    /// full id, exact name, or unique prefix of an id; empty: all
     #[prost(string, tag = "1")]
     pub reference: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub page: ::core::option::Option<::prost::alloc::string::String>,
 }
+/// Viewers get documents without the values that may be secret, and no `previous`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListServicesResponse {
     #[prost(message, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<Service>,
+    /// empty: this is the last one
+    #[prost(string, tag = "2")]
+    pub next_page: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Service {
@@ -2783,7 +2796,13 @@ pub struct ListTasksRequest {
     /// also list, as failed tasks, the attempts after which a node restarted a task's container
     #[prost(bool, tag = "4")]
     pub with_failed_attempts: bool,
+    /// as in ListServicesRequest
+    #[prost(string, optional, tag = "5")]
+    pub page: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "6")]
+    pub without_templates: bool,
 }
+/// Viewers get no templates, and no output of containers.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTasksResponse {
     /// with the last ones that have ended
@@ -2792,6 +2811,9 @@ pub struct ListTasksResponse {
     /// those that the tasks were made from
     #[prost(message, repeated, tag = "2")]
     pub templates: ::prost::alloc::vec::Vec<TaskTemplate>,
+    /// empty: this is the last one
+    #[prost(string, tag = "3")]
+    pub next_page: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Task {
@@ -6704,6 +6726,10 @@ pub struct AssignedTask {
     /// of earlier tasks in its slot, against the limit of the restart policy
     #[prost(uint32, tag = "17")]
     pub earlier_attempts: u32,
+    /// If set, service_labels, template, registry_login and files are left out. They are those of the task with this id, as this
+    /// session has last sent it since its last complete assignment. Only to nodes of feature level 10.
+    #[prost(string, tag = "18")]
+    pub spec_of_task: ::prost::alloc::string::String,
 }
 /// A secret or config in a container. The node fetches the contents with FetchFile.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

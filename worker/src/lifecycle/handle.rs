@@ -237,6 +237,12 @@ impl WorkerHandle {
         self.host.cluster.managers.set_own_manager(addr);
     }
 
+    /// Says whether this host is a manager with autolock, whose disk must not have the specs of tasks. Returns true once the worker's files
+    /// match that.
+    pub fn set_locked(&self, is_locked: bool) -> bool {
+        self.host.cluster.assignments.set_locked(is_locked)
+    }
+
     /// The first step of leaving: stops this node's tasks permanently, and returns when their containers are gone. Call it before the
     /// managers learn that the node leaves, so that no task runs beside its replacement.
     pub async fn stop_tasks(&self) {

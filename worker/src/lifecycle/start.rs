@@ -48,7 +48,12 @@ impl Worker {
             let takes_tasks = service_tasks::takes_tasks(&config)?;
             let store = Arc::new(Store::load(config.sandboxes_file())?);
             sandbox::restore_commands(&config, &store);
-            let (file, assigned) = assignment::load(&config.assignment_file(), &config.gossip_keys_file());
+            let files = assignment::AssignmentFiles {
+                disk: config.assignment_file(),
+                gossip_keys: config.gossip_keys_file(),
+                task_specs: config.task_specs_file(),
+            };
+            let (file, assigned) = assignment::load(&files, config.is_locked);
             let assignments = Arc::new(Assignments::new(config.node, assigned));
             let tasks = BackgroundTasks::new();
             let kernel = start_kernel(&config, &store, &tasks).await?;

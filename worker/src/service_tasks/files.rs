@@ -22,7 +22,7 @@ pub(super) async fn provide(
     let files = task.files.iter().enumerate();
     if files.clone().any(|(number, _)| !path(number).exists()) {
         let mut fetched = Vec::new();
-        for used in &task.files {
+        for used in task.files.iter() {
             fetched.push(host.cluster.calls.fetch_file(used.file, used.version).await?);
         }
         for (number, used) in files.clone() {

@@ -254,7 +254,7 @@ async fn fetch_image(
     task: &AssignedTask,
     image: &str,
 ) -> Result<(), StartError> {
-    host.task_board.images.fetch(docker, image, task.login.as_ref()).await.map_err(|e| {
+    host.task_board.images.fetch(docker, image, task.login.as_deref()).await.map_err(|e| {
         let failure =
             if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
         StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({e})"))

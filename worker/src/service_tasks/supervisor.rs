@@ -67,7 +67,9 @@ fn update_runners(
         running.get(&task.id).is_some_and(|(current, _)| *current.borrow() == *task)
     };
     let (ids, changed) = host.cluster.assignments.read(|assigned| {
-        let changed = assigned.tasks.values().filter(|task| !is_current(task, running));
+        // After a restart of its host, a locked manager lacks the specs of its tasks until it is unlocked.
+        let lacks_spec = |task: &AssignedTask| task.wanted && task.template.is_empty();
+        let changed = assigned.tasks.values().filter(|task| !lacks_spec(task) && !is_current(task, running));
         let changed: Vec<AssignedTask> = changed.cloned().collect();
         (assigned.tasks.keys().copied().collect::<BTreeSet<TaskId>>(), changed)
     });

@@ -124,6 +124,7 @@ impl Host {
             docker_api_socket: None,
             services: crate::ServicesMode::Off,
             fast_path: swarm_kernel::FastPathMode::Auto,
+            is_locked: false,
             features: swarm_model::FEATURE_LEVEL,
             recent_log: String::new,
         }

@@ -16,8 +16,10 @@ use std::time::Duration;
 use swarm_health::{NodeRef, accept_report};
 use swarm_identity::CaDigest;
 use swarm_model::{
-    Assignment, Change, HAND_OVER_LEVEL, NodeId, NodeState, SERVICES_LEVEL, SessionId, Silence,
+    Assignment, Change, HAND_OVER_LEVEL, NodeId, NodeState, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SessionId,
+    Silence,
 };
+use swarm_proto::AssignmentEncoder;
 use swarm_proto::v1::manager_message::Message;
 use swarm_proto::v1::{self, worker_message};
 use swarm_state::{AnnounceStop, Command, NoteIncarnation, State};
@@ -37,6 +39,7 @@ pub struct LiveSession {
     heartbeat: Duration,
     outbox: Arc<Outbox>,
     out: Out,
+    encoder: AssignmentEncoder,
     /// The task that registers the node again after it was declared lost.
     registering: Option<JoinHandle<()>>,
     /// The root CA that has issued the node's certificate, as the node reports.
@@ -104,13 +107,14 @@ impl LiveSession {
         let caller_addr = registration.from.to_canonical().to_string();
         let welcome =
             v1::Welcome { session, heartbeat_ms, manager, now_ms: now_ms(), features: level, caller_addr };
-        let live = Self {
+        let mut live = Self {
             ctx,
             permit,
             registration,
             heartbeat,
             outbox,
             out,
+            encoder: AssignmentEncoder::default(),
             registering: None,
             trusted_root: None,
             noting_renewal: None,
@@ -121,11 +125,12 @@ impl LiveSession {
             engine: Reports::default(),
         };
         live.send_now(v1::ManagerMessage { message: Some(Message::Welcome(welcome)) })?;
-        live.send_now(live.to_message(first))?;
+        let first = live.encode(first);
+        live.send_now(first)?;
         Ok(live)
     }
 
-    fn to_message(&self, mut assignment: Assignment) -> v1::ManagerMessage {
+    fn encode(&mut self, mut assignment: Assignment) -> v1::ManagerMessage {
         // An older node would end its session whenever it received a change that it cannot read.
         if let Assignment::Incremental { changes, .. } = &mut assignment {
             changes.retain(|change| match change {
@@ -138,7 +143,10 @@ impl LiveSession {
         }
         let ring = self.ctx.replica.read(|state| state.cluster().map(|cluster| cluster.ring.clone()));
         pairs::add_secrets(&mut assignment, self.registration.node, &ring.unwrap_or_default());
-        (&assignment).into()
+        match self.registration.features >= SHARED_SPECS_LEVEL {
+            true => self.encoder.encode(&assignment),
+            false => (&assignment).into(),
+        }
     }
 
     fn send_now(&self, message: v1::ManagerMessage) -> Result<(), Status> {
@@ -320,12 +328,12 @@ impl LiveSession {
         }
     }
 
-    fn next(&self) -> Option<v1::ManagerMessage> {
+    fn next(&mut self) -> Option<v1::ManagerMessage> {
         if let Some(question) = self.outbox.questions.next() {
             return Some(v1::ManagerMessage { message: Some(Message::Question(question)) });
         }
         let next = self.ctx.replica.next_assignment(self.registration.node, &self.outbox);
-        next.map(|assignment| self.to_message(assignment))
+        next.map(|assignment| self.encode(assignment))
     }
 
     fn validity(&self) -> SessionValidity {

@@ -28,6 +28,10 @@ pub(crate) struct Assignments {
     revision: watch::Sender<Option<Revision>>,
     /// The revision of the assignment on disk.
     pub(super) written: watch::Sender<Option<Revision>>,
+    /// True on a manager with autolock.
+    pub(super) locked: watch::Sender<bool>,
+    /// The value of `locked` that the file on disk matches.
+    pub(super) saved_as_locked: watch::Sender<Option<bool>>,
     /// False while the assignment comes from disk only and a manager may still send a newer one.
     confirmed: watch::Sender<bool>,
     /// The epoch that this node should follow, if it was not learned from an assignment.
@@ -78,6 +82,8 @@ impl Assignments {
             zones,
             revision: watch::Sender::new(revision),
             written: watch::Sender::new(revision),
+            locked: watch::Sender::new(false),
+            saved_as_locked: watch::Sender::new(None),
             confirmed: watch::Sender::new(false),
             expected: watch::Sender::new(None),
             role: watch::Sender::new(None),
@@ -221,6 +227,12 @@ impl Assignments {
     /// Allows changes of the kernel to match the assignment from disk, because no manager has answered in time.
     pub(crate) fn use_loaded_assignment(&self) {
         self.confirmed.send_replace(true);
+    }
+
+    /// Says whether this is a manager with autolock. Returns true once the file on disk matches that.
+    pub(crate) fn set_locked(&self, is_locked: bool) -> bool {
+        self.locked.send_if_modified(|locked| std::mem::replace(locked, is_locked) != is_locked);
+        *self.saved_as_locked.borrow() == Some(is_locked)
     }
 
     /// Waits until this revision or a later one is on disk; false after the timeout.

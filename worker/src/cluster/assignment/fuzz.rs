@@ -1,14 +1,14 @@
 //! Fuzz targets: any bytes as messages of a manager, and as the file with the last assignment.
 
 use super::Assignments;
-use super::saved::{decode, encode};
+use super::saved::{FileEncoder, decode};
 use prost::Message;
 use std::net::IpAddr;
 use std::sync::Arc;
-use swarm_model::{Assignment, Id, NodeAssignment, NodeId};
+use swarm_model::{Id, NodeAssignment, NodeId};
 use swarm_overlay::{Desired, HostFacts, IndexedAssignment, Observed, diff};
-use swarm_proto::v1::manager_message::Message as Sent;
-use swarm_proto::v1::{ManagerMessage, Welcome};
+use swarm_proto::AssignmentDecoder;
+use swarm_proto::v1::ManagerMessage;
 
 /// Reads messages one after another. Each is preceded by its length (two bytes, big-endian).
 ///
@@ -17,14 +17,10 @@ use swarm_proto::v1::{ManagerMessage, Welcome};
 /// of the kernel can be derived from the assignment.
 pub fn assignment_chain(bytes: &[u8]) {
     let node = Id::from_random([1; 16]);
-    let held = Assignments::new(node, None);
+    let (held, mut decoder) = (Assignments::new(node, None), AssignmentDecoder::default());
     for message in pieces(bytes) {
         let Ok(message) = ManagerMessage::decode(message) else { return };
-        let assignment = match message.message {
-            Some(Sent::Complete(whole)) => Assignment::try_from(whole),
-            Some(Sent::Incremental(step)) => Assignment::try_from(step),
-            Some(Sent::Welcome(Welcome { .. }) | Sent::Heartbeat(_) | Sent::Question(_)) | None => continue,
-        };
+        let Some(assignment) = decoder.decode(message) else { continue };
         let Ok(assignment) = assignment else { return };
         let before = held.read(IndexedAssignment::clone);
         match held.apply(assignment) {
@@ -42,11 +38,12 @@ pub fn assignment_chain(bytes: &[u8]) {
 /// # Panics
 /// If an assignment that was read differs after it was written and read again.
 pub fn assignment_file(bytes: &[u8]) {
+    let decode = |bytes: &[u8]| decode(&mut AssignmentDecoder::default(), bytes);
     if let Ok(mut assigned) = decode(bytes) {
-        // Only earlier releases wrote gossip keys into this file, so `encode` leaves them out.
+        // Only earlier releases wrote gossip keys into this file, so they are left out.
         assigned.settings.gossip_keys.clear();
         assert!(
-            decode(&encode(&assigned)).as_ref() == Ok(&assigned),
+            decode(&FileEncoder::default().whole(&assigned)).as_ref() == Ok(&assigned),
             "the assignment differs after it was written and read again"
         );
         check_desired_state(&assigned);

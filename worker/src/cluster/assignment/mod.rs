@@ -5,8 +5,9 @@ mod disk;
 pub(crate) mod fuzz;
 mod gossip_keys;
 mod saved;
+mod task_specs;
 mod zones;
 
 pub(crate) use current::{Assignments, ExpectedEpoch, Unsubmitted};
 pub(crate) use disk::keep;
-pub(crate) use saved::{SavedAssignment, load};
+pub(crate) use saved::{AssignmentFiles, SavedAssignment, load};

@@ -1,29 +1,89 @@
 //! The file with the last assignment: the whole, and the changes since it was written. So a change of one endpoint costs the same on a small
 //! and on a large network.
 
+use super::Assignments;
 use super::gossip_keys::SavedGossipKeys;
+use super::task_specs::{self, SavedTaskSpecs};
 use crate::files::two_slots::TwoSlots;
 use prost::Message;
 use std::io;
-use std::path::Path;
-use swarm_model::{Assignment, Change, GossipKey, NodeAssignment, WorkerSettings};
-use swarm_proto::v1;
+use std::path::{Path, PathBuf};
+use swarm_model::{Assignment, Change, NodeAssignment, SHARED_SPECS_LEVEL, WorkerSettings};
+use swarm_proto::v1::change::Change as WireChange;
+use swarm_proto::{AssignmentDecoder, AssignmentEncoder, v1};
+
+pub(crate) struct AssignmentFiles {
+    pub(crate) disk: PathBuf,
+    /// This file and the next are in memory.
+    pub(crate) gossip_keys: PathBuf,
+    pub(crate) task_specs: PathBuf,
+}
 
 pub(crate) struct SavedAssignment {
     file: TwoSlots,
     gossip_keys: SavedGossipKeys,
+    task_specs: SavedTaskSpecs,
+    encoder: FileEncoder,
+    /// True until the whole has been written after the lock was turned on or off.
+    is_outdated: bool,
 }
 
-/// Removes what must not be on disk:
+/// Encodes the file's contents without what must not be on disk:
 ///
 /// - the secrets of pairs, from which IPsec keys are derived (see `PairSecret` in `core/model/src/esp.rs`)
 /// - the keys of gossip, which have their own file in memory
 /// - logins for registries: containers start again without pulling their image
 /// - the cluster's root CAs, because they are valid only as a manager sends them
-fn without_secrets(mut whole: v1::CompleteAssignment) -> v1::CompleteAssignment {
-    whole.defaults.iter_mut().for_each(|defaults| defaults.gossip_keys.clear());
-    whole.tasks.iter_mut().for_each(|task| task.registry_login.clear());
-    without_unused(whole)
+/// - on a locked manager, the specs and output of tasks: see `task_specs`
+#[derive(Default)]
+pub(super) struct FileEncoder {
+    /// `None` while the cluster may return to a release that expects a spec with each task.
+    shared_specs: Option<AssignmentEncoder>,
+    is_locked: bool,
+}
+
+impl FileEncoder {
+    pub(super) fn whole(&mut self, assigned: &NodeAssignment) -> Vec<u8> {
+        self.shared_specs =
+            (assigned.settings.feature_level >= SHARED_SPECS_LEVEL).then(AssignmentEncoder::default);
+        let mut whole = match &mut self.shared_specs {
+            Some(encoder) => encoder.complete(assigned),
+            None => assigned.into(),
+        };
+        whole.defaults.iter_mut().for_each(|defaults| defaults.gossip_keys.clear());
+        whole.tasks.iter_mut().for_each(|task| self.strip(task));
+        without_unused(whole).encode_to_vec()
+    }
+
+    /// Encodes changes as one record: the messages one after the other.
+    fn record(&mut self, messages: Vec<Assignment>) -> Vec<u8> {
+        let mut record = Vec::new();
+        for message in messages {
+            let Assignment::Incremental { applies_to, results_in, changes } = message else { continue };
+            let changes: Vec<Change> = changes.into_iter().filter_map(without_secret).collect();
+            let mut message = match &mut self.shared_specs {
+                Some(encoder) => encoder.incremental(applies_to, results_in, &changes),
+                None => {
+                    let changes = changes.iter().map(Into::into).collect();
+                    v1::IncrementalAssignment { applies_to, results_in, changes }
+                }
+            };
+            for change in &mut message.changes {
+                if let Some(WireChange::PutTask(task)) = &mut change.change {
+                    self.strip(task);
+                }
+            }
+            record.extend(message.encode_length_delimited_to_vec());
+        }
+        record
+    }
+
+    fn strip(&self, task: &mut v1::AssignedTask) {
+        task.registry_login.clear();
+        if self.is_locked {
+            task_specs::strip(task);
+        }
+    }
 }
 
 /// Removes what is not used even if an earlier release has written it.
@@ -33,7 +93,7 @@ fn without_unused(mut whole: v1::CompleteAssignment) -> v1::CompleteAssignment {
     whole
 }
 
-/// Like [`without_secrets`], for a change. `None` if nothing is left of it.
+/// Removes the cluster's secrets from a change. `None` if nothing is left of it.
 fn without_secret(change: Change) -> Option<Change> {
     match change {
         Change::PutPair(_) | Change::DropPair(_) => None,
@@ -42,41 +102,23 @@ fn without_secret(change: Change) -> Option<Change> {
             gossip_keys: Vec::new(),
             ..settings
         })),
-        Change::PutTask(mut task) => {
-            task.login = None;
-            Some(Change::PutTask(task))
-        }
         other => Some(other),
     }
 }
 
-pub(super) fn encode(assigned: &NodeAssignment) -> Vec<u8> {
-    without_secrets(assigned.into()).encode_to_vec()
-}
-
-pub(super) fn decode(bytes: &[u8]) -> Result<NodeAssignment, String> {
+pub(super) fn decode(decoder: &mut AssignmentDecoder, bytes: &[u8]) -> Result<NodeAssignment, String> {
     let whole = v1::CompleteAssignment::decode(bytes).map_err(|e| e.to_string())?;
-    NodeAssignment::try_from(without_unused(whole)).map_err(|e| e.to_string())
+    decoder.complete(without_unused(whole)).map_err(|e| e.to_string())
 }
 
-/// Encodes changes as one record: the messages one after the other.
-fn encode_record(messages: Vec<Assignment>) -> Vec<u8> {
-    let mut record = Vec::new();
-    for message in messages {
-        if let Assignment::Incremental { applies_to, results_in, changes } = message {
-            let changes =
-                changes.into_iter().filter_map(without_secret).map(|change| (&change).into()).collect();
-            let message = v1::IncrementalAssignment { applies_to, results_in, changes };
-            record.extend(message.encode_length_delimited_to_vec());
-        }
-    }
-    record
-}
-
-fn apply_record(assigned: &mut NodeAssignment, mut record: &[u8]) -> Result<(), String> {
+fn apply_record(
+    decoder: &mut AssignmentDecoder,
+    assigned: &mut NodeAssignment,
+    mut record: &[u8],
+) -> Result<(), String> {
     while !record.is_empty() {
         let message = v1::IncrementalAssignment::decode_length_delimited(&mut record);
-        let message = Assignment::try_from(message.map_err(|e| e.to_string())?).map_err(|e| e.to_string())?;
+        let message = decoder.incremental(message.map_err(|e| e.to_string())?).map_err(|e| e.to_string())?;
         assigned.apply(message).map_err(|e| e.to_string())?;
     }
     Ok(())
@@ -85,8 +127,10 @@ fn apply_record(assigned: &mut NodeAssignment, mut record: &[u8]) -> Result<(), 
 fn read(path: &Path) -> Result<Option<NodeAssignment>, String> {
     let (_, saved) = TwoSlots::load_with_records(path.to_owned()).map_err(|e| e.to_string())?;
     let Some(saved) = saved else { return Ok(None) };
-    let mut assigned = decode(&saved.contents)?;
-    if let Err(why) = saved.records.iter().try_for_each(|record| apply_record(&mut assigned, record)) {
+    let mut decoder = AssignmentDecoder::default();
+    let mut assigned = decode(&mut decoder, &saved.contents)?;
+    let apply = |record: &Vec<u8>| apply_record(&mut decoder, &mut assigned, record);
+    if let Err(why) = saved.records.iter().try_for_each(apply) {
         tracing::warn!("the last changes of the assignment in {} cannot be used: {why}", path.display());
     }
     Ok(Some(assigned))
@@ -97,20 +141,27 @@ fn read(path: &Path) -> Result<Option<NodeAssignment>, String> {
 ///
 /// The first write after a start makes a new file, because both slots of the old one may contain secrets that earlier releases wrote: the
 /// keys of gossip, and the root CA's key, which earlier managers sent.
-pub(crate) fn load(path: &Path, gossip_keys: &Path) -> (SavedAssignment, Option<NodeAssignment>) {
-    let mut assigned = read(path).unwrap_or_else(|why| {
-        tracing::warn!("the last assignment in {} cannot be used: {why}", path.display());
+pub(crate) fn load(files: &AssignmentFiles, is_locked: bool) -> (SavedAssignment, Option<NodeAssignment>) {
+    let mut assigned = read(&files.disk).unwrap_or_else(|why| {
+        tracing::warn!("the last assignment in {} cannot be used: {why}", files.disk.display());
         None
     });
-    let (mut file, gossip_keys) =
-        (TwoSlots::new(path.to_owned()), SavedGossipKeys::load(gossip_keys.to_owned()));
-    if let Some(NodeAssignment { settings, .. }) = &mut assigned {
+    let mut saved = SavedAssignment {
+        file: TwoSlots::new(files.disk.clone()),
+        gossip_keys: SavedGossipKeys::load(files.gossip_keys.clone()),
+        task_specs: SavedTaskSpecs::new(files.task_specs.clone()),
+        encoder: FileEncoder::default(),
+        is_outdated: false,
+    };
+    if let Some(NodeAssignment { settings, tasks, .. }) = &mut assigned {
         match settings.gossip_keys.is_empty() {
-            true => settings.gossip_keys = gossip_keys.keys(),
-            false => file.note_secrets(),
+            true => settings.gossip_keys = saved.gossip_keys.keys(),
+            false => saved.file.note_secrets(),
         }
+        saved.task_specs.restore(tasks);
     }
-    (SavedAssignment { file, gossip_keys }, assigned)
+    saved.set_locked(is_locked);
+    (saved, assigned)
 }
 
 impl SavedAssignment {
@@ -118,13 +169,31 @@ impl SavedAssignment {
         self.file.path()
     }
 
-    /// True if the file has secrets that an earlier release wrote.
-    pub(super) fn has_secrets(&self) -> bool {
-        self.file.has_secrets()
+    pub(super) fn is_locked(&self) -> bool {
+        self.encoder.is_locked
     }
 
-    pub(super) fn save_gossip_keys(&mut self, keys: &[GossipKey]) -> io::Result<()> {
-        self.gossip_keys.save(keys)
+    pub(super) fn set_locked(&mut self, is_locked: bool) {
+        if std::mem::replace(&mut self.encoder.is_locked, is_locked) != is_locked {
+            self.is_outdated = true;
+            if is_locked {
+                self.file.note_secrets();
+            }
+        }
+    }
+
+    /// True if the whole must be written although the assignment has not changed: the file may have secrets, or lacks the specs of tasks.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.is_outdated || self.file.has_secrets()
+    }
+
+    /// Writes the parts that are kept in memory only.
+    pub(super) fn save_secrets(&mut self, assignments: &Assignments) -> io::Result<()> {
+        self.gossip_keys.save(&assignments.read(|assigned| assigned.settings.gossip_keys.clone()))?;
+        if self.encoder.is_locked {
+            self.task_specs.save(assignments.read(|assigned| assigned.tasks.clone()))?;
+        }
+        Ok(())
     }
 
     /// True if changes were written since the whole assignment was.
@@ -132,9 +201,18 @@ impl SavedAssignment {
         self.file.has_records()
     }
 
-    /// Writes a whole assignment, as [`encode`] returns it.
-    pub(super) fn write_whole(&mut self, whole: &[u8]) -> io::Result<usize> {
-        self.file.write(whole)?;
+    /// Returns how many bytes were written.
+    pub(super) fn write_whole(&mut self, assignments: &Assignments) -> io::Result<usize> {
+        let whole = assignments.read(|assigned| {
+            // The whole includes all messages so far, and no further one can arrive while the assignment is read.
+            drop(assignments.take_unwritten());
+            self.encoder.whole(assigned)
+        });
+        self.file.write(&whole)?;
+        if !self.encoder.is_locked {
+            self.task_specs.remove()?;
+        }
+        self.is_outdated = false;
         Ok(whole.len())
     }
 
@@ -143,7 +221,7 @@ impl SavedAssignment {
     pub(super) fn write_changes(&mut self, messages: Vec<Assignment>) -> io::Result<Option<usize>> {
         let mut length = 0;
         let encode = || {
-            let record = encode_record(messages);
+            let record = self.encoder.record(messages);
             length = record.len();
             Ok(record)
         };

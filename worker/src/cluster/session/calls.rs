@@ -9,6 +9,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{Endpoint, EndpointId, FileData, FileId, Network, RequestId, Revision};
+use swarm_proto::MAX_WHOLE_BYTES;
 use swarm_proto::v1::attachments_client::AttachmentsClient;
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
 use swarm_proto::v1::{self, answer, question};
@@ -104,7 +105,9 @@ impl Calls {
         let current =
             current.ok_or_else(|| WorkerError::Unavailable(self.no_answer_message("there is no session")))?;
         let asked = async {
-            AttachmentsClient::new(current.channel).offer_networks(v1::OfferNetworksRequest { seen }).await
+            let mut client =
+                AttachmentsClient::new(current.channel).max_decoding_message_size(MAX_WHOLE_BYTES);
+            client.offer_networks(v1::OfferNetworksRequest { seen }).await
         };
         let asked = tokio::time::timeout(NEWS_DEADLINE, asked).await;
         let answer = asked

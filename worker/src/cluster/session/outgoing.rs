@@ -7,6 +7,7 @@ use crate::cluster::task_board;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_model::{EndpointId, Engine, Incarnation, MAX_REPORTED_SUSPECTS, NodeId, Readiness, Revision};
+use swarm_proto::AssignmentDecoder;
 use swarm_proto::v1;
 use swarm_proto::v1::worker_message;
 use tokio::sync::{mpsc, watch};
@@ -19,6 +20,7 @@ const MOST_QUESTIONS: usize = 16;
 pub struct OpenSession {
     pub outgoing: mpsc::Sender<v1::WorkerMessage>,
     pub incoming: Streaming<v1::ManagerMessage>,
+    pub decoder: AssignmentDecoder,
     pub programmed: watch::Receiver<Revision>,
     pub trusted: watch::Receiver<Option<[u8; 32]>>,
     pub trouble: watch::Receiver<String>,

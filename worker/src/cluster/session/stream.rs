@@ -9,9 +9,9 @@ use futures::stream::select;
 use std::time::{Duration, Instant};
 use swarm_health::QUESTIONS_LEVEL;
 use swarm_model::{Assignment, Backoff, NodeAssignment, Silence};
-use swarm_proto::REPORT_ENDPOINTS;
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
 use swarm_proto::v1::{self, manager_message::Message, worker_message};
+use swarm_proto::{AssignmentDecoder, ConvertError, MAX_WHOLE_BYTES, REPORT_ENDPOINTS};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
@@ -20,8 +20,6 @@ use tokio_stream::wrappers::ReceiverStream;
 const WELCOME_DEADLINE: Duration = Duration::from_secs(5);
 /// The most messages that may wait for a slow connection. There is no use for more than one of each kind.
 const OUTGOING: usize = 11;
-/// The most bytes of a message. The complete assignment of the largest cluster fits (100,000 endpoints of about 250 bytes).
-const MOST_BYTES: usize = 64 * 1024 * 1024;
 /// How long a complete assignment is refused if its revision is lower than the present one. In this time the manager may catch up, or
 /// another one may answer. After this time the lower revision is accepted, because the cluster has probably returned to an earlier state.
 const BEHIND: Duration = Duration::from_secs(10);
@@ -95,7 +93,7 @@ impl Session<'_> {
         let mut engine = self.registration.engine.clone();
         engine.mark_changed();
         outgoing.try_send(self.register()).map_err(|e| failure(Severity::NotNow, e.to_string()))?;
-        let mut client = DispatcherClient::new(channel.clone()).max_decoding_message_size(MOST_BYTES);
+        let mut client = DispatcherClient::new(channel.clone()).max_decoding_message_size(MAX_WHOLE_BYTES);
         let opening = async {
             let messages = select(ReceiverStream::new(queued), ReceiverStream::new(answered));
             let mut incoming = client.session(messages).await?.into_inner();
@@ -127,6 +125,7 @@ impl Session<'_> {
         Ok(OpenSession {
             outgoing,
             incoming,
+            decoder: AssignmentDecoder::default(),
             programmed,
             trusted,
             trouble,
@@ -201,7 +200,8 @@ impl Session<'_> {
                             open.questions.answer(question, &self.registration.answer);
                             Ok(())
                         }
-                        Ok(Some(message)) => self.handle(message),
+                        // A newer manager may send a kind of message that is not known here.
+                        Ok(Some(message)) => open.decoder.decode(message).map_or(Ok(()), |assignment| self.handle(assignment)),
                         Ok(None) => Err(failure(Severity::NotNow, "ended the session")),
                         Err(status) => Err(failure_of(&status)),
                     };
@@ -236,13 +236,7 @@ impl Session<'_> {
         }
     }
 
-    fn handle(&mut self, message: v1::ManagerMessage) -> Result<(), SessionFailure> {
-        let assignment = match message.message {
-            Some(Message::Complete(whole)) => Assignment::try_from(whole),
-            Some(Message::Incremental(step)) => Assignment::try_from(step),
-            // `None`: a newer manager has sent a message of a kind that is not known here.
-            Some(Message::Welcome(_) | Message::Heartbeat(_) | Message::Question(_)) | None => return Ok(()),
-        };
+    fn handle(&mut self, assignment: Result<Assignment, ConvertError>) -> Result<(), SessionFailure> {
         let unreadable =
             |e| failure(Severity::NotNow, format!("sent an assignment that cannot be read: {e}"));
         let assignment = assignment.map_err(unreadable)?;

@@ -1,0 +1,65 @@
+//! Keeps the tasks of a locked manager in the run-time folder, which is in memory. Its disk has them without their specs and output, which
+//! often contain passwords. So its containers still restart after a restart of the daemon, but after a restart of the host they wait until
+//! the manager is unlocked.
+
+use crate::files::two_slots::replace_file;
+use prost::Message;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use swarm_model::{AssignedTask, NodeAssignment, TaskId};
+use swarm_proto::{AssignmentDecoder, AssignmentEncoder, v1};
+
+type Tasks = BTreeMap<TaskId, AssignedTask>;
+
+pub(super) struct SavedTaskSpecs {
+    path: PathBuf,
+    written: Option<Tasks>,
+}
+
+impl SavedTaskSpecs {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, written: None }
+    }
+
+    /// Completes the tasks that were read from disk without their specs. They stay as they are if this file cannot be read.
+    pub(super) fn restore(&self, tasks: &mut Tasks) {
+        for (id, whole) in self.read().unwrap_or_default() {
+            if let Some(task) = tasks.get_mut(&id).filter(|task| task.template.is_empty()) {
+                *task = whole;
+            }
+        }
+    }
+
+    fn read(&self) -> Option<Tasks> {
+        let whole = v1::CompleteAssignment::decode(std::fs::read(&self.path).ok()?.as_slice()).ok()?;
+        Some(AssignmentDecoder::default().complete(whole).ok()?.tasks)
+    }
+
+    /// Writes the tasks if they have changed.
+    pub(super) fn save(&mut self, tasks: Tasks) -> io::Result<()> {
+        if self.written.as_ref() != Some(&tasks) {
+            let assigned = NodeAssignment { tasks, ..NodeAssignment::default() };
+            let mut whole = AssignmentEncoder::default().complete(&assigned);
+            whole.tasks.iter_mut().for_each(|task| task.registry_login.clear());
+            replace_file(&self.path, &whole.encode_to_vec())?;
+            self.written = Some(assigned.tasks);
+        }
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self) -> io::Result<()> {
+        self.written = None;
+        match std::fs::remove_file(&self.path) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
+}
+
+/// Removes what a locked manager's disk must not have.
+pub(super) fn strip(task: &mut v1::AssignedTask) {
+    task.template.clear();
+    task.service_labels.clear();
+    task.status.iter_mut().for_each(|status| status.output.clear());
+}
