@@ -104,10 +104,7 @@ fn candidates(kind: &Kind, typed: &str) -> Vec<CompletionCandidate> {
 async fn names(kind: &Kind) -> Result<BTreeSet<String>, CliError> {
     let Some(target) = target() else { return Ok(BTreeSet::new()) };
     let client = Client::connect(&target).await?;
-    let services = async || {
-        let listed = call(client.control().list_services(v1::ListServicesRequest::default())).await;
-        listed.map(|answer| answer.services)
-    };
+    let services = async || client.services("").await;
     Ok(match kind {
         Kind::Nodes => {
             let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;

@@ -1,10 +1,12 @@
-//! Tests that logs contain no secret, even at trace level, and that only their owner can read key files.
+//! Tests that no log, file or output for viewers contains a secret, and that only their owner can read key files.
 
+use crate::services::{all_run, swarm};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use swarm_tests::{Host, Setup, scenario};
+use swarm_tests::docker::{Engine, IMAGE};
+use swarm_tests::{Host, Setup, eventually, scenario};
 
 const PASSPHRASE: &str = "a canary of a passphrase";
 
@@ -56,6 +58,118 @@ fn no_log_contains_a_secret() {
                 ensure!(!log.contains(canary.as_str()), "{} logged {canary:?}", host.name);
             }
         }
+        Ok(())
+    });
+}
+
+/// Every secret of [`LEAKY_STACK`] begins with this.
+const CANARY: &str = "canary-";
+/// `steady` runs, `crashes` prints its secret and fails, and `broken` has a template without its closing braces.
+const LEAKY_STACK: &str = r#"
+x-common: &common {image: "busybox:test", stop_grace_period: 0s, deploy: {restart_policy: {delay: 1s}}}
+services:
+  steady:
+    <<: *common
+    command: [sh, -c, "exec sleep 1000", canary-argument]
+    environment: {PASSWORD: canary-environment}
+    deploy: {labels: {basic-auth: canary-label}}
+  crashes: {<<: *common, command: [sh, -c, "cat /run/secrets/plain; exit 3"], secrets: [plain]}
+  broken: {<<: *common, command: sleep 1000, secrets: [template]}
+secrets:
+  plain: {file: ./plain}
+  template: {file: ./template, template_driver: golang}
+"#;
+
+/// Deploys [`LEAKY_STACK`], pauses an update of `steady`, and has a spec rejected for a value. Returns the errors of the rejection.
+fn provoke_leaks(host: &Host) -> Result<String> {
+    for (name, text) in [
+        ("stack.yml", LEAKY_STACK),
+        ("plain", "canary-output"),
+        ("template", "{{.Node.Hostname\ncanary-template\n{{.Task.Slot}}"),
+    ] {
+        fs::write(host.space.path(&format!("/run/{name}")), text)?;
+    }
+    host.ctl("stack deploy -d --resolve-image never -c /run/stack.yml s")?.ok()?;
+    all_run(host, "s_steady", 1)?;
+    let failing_update = "--update-order start-first --args 'sh -c \"echo $PASSWORD; exit 3\"' s_steady";
+    swarm(host, &format!("docker service update -d {failing_update}"))?.ok()?;
+    eventually("all three services have failed, and their output is known", || {
+        ensure!(host.ctl("service ls")?.ok()?.contains("paused"), "the update is not paused");
+        let found = host.ctl("doctor")?.stdout;
+        ensure!(
+            ["s_broken", "canary-output", "canary-environment"].iter().all(|text| found.contains(text)),
+            "{found}"
+        );
+        Ok(())
+    })?;
+    let rejected = swarm(host, &format!("docker service create -d -e 'A={{{{canary-rejected}}}}' {IMAGE}"))?;
+    ensure!(rejected.code != 0, "{rejected}");
+    Ok(rejected.stderr)
+}
+
+#[test]
+fn secrets_of_services_reach_no_viewer_log_report_or_locked_disk() {
+    scenario(Setup::hosts(1), |w| {
+        let host = w.host(1);
+        let _engine = Engine::start_on(host, w.dir())?;
+        host.start_with(&["--log-level", "debug"])?;
+        host.ctl("init")?.ok()?;
+        host.ctl("user create vera --role viewer --output /run/vera")?.ok()?;
+        let viewer = format!("-H tcp://{}:2377 --identity /run/vera", host.ip);
+        host.sh(&format!("{} {viewer} events >/run/events 2>&1 &", swarm_tests::host::binary("swarmctl")?))?
+            .ok()?;
+        let mut seen = vec![("a rejection".to_owned(), provoke_leaks(host)?)];
+        for words in [
+            "service ls --format json",
+            "stack ps --all s --format json",
+            "doctor",
+            "info --format json",
+            "top --once",
+        ] {
+            let shown = host.ctl(&format!("{viewer} {words}"))?.to_string();
+            ensure!(shown.contains("s_crashes"), "{shown}");
+            seen.push((format!("a viewer's `{words}`"), shown));
+        }
+        let tasks = host.ctl("stack ps --all s")?.ok()?;
+        ensure!(!tasks.contains("canary-template"), "{tasks}");
+        host.ctl("doctor --bundle /run/bundle")?.ok()?;
+        for file in ["/run/events", "/run/bundle"] {
+            let text = String::from_utf8_lossy(&fs::read(host.space.path(file))?).into_owned();
+            ensure!(text.contains("s_crashes"), "{file} does not name the service");
+            seen.push((file.to_owned(), text));
+        }
+        seen.push(("the log".to_owned(), host.log()));
+        for (what, text) in seen {
+            let line = text.lines().find(|line| line.contains(CANARY));
+            ensure!(line.is_none(), "{what} has a secret: {line:?}");
+        }
+
+        let on_disk = || {
+            host.sh(&format!("grep -rlaF {CANARY} {}", host.state_dir().display())).map(|found| found.stdout)
+        };
+        // Without a lock the search must find the tasks. Otherwise it would prove nothing below.
+        ensure!(
+            on_disk()?.trim().ends_with("worker/assignment") && on_disk()?.lines().count() == 1,
+            "{:?}",
+            on_disk()
+        );
+        host.ctl("update --autolock=true")?.ok()?;
+        ensure!(on_disk()?.is_empty(), "{:?}", on_disk());
+        // The specs are still in memory, so containers restart while the manager is locked.
+        host.restart()?;
+        let steady = || {
+            host.sh("/usr/bin/docker ps -q --filter name=s_steady --filter status=running --no-trunc")?.ok()
+        };
+        let running = steady()?;
+        host.sh(&format!("/usr/bin/docker kill {}", running.replace('\n', " ")))?;
+        eventually("the container starts again", || {
+            let commands = host.sh("/usr/bin/docker ps --no-trunc --format '{{.ID}} {{.Command}}'")?.ok()?;
+            let restarted =
+                commands.lines().find(|line| line.contains("canary-argument")).context("no container")?;
+            ensure!(!running.lines().any(|id| restarted.starts_with(id)), "it was not killed");
+            Ok(())
+        })?;
+        ensure!(on_disk()?.is_empty(), "{:?}", on_disk());
         Ok(())
     });
 }

@@ -1,6 +1,7 @@
 //! Connects to the local daemon, or to a manager over the network, and waits for answers with a deadline.
 
 mod identity;
+mod lists;
 
 use crate::args::values::Host;
 use crate::error::CliError;
@@ -13,7 +14,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
-use swarm_proto::{ACCEPT_STALE, STALE};
+use swarm_proto::{ACCEPT_STALE, MAX_WHOLE_BYTES, STALE};
 use tokio::net::UnixStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
@@ -26,8 +27,6 @@ pub const DEADLINE: Duration = Duration::from_secs(25);
 pub const RUN_DEADLINE: Duration = Duration::from_secs(30);
 /// Deadline for `leave`, which may have to end a thousand sandboxes.
 pub const LEAVE_DEADLINE: Duration = Duration::from_secs(120);
-/// Largest answer accepted. The largest supported cluster has 100,000 endpoints of about 300 bytes, and one answer lists them all.
-const MAX_ANSWER_BYTES: usize = 64 << 20;
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 pub const STALE_WARNING: &str =
     "warning: this may be out of date: the managers have no quorum, or the one that answered is behind";
@@ -78,13 +77,13 @@ impl Client {
     }
 
     pub fn control(&self) -> ControlClient<Channel> {
-        ControlClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+        ControlClient::new(self.channel.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)
     }
 
     /// The API that only the local daemon serves.
     pub fn local(&self) -> Result<LocalClient<Channel>, CliError> {
         match &self.manager {
-            None => Ok(LocalClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)),
+            None => Ok(LocalClient::new(self.channel.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)),
             Some(addr) => Err(local_only_error(addr)),
         }
     }

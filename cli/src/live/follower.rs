@@ -11,8 +11,9 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use swarm_proto::{STALE, v1};
+use swarm_proto::{STALE, all_pages, v1};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Response, Status, Streaming};
 
@@ -157,29 +158,29 @@ impl Follower {
 
     /// Returns true if the answer may be out of date.
     async fn ask_services(&self) -> Result<bool, CliError> {
-        let request = allowing_stale(v1::ListServicesRequest::default());
-        let mut control = self.client.control();
-        let services = answer(async {
-            match control.list_services(request).await {
-                // Managers of earlier releases have no services, and viewers may not see them.
-                Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-                    Ok(Response::new(v1::ListServicesResponse::default()))
+        let is_stale = AtomicBool::new(false);
+        let services = all_pages(v1::ListServicesRequest::default(), async |page| {
+            let listed = answer(async {
+                match self.client.control().list_services(allowing_stale(page)).await {
+                    // Managers of earlier releases have no services, or do not show them to viewers.
+                    Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+                        Ok(Response::new(v1::ListServicesResponse::default()))
+                    }
+                    listed => listed,
                 }
-                listed => listed,
-            }
+            });
+            let listed = listed.await?;
+            is_stale.fetch_or(listed.metadata().contains_key(STALE), Ordering::Relaxed);
+            Ok::<_, CliError>(listed.into_inner())
         });
-        let services = services.await?;
-        let is_stale = services.metadata().contains_key(STALE);
-        let services = services.into_inner().services;
-        let tasks = match services.is_empty() {
-            true => Vec::new(),
-            false => {
-                let request = allowing_stale(v1::ListTasksRequest::default());
-                answer(control.list_tasks(request)).await?.into_inner().tasks
-            }
-        };
+        let services = services.await?.services;
+        let request = v1::ListTasksRequest { without_templates: true, ..Default::default() };
+        let tasks = all_pages(request, async |page| {
+            answer(self.client.control().list_tasks(allowing_stale(page))).await.map(Response::into_inner)
+        });
+        let tasks = if services.is_empty() { Vec::new() } else { tasks.await?.tasks };
         self.model.change(|model| model.set_services(services, tasks));
-        Ok(is_stale)
+        Ok(is_stale.into_inner())
     }
 
     async fn ask_cluster(&self) -> Result<(), CliError> {

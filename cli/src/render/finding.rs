@@ -33,6 +33,9 @@ pub struct FindingObject {
     breaks: String,
     cure: String,
     since: String,
+    /// The last log lines of a failed container. Only `doctor` shows them, to users who may read logs.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    output: String,
 }
 
 impl FindingObject {
@@ -52,6 +55,7 @@ impl FindingObject {
             breaks: finding.breaks,
             cure: finding.cure,
             since: rfc3339(finding.since_ms),
+            output: finding.output,
         }
     }
 
@@ -90,6 +94,7 @@ impl Object for FindingObject {
     fn pretty(&self) -> String {
         let mut lines = Lines::default();
         lines.put(&capital(&self.severity), &self.what);
+        lines.indented(1, "Output", &self.output);
         lines.indented(1, "Breaks", &self.breaks).indented(1, "Cure", self.cure_with_host());
         lines.indented(1, "Since", &self.since).finish()
     }

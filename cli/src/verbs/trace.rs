@@ -148,7 +148,7 @@ async fn locate(client: &Client, reference: &str) -> Result<(Asked, String), Cli
 
 /// A container that runs, by the name of its service, or by its own as `service ps` shows it. `None` also if no manager can be asked.
 async fn container_of_service(client: &Client, reference: &str) -> Option<(Asked, String)> {
-    let tasks = call(client.control().list_tasks(v1::ListTasksRequest::default())).await.ok()?.tasks;
+    let tasks = client.tasks("").await.ok()?;
     if tasks.is_empty() {
         return None;
     }

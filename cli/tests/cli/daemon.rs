@@ -494,9 +494,9 @@ answers! {
     remove_service(RemoveServiceRequest) -> RemoveServiceResponse =
         |daemon, _| control_answer(daemon, v1::RemoveServiceResponse::default());
     list_services(ListServicesRequest) -> ListServicesResponse =
-        |daemon, _| control_answer(daemon, v1::ListServicesResponse { services: daemon.cluster().services });
+        |daemon, _| control_answer(daemon, v1::ListServicesResponse { services: daemon.cluster().services, ..Default::default() });
     list_tasks(ListTasksRequest) -> ListTasksResponse =
-        |daemon, _| control_answer(daemon, v1::ListTasksResponse { tasks: daemon.cluster().tasks, templates: Vec::new() });
+        |daemon, _| control_answer(daemon, v1::ListTasksResponse { tasks: daemon.cluster().tasks, ..Default::default() });
     create_file(CreateFileRequest) -> CreateFileResponse =
         |daemon, _| control_answer(daemon, v1::CreateFileResponse::default());
     update_file(UpdateFileRequest) -> UpdateFileResponse =

@@ -158,17 +158,19 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             LocalOperator | Anonymous | User(_) => false,
         },
         GetCluster | ListNodes | GetNode | ListNetworks | GetNetwork | ListEndpoints | ListJoinTokens
-        | ListUsers | ListVolumes | Examine | AskNode | WatchEvents => match caller_role {
-            LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
-            Worker | Anonymous => false,
-        },
+        | ListUsers | ListVolumes | ListServices | ListTasks | Examine | AskNode | WatchEvents => {
+            match caller_role {
+                LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
+                Worker | Anonymous => false,
+            }
+        }
         // Operators may change everything about a node except its role: see `permits_role`.
         UpdateNode | CreateNetwork | RemoveNetwork | PruneNetworks => match caller_role {
             LocalOperator | Manager | User(Operator | Admin) => true,
             Worker | Anonymous | User(Viewer) => false,
         },
-        // Their descriptions often contain passwords.
-        ListServices | ListTasks | ListFiles => match caller_role {
+        // Configs often contain passwords. Viewers get only a part of services and tasks: see `permits_details`.
+        ListFiles => match caller_role {
             LocalOperator | Manager | User(Operator | Admin) => true,
             Worker | Anonymous | User(Viewer) => false,
         },
@@ -200,11 +202,16 @@ pub fn permits_role(caller_role: CallerRole) -> bool {
     permits(Method::UpdateNode, caller_role) && caller_role != CallerRole::User(UserRole::Operator)
 }
 
+/// Whether this kind of caller may see the parts of services that often contain passwords: whole specs, and the output of containers.
+pub fn permits_details(caller_role: CallerRole) -> bool {
+    permits(Method::ListFiles, caller_role)
+}
+
 /// Whether this kind of caller may ask a node this.
 pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> bool {
     match question {
         question::Kind::Examine(_) | question::Kind::ReadTraffic(_) => permits(Method::Examine, caller_role),
-        question::Kind::ReadLog(_) => permits(Method::ListTasks, caller_role),
+        question::Kind::ReadLog(_) => permits_details(caller_role),
         question::Kind::FindVolumes(_) => permits(Method::AdoptVolumes, caller_role),
         // The node's log may name everything that happens there, so only those who may make a backup can read it.
         question::Kind::Describe(_) => permits(Method::Backup, caller_role),

@@ -8,7 +8,7 @@ mod claims;
 mod method;
 
 pub use authorise::{
-    Authorized, Denied, authorise, authorise_by_certificate, permits_question, permits_role,
+    Authorized, Denied, authorise, authorise_by_certificate, permits_details, permits_question, permits_role,
 };
 pub use caller::{ApiListener, CallOrigin, Caller, CallingNode, FORWARDED};
 pub use claims::Claim;

@@ -33,35 +33,46 @@ fn paused(service: &Service) -> Option<ServiceTrouble> {
     // A version that has become stable since needs no attention.
     let update = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)?;
     Some(ServiceTrouble::RolloutPaused {
-        message: update.message.clone(),
+        message: update.split_output().0.to_owned(),
         has_earlier_version: service.previous.is_some(),
     })
 }
 
+/// The last log lines that explain the finding about a service; may be empty. Findings themselves never contain them, because they reach
+/// viewers, events and bug reports.
+pub fn output_of_failure<'s>(state: &'s State, service: &'s Service, now_ms: u64) -> &'s str {
+    let paused = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good);
+    match failing_task(state, service, now_ms) {
+        Some(task) => &task.status.output,
+        None => paused.map_or("", |update| update.split_output().1),
+    }
+}
+
 /// The task that has failed most often.
-fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
+fn failing_task<'s>(state: &'s State, service: &Service, now_ms: u64) -> Option<&'s Task> {
     let given_up = finished_slots(state, service, SlotResult::GaveUp);
     let is_ill = |task: &&Task| {
         let status = &task.status;
         let is_given_up = status.state.is_final() && given_up.contains(&task.slot_id());
         task.wanted && (is_given_up || keeps_failing(status, task.earlier_failures, now_ms))
     };
-    let task = state
+    state
         .tasks_of(&service.id)
         .filter(is_ill)
-        .max_by_key(|task| (failures(&task.status, task.earlier_failures), task.revision))?;
+        .max_by_key(|task| (failures(&task.status, task.earlier_failures), task.revision))
+}
+
+fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
+    let task = failing_task(state, service, now_ms)?;
     let host = state.hostname(task.node);
     let status = &task.status;
     // Docker's prefix would not fit into the sentence of the finding.
-    let message = status
+    let why = status
         .last_attempt
         .as_ref()
         .map_or(&status.message, |attempt| &attempt.message)
-        .trim_start_matches("task: ");
-    let why = match status.output.as_str() {
-        "" => message.to_owned(),
-        output => format!("{message}: {output}"),
-    };
+        .trim_start_matches("task: ")
+        .to_owned();
     Some(match status.failure() {
         Some(FailureReason::RegistryLogin) => ServiceTrouble::NoLogin { host, why },
         Some(FailureReason::ImagePull) => {

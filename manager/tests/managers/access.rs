@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 12] = [
+const VIEWER_METHODS: [&str; 14] = [
     "Control/GetCluster",
     "Control/ListNodes",
     "Control/GetNode",
@@ -33,17 +33,17 @@ const VIEWER_METHODS: [&str; 12] = [
     "Control/ListJoinTokens",
     "Control/ListUsers",
     "Control/ListVolumes",
+    "Control/ListServices",
+    "Control/ListTasks",
     "Control/WatchEvents",
     "Control/Examine",
     "Control/AskNode",
 ];
-const OPERATOR_METHODS: [&str; 7] = [
+const OPERATOR_METHODS: [&str; 5] = [
     "Control/UpdateNode",
     "Control/CreateNetwork",
     "Control/RemoveNetwork",
     "Control/PruneNetworks",
-    "Control/ListServices",
-    "Control/ListTasks",
     "Control/ListFiles",
 ];
 

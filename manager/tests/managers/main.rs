@@ -6,6 +6,7 @@ mod dispatcher;
 mod failover;
 mod golden;
 mod harness;
+mod lists;
 mod poll;
 mod removed;
 mod rotation;

@@ -50,7 +50,9 @@ pub async fn run(target: &Target, args: DoctorArgs) -> Result<(), CliError> {
 async fn write_bundle(target: &Target, path: &Path, force: bool) -> Result<(), CliError> {
     let file = Output::open(path, force)?;
     let client = Client::connect(target).await?;
-    let Examination { findings, notes, .. } = examine(&client, Vec::new()).await?;
+    let Examination { mut findings, notes, .. } = examine(&client, Vec::new()).await?;
+    // A container's output may have passwords, and a bug report is meant to be published.
+    findings.iter_mut().for_each(|finding| finding.output.clear());
     let mut bundle = Bundle::new(file);
     bundle.add_findings(&FindingObject::all(findings), &notes)?;
     let local_info = match client.manager() {

@@ -3,14 +3,13 @@
 use super::ps::hosts;
 use super::{docker_socket, spec_of};
 use crate::args::service::LogsArgs;
-use crate::client::{Client, Target, call};
+use crate::client::{Client, Target};
 use crate::error::CliError;
 use crate::render::service::task_name;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write};
 use swarm_engine::log::{Channel, Splitter, split_word};
 use swarm_engine::transport::DockerError;
-use swarm_proto::v1;
 
 /// Names the task in the details of each line.
 const TASK: &str = "com.docker.swarm.task.id=";
@@ -24,8 +23,7 @@ pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
             "logs come over the socket for Docker's clients, which is off here: see the setting docker-api-socket".into(),
         )
     })?;
-    let request = v1::ListServicesRequest { reference: args.service.clone() };
-    let service = call(client.control().list_services(request)).await?.services.into_iter().next();
+    let service = client.services(&args.service).await?.into_iter().next();
     let service = service.ok_or_else(|| CliError::NotFound(format!("no service {}", args.service)))?;
     let has_terminal = spec_of(&service)?.task.container.tty;
     let path = format!(
@@ -88,8 +86,7 @@ impl Names<'_> {
 
     async fn refresh(&mut self) -> Result<(), CliError> {
         let hosts = hosts(self.client).await?;
-        let request = v1::ListTasksRequest { service: self.service.clone(), ..Default::default() };
-        for task in call(self.client.control().list_tasks(request)).await?.tasks {
+        for task in self.client.tasks(&self.service).await? {
             let host = hosts.get(&task.node).map(String::as_str).unwrap_or_default();
             let name = match task.slot {
                 // The name of a task without a slot contains its host already.

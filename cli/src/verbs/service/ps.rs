@@ -29,8 +29,7 @@ pub async fn print_tasks(
     let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
     let mut rows = Vec::new();
     for service in services {
-        let request = v1::ListTasksRequest { service: service.clone(), ..Default::default() };
-        let tasks = call(client.control().list_tasks(request)).await?.tasks;
+        let tasks = client.tasks(service).await?;
         let listed = tasks.into_iter().filter(|task| all || is_listed_by_default(task));
         rows.extend(listed.map(|task| {
             let host = hosts.get(&task.node).cloned().unwrap_or_default();

@@ -64,8 +64,7 @@ pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliErr
 }
 
 pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliError> {
-    let request = v1::ListServicesRequest { reference: reference.to_owned() };
-    let found = call(client.control().list_services(request)).await?.services;
+    let found = client.services(reference).await?;
     found.into_iter().next().ok_or_else(|| CliError::NotFound(format!("there is no service {reference}")))
 }
 

@@ -2,7 +2,7 @@
 //! healthy, for the time that the service asks for.
 
 use super::ps::hosts;
-use crate::client::{Client, call};
+use crate::client::Client;
 use crate::error::CliError;
 use crate::stdio::{print, say};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,8 +68,7 @@ impl<'c> Watch<'c> {
         let hosts = hosts(self.client).await?;
         let mut last_progress = Instant::now();
         loop {
-            let request = v1::ListServicesRequest { reference: name.to_owned() };
-            let found = call(self.client.control().list_services(request)).await?.services;
+            let found = self.client.services(name).await?;
             let Some(mut service) = found.into_iter().next() else {
                 return Err(CliError::NotFound(format!("service {name} has been removed meanwhile")));
             };
@@ -86,8 +85,7 @@ impl<'c> Watch<'c> {
                 .iter_mut()
                 .filter(lacks_cause)
                 .for_each(|update| update.set_cause(self.rollback_cause));
-            let request = v1::ListTasksRequest { service: service.id.clone(), ..Default::default() };
-            let tasks = call(self.client.control().list_tasks(request)).await?.tasks;
+            let tasks = self.client.tasks(&service.id).await?;
             let host = |id: &str| hosts.get(id).cloned().unwrap_or_default();
             let status = match standing(&service, &tasks, &host) {
                 // As with `--detach`. So a stack can be stored completely before scheduling resumes.

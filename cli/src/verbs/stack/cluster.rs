@@ -27,7 +27,7 @@ impl Cluster {
             let listed = call(client.control().list_files(request)).await?.files;
             files.extend(listed.into_iter().map(|file| ((kind.into(), file.name.clone()), file)));
         }
-        let services = services(client).await?;
+        let services = client.services("").await?;
         Ok(Self {
             networks: networks.into_iter().map(|network| (name(&network), network)).collect(),
             files,
@@ -43,8 +43,4 @@ impl Cluster {
 /// The stack that an object belongs to.
 pub fn stack_of(document: &str) -> Option<String> {
     labels(document).remove(NAMESPACE)
-}
-
-pub async fn services(client: &Client) -> Result<Vec<v1::Service>, CliError> {
-    Ok(call(client.control().list_services(v1::ListServicesRequest::default())).await?.services)
 }

@@ -1,6 +1,6 @@
 //! `stack ls`: lists the stacks.
 
-use super::cluster::{services, stack_of};
+use super::cluster::stack_of;
 use crate::args::stack::StackLsArgs;
 use crate::client::{Client, Target};
 use crate::error::CliError;
@@ -13,7 +13,7 @@ pub async fn run(target: &Target, args: StackLsArgs) -> Result<(), CliError> {
     let printer = Printer::<StackRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
     let mut stacks: BTreeMap<String, usize> = BTreeMap::new();
-    for stack in services(&client).await?.iter().filter_map(|service| stack_of(&service.document)) {
+    for stack in client.services("").await?.iter().filter_map(|service| stack_of(&service.document)) {
         *stacks.entry(stack).or_default() += 1;
     }
     let rows: Vec<StackRow> =

@@ -1,6 +1,6 @@
 //! `stack ps`: lists the containers of a stack.
 
-use super::cluster::{services, stack_of};
+use super::cluster::stack_of;
 use crate::args::stack::StackPsArgs;
 use crate::client::{Client, Target};
 use crate::error::CliError;
@@ -8,7 +8,7 @@ use crate::verbs::service::ps::print_tasks;
 
 pub async fn run(target: &Target, args: StackPsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let services = services(&client).await?;
+    let services = client.services("").await?;
     let of_stack = services.iter().filter(|one| stack_of(&one.document).as_ref() == Some(&args.stack));
     let ids: Vec<String> = of_stack.map(|service| service.id.clone()).collect();
     if ids.is_empty() {

@@ -70,7 +70,7 @@ async fn wait_for_tasks(client: &Client, services: &[&v1::Service]) -> Result<()
     let (begun, mut next_report) = (Instant::now(), Duration::ZERO);
     let hosts = hosts(client).await?;
     loop {
-        let mut tasks = call(client.control().list_tasks(v1::ListTasksRequest::default())).await?.tasks;
+        let mut tasks = client.tasks("").await?;
         tasks.retain(|task| services.iter().any(|service| service.id == task.service));
         if tasks.is_empty() {
             return Ok(());

@@ -1,19 +1,22 @@
 //! Examines nodes, and passes questions on to them.
 
-use crate::access::{Authorized, Denied, permits_question};
+use crate::access::{Authorized, Denied, permits_details, permits_question};
+use crate::clock::now_ms;
 use crate::services::ManagerContext;
 use crate::services::api::node;
+use crate::services::ill_services::output_of_failure;
 use crate::services::questions::{AskFailed, ask};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, NodeRef, NotExamined, PRESENCE_MS,
-    Unanswered, accept_report,
+    SERVICE_FAILS, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_proto::required;
 use swarm_proto::v1::{self, answer, question};
+use swarm_state::State;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -35,8 +38,9 @@ enum Examined {
 
 pub async fn examine(
     ctx: &ManagerContext,
-    asked: &v1::ExamineRequest,
+    permit: &Authorized<v1::ExamineRequest>,
 ) -> Result<v1::ExamineResponse, Status> {
+    let asked = permit.request();
     let wanted: BTreeSet<NodeId> = asked
         .references
         .iter()
@@ -75,11 +79,19 @@ pub async fn examine(
     let is_shown = |merged: &&ClusterFinding| {
         merged.finding.node.is_none() || merged.nodes().any(|node| is_wanted(&node.id))
     };
-    Ok(v1::ExamineResponse {
-        findings: findings.iter().filter(is_shown).map(Into::into).collect(),
-        examined: count,
-        notes,
-    })
+    let mut findings: Vec<v1::Finding> = findings.iter().filter(is_shown).map(Into::into).collect();
+    if permits_details(permit.caller_role()) {
+        ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_output(state, finding)));
+    }
+    Ok(v1::ExamineResponse { findings, examined: count, notes })
+}
+
+fn add_output(state: &State, finding: &mut v1::Finding) {
+    if [SERVICE_FAILS, SERVICE_UPDATE_PAUSED].contains(&finding.code.as_str())
+        && let Ok(service) = state.resolve_service(&finding.object, Purpose::Show)
+    {
+        output_of_failure(state, service, now_ms()).clone_into(&mut finding.output);
+    }
 }
 
 /// The nodes that have a problem with one of the wanted nodes. They are asked too, because only they may know whether it still

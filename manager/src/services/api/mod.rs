@@ -11,10 +11,13 @@ mod liveness;
 mod lock;
 mod network;
 mod node;
+mod page;
 mod root;
 mod service;
+mod service_list;
 mod service_warnings;
 mod task;
+mod task_list;
 mod token;
 mod user;
 mod volume;
@@ -338,12 +341,12 @@ impl Control for ControlService {
 
     async fn list_services(&self, request: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
         let (permit, freshness) = self.admit_read(Method::ListServices, request).await?;
-        Ok(freshness.mark(freshness.explain_error(service::list(&self.ctx, permit.request()))?))
+        Ok(freshness.mark(freshness.explain_error(service_list::list(&self.ctx, &permit))?))
     }
 
     async fn list_tasks(&self, request: Request<ListTasksRequest>) -> Answer<ListTasksResponse> {
         let (permit, freshness) = self.admit_read(Method::ListTasks, request).await?;
-        Ok(freshness.mark(freshness.explain_error(task::list(&self.ctx, permit.request()))?))
+        Ok(freshness.mark(freshness.explain_error(task_list::list(&self.ctx, &permit))?))
     }
 
     async fn create_file(&self, request: Request<CreateFileRequest>) -> Answer<CreateFileResponse> {
@@ -477,7 +480,7 @@ impl Control for ControlService {
 
     async fn examine(&self, request: Request<ExamineRequest>) -> Answer<ExamineResponse> {
         let permit = self.admit(Method::Examine, request).await?;
-        health::examine(&self.ctx, permit.request()).await.map(Response::new)
+        health::examine(&self.ctx, &permit).await.map(Response::new)
     }
 
     async fn ask_node(&self, request: Request<AskNodeRequest>) -> Answer<AskNodeResponse> {

@@ -1,70 +1,13 @@
-//! Lists the tasks of services, with those that no node can run now.
+//! Converts tasks to messages, including the tasks that have no record.
 
-use crate::clock::now_ms;
-use crate::services::ManagerContext;
-use crate::services::failure::refusal;
-use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{
-    FailedAttempt, NodeId, Purpose, Revision, Service, ServiceId, SlotId, SlotResult, Task, TaskId, TaskState,
-};
-use swarm_planner::{Waiting, finished_slots, waiting};
+use std::collections::BTreeMap;
+use swarm_model::{FailedAttempt, Service, SlotId, SlotResult, Task, TaskId, TaskState};
+use swarm_planner::{Waiting, finished_slots};
 use swarm_proto::v1;
-use swarm_state::{Refusal, State};
-use tonic::Status;
-
-pub fn list(ctx: &ManagerContext, request: &v1::ListTasksRequest) -> Result<v1::ListTasksResponse, Status> {
-    ctx.replica.read(|state| select(state, request)).map_err(|e| refusal(&e))
-}
-
-fn select(state: &State, request: &v1::ListTasksRequest) -> Result<v1::ListTasksResponse, Refusal> {
-    let service = match request.service.as_str() {
-        "" => None,
-        reference => Some(state.resolve_service(reference, Purpose::Show)?.id),
-    };
-    let node = match request.node.as_str() {
-        "" => None,
-        reference => Some(state.resolve_node(reference, Purpose::Show)?.id),
-    };
-    let matches_service = |id: ServiceId| service.is_none_or(|service| service == id);
-    let matches_node = |on: Option<NodeId>| node.is_none_or(|node| on == Some(node));
-    let (mut unplaced, mut held) = (Vec::new(), BTreeMap::new());
-    for service in state.services().filter(|service| matches_service(service.id)) {
-        unplaced.extend(completed_without_task(state, service).filter(|_| node.is_none()));
-        for waiting in waiting(state, service, now_ms()) {
-            match waiting.task {
-                Some(task) => drop(held.insert(task, waiting.reason)),
-                None if matches_node(waiting.slot.and_then(SlotId::node)) => {
-                    unplaced.push(waiting_task(service, waiting))
-                }
-                None => {}
-            }
-        }
-    }
-    let placed =
-        || state.tasks().filter(|task| matches_service(task.service) && matches_node(Some(task.node)));
-    let mut tasks: Vec<v1::Task> =
-        placed().map(|task| to_message(state, task, &held)).chain(unplaced).collect();
-    if request.with_failed_attempts {
-        tasks.extend(placed().flat_map(failed_attempts));
-    }
-    if !request.reference.is_empty() {
-        let reference = request.reference.to_ascii_lowercase();
-        tasks.retain(|task| task.id.starts_with(&reference));
-        match tasks.len() {
-            0 => return Err(Refusal::TaskNotFound(request.reference.clone())),
-            1 => {}
-            matches => {
-                let (what, reference) = ("task".to_owned(), request.reference.clone());
-                return Err(Refusal::Ambiguous { what, reference, matches });
-            }
-        }
-    }
-    let templates = templates(state, &tasks);
-    Ok(v1::ListTasksResponse { tasks, templates })
-}
+use swarm_state::State;
 
 /// `held`: why held tasks cannot start.
-fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -> v1::Task {
+pub fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -> v1::Task {
     let mut status = v1::TaskStatus::from(&task.status);
     if task.is_held && task.is_live() && status.message.is_empty() {
         let usual = if status.is_prepared {
@@ -100,7 +43,7 @@ fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -> v1
 }
 
 /// The attempts that were followed by a restart, as failed tasks. Docker makes a new task for each restart, so its clients look for these.
-fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
+pub fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
     let last = task.status.last_attempt.as_ref().map_or(0, |attempt| attempt.number);
     // A task that ended without another attempt shows the last one itself.
     let is_repeated =
@@ -135,7 +78,7 @@ fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
 }
 
 /// A task that has no record yet, because no node can run it.
-fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
+pub fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
     let status = v1::TaskStatus {
         state: v1::TaskState::Pending.into(),
         message: waiting.reason,
@@ -146,7 +89,10 @@ fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
 }
 
 /// A task for each completed slot of a job whose own task is gone with its node. Docker's client counts tasks, not slots.
-fn completed_without_task<'s>(state: &'s State, service: &'s Service) -> impl Iterator<Item = v1::Task> + 's {
+pub fn completed_without_task<'s>(
+    state: &'s State,
+    service: &'s Service,
+) -> impl Iterator<Item = v1::Task> + 's {
     let completed = service.spec.mode.is_job().then(|| finished_slots(state, service, SlotResult::Completed));
     let has_task = |slot: &SlotId| {
         state
@@ -183,15 +129,4 @@ fn task_without_record(service: &Service, slot: Option<SlotId>, status: v1::Task
         revision: service.revision,
         ..v1::Task::default()
     }
-}
-
-/// The templates of these tasks. Each is sent only once, because a service may have thousands of tasks.
-fn templates(state: &State, tasks: &[v1::Task]) -> Vec<v1::TaskTemplate> {
-    let made_from: BTreeSet<(&str, Revision)> =
-        tasks.iter().map(|task| (task.service.as_str(), task.version)).collect();
-    let template = |(service, version): (&str, Revision)| {
-        let spec = state.service(&service.parse().ok()?)?.spec_of(version)?;
-        Some(v1::TaskTemplate { service: service.to_owned(), version, document: spec.template.to_string() })
-    };
-    made_from.into_iter().filter_map(template).collect()
 }
