@@ -11,7 +11,7 @@ use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::convert::Infallible;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::Stream;
 
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 pub type Answer = Response<Body>;
@@ -37,8 +37,11 @@ pub fn with_type(status: StatusCode, kind: &'static str, body: Bytes) -> Answer 
     answer
 }
 
-/// A streamed answer. It ends when the sender of `frames` is dropped.
-pub fn stream(kind: &'static str, frames: ReceiverStream<Result<Frame<Bytes>, Infallible>>) -> Answer {
+/// A streamed answer. It ends with `frames`.
+pub fn stream(
+    kind: &'static str,
+    frames: impl Stream<Item = Result<Frame<Bytes>, Infallible>> + Send + 'static,
+) -> Answer {
     let mut answer = build(StatusCode::OK, StreamBody::new(frames).boxed_unsync());
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     answer
@@ -56,6 +59,14 @@ pub fn passed(answer: Response<Bytes>) -> Answer {
 
 pub fn error(error: &ApiError) -> Answer {
     json(error.status, &json!({ "message": error.message }))
+}
+
+/// A whole HTTP response, for a connection that is closed before its request has been read.
+pub fn raw_error(error: &ApiError) -> String {
+    let body = json!({ "message": error.message }).to_string();
+    let headers =
+        format!("Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close", body.len());
+    format!("HTTP/1.1 {}\r\n{headers}\r\n\r\n{body}", error.status)
 }
 
 fn build(status: StatusCode, body: Body) -> Answer {

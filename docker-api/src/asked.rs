@@ -1,14 +1,17 @@
 //! A request that swarmd answers, read as a whole.
 
+use crate::arrivals::Arrival;
 use crate::error::ApiError;
 use crate::filter::Query;
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Request, StatusCode};
 use swarm_engine::client::{NEWEST, Version};
 
-/// The size limit of a body, in bytes. The largest bodies are those that describe a container.
-const MAX_BODY: usize = 16 << 20;
+/// The size limit of a body, in bytes. The largest bodies describe a container, whose arguments and environment Linux limits to 2 MiB.
+const MAX_BODY: usize = 4 << 20;
+/// A larger body is discarded up to this size, because most clients read the error only after they have sent everything.
+const MAX_DISCARDED: usize = 64 << 20;
 
 pub struct Asked {
     pub method: Method,
@@ -21,18 +24,17 @@ pub struct Asked {
 }
 
 impl Asked {
-    pub async fn read(request: Request<Incoming>) -> Result<Self, ApiError> {
+    pub async fn read(request: Request<Incoming>, arrival: &Arrival) -> Result<Self, ApiError> {
         let (head, body) = request.into_parts();
-        let body = Limited::new(body, MAX_BODY).collect().await;
-        let too_long = format!("the request's body was cut short, or is longer than {MAX_BODY} bytes");
-        let body = body.map_err(|_| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, too_long))?;
+        let body = arrival.limit(read_body(body, arrival)).await?;
+        arrival.complete();
         let login = head.headers.get("x-registry-auth");
         Ok(Self {
             method: head.method,
             target: head.uri.path_and_query().map(ToString::to_string).unwrap_or_default(),
             query: Query::parse(head.uri.query()),
             registry_login: login.and_then(|login| login.to_str().ok()).unwrap_or_default().to_owned(),
-            body: body.to_bytes(),
+            body,
         })
     }
 
@@ -47,4 +49,24 @@ impl Asked {
         let (_, rest) = crate::version::split(path);
         path.strip_suffix(rest).unwrap_or_default()
     }
+}
+
+async fn read_body(mut body: Incoming, arrival: &Arrival) -> Result<Bytes, ApiError> {
+    let (mut kept, mut length) = (Vec::new(), 0);
+    while length <= MAX_DISCARDED
+        && let Some(frame) = body.frame().await
+    {
+        let frame = frame.map_err(|_| ApiError::bad_request("the request's body was cut short"))?;
+        let data = frame.into_data().unwrap_or_default();
+        length += data.len();
+        if length <= MAX_BODY {
+            arrival.add_bytes(data.len());
+            kept.extend_from_slice(&data);
+        }
+    }
+    if length > MAX_BODY {
+        let message = format!("the request's body is larger than the limit of {MAX_BODY} bytes");
+        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+    }
+    Ok(kept.into())
 }

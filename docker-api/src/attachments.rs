@@ -2,16 +2,16 @@
 
 use crate::moment;
 use serde_json::{Map, Value, json};
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use swarm_proto::v1 as pb;
 
 /// The description of each network, by its id. It is built when the first task needs it.
-pub struct NetworkObjects<'a>(BTreeMap<&'a str, (&'a pb::Network, OnceCell<Value>)>);
+pub struct NetworkObjects<'a>(BTreeMap<&'a str, (&'a pb::Network, OnceLock<Value>)>);
 
 impl<'a> NetworkObjects<'a> {
     pub fn new(networks: &'a [pb::Network]) -> Self {
-        Self(networks.iter().map(|network| (network.id.as_str(), (network, OnceCell::new()))).collect())
+        Self(networks.iter().map(|network| (network.id.as_str(), (network, OnceLock::new()))).collect())
     }
 
     fn get(&self, id: &str) -> Value {

@@ -5,10 +5,10 @@ use crate::error::ApiError;
 use crate::filter::resolve;
 use std::convert::Infallible;
 use swarm_model::FileKind;
-use swarm_proto::MAX_WHOLE_BYTES;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
 use swarm_proto::v1::{self as pb};
+use swarm_proto::{MAX_WHOLE_BYTES, all_pages};
 use tokio::net::UnixStream;
 use tonic::Code;
 use tonic::body::Body;
@@ -58,24 +58,42 @@ impl Calls {
         Ok(self.control().get_join_token(asked).await?.into_inner().token)
     }
 
-    /// All services, or the one that `reference` names.
-    pub async fn services(&self, reference: &str) -> Result<Vec<pb::Service>, ApiError> {
-        let asked = pb::ListServicesRequest { reference: reference.to_owned() };
-        match self.control().list_services(asked).await {
-            Ok(answer) => Ok(answer.into_inner().services),
-            // Docker has a status of its own for a reference that matches several services.
-            Err(status) if status.code() == Code::NotFound && !reference.is_empty() => {
-                let all = Box::pin(self.services("")).await?;
-                let found = resolve(&all, "service", reference, |one| (&one.id, &one.name))?;
-                Ok(vec![found.clone()])
+    /// One page of all services. The first one has the empty token.
+    pub async fn service_page(&self, page: String) -> Result<pb::ListServicesResponse, ApiError> {
+        let asked = pb::ListServicesRequest { reference: String::new(), page: Some(page) };
+        Ok(self.control().list_services(asked).await?.into_inner())
+    }
+
+    /// Keeps only what `summarize` returns of each service, because all specs together can be large.
+    pub async fn services<T>(&self, summarize: impl Fn(pb::Service) -> T) -> Result<Vec<T>, ApiError> {
+        let (mut all, mut page) = (Vec::new(), String::new());
+        loop {
+            let pb::ListServicesResponse { services, next_page } = self.service_page(page).await?;
+            all.extend(services.into_iter().map(&summarize));
+            if next_page.is_empty() {
+                return Ok(all);
             }
-            Err(status) => Err(status.into()),
+            page = next_page;
         }
     }
 
     pub async fn service(&self, reference: &str) -> Result<pb::Service, ApiError> {
-        let found = self.services(reference).await?.into_iter().next();
-        found.ok_or_else(|| ApiError::not_found("service", reference))
+        if let Some(found) = self.find_service(reference).await? {
+            return Ok(found);
+        }
+        // Docker has a status of its own for a reference that matches several services.
+        let all = self.services(|service| (service.id, service.name)).await?;
+        let (id, _) = resolve(&all, "service", reference, |(id, name)| (id, name))?;
+        self.find_service(id).await?.ok_or_else(|| ApiError::not_found("service", reference))
+    }
+
+    async fn find_service(&self, reference: &str) -> Result<Option<pb::Service>, ApiError> {
+        let asked = pb::ListServicesRequest { reference: reference.to_owned(), page: None };
+        match self.control().list_services(asked).await {
+            Ok(answer) => Ok(answer.into_inner().services.into_iter().next()),
+            Err(status) if status.code() == Code::NotFound => Ok(None),
+            Err(status) => Err(status.into()),
+        }
     }
 
     /// All secrets or all configs, or the one that `reference` names.
@@ -84,7 +102,7 @@ impl Calls {
         let asked = pb::ListFilesRequest { kind: wanted, reference: reference.to_owned() };
         match self.control().list_files(asked).await {
             Ok(answer) => Ok(answer.into_inner().files),
-            // Search the whole list for the reference, as `services` does.
+            // Search the whole list for the reference, as `service` does.
             Err(status) if status.code() == Code::NotFound && !reference.is_empty() => {
                 let all = Box::pin(self.files(kind, "")).await?;
                 let found = resolve(&all, kind.as_str(), reference, |one| (&one.id, &one.name))?;
@@ -100,6 +118,10 @@ impl Calls {
     }
 
     pub async fn tasks(&self, asked: pb::ListTasksRequest) -> Result<pb::ListTasksResponse, ApiError> {
+        all_pages(asked, |page| self.task_page(page)).await
+    }
+
+    pub async fn task_page(&self, asked: pb::ListTasksRequest) -> Result<pb::ListTasksResponse, ApiError> {
         Ok(self.control().list_tasks(asked).await?.into_inner())
     }
 

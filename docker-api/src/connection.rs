@@ -1,7 +1,10 @@
 //! Serves one connection: passes it on, or answers its request.
 
+use crate::answer::raw_error;
+use crate::arrivals::{Arrival, Arrivals};
 use crate::calls::{Calls, LocalCalls};
 use crate::engine::HostEngine;
+use crate::error::ApiError;
 use crate::handlers::Api;
 use crate::head::{Begun, Head, read};
 use crate::relay::relay;
@@ -13,53 +16,97 @@ use std::convert::Infallible;
 use std::io::{self, Cursor};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::io::{AsyncReadExt, join};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, join};
 use tokio::net::UnixStream;
+use tokio::sync::Semaphore;
+
+/// The most connections that are passed on to the engine. Each container in the foreground keeps one.
+pub const MAX_RELAYED: usize = 4_096;
+/// An error fits into the socket's buffer, so writing it does not wait for the client.
+const REJECT_WITHIN: Duration = Duration::from_secs(1);
 
 pub struct Connections {
-    pub calls: LocalCalls,
-    pub engine: Arc<HostEngine>,
-    pub plugin: PathBuf,
+    pub arrivals: Arc<Arrivals>,
+    calls: LocalCalls,
+    engine: Arc<HostEngine>,
+    plugin: PathBuf,
+    relayed: Semaphore,
 }
 
 impl Connections {
-    pub async fn serve(&self, mut client: UnixStream) {
-        let Some(begun) = read(&mut client).await else { return };
-        let ended = match begun {
-            Begun::Http2(bytes) => match self.engine.connect().await {
-                Ok(engine) => relay(client, engine, &bytes, None).await,
-                Err(_) => return,
-            },
-            Begun::Request(head) => self.serve_request(client, head).await,
+    pub fn new(calls: LocalCalls, engine: Arc<HostEngine>, plugin: PathBuf) -> Self {
+        Self { arrivals: Arc::default(), calls, engine, plugin, relayed: Semaphore::new(MAX_RELAYED) }
+    }
+
+    pub async fn serve(&self, mut client: UnixStream, arrival: Arrival) {
+        let ended = match arrival.limit(read(&mut client, &arrival)).await {
+            Ok(Some(Begun::Http2(bytes))) => {
+                arrival.complete();
+                let Ok(engine) = self.engine.connect().await else { return };
+                self.relay(client, engine, &bytes, None).await
+            }
+            Ok(Some(Begun::Request(head))) => self.serve_request(client, head, arrival).await,
+            Ok(None) => return,
+            Err(error) => return reject(client, &error).await,
         };
         if let Err(error) = ended {
             tracing::debug!(%error, "the connection of a Docker client ended early");
         }
     }
 
-    async fn serve_request(&self, client: UnixStream, head: Head) -> io::Result<()> {
-        let upstream = match route(&head.method, &head.target) {
+    async fn serve_request(&self, client: UnixStream, head: Head, arrival: Arrival) -> io::Result<()> {
+        let route = route(&head.method, &head.target);
+        if !matches!(route, Route::Ours(_)) {
+            arrival.complete();
+        }
+        let upstream = match route {
             Route::Engine => self.engine.connect().await.ok(),
             // Only root may open the plugin's own socket.
             Route::Plugin if client.peer_cred()?.uid() == 0 => Some(UnixStream::connect(&self.plugin).await?),
             Route::Plugin | Route::Ours(_) => None,
         };
         match upstream {
-            Some(upstream) => relay(client, upstream, &head.closing(), self.engine.lowered_version()).await,
-            None => self.answer(client, head).await.map_err(io::Error::other),
+            Some(upstream) => {
+                self.relay(client, upstream, &head.closing(), self.engine.lowered_version()).await
+            }
+            None => self.answer(client, head, arrival).await.map_err(io::Error::other),
         }
     }
 
-    async fn answer(&self, client: UnixStream, head: Head) -> hyper::Result<()> {
+    async fn relay(
+        &self,
+        client: UnixStream,
+        upstream: UnixStream,
+        already_read: &[u8],
+        version: Option<String>,
+    ) -> io::Result<()> {
+        let Ok(_slot) = self.relayed.try_acquire() else {
+            let full = format!(
+                "the Docker API socket has {MAX_RELAYED} connections to the engine, which is the limit"
+            );
+            reject(client, &ApiError::unavailable(full)).await;
+            return Ok(());
+        };
+        relay(client, upstream, already_read, version).await
+    }
+
+    async fn answer(&self, client: UnixStream, head: Head, arrival: Arrival) -> hyper::Result<()> {
         let api = Arc::new(Api { calls: Calls::of(&self.calls, &client), engine: self.engine.clone() });
         let (reader, writer) = client.into_split();
         let io = TokioIo::new(join(Cursor::new(head.into_bytes()).chain(reader), writer));
         let service = service_fn(|request| {
-            let api = api.clone();
-            async move { Ok::<_, Infallible>(api.answer(request).await) }
+            let answering = api.clone().answer(request, &arrival);
+            async move { Ok::<_, Infallible>(answering.await) }
         });
         http1::Builder::new().keep_alive(false).serve_connection(io, service).await
     }
+}
+
+/// Sends the error and closes the connection.
+pub async fn reject(mut client: UnixStream, error: &ApiError) {
+    // The client may have gone already.
+    let _ = tokio::time::timeout(REJECT_WITHIN, client.write_all(raw_error(error).as_bytes())).await;
 }
 
 #[cfg(test)]

@@ -2,15 +2,14 @@
 //!
 //! Each connection carries one request. The next request might need another route, so the client is told to open a new connection.
 
-use std::time::Duration;
+use crate::arrivals::Arrival;
+use crate::error::ApiError;
+use hyper::StatusCode;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
-use tokio::time::timeout;
 
 /// The size limit of a head in bytes, the same as in Go's HTTP server. Clients send the logins for several registries in one header.
 const MAX_HEAD: usize = 1 << 20;
-/// How long a client may take to send the head of its request.
-const DEADLINE: Duration = Duration::from_secs(30);
 /// The first bytes of a connection that speaks HTTP/2 from the start.
 const HTTP2: &[u8] = b"PRI * HTTP/2.0";
 const END: &[u8] = b"\r\n\r\n";
@@ -33,20 +32,24 @@ pub struct Head {
     end: usize,
 }
 
-/// `None` if the client has closed the connection, takes too long, or does not speak HTTP.
-pub async fn read(client: &mut UnixStream) -> Option<Begun> {
-    let reading = async {
-        let mut bytes = Vec::new();
-        loop {
-            if let Some(begun) = parse(&bytes) {
-                return Some(begun);
-            }
-            if bytes.len() > MAX_HEAD || client.read_buf(&mut bytes).await.ok()? == 0 {
-                return None;
-            }
+/// `None` if the client has closed the connection.
+pub async fn read(client: &mut UnixStream, arrival: &Arrival) -> Result<Option<Begun>, ApiError> {
+    let mut bytes = Vec::new();
+    while bytes.len() <= MAX_HEAD {
+        // The end of the head may begin in the bytes that were searched before.
+        let searched = bytes.len().saturating_sub(END.len());
+        let Ok(received @ 1..) = client.read_buf(&mut bytes).await else { return Ok(None) };
+        arrival.add_bytes(received);
+        if bytes.starts_with(HTTP2) || find_end(bytes.get(searched..).unwrap_or_default()).is_some() {
+            return Ok(parse(&bytes));
         }
-    };
-    timeout(DEADLINE, reading).await.ok().flatten()
+    }
+    let message = format!("the request's headers are larger than the limit of {MAX_HEAD} bytes");
+    Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, message))
+}
+
+fn find_end(bytes: &[u8]) -> Option<usize> {
+    Some(bytes.windows(END.len()).position(|four| four == END)? + END.len())
 }
 
 /// `None` while the head is incomplete.
@@ -54,7 +57,7 @@ fn parse(bytes: &[u8]) -> Option<Begun> {
     if bytes.starts_with(HTTP2) {
         return Some(Begun::Http2(bytes.to_vec()));
     }
-    let end = bytes.windows(END.len()).position(|four| four == END)? + END.len();
+    let end = find_end(bytes)?;
     let line = bytes.split(|byte| *byte == b'\r').next()?;
     let mut words = std::str::from_utf8(line).unwrap_or_default().split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());

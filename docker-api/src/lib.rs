@@ -8,6 +8,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod answer;
+mod arrivals;
 mod asked;
 mod attachments;
 mod authority;
@@ -21,6 +22,7 @@ mod files;
 mod filter;
 mod handlers;
 mod head;
+mod json_array;
 mod logs;
 #[cfg(test)]
 mod mock;
@@ -39,8 +41,9 @@ mod version;
 pub use calls::LocalCalls;
 pub use engine::is_same_file;
 
-use connection::Connections;
+use connection::{Connections, MAX_RELAYED, reject};
 use engine::HostEngine;
+use error::ApiError;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,8 +52,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The most open connections. Each container in the foreground and each `docker events` keeps one.
-const MAX_CONNECTIONS: usize = 4_096;
+/// The most open connections. Those that are passed on to the engine leave room for the cluster's calls.
+const MAX_CONNECTIONS: usize = MAX_RELAYED + 512;
 /// The pause after a connection could not be accepted.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -72,10 +75,9 @@ pub async fn serve(
     stop: CancellationToken,
 ) {
     let engine = Arc::new(HostEngine::new(config.engine, config.socket));
-    let connections = Arc::new(Connections { calls, engine, plugin: config.plugin });
+    let connections = Arc::new(Connections::new(calls, engine, config.plugin));
     let (slots, tasks) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), TaskTracker::new());
-    while let Some(Ok(slot)) = stop.run_until_cancelled(slots.clone().acquire_owned()).await {
-        let Some(accepted) = stop.run_until_cancelled(listener.accept()).await else { break };
+    while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
         let client = match accepted {
             Ok((client, _)) => client,
             Err(error) => {
@@ -84,9 +86,16 @@ pub async fn serve(
                 continue;
             }
         };
-        let (connections, stop) = (connections.clone(), stop.clone());
+        if slots.available_permits() == 0 && !connections.arrivals.evict_oldest() {
+            let full =
+                format!("the Docker API socket has {MAX_CONNECTIONS} open connections, which is the limit");
+            reject(client, &ApiError::unavailable(full)).await;
+            continue;
+        }
+        let Some(Ok(slot)) = stop.run_until_cancelled(slots.clone().acquire_owned()).await else { break };
+        let (arrival, connections, stop) = (connections.arrivals.add(), connections.clone(), stop.clone());
         tasks.spawn(async move {
-            stop.run_until_cancelled(connections.serve(client)).await;
+            stop.run_until_cancelled(connections.serve(client, arrival)).await;
             drop(slot);
         });
     }

@@ -99,7 +99,7 @@ fn whole(message: &[u8]) -> http::Response<tonic::body::Body> {
 /// A socket for Docker's clients.
 pub struct Served {
     dir: TempDir,
-    connections: Connections,
+    pub connections: Connections,
 }
 
 impl Served {
@@ -110,7 +110,7 @@ impl Served {
         std::fs::write(&own, "").unwrap();
         let engine = Arc::new(HostEngine::new(Some(engine(dir.path())), own));
         let plugin = dir.path().join("docker-plugin.sock");
-        Self { dir, connections: Connections { calls: cluster.calls(), engine, plugin } }
+        Self { dir, connections: Connections::new(cluster.calls(), engine, plugin) }
     }
 
     pub fn without_engine(cluster: &MockCluster) -> Self {
@@ -133,7 +133,8 @@ impl Served {
             client.read_to_end(&mut answer).await.unwrap();
             String::from_utf8_lossy(&answer).into_owned()
         };
-        let both = async { tokio::join!(asking, self.connections.serve(server)).0 };
+        let serving = self.connections.serve(server, self.connections.arrivals.add());
+        let both = async { tokio::join!(asking, serving).0 };
         tokio::time::timeout(SOON, both).await.unwrap()
     }
 

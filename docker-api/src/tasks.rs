@@ -1,7 +1,7 @@
 //! Tasks as Docker shows them.
 
 use crate::attachments::{NetworkObjects, attachments};
-use crate::body::{at, set};
+use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
 use crate::moment;
@@ -17,38 +17,46 @@ const DESIRED_STATES: [&str; 6] = ["ready", "running", "complete", "shutdown", "
 
 /// The services, templates and networks that are needed to show tasks.
 pub struct TaskContext<'a> {
-    services: BTreeMap<&'a str, ServiceSummary>,
+    services: BTreeMap<&'a str, &'a ServiceSummary>,
     templates: BTreeMap<(&'a str, u64), Value>,
     networks: NetworkObjects<'a>,
 }
 
-struct ServiceSummary {
+/// What a list of tasks needs to know of a service.
+pub struct ServiceSummary {
+    pub id: String,
+    pub name: String,
+    pub is_rolling_out: bool,
     version: u64,
     is_job: bool,
-    labels: Value,
+    /// Clients look for the tasks of a stack by the label of its services.
+    passes_label_filter: bool,
+}
+
+impl ServiceSummary {
+    pub fn new(service: &pb::Service, filters: &Filters) -> Self {
+        let (spec, phase) = (spec_of(service), service.update.as_ref().map(pb::ServiceUpdate::rollout_phase));
+        Self {
+            id: service.id.clone(),
+            name: service.name.clone(),
+            is_rolling_out: matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::RollingBack)),
+            version: service.version,
+            is_job: spec.mode.is_job(),
+            passes_label_filter: filters.allows_labels("label", &json!(spec.labels)),
+        }
+    }
 }
 
 impl<'a> TaskContext<'a> {
     pub fn new(
-        services: &'a [pb::Service],
+        services: &'a [ServiceSummary],
         templates: &'a [pb::TaskTemplate],
         networks: &'a [pb::Network],
     ) -> Self {
-        let service = |one: &'a pb::Service| {
-            let spec = spec_of(one);
-            (
-                one.id.as_str(),
-                ServiceSummary {
-                    version: one.version,
-                    is_job: spec.mode.is_job(),
-                    labels: json!(spec.labels),
-                },
-            )
-        };
         let template =
             |one: &'a pb::TaskTemplate| ((one.service.as_str(), one.version), document(&one.document));
         Self {
-            services: services.iter().map(service).collect(),
+            services: services.iter().map(|one| (one.id.as_str(), one)).collect(),
             templates: templates.iter().map(template).collect(),
             networks: NetworkObjects::new(networks),
         }
@@ -56,7 +64,7 @@ impl<'a> TaskContext<'a> {
 
     /// `None` once the service has been removed.
     fn service(&self, task: &pb::Task) -> Option<&ServiceSummary> {
-        self.services.get(task.service.as_str())
+        self.services.get(task.service.as_str()).copied()
     }
 
     pub fn show(&self, task: &pb::Task) -> Value {
@@ -99,27 +107,25 @@ impl<'a> TaskContext<'a> {
     }
 
     /// Applies all filters except `service` and `node`, whose values have to be resolved first.
-    pub fn is_listed(&self, task: &pb::Task, shown: &Value, filters: &Filters) -> bool {
+    pub fn is_listed(&self, task: &pb::Task, filters: &Filters) -> bool {
+        let (service, state) = (self.service(task), task.status.as_ref().map(pb::TaskStatus::state));
+        let desired =
+            desired_state(task, state.unwrap_or_default(), service.is_some_and(|service| service.is_job));
         let up_to_date = if self.is_up_to_date(task) { "true" } else { "false" };
         filters.allows("id", |value| task.id.starts_with(value))
             && filters.allows("name", |value| name(task).starts_with(value))
-            && filters.allows("desired-state", |value| at(shown, "/DesiredState") == value)
+            && filters.allows("desired-state", |value| desired == value)
             && filters.allows("runtime", |value| value == "container")
             && filters.allows("_up-to-date", |value| value == up_to_date)
-            // Clients look for the tasks of a stack by the label of its services.
-            && filters.allows_labels("label", self.service(task).map_or(&Value::Null, |service| &service.labels))
+            && service.map_or(filters.values("label").is_empty(), |service| service.passes_label_filter)
     }
 }
 
-/// Stand-ins for the tasks that an update of a global service has not created yet.
+/// Stand-ins for the tasks that the open rollout of a global service has not created yet.
 ///
 /// Docker's client counts the nodes that have an up-to-date task, and reports success once all of these tasks run. Without the stand-ins,
 /// it would do so after the first node.
-pub fn coming_tasks(service: &pb::Service, tasks: &[pb::Task]) -> Vec<pb::Task> {
-    let phase = service.update.as_ref().map(pb::ServiceUpdate::rollout_phase);
-    if !matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::RollingBack)) {
-        return Vec::new();
-    }
+pub fn coming_tasks(service: &ServiceSummary, tasks: &[pb::Task]) -> Vec<pb::Task> {
     let is_open = |task: &&pb::Task| {
         let state = task.status.as_ref().map(pb::TaskStatus::state);
         matches!(state, Some(TaskState::Starting | TaskState::Running))

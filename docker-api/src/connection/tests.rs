@@ -90,3 +90,16 @@ async fn our_answers_offer_the_engines_versions() {
     };
     tokio::select! { () = asking => {}, () = answering => {} }
 }
+
+#[tokio::test]
+async fn half_sent_request_is_closed_with_an_error_when_its_connection_is_needed() {
+    for sent in ["GET /_pi", "POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{"] {
+        let served = Served::without_engine(&MockCluster::manager());
+        let evicting = async {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            assert!(served.connections.arrivals.evict_oldest());
+        };
+        let (response, ()) = tokio::join!(served.ask(sent, false), evicting);
+        assert!(response.starts_with("HTTP/1.1 503 ") && response.contains("4608 connections"), "{response}");
+    }
+}

@@ -13,6 +13,7 @@ mod swarm;
 mod tasks;
 
 use crate::answer::{self, Answer};
+use crate::arrivals::Arrival;
 use crate::asked::Asked;
 use crate::calls::Calls;
 use crate::engine::HostEngine;
@@ -21,6 +22,7 @@ use crate::route::{Call, Route, route};
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
 use std::sync::Arc;
+use swarm_spec::{check_spec_size, check_value_count};
 
 /// Answers the requests of one client.
 pub struct Api {
@@ -30,14 +32,17 @@ pub struct Api {
 
 impl Api {
     /// Answers one request. Never fails: an error is an answer, too.
-    pub async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Answer {
+    pub async fn answer(self: Arc<Self>, request: Request<Incoming>, arrival: &Arrival) -> Answer {
         let facts = self.engine.facts().await;
         let path = request.uri().path();
         let chosen = facts.offer.choose(crate::version::split(path).0);
         let call = route(request.method().as_str(), path);
         let answered = match (chosen, call) {
             (Err(refused), _) => Err(refused),
-            (Ok(_), Route::Ours(call)) => self.call(call, request).await,
+            (Ok(_), Route::Ours(call)) => match Asked::read(request, arrival).await {
+                Ok(asked) => self.call(call, asked).await,
+                Err(error) => Err(error),
+            },
             // The next two arms get only requests that `connection.rs` did not relay: the caller is not root, or no engine was reached.
             (Ok(_), Route::Plugin) => {
                 Err(ApiError::new(StatusCode::FORBIDDEN, "only root may call swarmd's network plugin"))
@@ -53,8 +58,8 @@ impl Api {
         answer::with_server(answer, &facts)
     }
 
-    async fn call(self: Arc<Self>, call: Call, request: Request<Incoming>) -> Result<Answer, ApiError> {
-        let asked = Asked::read(request).await?;
+    async fn call(self: Arc<Self>, call: Call, asked: Asked) -> Result<Answer, ApiError> {
+        check_size(&call, &asked.body)?;
         match call {
             Call::Ping => server::ping(&self).await,
             Call::Version => Ok(server::version(&self).await),
@@ -98,6 +103,15 @@ impl Api {
             Call::RemoveFile(kind, file) => files::remove(&self, kind, &file).await,
         }
     }
+}
+
+/// Runs before a body is parsed.
+fn check_size(call: &Call, body: &[u8]) -> Result<(), ApiError> {
+    let checked = match call {
+        Call::CreateService | Call::UpdateService(_) => check_spec_size(body).map_err(|e| e.to_string()),
+        _ => check_value_count(body).map_err(|e| format!("the request's body is too large: {e}")),
+    };
+    checked.map_err(ApiError::bad_request)
 }
 
 #[cfg(test)]

@@ -151,7 +151,8 @@ async fn remove_unused(api: &Api, id: &str) -> Result<(), ApiError> {
 }
 
 async fn has_stopping_tasks(api: &Api, network: &str) -> Result<bool, ApiError> {
-    let tasks = api.calls.tasks(pb::ListTasksRequest::default()).await?.tasks;
+    let tasks =
+        api.calls.tasks(pb::ListTasksRequest { without_templates: true, ..Default::default() }).await?.tasks;
     let is_on = |task: &pb::Task| task.addresses.iter().any(|address| address.network == network);
     Ok(tasks.iter().any(|task| !task.wanted && is_on(task)))
 }

@@ -7,6 +7,7 @@ use crate::asked::Asked;
 use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
+use crate::json_array;
 use crate::service_networks::resolve_networks;
 use crate::services::{FILTERS, is_listed, is_rollback, service, spec_of, status, with_inserted_defaults};
 use crate::standing::require_manager;
@@ -18,19 +19,31 @@ use swarm_spec::ServiceSpec;
 pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     require_manager(&api.calls.info().await?)?;
-    let mut listed = Vec::new();
-    for one in api.calls.services("").await? {
-        let spec = spec_of(&one);
-        if !is_listed(&one, &spec, &filters) {
-            continue;
+    let (calls, with_status) = (api.calls.clone(), asked.query.is_set("status"));
+    json_array::respond(|mut array| async move {
+        let mut page = String::new();
+        loop {
+            let pb::ListServicesResponse { services, next_page } = calls.service_page(page).await?;
+            for shown in services.iter().filter_map(|one| list_item(one, &filters, with_status)) {
+                array.push(&shown).await?;
+            }
+            if next_page.is_empty() {
+                return Ok(array);
+            }
+            page = next_page;
         }
-        let mut shown = service(&one, &spec);
-        if asked.query.is_set("status") {
-            set(&mut shown, "ServiceStatus", status(&one, &spec));
-        }
-        listed.push(shown);
+    })
+    .await
+}
+
+/// `None` if the filters leave the service out.
+fn list_item(one: &pb::Service, filters: &Filters, with_status: bool) -> Option<Value> {
+    let spec = Some(spec_of(one)).filter(|spec| is_listed(one, spec, filters))?;
+    let mut shown = service(one, &spec);
+    if with_status {
+        set(&mut shown, "ServiceStatus", status(one, &spec));
     }
-    Ok(answer::ok(&listed.into()))
+    Some(shown)
 }
 
 pub async fn inspect(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {

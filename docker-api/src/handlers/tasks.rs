@@ -3,43 +3,78 @@
 use super::Api;
 use crate::answer::{self, Answer};
 use crate::asked::Asked;
+use crate::calls::Calls;
 use crate::error::ApiError;
-use crate::filter::resolve;
+use crate::filter::{Filters, resolve};
+use crate::json_array::{self, ArrayWriter};
 use crate::standing::require_manager;
-use crate::tasks::{TaskContext, coming_tasks, read_filters};
-use serde_json::Value;
+use crate::tasks::{ServiceSummary, TaskContext, coming_tasks, read_filters};
 use swarm_proto::v1 as pb;
 
 pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     let filters = read_filters(asked.query.get("filters"))?;
     require_manager(&api.calls.info().await?)?;
-    let wanted = filters.values("service");
-    let services = api.calls.services(only(wanted)).await?;
+    let (wanted, summarize) = (filters.values("service"), |one| ServiceSummary::new(&one, &filters));
+    let services = match only(wanted) {
+        "" => api.calls.services(summarize).await?,
+        reference => vec![summarize(api.calls.service(reference).await?)],
+    };
     let of_services = ids(wanted, "service", &services, |one| (&one.id, &one.name))?;
     let nodes = if filters.values("node").is_empty() { Vec::new() } else { api.calls.nodes().await? };
     let on_nodes = ids(filters.values("node"), "node", &nodes, |one| (&one.id, &one.hostname))?;
-    let request = pb::ListTasksRequest {
-        service: only(&of_services).to_owned(),
-        node: only(&on_nodes).to_owned(),
-        with_failed_attempts: true,
-        ..Default::default()
-    };
-    let (found, networks) = tokio::join!(api.calls.tasks(request), api.calls.networks());
-    let (found, (networks, _)) = (found?, networks?);
-    let context = TaskContext::new(&services, &found.templates, &networks);
-    let is_one_of = |ids: &[String], id: &String| ids.is_empty() || ids.contains(id);
-    let coming = match (filters.values("_up-to-date"), services.as_slice()) {
-        ([wanted], [service]) if wanted == "true" => coming_tasks(service, &found.tasks),
-        _ => Vec::new(),
-    };
-    let tasks = found
-        .tasks
-        .iter()
-        .chain(&coming)
-        .filter(|task| is_one_of(&of_services, &task.service) && is_one_of(&on_nodes, &task.node));
-    let shown = tasks.map(|task| (task, context.show(task)));
-    let listed = shown.filter(|(task, shown)| context.is_listed(task, shown, &filters));
-    Ok(answer::ok(&listed.map(|(_, shown)| shown).collect::<Vec<Value>>().into()))
+    let listing = Listing { calls: api.calls.clone(), filters, services, of_services, on_nodes };
+    json_array::respond(|array| listing.write(array)).await
+}
+
+/// The tasks that one client has asked for.
+struct Listing {
+    calls: Calls,
+    filters: Filters,
+    services: Vec<ServiceSummary>,
+    /// Ids; empty for all, like the next field.
+    of_services: Vec<String>,
+    on_nodes: Vec<String>,
+}
+
+impl Listing {
+    async fn write(self, mut array: ArrayWriter) -> Result<ArrayWriter, ApiError> {
+        let (page, networks) = tokio::join!(self.page(String::new()), self.calls.networks());
+        let (mut page, (networks, _)) = (page?, networks?);
+        let is_one_of = |ids: &[String], id: &String| ids.is_empty() || ids.contains(id);
+        loop {
+            let context = TaskContext::new(&self.services, &page.templates, &networks);
+            for task in &page.tasks {
+                let is_wanted =
+                    is_one_of(&self.of_services, &task.service) && is_one_of(&self.on_nodes, &task.node);
+                if is_wanted && context.is_listed(task, &self.filters) {
+                    array.push(&context.show(task)).await?;
+                }
+            }
+            if page.next_page.is_empty() {
+                return Ok(array);
+            }
+            page = self.page(page.next_page.clone()).await?;
+        }
+    }
+
+    async fn page(&self, page: String) -> Result<pb::ListTasksResponse, ApiError> {
+        let request = pb::ListTasksRequest {
+            service: only(&self.of_services).to_owned(),
+            node: only(&self.on_nodes).to_owned(),
+            with_failed_attempts: true,
+            page: Some(page),
+            ..Default::default()
+        };
+        match (self.filters.values("_up-to-date"), self.services.as_slice()) {
+            // The stand-ins depend on all tasks of the service.
+            ([wanted], [service]) if wanted == "true" && service.is_rolling_out => {
+                let mut all = self.calls.tasks(request).await?;
+                all.tasks.extend(coming_tasks(service, &all.tasks));
+                Ok(all)
+            }
+            _ => self.calls.task_page(request).await,
+        }
+    }
 }
 
 /// Returns the value if there is exactly one. Otherwise returns an empty text, for which the cluster lists all objects.
@@ -68,9 +103,10 @@ fn ids<T>(
 pub async fn inspect(api: &Api, reference: &str) -> Result<Answer, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let (found, task) = find(api, reference).await?;
-    let (services, networks) = tokio::join!(api.calls.services(&task.service), api.calls.networks());
+    let (service, networks) = tokio::join!(api.calls.service(&task.service), api.calls.networks());
     // The service may be gone already.
-    let (services, (networks, _)) = (services.unwrap_or_default(), networks?);
+    let services: Vec<_> = service.iter().map(|one| ServiceSummary::new(one, &Filters::default())).collect();
+    let (networks, _) = networks?;
     Ok(answer::ok(&TaskContext::new(&services, &found.templates, &networks).show(&task)))
 }
 

@@ -34,7 +34,7 @@ fn cluster() -> MockCluster {
     let node = |id: &str| pb::Node { id: id.into(), hostname: format!("host-{id}"), ..Default::default() };
     MockCluster::manager()
         .with("ListNetworks", networks())
-        .with("ListServices", pb::ListServicesResponse { services: vec![service] })
+        .with("ListServices", pb::ListServicesResponse { services: vec![service], ..Default::default() })
         .with(
             "ListNodes",
             pb::ListNodesResponse { nodes: vec![node("h1"), node("h2")], ..Default::default() },
@@ -58,7 +58,7 @@ fn task(id: &str, node: &str) -> pb::Task {
 }
 
 fn tasks<const N: usize>(tasks: [pb::Task; N]) -> pb::ListTasksResponse {
-    pb::ListTasksResponse { tasks: tasks.into(), templates: Vec::new() }
+    pb::ListTasksResponse { tasks: tasks.into(), ..Default::default() }
 }
 
 fn json(text: &str) -> Value {
@@ -88,7 +88,7 @@ async fn update_keeps_fields_that_the_client_does_not_know() {
     let services =
         vec![pb::Service { id: WEB.into(), document: privileged.to_string(), ..Default::default() }];
     let cluster = MockCluster::manager()
-        .with("ListServices", pb::ListServicesResponse { services })
+        .with("ListServices", pb::ListServicesResponse { services, ..Default::default() })
         .with("UpdateService", pb::UpdateServiceResponse::default());
     let served = Served::without_engine(&cluster);
     let sent = json!({ "TaskTemplate": { "ContainerSpec": { "Image": "busybox" } } });
@@ -103,7 +103,7 @@ async fn update_names_the_version_that_the_client_has_read() {
     let updated =
         pb::Service { id: WEB.into(), name: "web".into(), previous: "{}".into(), ..Default::default() };
     let cluster = cluster()
-        .with("ListServices", pb::ListServicesResponse { services: vec![updated] })
+        .with("ListServices", pb::ListServicesResponse { services: vec![updated], ..Default::default() })
         .with("UpdateService", pb::UpdateServiceResponse::default())
         .refusing("UpdateService", outdated);
     let served = Served::without_engine(&cluster);
@@ -139,7 +139,8 @@ async fn tasks_are_listed_with_whole_networks_and_by_node() {
 #[tokio::test]
 async fn unknown_and_ambiguous_services_have_dockers_errors() {
     let service = |id: &str| pb::Service { id: id.into(), ..Default::default() };
-    let both = pb::ListServicesResponse { services: vec![service("ab1"), service("ab2")] };
+    let both =
+        pb::ListServicesResponse { services: vec![service("ab1"), service("ab2")], ..Default::default() };
     let cluster = MockCluster::manager()
         .refusing("ListServices", Status::not_found("service ab is ambiguous (2 matches): use the full id"))
         .with("ListServices", both.clone())
@@ -225,4 +226,46 @@ async fn log_has_the_lines_of_this_host_and_names_the_other_one() {
         assert!(answer[error..].contains("node host-h2: "), "{answer:?}");
     };
     tokio::select! { () = asking => {}, () = run_engine(engine, &frame) => {} }
+}
+
+#[tokio::test]
+async fn lists_have_the_objects_of_all_pages() {
+    let service = |id: &str| pb::Service { id: id.into(), document: "{}".into(), ..Default::default() };
+    let services =
+        |id, next: &str| pb::ListServicesResponse { services: vec![service(id)], next_page: next.into() };
+    let cluster = MockCluster::manager()
+        .with("ListNetworks", networks())
+        .with("ListServices", services("a", "second"))
+        .with("ListServices", services("b", ""))
+        .with("ListTasks", pb::ListTasksResponse { next_page: "second".into(), ..tasks([task("a", "h1")]) })
+        .with("ListTasks", tasks([task("b", "h2")]));
+    let served = Served::without_engine(&cluster);
+    for request in ["GET /services", "GET /tasks"] {
+        let listed = json(&served.call(request, "").await.1);
+        let ids: Vec<&Value> = listed.as_array().unwrap().iter().map(|one| &one["ID"]).collect();
+        assert_eq!(ids, ["a", "b"], "{request}");
+    }
+    assert_eq!(cluster.last::<pb::ListTasksRequest>("ListTasks").page(), "second");
+}
+
+#[tokio::test]
+async fn oversized_bodies_are_rejected_with_their_limit() {
+    let served = Served::without_engine(&cluster());
+    let (blanks, objects) = (|count| " ".repeat(count), format!("[{}{{}}]", "{},".repeat(30_000)));
+    for (request, body, status, words) in [
+        ("POST /containers/create", blanks(5 << 20), 413, "limit of 4194304 bytes"),
+        ("POST /containers/create", objects, 400, "more than 50000 JSON values"),
+        (
+            "POST /services/create",
+            format!(r#"{{"Name":"web"{}}}"#, blanks(1 << 20)),
+            400,
+            "service \"web\" is too large",
+        ),
+    ] {
+        let (found, error) = served.call(request, &body).await;
+        assert!(
+            found == status && json(&error)["message"].as_str().unwrap().contains(words),
+            "{found} {error}"
+        );
+    }
 }

@@ -2,17 +2,14 @@ use super::*;
 
 const SERVICE: &str = "t0ddon2wptmiu89677detnlj3";
 
-fn services() -> Vec<pb::Service> {
+fn services(filters: &Filters) -> [ServiceSummary; 1] {
     let document = json!({
         "Name": "web", "Labels": { "stack": "app" }, "Mode": { "Replicated": { "Replicas": 1 } },
         "EndpointSpec": { "Ports": [{ "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "host" }] }
     });
-    vec![pb::Service {
-        id: SERVICE.into(),
-        version: 30,
-        document: document.to_string(),
-        ..Default::default()
-    }]
+    let service =
+        pb::Service { id: SERVICE.into(), version: 30, document: document.to_string(), ..Default::default() };
+    [ServiceSummary::new(&service, filters)]
 }
 
 fn task(state: TaskState) -> pb::Task {
@@ -39,7 +36,7 @@ fn with_status(state: TaskState, message: &str, container: &str, failures: u32) 
 #[test]
 fn states_have_dockers_words_and_failures_an_error() {
     use TaskState::*;
-    let services = services();
+    let services = services(&Filters::default());
     let context = TaskContext::new(&services, &[], &[]);
     for (task, state, error, desired) in [
         (with_status(Pending, "no suitable node", "", 0), "pending", "no suitable node", "running"),
@@ -69,7 +66,7 @@ fn task_is_shown_with_its_template_and_the_ports_of_its_host() {
     let template = json!({ "ContainerSpec": { "Image": "busybox" } });
     let templates =
         [pb::TaskTemplate { service: SERVICE.into(), version: 30, document: template.to_string() }];
-    let services = services();
+    let services = services(&Filters::default());
     let context = TaskContext::new(&services, &templates, &[]);
     let mut running = with_status(TaskState::Running, "", "ab", 0);
     let port = pb::PublishedPort { protocol: pb::Protocol::Tcp.into(), published: 8080, target: 80 };
@@ -87,7 +84,8 @@ fn task_is_shown_with_its_template_and_the_ports_of_its_host() {
 #[test]
 fn tasks_of_jobs_are_to_complete() {
     let document = json!({ "Name": "job", "Mode": { "ReplicatedJob": {} } }).to_string();
-    let services = [pb::Service { id: SERVICE.into(), version: 30, document, ..Default::default() }];
+    let service = pb::Service { id: SERVICE.into(), version: 30, document, ..Default::default() };
+    let services = [ServiceSummary::new(&service, &Filters::default())];
     let context = TaskContext::new(&services, &[], &[]);
     for (state, desired) in
         [(TaskState::Running, "complete"), (TaskState::Complete, "complete"), (TaskState::Failed, "shutdown")]
@@ -102,8 +100,6 @@ fn tasks_of_jobs_are_to_complete() {
 
 #[test]
 fn filters_select_tasks() {
-    let services = services();
-    let context = TaskContext::new(&services, &[], &[]);
     let (current, earlier) = (task(TaskState::Running), pb::Task { version: 29, ..task(TaskState::Running) });
     for (text, expected) in [
         (r#"{"id":["0izr"]}"#, (true, true)),
@@ -116,7 +112,8 @@ fn filters_select_tasks() {
         (r#"{"desired-state":["shutdown"]}"#, (false, false)),
     ] {
         let filters = read_filters(text).unwrap();
-        let is_listed = |task: &pb::Task| context.is_listed(task, &context.show(task), &filters);
+        let services = services(&filters);
+        let is_listed = |task: &pb::Task| TaskContext::new(&services, &[], &[]).is_listed(task, &filters);
         assert_eq!((is_listed(&current), is_listed(&earlier)), expected, "{text}");
     }
     assert_eq!(read_filters(r#"{"desired-state":["x"]}"#).unwrap_err().status, 400);

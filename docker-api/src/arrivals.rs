@@ -1,0 +1,147 @@
+//! Tracks the requests that have not arrived completely, so that clients that stop sending cannot use up the connections or the memory.
+
+use crate::error::ApiError;
+use hyper::StatusCode;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+/// How long a client may take to send its request.
+const DEADLINE: Duration = Duration::from_secs(60);
+/// The size limit of all incomplete requests together.
+const MAX_BYTES: usize = 32 << 20;
+
+#[derive(Default)]
+pub struct Arrivals(Mutex<Incomplete>);
+
+#[derive(Default)]
+struct Incomplete {
+    /// By their numbers, so the oldest is first.
+    requests: BTreeMap<u64, Received>,
+    next_number: u64,
+    bytes: usize,
+}
+
+struct Received {
+    bytes: usize,
+    evicted: CancellationToken,
+}
+
+impl Incomplete {
+    fn remove(&mut self, number: u64) -> Option<Received> {
+        self.requests.remove(&number).inspect(|request| self.bytes -= request.bytes)
+    }
+
+    fn evict(&mut self, number: Option<u64>) -> bool {
+        number.and_then(|number| self.remove(number)).inspect(|request| request.evicted.cancel()).is_some()
+    }
+}
+
+impl Arrivals {
+    pub fn add(self: &Arc<Self>) -> Arrival {
+        let (mut incomplete, evicted) = (self.0.lock(), CancellationToken::new());
+        let number = incomplete.next_number;
+        incomplete.next_number += 1;
+        incomplete.requests.insert(number, Received { bytes: 0, evicted: evicted.clone() });
+        Arrival { arrivals: self.clone(), number, evicted, deadline: Instant::now() + DEADLINE }
+    }
+
+    /// Makes room for another connection. False if all requests are complete.
+    pub fn evict_oldest(&self) -> bool {
+        let mut incomplete = self.0.lock();
+        let oldest = incomplete.requests.keys().next().copied();
+        incomplete.evict(oldest)
+    }
+}
+
+/// One request that is being received.
+pub struct Arrival {
+    arrivals: Arc<Arrivals>,
+    number: u64,
+    evicted: CancellationToken,
+    deadline: Instant,
+}
+
+impl Arrival {
+    /// Counts bytes that are kept. Past the limit, the largest request is evicted, which may be this one.
+    pub fn add_bytes(&self, bytes: usize) {
+        let mut incomplete = self.arrivals.0.lock();
+        let Some(request) = incomplete.requests.get_mut(&self.number) else { return };
+        request.bytes += bytes;
+        incomplete.bytes += bytes;
+        if incomplete.bytes > MAX_BYTES {
+            let largest = incomplete
+                .requests
+                .iter()
+                .max_by_key(|(_, request)| request.bytes)
+                .map(|(number, _)| *number);
+            incomplete.evict(largest);
+        }
+    }
+
+    /// Runs `receiving` until the request is evicted or takes too long.
+    pub async fn limit<T>(
+        &self,
+        receiving: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        tokio::select! {
+            biased;
+            () = self.evicted.cancelled() => Err(ApiError::unavailable(format!(
+                "the request was dropped before it was complete, because the Docker API socket is at its limit of {} connections or \
+                 {MAX_BYTES} bytes of incomplete requests",
+                crate::MAX_CONNECTIONS
+            ))),
+            received = receiving => received,
+            () = sleep_until(self.deadline) => Err(ApiError::new(
+                StatusCode::REQUEST_TIMEOUT,
+                format!("the request did not arrive within the limit of {} s", DEADLINE.as_secs()),
+            )),
+        }
+    }
+
+    /// Stops tracking the request, because it has arrived or belongs to the engine.
+    pub fn complete(&self) {
+        self.arrivals.0.lock().remove(self.number);
+    }
+}
+
+impl Drop for Arrival {
+    fn drop(&mut self) {
+        self.complete();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn evicted(arrivals: &[Arrival]) -> Vec<bool> {
+        arrivals.iter().map(|arrival| arrival.evicted.is_cancelled()).collect()
+    }
+
+    #[test]
+    fn oldest_incomplete_request_makes_room_for_a_connection() {
+        let all = Arc::new(Arrivals::default());
+        let arrivals = [all.add(), all.add(), all.add()];
+        arrivals[0].complete();
+        assert!(all.evict_oldest());
+        assert_eq!(evicted(&arrivals), [false, true, false]);
+        drop(arrivals);
+        assert!(!all.evict_oldest());
+    }
+
+    #[test]
+    fn largest_request_makes_room_for_more_bytes() {
+        let all = Arc::new(Arrivals::default());
+        let arrivals = [all.add(), all.add(), all.add()];
+        arrivals[0].add_bytes(1);
+        arrivals[1].add_bytes(MAX_BYTES - 1);
+        assert_eq!(evicted(&arrivals), [false; 3]);
+        arrivals[2].add_bytes(1);
+        arrivals[2].add_bytes(MAX_BYTES - 2);
+        assert_eq!(evicted(&arrivals), [false, true, false]);
+    }
+}
