@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::load;
 use crate::report::Row;
 use crate::rig::Rig;
+use crate::seed;
 use crate::stats::Sample;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
@@ -13,15 +14,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use swarm_codec::Encoded;
-use swarm_raft::{
-    Member, PreparedRaftDir, RaftConfig, ReplicatedStateMachine, Seed, StateMachineError, StoreKey, export,
-};
-use swarm_state::{Entry, State};
 use swarm_tests::Host;
 use swarm_tests::poll::pause;
-
-mod state;
 
 const RESTARTS: usize = 5;
 const RESTART_GOAL_MS: f64 = 2_000.0;
@@ -40,7 +34,9 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     host.start()?;
     host.ctl(&format!("init --snapshot-interval {INTERVAL}"))?.ok()?;
     host.stop()?;
-    replace_state(&host.state_dir())?;
+    seed::replace_state(&host.state_dir(), |seed| {
+        (0..100).try_for_each(|number| seed.add_node_with_network(number, 1_000))
+    })?;
     host.start()?;
     let restarted = restarts(host)?;
     let tails = tails(host)?;
@@ -124,48 +120,4 @@ fn watch_new_files(folder: &Path, time: Duration) -> Result<Vec<Instant>> {
         pause(LOOK_EVERY);
     }
     Ok(times)
-}
-
-/// Replaces the state of a stopped manager by one with 100,000 endpoints.
-fn replace_state(dir: &Path) -> Result<()> {
-    let key = fs::read(dir.join("raft.key"))?;
-    let key: [u8; 32] = key.as_slice().try_into().context("a Raft key of 32 bytes")?;
-    let member = fs::read_to_string(dir.join("raft/member"))?;
-    let config = RaftConfig::new(member.trim().parse()?, dir.join("raft"), StoreKey::new(key));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        let held = export(config.clone(), ExportedState::default()).await?;
-        let [(_, me)] = <[(u64, Member); 1]>::try_from(held.voters.into_iter().collect::<Vec<_>>())
-            .ok()
-            .context("one voter")?;
-        let mut state = state::decode(&held.state)?;
-        let index = state::fill(&mut state, held.index)?;
-        let seed = Seed { me, term: held.term, index, state: state::encode(&state)? };
-        let seeded = PreparedRaftDir::prepare(&config, seed).await?;
-        fs::copy(dir.join("raft/member"), seeded.dir().join("member"))?;
-        seeded.replace()?;
-        Ok(())
-    })
-}
-
-/// The state machine into which `export` replays the log. Its replies are empty, because nobody waits for them.
-#[derive(Default)]
-struct ExportedState(State);
-
-impl ReplicatedStateMachine for ExportedState {
-    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<Vec<u8>, StateMachineError> {
-        let entry = Entry::decode(entry).map_err(|e| StateMachineError(e.to_string()))?;
-        swarm_state::apply(&mut self.0, index, &entry);
-        Ok(Vec::new())
-    }
-
-    fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
-        let bytes = state::encode(&self.0).unwrap_or_default();
-        Box::new(move || bytes)
-    }
-
-    fn restore(&mut self, _: u64, bytes: &[u8]) -> Result<(), StateMachineError> {
-        self.0 = state::decode(bytes).map_err(|e| StateMachineError(e.to_string()))?;
-        Ok(())
-    }
 }

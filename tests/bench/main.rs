@@ -19,6 +19,7 @@ mod interrupt;
 mod kernel_tables;
 mod large;
 mod lifecycle;
+mod limits;
 mod load;
 mod many_sandboxes;
 mod memory;
@@ -33,6 +34,7 @@ mod report;
 mod rig;
 mod rolling_update;
 mod scale_down;
+mod seed;
 mod service_moves;
 mod services;
 mod stacks;
@@ -69,6 +71,7 @@ const ROWS: &[(&str, &str, Measure)] = &[
     ("writes", "committed writes per second beside etcd", writes::rows),
     ("cost", "processor time of committed writes beside etcd", writes::costs),
     ("large", "a restart and a snapshot with 100,000 endpoints", large::rows),
+    ("limits", "lists, a deploy and a removal on a manager that is at all its limits", limits::rows),
     ("hollow-1000", "1,000 workers without kernels, on three managers", |rig| hollow::rows(rig, 1_000)),
     ("hollow-5000", "5,000 of them", |rig| hollow::rows(rig, 5_000)),
     ("hollow-10000", "as many of them as a cluster can have", |rig| hollow::rows(rig, 10_000)),
