@@ -54,6 +54,9 @@ pub struct LogsArgs {
     /// Begin each line with its time
     #[arg(short, long)]
     pub timestamps: bool,
+    /// Pass control sequences to a terminal instead of escaping all but colors
+    #[arg(long)]
+    pub raw: bool,
     /// A name or id
     #[arg(value_name = "SERVICE", value_parser = reference)]
     pub service: String,

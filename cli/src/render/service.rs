@@ -5,6 +5,7 @@ use super::words::short;
 use super::{Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use swarm_model::without_color_remnants;
 use swarm_proto::v1::{self, TaskState};
 use swarm_spec::{ServiceSpec, image};
 
@@ -143,7 +144,7 @@ impl TaskRow {
             since: rfc3339(status.since_ms),
             age_ms: now_ms.saturating_sub(status.since_ms),
             message: status.message,
-            output: status.output,
+            output: without_color_remnants(&status.output),
             container: status.container,
             failures: status.failures,
         }

@@ -165,7 +165,8 @@ impl TaskStatus {
             "" => format!("exit code {}", self.exit_code.unwrap_or_default()),
             message => message.to_string(),
         };
-        if self.output.is_empty() { error } else { format!("{error}; its output: {}", self.output) }
+        let output = crate::without_color_remnants(&self.output);
+        if output.is_empty() { error } else { format!("{error}; its output: {output}") }
     }
 
     /// Returns the status that should replace `recorded`. `None` if nothing differs, or if the record is final and cannot change.

@@ -2,6 +2,8 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use anstyle_parse::{Parser, Perform, Utf8Parser};
+use swarm_model::is_control_character;
 
 const MAX_LINES: usize = 3;
 const MAX_BYTES: usize = 400;
@@ -12,12 +14,33 @@ const HEADER: usize = 8;
 pub fn last_lines(log: &[u8], is_tty: bool) -> String {
     let text = if is_tty { log.to_vec() } else { without_frames(log) };
     let text = String::from_utf8_lossy(&text);
-    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    let last = lines.get(lines.len().saturating_sub(MAX_LINES)..).unwrap_or_default().join(" / ");
-    let plain: String = last.chars().filter(|character| !character.is_control()).collect();
+    let lines = text.lines().rev().map(without_control_sequences).filter(|line| !line.is_empty());
+    let mut last: Vec<String> = lines.take(MAX_LINES).collect();
+    last.reverse();
+    let plain = last.join(" / ");
     let begin = plain.len().saturating_sub(MAX_BYTES);
     let begin = (begin..plain.len()).find(|at| plain.is_char_boundary(*at)).unwrap_or_default();
     plain.get(begin..).unwrap_or_default().to_string()
+}
+
+/// Collects the characters that a terminal would show.
+struct VisibleText(String);
+
+impl Perform for VisibleText {
+    fn print(&mut self, character: char) {
+        self.0.extend((!is_control_character(character)).then_some(character));
+    }
+
+    fn execute(&mut self, byte: u8) {
+        self.0.extend(byte.is_ascii_whitespace().then_some(' '));
+    }
+}
+
+/// Each line has its own parser, so that a sequence without an end cannot hide the lines after it.
+fn without_control_sequences(line: &str) -> String {
+    let (mut parser, mut visible) = (Parser::<Utf8Parser>::new(), VisibleText(String::new()));
+    line.bytes().for_each(|byte| parser.advance(&mut visible, byte));
+    visible.0.trim().to_string()
 }
 
 fn without_frames(mut log: &[u8]) -> Vec<u8> {
@@ -49,5 +72,12 @@ mod tests {
         assert_eq!(last_lines(&[1, 2, 3], false), "");
         let long = last_lines("\u{e4}".repeat(1_000).as_bytes(), true);
         assert!(long.len() <= MAX_BYTES && long.ends_with('\u{e4}'));
+    }
+
+    #[test]
+    fn control_sequences_are_removed_whole() {
+        let log =
+            "\u{1b}]0;no end\n\u{1b}[1;31mERROR\u{1b}[0m\tno \u{1b}]0;title\u{7}lic\u{202e}ense\n\u{1b}[0m\n";
+        assert_eq!(last_lines(log.as_bytes(), true), "ERROR no license");
     }
 }

@@ -58,7 +58,7 @@ fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTroub
         .as_ref()
         .map_or(&status.message, |attempt| &attempt.message)
         .trim_start_matches("task: ");
-    let why = match status.output.as_str() {
+    let why = match swarm_model::without_color_remnants(&status.output).as_str() {
         "" => message.to_owned(),
         output => format!("{message}: {output}"),
     };

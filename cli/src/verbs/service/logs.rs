@@ -7,9 +7,10 @@ use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::render::service::task_name;
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use swarm_engine::log::{Channel, Splitter, split_word};
 use swarm_engine::transport::DockerError;
+use swarm_model::log_line_for_terminal;
 use swarm_proto::v1;
 
 /// Names the task in the details of each line.
@@ -41,14 +42,14 @@ pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
     while let Some(piece) = pieces.next().await.map_err(failed)? {
         lines.add(&piece);
         while let Some((channel, line)) = lines.next_entry() {
-            if !print_line(channel, &names.with_name(&line, args.timestamps).await?)? {
+            if !print_line(channel, &names.with_name(&line, args.timestamps).await?, args.raw)? {
                 return Ok(());
             }
         }
     }
     match lines.rest() {
         Some((channel, line)) => {
-            print_line(channel, &names.with_name(&line, args.timestamps).await?).map(drop)
+            print_line(channel, &names.with_name(&line, args.timestamps).await?, args.raw).map(drop)
         }
         None => Ok(()),
     }
@@ -102,14 +103,11 @@ impl Names<'_> {
     }
 }
 
-/// Prints a line as its container has written it. False if nobody reads any more.
-fn print_line(channel: Channel, line: &[u8]) -> Result<bool, CliError> {
+/// Prints a line. False if nobody reads any more.
+fn print_line(channel: Channel, line: &[u8], is_raw: bool) -> Result<bool, CliError> {
     let written = match channel {
-        Channel::Stdout => {
-            let mut out = std::io::stdout().lock();
-            out.write_all(line).and_then(|()| out.flush())
-        }
-        Channel::Stderr => std::io::stderr().write_all(line),
+        Channel::Stdout => write_line(std::io::stdout().lock(), line, is_raw),
+        Channel::Stderr => write_line(std::io::stderr().lock(), line, is_raw),
         Channel::Server => {
             // The socket uses Docker's words, which call this error a warning.
             let message = String::from_utf8_lossy(line);
@@ -121,4 +119,13 @@ fn print_line(channel: Channel, line: &[u8]) -> Result<bool, CliError> {
         Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(e) => Err(CliError::Failed(format!("cannot write the log: {e}"))),
     }
+}
+
+/// Pipes and files get the bytes that the container has written.
+fn write_line(mut out: impl Write + IsTerminal, line: &[u8], is_raw: bool) -> std::io::Result<()> {
+    match out.is_terminal() && !is_raw {
+        true => out.write_all(log_line_for_terminal(line).as_bytes())?,
+        false => out.write_all(line)?,
+    }
+    out.flush()
 }
