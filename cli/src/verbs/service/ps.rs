@@ -1,5 +1,6 @@
 //! `service ps`: lists the containers of services.
 
+use super::scale::find;
 use crate::args::output::ListOutput;
 use crate::args::service::ServicePsArgs;
 use crate::client::{Client, Target, call};
@@ -31,7 +32,10 @@ pub async fn print_tasks(
     for service in services {
         let request = v1::ListTasksRequest { service: service.clone(), ..Default::default() };
         let tasks = call(client.control().list_tasks(request)).await?.tasks;
-        let listed = tasks.into_iter().filter(|task| all || is_listed_by_default(task));
+        let has_hidden_failure =
+            !all && tasks.iter().any(|task| !task.wanted && state(task) == v1::TaskState::Failed);
+        let paused = if has_hidden_failure { paused_version(&find(client, service).await?) } else { None };
+        let listed = tasks.into_iter().filter(|task| all || is_listed_by_default(task, paused));
         rows.extend(listed.map(|task| {
             let host = hosts.get(&task.node).cloned().unwrap_or_default();
             TaskRow::new(task, &host, now_ms)
@@ -41,14 +45,42 @@ pub async fn print_tasks(
     print(&printer.rows(&rows, false)?)
 }
 
-/// True if the task runs, will run, or has done its work.
-fn is_listed_by_default(task: &v1::Task) -> bool {
-    let state = task.status.as_ref().map(v1::TaskStatus::state).unwrap_or_default();
-    task.wanted || matches!(state, v1::TaskState::Running | v1::TaskState::Starting)
+fn state(task: &v1::Task) -> v1::TaskState {
+    task.status.as_ref().map(v1::TaskStatus::state).unwrap_or_default()
+}
+
+/// The version whose rollout is paused, if there is one.
+fn paused_version(service: &v1::Service) -> Option<u64> {
+    let phase = service.update.as_ref()?.rollout_phase();
+    matches!(phase, v1::RolloutPhase::Paused | v1::RolloutPhase::RollbackPaused).then_some(service.version)
+}
+
+/// True if the task runs, will run, has done its work, or shows why the rollout of the version `paused` has stopped.
+fn is_listed_by_default(task: &v1::Task, paused: Option<u64>) -> bool {
+    match state(task) {
+        v1::TaskState::Running | v1::TaskState::Starting => true,
+        v1::TaskState::Failed => task.wanted || paused == Some(task.version),
+        _ => task.wanted,
+    }
 }
 
 /// The names of the nodes by their ids.
 pub async fn hosts(client: &Client) -> Result<BTreeMap<String, String>, CliError> {
     let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
     Ok(nodes.into_iter().map(|node| (node.id, node.hostname)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_task_is_listed_while_its_rollout_is_paused() {
+        let status = v1::TaskStatus { state: v1::TaskState::Failed.into(), ..Default::default() };
+        let task = v1::Task { version: 5, status: Some(status), ..Default::default() };
+        assert_eq!(
+            [Some(5), Some(6), None].map(|paused| is_listed_by_default(&task, paused)),
+            [true, false, false]
+        );
+    }
 }
