@@ -2,6 +2,7 @@
 
 mod doctor;
 mod filter;
+mod input;
 mod network;
 mod new_file;
 mod node;

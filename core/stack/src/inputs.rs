@@ -2,7 +2,7 @@
 
 use crate::fields::{Findings, text};
 use crate::variables::Lookup;
-use crate::yaml::Node;
+use crate::yaml::{MAX_FILE_BYTES, Node};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
@@ -23,6 +23,7 @@ pub struct Inputs<'i> {
     pub files: Vec<Source>,
     pub variables: Lookup<'i>,
     /// Reads a file that the stack names, relative to the folder of the first one. The error says why it cannot be read.
+    /// A file can be endless, so this stops one byte after [`MAX_FILE_BYTES`].
     pub read: &'i dyn Fn(&str) -> Result<Vec<u8>, String>,
     /// True if there is such a file.
     pub exists: &'i dyn Fn(&str) -> bool,
@@ -32,6 +33,9 @@ pub struct Inputs<'i> {
 
 /// Files are UTF-8, or UTF-16 with a byte order mark.
 pub fn decode(data: &[u8]) -> Result<String, String> {
+    if data.len() > MAX_FILE_BYTES {
+        return Err(format!("it exceeds the limit of {MAX_FILE_BYTES} bytes"));
+    }
     let wide = |data: &[u8], unit: fn([u8; 2]) -> u16| {
         let units = data.chunks_exact(2).filter_map(|pair| Some(unit(pair.try_into().ok()?)));
         char::decode_utf16(units)

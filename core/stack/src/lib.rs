@@ -23,6 +23,7 @@ mod problem;
 mod scope;
 mod service;
 mod stack;
+mod substitutions;
 mod values;
 mod variables;
 mod yaml;
@@ -35,6 +36,7 @@ pub use stack::{
     Condition, Contents, Dependency, IMAGE, NAMESPACE, Stack, StackFile, StackNetwork, StackService,
 };
 pub use variables::read_env;
+pub use yaml::MAX_FILE_BYTES;
 
 #[cfg(test)]
 mod tests;

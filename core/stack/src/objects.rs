@@ -164,7 +164,14 @@ pub fn read_files(top: &Fields<'_>, inputs: &Inputs<'_>) -> BTreeMap<(FileKind, 
         for entry in entries(top, key) {
             let fields = Fields::new(&entry.node, key, top.findings);
             let (name, is_external) = name_of(&fields, &entry.key, inputs.stack);
-            let contents = contents(&fields, entry.at, inputs, is_external);
+            let mut contents = contents(&fields, entry.at, inputs, is_external);
+            let limit = kind.size_limit();
+            if contents.take_if(|contents| contents.data.len() >= limit).is_some() {
+                top.findings.error(
+                    entry.at,
+                    format!("{kind} {name} is too large: it must be less than {limit} bytes"),
+                );
+            }
             fields.finish();
             files.insert((kind, entry.key.clone()), StackFile { at: entry.at, kind, name, contents });
         }

@@ -18,12 +18,14 @@ pub fn load(files: &[(&str, &str)]) -> Result<Stack, String> {
         files: files.iter().map(|(name, text)| source(name, text)).collect(),
         variables: &|name| match name {
             "TAG" => Some("1.5".to_owned()),
+            "PW" => Some("s3cret\"x".to_owned()),
             "B" => Some("host".to_owned()),
             _ => None,
         },
         read: &|path| {
             match path {
             "./s1" => Ok(b"secret".to_vec()),
+            "endless" => Ok(alloc::vec![0; MAX_FILE_BYTES + 1]),
             "e.env" => Ok(b"E=from file\n# c\nF=\"quoted\"\n".to_vec()),
             "base.yml" => Ok(b"services: {base: {image: 'nginx:${TAG}', environment: [X=1]}}".to_vec()),
             "./db/compose.yml" => Ok(b"include: [more/compose.yml]\n\
@@ -375,4 +377,36 @@ fn schedule_of_a_job_is_named_as_without_effect() {
         "services: {report: {image: a, deploy: {mode: replicated-job, labels: [swarm.schedule=@daily]}}}";
     let notes = notes(&load(&[("compose.yml", job)]).unwrap());
     assert!(notes.contains("the label swarm.schedule has no effect"), "{notes}");
+}
+
+#[test]
+fn errors_quote_no_value_of_a_variable_or_of_the_environment() {
+    for (service, secret, expected) in [
+        ("environment: {A: 'a$-s3cret'}", "content: a", "names no variable"),
+        ("init: true", "content: 'a${s3cret'", "no closing brace"),
+        ("init: true", "environment: $PW", "variable ${PW} is not set"),
+        ("init: true", "file: $PW", "cannot read ${PW}"),
+        ("init: $PW", "content: a", "init cannot be \"${PW}\""),
+        ("ports: [$PW]", "content: a", "${PW}"),
+        ("network_mode: $PW", "content: a", "network_mode ${PW}"),
+        ("user: '${NO:?not $PW}'", "content: a", "variable NO is not set"),
+    ] {
+        let found =
+            errors(&format!("services: {{web: {{image: a, {service}}}}}\nsecrets: {{s: {{{secret}}}}}"));
+        assert!(found.contains(expected) && !found.contains("s3cret"), "{found}");
+    }
+}
+
+#[test]
+fn oversized_input_is_rejected_with_its_limit() {
+    let aliases = format!("x-a: &a {}\nx-b: [{}]", "x".repeat(500_000), "*a, ".repeat(40));
+    for (rest, expected) in [
+        ("secrets: {s: {file: endless}}", "secret shop_s is too large: it must be less than 512000 bytes"),
+        ("configs: {c: {file: endless}}", "config shop_c is too large: it must be less than 1024000 bytes"),
+        ("  db: {image: a, env_file: endless}", "cannot read endless: it exceeds the limit of 1048576 bytes"),
+        (&aliases, "aliases expand to more than the limit of 16777216 bytes"),
+    ] {
+        let found = errors(&format!("services:\n  web: {{image: a}}\n{rest}"));
+        assert!(found.contains(expected), "{found}");
+    }
 }

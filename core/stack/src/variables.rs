@@ -9,33 +9,88 @@ use alloc::vec::Vec;
 /// Finds the value of a variable.
 pub type Lookup<'l> = &'l dyn Fn(&str) -> Option<String>;
 
-/// Expands a text. `unset` gets the names of variables that have no value and no default; they count as empty.
-pub fn expand(text: &str, lookup: Lookup<'_>, unset: &mut Vec<String>) -> Result<String, String> {
-    let mut expanded = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once('$') {
-        expanded.push_str(before);
-        if let Some(after) = after.strip_prefix('$') {
-            expanded.push('$');
-            rest = after;
-        } else if let Some(after) = after.strip_prefix('{') {
-            let end = closing_brace(after)
-                .ok_or_else(|| format!("${{{after} has no closing brace; write $$ for a dollar"))?;
-            let (inside, next) = after.split_at_checked(end).unwrap_or((after, ""));
-            expanded.push_str(&value(inside, lookup, unset)?);
-            rest = next.strip_prefix('}').unwrap_or_default();
-        } else {
-            let end = name_length(after);
-            let (name, next) = after.split_at_checked(end).unwrap_or((after, ""));
-            if name.is_empty() {
-                return Err(format!("${after} names no variable; write $$ for a dollar"));
+/// How deeply the defaults of variables may be nested.
+const MAX_NESTING: usize = 32;
+/// For all values of a stack's files together, and for those of one env file.
+const MAX_SUBSTITUTED_BYTES: usize = 16 << 20;
+
+/// Replaces variables in texts. Its errors quote no part of a text, which may be a password with a dollar sign in it.
+#[derive(Default)]
+pub struct Expander {
+    /// The names of variables that have no value and no default. They count as empty.
+    pub unset: Vec<String>,
+    /// The names and values of the variables that were inserted, in order.
+    pub inserted: Vec<(String, String)>,
+    inserted_bytes: usize,
+}
+
+impl Expander {
+    pub fn expand(&mut self, text: &str, lookup: Lookup<'_>) -> Result<String, String> {
+        self.expand_nested(text, lookup, 0)
+    }
+
+    fn expand_nested(&mut self, text: &str, lookup: Lookup<'_>, depth: usize) -> Result<String, String> {
+        if depth > MAX_NESTING {
+            return Err(format!("variables are nested deeper than the limit of {MAX_NESTING} levels"));
+        }
+        let mut expanded = String::with_capacity(text.len());
+        let mut rest = text;
+        while let Some((before, after)) = rest.split_once('$') {
+            expanded.push_str(before);
+            if let Some(after) = after.strip_prefix('$') {
+                expanded.push('$');
+                rest = after;
+            } else if let Some(after) = after.strip_prefix('{') {
+                let end = closing_brace(after).ok_or("a ${ has no closing brace; write $$ for a dollar")?;
+                let (inside, next) = after.split_at_checked(end).unwrap_or((after, ""));
+                expanded.push_str(&self.value(inside, lookup, depth)?);
+                rest = next.strip_prefix('}').unwrap_or_default();
+            } else {
+                let (name, next) = after.split_at_checked(name_length(after)).unwrap_or((after, ""));
+                expanded.push_str(&self.value(name, lookup, depth)?);
+                rest = next;
             }
-            expanded.push_str(&plain(name, lookup, unset));
-            rest = next;
+        }
+        expanded.push_str(rest);
+        Ok(expanded)
+    }
+
+    /// `NAME`, `NAME:-default`, `NAME-default`, `NAME:?message`, `NAME?message`, `NAME:+other` or `NAME+other`.
+    fn value(&mut self, inside: &str, lookup: Lookup<'_>, depth: usize) -> Result<String, String> {
+        let (name, form) = inside.split_at_checked(name_length(inside)).unwrap_or((inside, ""));
+        if name.is_empty() {
+            return Err("a $ names no variable; write $$ for a dollar".into());
+        }
+        // With a colon, an empty variable counts as not set.
+        let (empty_is_set, form) = match form.strip_prefix(':') {
+            Some(form) => (false, form),
+            None => (true, form),
+        };
+        let found = lookup(name).filter(|value| empty_is_set || !value.is_empty());
+        let mut operators = form.chars();
+        match (operators.next(), operators.as_str(), found) {
+            (None, _, None) if empty_is_set => {
+                self.unset.push(name.to_owned());
+                Ok(String::new())
+            }
+            (None, _, Some(value)) if empty_is_set => self.insert(name, value),
+            (Some('-' | '?'), _, Some(value)) => self.insert(name, value),
+            (Some('-'), text, None) | (Some('+'), text, Some(_)) => self.expand_nested(text, lookup, depth + 1),
+            (Some('+'), _, None) => Ok(String::new()),
+            (Some('?'), "", None) => Err(format!("variable {name} is not set: it must be set")),
+            (Some('?'), message, None) => Err(format!("variable {name} is not set: {message}")),
+            _ => Err("the form of a variable is not known: use ${NAME}, ${NAME:-default}, ${NAME:?message} or ${NAME:+other}".into()),
         }
     }
-    expanded.push_str(rest);
-    Ok(expanded)
+
+    fn insert(&mut self, name: &str, value: String) -> Result<String, String> {
+        self.inserted_bytes = self.inserted_bytes.saturating_add(value.len());
+        if self.inserted_bytes > MAX_SUBSTITUTED_BYTES {
+            return Err(format!("variables expand to more than the limit of {MAX_SUBSTITUTED_BYTES} bytes"));
+        }
+        self.inserted.push((name.to_owned(), value.clone()));
+        Ok(value)
+    }
 }
 
 /// The position of the closing brace for a text that follows `${`. Defaults may have braces of their own.
@@ -61,46 +116,12 @@ fn name_length(text: &str) -> usize {
     text.bytes().enumerate().take_while(is_name).count()
 }
 
-fn plain(name: &str, lookup: Lookup<'_>, unset: &mut Vec<String>) -> String {
-    lookup(name).unwrap_or_else(|| {
-        unset.push(name.to_owned());
-        String::new()
-    })
-}
-
-/// `NAME`, `NAME:-default`, `NAME-default`, `NAME:?message`, `NAME?message`, `NAME:+other` or `NAME+other`.
-fn value(inside: &str, lookup: Lookup<'_>, unset: &mut Vec<String>) -> Result<String, String> {
-    let (name, form) = inside.split_at_checked(name_length(inside)).unwrap_or((inside, ""));
-    if name.is_empty() {
-        return Err(format!("${{{inside}}} names no variable; write $$ for a dollar"));
-    }
-    // With a colon, an empty variable counts as not set.
-    let (empty_is_set, form) = match form.strip_prefix(':') {
-        Some(form) => (false, form),
-        None => (true, form),
-    };
-    let found = lookup(name).filter(|value| empty_is_set || !value.is_empty());
-    let mut operators = form.chars();
-    match (operators.next(), operators.as_str()) {
-        (None, _) if empty_is_set => Ok(plain(name, lookup, unset)),
-        (Some('-'), default) => found.map_or_else(|| expand(default, lookup, unset), Ok),
-        (Some('+'), other) => found.map_or(Ok(String::new()), |_| expand(other, lookup, unset)),
-        (Some('?'), message) => found.ok_or_else(|| {
-            let message = expand(message, lookup, unset).unwrap_or_default();
-            let said = if message.is_empty() { "it must be set" } else { &message };
-            format!("variable {name} is not set: {said}")
-        }),
-        _ => Err(format!(
-            "${{{inside}}} is not known: use ${{NAME}}, ${{NAME:-default}}, ${{NAME:?message}} or ${{NAME:+other}}"
-        )),
-    }
-}
-
 /// Reads `KEY=VALUE` lines, as in `.env`. Values may be quoted, also over several lines, and may name variables. The error has the number of its
 /// line.
 pub fn read_env(text: &str, lookup: Lookup<'_>) -> Result<BTreeMap<String, String>, (usize, String)> {
     let mut found: BTreeMap<String, String> = BTreeMap::new();
     let (mut rest, mut number) = (text.strip_prefix('\u{feff}').unwrap_or(text), 0);
+    let mut expander = Expander::default();
     while !rest.is_empty() {
         let (line, after) = rest.split_once('\n').unwrap_or((rest, ""));
         number += 1;
@@ -117,7 +138,7 @@ pub fn read_env(text: &str, lookup: Lookup<'_>) -> Result<BTreeMap<String, Strin
         let key = key.trim();
         let key = key.strip_prefix("export ").unwrap_or(key).trim();
         if key.is_empty() || key.contains(char::is_whitespace) {
-            return Err((number, format!("expected NAME=VALUE, not {line:?}")));
+            return Err((number, "expected NAME=VALUE".into()));
         }
         // A name alone takes the value of the caller's variable.
         if !line.contains('=') {
@@ -144,10 +165,8 @@ pub fn read_env(text: &str, lookup: Lookup<'_>) -> Result<BTreeMap<String, Strin
         let earlier = |name: &str| found.get(name).cloned().or_else(|| lookup(name));
         let value = match quote {
             Some('\'') => value.to_owned(),
-            Some(_) => {
-                expand(&unescaped(value), &earlier, &mut Vec::new()).map_err(|error| (begin, error))?
-            }
-            None => expand(value, &earlier, &mut Vec::new()).map_err(|error| (begin, error))?,
+            Some(_) => expander.expand(&unescaped(value), &earlier).map_err(|error| (begin, error))?,
+            None => expander.expand(value, &earlier).map_err(|error| (begin, error))?,
         };
         found.insert(key.to_owned(), value);
     }
@@ -226,13 +245,13 @@ mod tests {
             ("$$HOME $${X}", "$HOME ${X}"),
             ("${TAG?needed}", "1.5"),
         ] {
-            let mut unset = Vec::new();
-            assert_eq!(expand(text, &lookup, &mut unset).as_deref(), Ok(expected), "{text}");
-            assert!(unset.is_empty(), "{text}: {unset:?}");
+            let mut expander = Expander::default();
+            assert_eq!(expander.expand(text, &lookup).as_deref(), Ok(expected), "{text}");
+            assert!(expander.unset.is_empty(), "{text}: {:?}", expander.unset);
         }
-        let mut unset = Vec::new();
-        assert_eq!(expand("a${NO}b", &lookup, &mut unset).as_deref(), Ok("ab"));
-        assert_eq!(unset, ["NO"]);
+        let mut expander = Expander::default();
+        assert_eq!(expander.expand("a${NO}b", &lookup).as_deref(), Ok("ab"));
+        assert_eq!(expander.unset, ["NO"]);
         for (text, said) in [
             ("${NO:?give a tag}", "variable NO is not set: give a tag"),
             ("${EMPTY:?}", "variable EMPTY is not set: it must be set"),
@@ -240,7 +259,7 @@ mod tests {
             ("${TAG", "no closing brace"),
             ("${TAG/x/y}", "is not known"),
         ] {
-            let error = expand(text, &lookup, &mut Vec::new()).unwrap_err();
+            let error = Expander::default().expand(text, &lookup).unwrap_err();
             assert!(error.contains(said), "{text}: {error}");
         }
     }
@@ -266,5 +285,22 @@ mod tests {
         assert_eq!((read["N"].as_str(), read["LAST"].as_str()), ("a\\nb", "x\ny"));
         assert_eq!(read_env("A=1\nB=\"open\nC=2\n", &lookup).unwrap_err().0, 2);
         assert_eq!(read_plain_env("# c\nA=\"x\"\nTAG\nNO\n", &lookup), ["A=\"x\"", "TAG=1.5"]);
+    }
+
+    #[test]
+    fn env_file_errors_quote_no_value_and_name_their_limit() {
+        let doubling = "A=0123456789\n".to_owned() + &"A=$A$A\n".repeat(60);
+        let nested = format!("A={}{}", "${NO:-".repeat(100), "}".repeat(100));
+        for (text, expected) in [
+            ("my key=s3cret", "expected NAME=VALUE"),
+            ("PW=a$-s3cret", "names no variable"),
+            ("PW=a${s3cret", "no closing brace"),
+            ("PW=a${s3cret!}", "is not known"),
+            (&doubling, "limit of 16777216 bytes"),
+            (&nested, "limit of 32 levels"),
+        ] {
+            let (_, error) = read_env(text, &lookup).unwrap_err();
+            assert!(error.contains(expected) && !error.contains("s3cret"), "{error}");
+        }
     }
 }

@@ -8,10 +8,13 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
 
+/// For stack files and env files. Secrets and configs have lower limits.
+pub const MAX_FILE_BYTES: usize = 1 << 20;
 /// These limits are about a hundred times the size of real files.
-const MAX_BYTES: usize = 1 << 20;
 const MAX_NODES: usize = 100_000;
 const MAX_DEPTH: usize = 64;
+/// For the text that anchors and aliases copy.
+const MAX_COPIED_BYTES: usize = 16 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
@@ -70,11 +73,17 @@ impl Node {
 /// Reads one file. `file` is its number.
 pub fn read(file: usize, text: &str) -> Result<Node, Problem> {
     let start = At { file, line: 1, column: 1 };
-    if text.len() > MAX_BYTES {
-        return Err(Problem::new(start, format!("the file has more than {MAX_BYTES} bytes")));
+    if text.len() > MAX_FILE_BYTES {
+        return Err(Problem::new(start, format!("the file has more than {MAX_FILE_BYTES} bytes")));
     }
     let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n");
-    let mut reader = Reader { file, parser: Parser::new_from_str(&text), anchors: BTreeMap::new(), nodes: 0 };
+    let mut reader = Reader {
+        file,
+        parser: Parser::new_from_str(&text),
+        anchors: BTreeMap::new(),
+        nodes: 0,
+        copied_bytes: 0,
+    };
     reader.document().map_err(|problem| find_tab_indent(file, &text, problem.at.line).unwrap_or(problem))
 }
 
@@ -92,6 +101,7 @@ struct Reader<'t> {
     parser: Parser<'t, saphyr_parser::StrInput<'t>>,
     anchors: BTreeMap<usize, Node>,
     nodes: usize,
+    copied_bytes: usize,
 }
 
 impl<'t> Reader<'t> {
@@ -136,7 +146,12 @@ impl<'t> Reader<'t> {
     fn node(&mut self, event: Event<'t>, at: At, depth: usize) -> Result<Node, Problem> {
         self.nodes += 1;
         if depth > MAX_DEPTH || self.nodes > MAX_NODES {
-            return Err(Problem::new(at, "the file has too many values, or is nested too deeply".to_owned()));
+            return Err(Problem::new(
+                at,
+                format!(
+                    "the file has too many values, or is nested too deeply: the limits are {MAX_NODES} and {MAX_DEPTH} levels"
+                ),
+            ));
         }
         let tagged = |tag: Option<&saphyr_parser::Tag>| match tag.map(|tag| tag.suffix.as_ref()) {
             Some("reset") => MergeTag::Reset,
@@ -149,6 +164,7 @@ impl<'t> Reader<'t> {
                 let node = known.ok_or_else(|| Problem::new(at, "this anchor contains itself".to_owned()))?;
                 // An alias counts with all that it copies, so that nested aliases cannot fill the memory.
                 self.nodes += count(&node);
+                self.count_copy(&node, at)?;
                 return Ok(node);
             }
             Event::Scalar(text, style, anchor, tag) => {
@@ -175,23 +191,35 @@ impl<'t> Reader<'t> {
         let node = Node { at, value, merge_tag };
         // The parser numbers anchors from 1; 0 means that the node has none.
         if anchor > 0 {
+            self.count_copy(&node, at)?;
             self.anchors.insert(anchor, node.clone());
         }
         Ok(node)
+    }
+
+    fn count_copy(&mut self, node: &Node, at: At) -> Result<(), Problem> {
+        self.copied_bytes += text_bytes(node);
+        match self.copied_bytes > MAX_COPIED_BYTES {
+            true => Err(Problem::new(
+                at,
+                format!("aliases expand to more than the limit of {MAX_COPIED_BYTES} bytes"),
+            )),
+            false => Ok(()),
+        }
     }
 
     fn entries(&mut self, depth: usize) -> Result<Vec<Entry>, Problem> {
         let (mut entries, mut merged): (Vec<Entry>, Vec<Node>) = (Vec::new(), Vec::new());
         loop {
             let (event, at) = self.next()?;
-            let key = match event {
+            let (key, is_plain) = match event {
                 Event::MappingEnd => break,
-                Event::Scalar(text, ..) => text.to_string(),
+                Event::Scalar(text, style, ..) => (text.to_string(), style == ScalarStyle::Plain),
                 _ => return Err(Problem::new(at, "a key must be a text".to_owned())),
             };
             let (event, value_at) = self.next()?;
             let node = self.node(event, value_at, depth + 1)?;
-            if key == "<<" {
+            if is_plain && key == "<<" {
                 merged.push(node);
                 continue;
             }
@@ -227,6 +255,15 @@ fn count(node: &Node) -> usize {
         Value::Null | Value::Text(_) => 1,
         Value::List(items) => 1 + items.iter().map(count).sum::<usize>(),
         Value::Map(entries) => 1 + entries.iter().map(|entry| count(&entry.node)).sum::<usize>(),
+    }
+}
+
+fn text_bytes(node: &Node) -> usize {
+    match &node.value {
+        Value::Null => 0,
+        Value::Text(text) => text.len(),
+        Value::List(items) => items.iter().map(text_bytes).sum(),
+        Value::Map(entries) => entries.iter().map(|entry| entry.key.len() + text_bytes(&entry.node)).sum(),
     }
 }
 

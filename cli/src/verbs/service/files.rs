@@ -7,10 +7,9 @@ use crate::render::service::FileRow;
 use crate::render::words::changed;
 use crate::render::{Printer, sort::natural};
 use crate::stdio::{ErrorReport, print};
+use crate::verbs::input::read_argument;
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::path::Path;
 use swarm_proto::v1::{self, FileKind};
 
 pub async fn dispatch(target: &Target, kind: FileKind, command: FileCommand) -> Result<(), CliError> {
@@ -32,18 +31,24 @@ async fn list(target: &Target, kind: FileKind, args: FileLsArgs) -> Result<(), C
 }
 
 async fn create(target: &Target, kind: FileKind, args: FileCreateArgs) -> Result<(), CliError> {
-    let data = if args.file == Path::new("-") {
-        let mut data = Vec::new();
-        std::io::stdin().lock().read_to_end(&mut data).map(|_| data)
-    } else {
-        std::fs::read(&args.file)
-    };
-    let data = data.map_err(|e| CliError::Failed(format!("cannot read {}: {e}", args.file.display())))?;
+    let data = read_contents(kind, &args)?;
     let labels: BTreeMap<String, String> = args.labels.into_iter().collect();
     let document = json!({ "Name": args.name, "Labels": labels }).to_string();
     let client = Client::connect(target).await?;
     let request = v1::CreateFileRequest { kind: kind.into(), document, data, request_id: request_id()? };
     print(&format!("{}\n", call(client.control().create_file(request)).await?.id))
+}
+
+fn read_contents(kind: FileKind, args: &FileCreateArgs) -> Result<Vec<u8>, CliError> {
+    let kind = swarm_model::FileKind::try_from(kind).map_err(|e| CliError::Failed(e.to_string()))?;
+    let (name, limit) = (&args.name, kind.size_limit());
+    match read_argument(&args.file, limit) {
+        Ok(data) if data.len() < limit => Ok(data),
+        Ok(_) => {
+            Err(CliError::Failed(format!("{kind} {name} is too large: it must be less than {limit} bytes")))
+        }
+        Err(e) => Err(CliError::Failed(format!("cannot read {}: {e}", args.file.display()))),
+    }
 }
 
 async fn remove(target: &Target, kind: FileKind, args: FileRmArgs) -> Result<(), CliError> {

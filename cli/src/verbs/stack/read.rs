@@ -3,11 +3,11 @@
 use crate::args::stack::{FileArgs, StackConfigArgs};
 use crate::error::CliError;
 use crate::stdio::{print, say};
+use crate::verbs::input::{is_stdin, read_argument, read_file};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::path::{Path, PathBuf, absolute};
-use swarm_stack::{Inputs, Source, Stack, decode, read_env, read_stack};
+use swarm_stack::{Inputs, MAX_FILE_BYTES, Source, Stack, decode, read_env, read_stack};
 
 const USUAL_NAMES: [&str; 4] = ["compose.yml", "compose.yaml", "docker-compose.yml", "docker-compose.yaml"];
 
@@ -26,7 +26,7 @@ pub fn read(args: &FileArgs, stack: &str) -> Result<Stack, CliError> {
         stack,
         files,
         variables: &variables,
-        read: &|path| std::fs::read(folder.join(expand_home(path))).map_err(|e| e.to_string()),
+        read: &|path| read_file(&folder.join(expand_home(path)), MAX_FILE_BYTES).map_err(|e| e.to_string()),
         exists: &|path| folder.join(expand_home(path)).exists(),
         absolute: &|path| {
             let path = folder.join(expand_home(path));
@@ -45,10 +45,6 @@ pub fn read(args: &FileArgs, stack: &str) -> Result<Stack, CliError> {
     Ok(stack)
 }
 
-fn is_stdin(path: &Path) -> bool {
-    path == Path::new("-")
-}
-
 fn usual_file() -> Result<PathBuf, CliError> {
     let found = USUAL_NAMES.iter().map(PathBuf::from).find(|path| path.exists());
     found.ok_or_else(|| {
@@ -61,12 +57,7 @@ fn usual_file() -> Result<PathBuf, CliError> {
 fn source(path: &Path) -> Result<Source, CliError> {
     let name = if is_stdin(path) { "standard input".to_owned() } else { path.display().to_string() };
     let failed = |error: String| CliError::Failed(format!("cannot read {name}: {error}"));
-    let data = if is_stdin(path) {
-        let mut data = Vec::new();
-        std::io::stdin().lock().read_to_end(&mut data).map(|_| data)
-    } else {
-        std::fs::read(path)
-    };
+    let data = read_argument(path, MAX_FILE_BYTES);
     let text = decode(&data.map_err(|e| failed(e.to_string()))?).map_err(failed)?;
     Ok(Source { name, text })
 }
@@ -78,7 +69,7 @@ fn environment(file: Option<&Path>, folder: &Path) -> Result<BTreeMap<String, St
         .collect();
     let path = file.map_or_else(|| folder.join(".env"), Path::to_owned);
     let shown = path.display();
-    let data = match std::fs::read(&path) {
+    let data = match read_file(&path, MAX_FILE_BYTES) {
         Ok(data) => data,
         Err(e) if file.is_none() && e.kind() == std::io::ErrorKind::NotFound => return Ok(own),
         Err(e) => return Err(CliError::Failed(format!("cannot read {shown}: {e}"))),

@@ -9,7 +9,8 @@ use crate::objects::{read_files, read_networks, read_volumes};
 use crate::scope::Scope;
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
-use crate::variables::{Lookup, expand};
+use crate::substitutions::Substitutions;
+use crate::variables::{Expander, Lookup};
 use crate::yaml::{self, Entry, Node, Value};
 use crate::{At, Problem};
 use alloc::collections::BTreeSet;
@@ -27,12 +28,21 @@ pub(crate) struct Loader<'i> {
     pub inputs: &'i Inputs<'i>,
     pub findings: Findings,
     sources: RefCell<Vec<String>>,
+    expander: RefCell<Expander>,
+    substitutions: RefCell<Substitutions>,
 }
 
 /// Reads a stack from its files. The error has the names of the files, and every problem that was found.
 pub fn read_stack(inputs: &Inputs<'_>) -> Result<Stack, (Vec<String>, Vec<Problem>)> {
-    let loader = Loader { inputs, findings: Findings::default(), sources: RefCell::default() };
+    let loader = Loader {
+        inputs,
+        findings: Findings::default(),
+        sources: RefCell::default(),
+        expander: RefCell::default(),
+        substitutions: RefCell::default(),
+    };
     let stack = loader.load();
+    loader.hide_values();
     let Loader { findings, sources, .. } = loader;
     let (mut errors, sources) = (findings.errors.into_inner(), sources.into_inner());
     errors.sort();
@@ -92,6 +102,14 @@ impl Loader<'_> {
         Some(Stack { networks, files, services, notes: Vec::new(), sources: Vec::new() })
     }
 
+    fn hide_values(&self) {
+        let (mut errors, mut notes) = (self.findings.errors.borrow_mut(), self.findings.notes.borrow_mut());
+        for problem in errors.iter_mut().chain(notes.iter_mut().filter(|note| !note.text.starts_with(UNSET)))
+        {
+            self.substitutions.borrow().hide_values(problem, &self.expander.borrow().inserted);
+        }
+    }
+
     /// How many files were read so far.
     pub(crate) fn number_of_files(&self) -> usize {
         self.sources.borrow().len()
@@ -111,27 +129,39 @@ impl Loader<'_> {
 
     /// Replaces the variables in all values. Keys stay as they are.
     fn expanded(&self, node: Node, variables: Lookup<'_>) -> Node {
-        let value = match node.value {
+        let value = self.recording(node.at, || match node.value {
             Value::Text(text) => Value::Text(self.expand(node.at, &text, variables)),
             Value::List(items) => {
                 Value::List(items.into_iter().map(|item| self.expanded(item, variables)).collect())
             }
             Value::Map(entries) => {
-                let expanded = |entry: Entry| Entry { node: self.expanded(entry.node, variables), ..entry };
+                let expanded = |Entry { key, at, node }| Entry {
+                    key,
+                    at,
+                    node: self.recording(at, || self.expanded(node, variables)),
+                };
                 Value::Map(entries.into_iter().map(expanded).collect())
             }
             Value::Null => Value::Null,
-        };
+        });
         Node { value, ..node }
     }
 
+    /// Records the variables that `expand` inserts as those at this position.
+    fn recording<T>(&self, at: At, expand: impl FnOnce() -> T) -> T {
+        let first = self.expander.borrow().inserted.len();
+        let expanded = expand();
+        self.substitutions.borrow_mut().record(at, first..self.expander.borrow().inserted.len());
+        expanded
+    }
+
     fn expand(&self, at: At, text: &str, variables: Lookup<'_>) -> String {
-        let mut unset = Vec::new();
-        let expanded = expand(text, variables, &mut unset).unwrap_or_else(|error| {
+        let mut expander = self.expander.borrow_mut();
+        let expanded = expander.expand(text, variables).unwrap_or_else(|error| {
             self.findings.error(at, error);
             String::new()
         });
-        for name in unset {
+        for name in expander.unset.drain(..) {
             self.findings.note(at, format!("{UNSET} {name} is not set, and counts as empty"));
         }
         expanded

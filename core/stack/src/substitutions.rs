@@ -1,0 +1,40 @@
+//! Keeps the values of variables out of messages. They may be secrets, and the messages end up in CI logs.
+//!
+//! Variables are replaced before the fields are read, so a message that quotes a field cannot tell where its text came from.
+
+use crate::problem::{At, Problem};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use core::cmp::Reverse;
+use core::ops::Range;
+
+/// A shorter value is no secret, and would match parts of the message's own words.
+const MIN_HIDDEN_BYTES: usize = 4;
+
+/// For each position in the files: which of the inserted variables are in the value that begins there, at any depth.
+#[derive(Default)]
+pub struct Substitutions(BTreeMap<At, Range<usize>>);
+
+impl Substitutions {
+    /// A mapping can have the position of its first key. It is recorded later, and has that key's variables too.
+    pub fn record(&mut self, at: At, inserted: Range<usize>) {
+        if !inserted.is_empty() {
+            self.0.insert(at, inserted);
+        }
+    }
+
+    /// Writes `${NAME}` for the value of each variable that was inserted at the problem's position.
+    pub fn hide_values(&self, problem: &mut Problem, inserted: &[(String, String)]) {
+        let here = self.0.get(&problem.at).and_then(|range| inserted.get(range.clone())).unwrap_or_default();
+        // The longest value goes first, because it may contain another one.
+        let values: BTreeSet<_> =
+            here.iter().map(|(name, value)| (Reverse(value.len()), value.trim(), name)).collect();
+        for (_, value, name) in values.into_iter().filter(|(_, value, _)| value.len() >= MIN_HIDDEN_BYTES) {
+            let (variable, quoted) = (format!("${{{name}}}"), format!("{value:?}"));
+            let escaped = quoted.get(1..quoted.len() - 1).unwrap_or(value);
+            let spelling = if problem.text.contains(value) { value } else { escaped };
+            problem.text = problem.text.replace(spelling, &variable);
+        }
+    }
+}
