@@ -1,6 +1,8 @@
 //! Writes the services of a swarm as stack files, so that they can be deployed in another swarm.
 
 mod service;
+mod unique;
+mod verify;
 mod yaml;
 
 use crate::stack::{IMAGE, NAMESPACE};
@@ -13,6 +15,7 @@ use serde_json::{Map, Value as Json, json};
 use service::Keys;
 use swarm_model::FileKind;
 use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
+use unique::{UniqueNames, file_stem};
 
 /// The stack of services that belong to none.
 const OTHERS: &str = "others";
@@ -28,10 +31,11 @@ pub struct Running {
 /// One stack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exported {
+    /// Only letters, digits, `-` and `_`, whatever the label says, so that it can name the file.
     pub stack: String,
     /// The stack file.
     pub text: String,
-    /// The files of its configs: their names, and their contents in Base64.
+    /// The files of its configs that no earlier stack has: their names, without a directory, and their contents in Base64.
     pub files: Vec<(String, String)>,
     /// The steps that the operator has to do by hand.
     pub notes: Vec<String>,
@@ -43,7 +47,16 @@ pub fn export(running: &Running) -> Vec<Exported> {
     for spec in &running.services {
         stacks.entry(spec.labels.get(NAMESPACE).map_or(OTHERS, String::as_str)).or_default().push(spec);
     }
-    stacks.into_iter().map(|(stack, specs)| one_stack(stack, &specs, running)).collect()
+    let (mut stack_names, mut config_files) = (UniqueNames::default(), UniqueNames::default());
+    // A stack with a usable name keeps it, even if another one is renamed to the same.
+    for namespace in stacks.keys().filter(|namespace| file_stem(namespace, "-_") == **namespace) {
+        stack_names.choose(namespace, namespace);
+    }
+    let export_one = |(namespace, specs): (&str, Vec<&ServiceSpec>)| {
+        let stack = stack_names.choose(namespace, &file_stem(namespace, "-_"));
+        one_stack(stack, &specs, Names::new(namespace, running), &mut config_files)
+    };
+    stacks.into_iter().map(export_one).collect()
 }
 
 fn get<'j>(value: &'j Json, field: &str) -> &'j Json {
@@ -56,60 +69,66 @@ fn without_own(labels: &BTreeMap<String, String>) -> Json {
     given.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-fn one_stack(stack: &str, specs: &[&ServiceSpec], running: &Running) -> Exported {
-    let mut names = Names {
-        stack,
-        running,
-        networks: Keys::default(),
-        volumes: Keys::default(),
-        files: BTreeMap::new(),
-        notes: Vec::new(),
-    };
-    let mut services = Map::new();
+fn find_network<'j>(networks: &'j [Json], target: &str) -> Option<&'j Json> {
+    networks.iter().find(|network| get(network, "Id") == target || get(network, "Name") == target)
+}
+
+fn network_name<'j>(networks: &'j [Json], target: &'j str) -> &'j str {
+    find_network(networks, target).and_then(|network| get(network, "Name").as_str()).unwrap_or(target)
+}
+
+/// Quotes a name for the commands in notes, which operators paste into a shell.
+fn shell_word(name: &str) -> String {
+    if file_stem(name, "-_.") == name { name.into() } else { format!("'{}'", name.replace('\'', r"'\''")) }
+}
+
+fn one_stack(
+    stack: String,
+    specs: &[&ServiceSpec],
+    mut names: Names<'_>,
+    config_files: &mut UniqueNames,
+) -> Exported {
+    if stack != names.stack {
+        names.notes.push(format!("the stack {:?} gets the name {stack}", names.stack));
+    }
+    let (mut services, mut by_key) = (Map::new(), BTreeMap::new());
     for spec in specs {
         let name = spec.name.as_str();
-        let key = names.key(name).to_owned();
-        if key == name {
-            names.notes.push(format!(
-                "service {name} gets the name {stack}_{name}; others still reach it as {name}"
-            ));
+        let key = names.key(Section::Services, name);
+        if format!("{stack}_{key}") != name {
+            names
+                .notes
+                .push(format!("service {name} gets the name {stack}_{key}; others still reach it as {key}"));
         }
-        let service = service::describe(&key, spec, &mut names);
-        services.insert(key, service);
+        services.insert(key.clone(), service::describe(&key, spec, &mut names));
+        by_key.insert(key, *spec);
     }
-    let (mut file, mut files) = (Keys::default(), Vec::new());
+    let mut file = Keys::default();
     file.put("version", "3.13".into()).put("services", services.into());
-    let (mut secrets, mut configs) = (Keys::default(), Keys::default());
-    for ((kind, name), key) in &names.files {
-        let data = running.configs.iter().map(|config| get(config, "Spec"));
-        let data = data
-            .filter(|spec| get(spec, "Name") == name.as_str())
-            .find_map(|spec| spec.get("Data")?.as_str());
-        match (kind, data) {
-            (FileKind::Config, Some(data)) => {
-                configs.put(key, json!({ "name": name, "file": format!("./{name}.config") }));
-                files.push((format!("{name}.config"), data.to_owned()));
-            }
-            _ => {
-                let list = if *kind == FileKind::Secret { &mut secrets } else { &mut configs };
-                list.put(key, json!({ "name": name, "external": true }));
-                names.notes.push(format!(
-                    "{kind} {name} cannot be read: create it with `swarmctl {kind} create {name} FILE`"
-                ));
-            }
-        }
-    }
+    let files = names.put_files(&mut file, config_files);
     file.put("networks", names.networks.0.into()).put("volumes", names.volumes.0.into());
-    file.put("secrets", secrets.0.into()).put("configs", configs.0.into());
+    let text = yaml::write(&file.0.into());
+    names.notes.extend(verify::differences(&stack, &text, &by_key, &names.running.networks));
     names.notes.sort();
     names.notes.dedup();
-    Exported { stack: stack.to_owned(), text: yaml::write(&file.0.into()), files, notes: names.notes }
+    Exported { stack, text, files, notes: names.notes }
+}
+
+/// A part of a stack file that has keys of its own.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Section {
+    Services,
+    Networks,
+    Volumes,
+    Files(FileKind),
 }
 
 /// Collects the networks, volumes and files that the services of a stack refer to.
 struct Names<'r> {
+    /// As in the namespace label.
     stack: &'r str,
     running: &'r Running,
+    keys: BTreeMap<Section, UniqueNames>,
     networks: Keys,
     volumes: Keys,
     /// The keys in the file by the names in the swarm.
@@ -117,21 +136,68 @@ struct Names<'r> {
     notes: Vec<String>,
 }
 
-impl Names<'_> {
-    /// The name without the prefix `STACK_`.
-    fn key<'n>(&self, name: &'n str) -> &'n str {
+impl<'r> Names<'r> {
+    fn new(stack: &'r str, running: &'r Running) -> Self {
+        let (networks, volumes) = Default::default();
+        Self {
+            stack,
+            running,
+            keys: BTreeMap::new(),
+            networks,
+            volumes,
+            files: BTreeMap::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    /// The name without the prefix `STACK_`, made unique in its section.
+    fn key(&mut self, section: Section, name: &str) -> String {
         let own = name.strip_prefix(self.stack).and_then(|rest| rest.strip_prefix('_'));
-        own.filter(|key| !key.is_empty()).unwrap_or(name)
+        let key = own.filter(|key| !key.is_empty()).unwrap_or(name);
+        let key = match key.strip_prefix("x-").filter(|_| section == Section::Services) {
+            // The key of an extension field would hide the service.
+            Some(rest) => format!("x_{rest}"),
+            None => key.to_owned(),
+        };
+        self.keys.entry(section).or_default().choose(name, &key)
     }
 
     fn file(&mut self, kind: FileKind, name: &str) -> String {
-        let key = self.key(name).to_owned();
+        let key = self.key(Section::Files(kind), name);
         self.files.insert((kind, name.to_owned()), key.clone());
         key
     }
 
+    /// Writes the sections `secrets` and `configs`. Returns the files of the configs that `config_files` did not have yet.
+    fn put_files(&mut self, file: &mut Keys, config_files: &mut UniqueNames) -> Vec<(String, String)> {
+        let (mut secrets, mut configs, mut files) = (Keys::default(), Keys::default(), Vec::new());
+        for ((kind, name), key) in &self.files {
+            let specs = self.running.configs.iter().map(|config| get(config, "Spec"));
+            let mut specs =
+                specs.filter(|spec| *kind == FileKind::Config && get(spec, "Name") == name.as_str());
+            let Some((spec, data)) = specs.find_map(|spec| Some((spec, spec.get("Data")?.as_str()?))) else {
+                let list = if *kind == FileKind::Secret { &mut secrets } else { &mut configs };
+                list.put(key, json!({ "name": name, "external": true }));
+                let command = format!("swarmctl {kind} create {} FILE", shell_word(name));
+                self.notes.push(format!("{kind} {name} cannot be read: create it with `{command}`"));
+                continue;
+            };
+            let is_new = !config_files.has(name);
+            let file_name = format!("{}.config", config_files.choose(name, &file_stem(name, "-_.")));
+            let labels = BTreeMap::<String, String>::read(get(spec, "Labels")).unwrap_or_default();
+            let mut config = Keys::default();
+            config.put("name", name.as_str().into()).put("file", format!("./{file_name}").into());
+            config.put("labels", without_own(&labels));
+            config.put("template_driver", get(get(spec, "Templating"), "Name").clone());
+            configs.put(key, config.0.into());
+            files.extend(is_new.then(|| (file_name, data.to_owned())));
+        }
+        file.put("secrets", secrets.0.into()).put("configs", configs.0.into());
+        files
+    }
+
     fn volume(&mut self, name: &str, options: &VolumeOptions) -> String {
-        let (key, mut volume) = (self.key(name).to_owned(), Keys::default());
+        let (key, mut volume) = (self.key(Section::Volumes, name), Keys::default());
         volume.put("name", name.into());
         if options.labels.contains_key(NAMESPACE) || options.driver != Driver::default() {
             volume
@@ -149,13 +215,8 @@ impl Names<'_> {
     fn attach(&mut self, service: &str, attached: &[NetworkAttachment], keys: &mut Keys) {
         let mut networks = Map::new();
         for one in attached {
-            let target = one.target.as_str();
-            let found = self
-                .running
-                .networks
-                .iter()
-                .find(|network| get(network, "Id") == target || get(network, "Name") == target);
-            let name = found.and_then(|network| get(network, "Name").as_str()).unwrap_or(target);
+            let listed = &self.running.networks;
+            let (found, name) = (find_network(listed, &one.target), network_name(listed, &one.target));
             if is_built_in_network(name) {
                 keys.put("network_mode", name.into());
                 return;
@@ -163,7 +224,7 @@ impl Names<'_> {
             let aliases = one.aliases.iter().filter(|alias| *alias != service).cloned();
             let mut attachment = Keys::default();
             attachment.put("aliases", aliases.collect());
-            let key = self.key(name).to_owned();
+            let key = self.key(Section::Networks, name);
             let network = self.network(name, found);
             self.networks.put(&key, network);
             networks.insert(key, attachment.0.into());
@@ -186,7 +247,8 @@ impl Names<'_> {
             ];
             let flags: String =
                 flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
-            self.notes.push(format!("network {name} belongs to no single stack: create it with `swarmctl network create{flags} {name}`"));
+            let command = format!("swarmctl network create{flags} {}", shell_word(name));
+            self.notes.push(format!("network {name} belongs to no single stack: create it with `{command}`"));
             return json!({ "name": name, "external": true });
         }
         let mut network = Keys::default();
@@ -214,5 +276,7 @@ fn is_from_pool(subnet: &str) -> bool {
     subnet.starts_with("10.") && subnet.ends_with(".0/24")
 }
 
+#[cfg(test)]
+mod round_trip_tests;
 #[cfg(test)]
 mod tests;

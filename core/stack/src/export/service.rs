@@ -79,7 +79,8 @@ fn container_keys(container: &ContainerSpec) -> Keys {
         ("image", image.into()),
         ("entrypoint", json!(container.command)),
         ("command", json!(container.args)),
-        ("environment", json!(container.env)),
+        // In a stack file, a name without a value would copy a variable of the user who deploys it.
+        ("environment", container.env.iter().filter(|entry| entry.contains('=')).cloned().collect()),
         ("hostname", json!(container.hostname)),
         ("working_dir", json!(container.dir)),
         ("user", json!(container.user)),
@@ -253,7 +254,7 @@ fn amounts(given: &Amounts) -> Json {
     keys([
         ("cpus", nonzero(given.nano_cpus).map(processors).into()),
         ("memory", nonzero(given.memory_bytes).map(|bytes| bytes.to_string()).into()),
-        ("pids", (given.pids > 0).then_some(given.pids).into()),
+        ("pids", nonzero(given.pids).into()),
         ("generic_resources", generic.collect()),
     ])
 }

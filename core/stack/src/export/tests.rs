@@ -87,3 +87,51 @@ networks:
 "#;
     assert_eq!(shop.text, expected);
 }
+
+fn service(name: &str, namespace: &str, container: &Json) -> ServiceSpec {
+    let mut spec = json!({ "Name": name, "Labels": { NAMESPACE: namespace }, "TaskTemplate": { "ContainerSpec": container } });
+    spec["TaskTemplate"]["ContainerSpec"]["Image"] = "a:1".into();
+    ServiceSpec::read(&spec).unwrap()
+}
+
+#[test]
+fn file_names_stay_in_the_directory_and_never_collide() {
+    let config_names = ["../c", "/c", "c"];
+    let configs = config_names.map(|name| json!({ "ConfigName": name, "File": { "Name": name } }));
+    let namespaces = ["../up", "/up", "up", "UP", "", "..", "a/b\0\n", &"x".repeat(300)];
+    let running = Running {
+        services: namespaces
+            .map(|namespace| service("web", namespace, &json!({ "Configs": configs })))
+            .into(),
+        configs: config_names.map(|name| json!({ "Spec": { "Name": name, "Data": "aGk=" } })).into(),
+        ..Running::default()
+    };
+    let exported = export(&running);
+    let stacks: Vec<&str> = exported.iter().map(|one| one.stack.as_str()).collect();
+    assert_eq!(stacks, ["unnamed", "unnamed-2", "up-3", "up-4", "UP", "a_b__", "up-2", &"x".repeat(64)]);
+    let files: Vec<&str> =
+        exported.iter().flat_map(|one| &one.files).map(|(name, _)| name.as_str()).collect();
+    assert_eq!(files, ["c.config", "c-2.config", "c-3.config"]);
+}
+
+#[test]
+fn services_with_the_same_key_are_all_exported() {
+    let services = ["shop_web", "web", "shop_x-ray"].map(|name| service(name, "shop", &json!({})));
+    let exported = export(&Running { services: services.into(), ..Running::default() });
+    let again = load(&[("shop.yml", &exported[0].text)]).unwrap();
+    assert_eq!(
+        again.services.iter().map(|one| one.key.as_str()).collect::<Vec<_>>(),
+        ["web", "web-2", "x_ray"]
+    );
+}
+
+#[test]
+fn fields_that_a_stack_file_cannot_express_are_named() {
+    let container = json!({ "Env": ["A=1", "TAG"], "Privileges": { "SELinuxContext": { "Type": "t" } } });
+    let exported =
+        export(&Running { services: [service("shop_web", "shop", &container)].into(), ..Running::default() });
+    let expected = "service shop_web differs in what a stack file cannot express: TaskTemplate.ContainerSpec.Env, \
+                    TaskTemplate.ContainerSpec.Privileges.SELinuxContext.Type";
+    assert_eq!(exported[0].notes, [expected]);
+    assert!(!exported[0].text.contains("TAG"), "it would get the value of the deploying user's variable");
+}

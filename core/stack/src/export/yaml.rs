@@ -1,66 +1,86 @@
-//! Writes values as YAML that people read and change.
+//! Writes values as YAML that people read and change. Any text reads back as the same text, as a key and as a value.
 
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::Value as Json;
+use swarm_model::is_control_character;
 
 /// These come first, in this order. The others follow by name.
 const FIRST: [&str; 3] = ["version", "services", "image"];
 /// YAML would read these words as booleans or null without quotes.
 const WORDS: [&str; 10] = ["true", "false", "yes", "no", "on", "off", "null", "y", "n", "~"];
+/// YAML limits a key that has no `?` before it to 1024 characters.
+const MAX_IMPLICIT_KEY_BYTES: usize = 1000;
 
 pub fn write(value: &Json) -> String {
-    lines(value).into_iter().map(|line| line + "\n").collect()
+    lines(value, false).into_iter().map(|line| line + "\n").collect()
 }
 
-fn lines(value: &Json) -> Vec<String> {
+fn lines(value: &Json, is_item: bool) -> Vec<String> {
     match value {
         Json::Object(fields) if !fields.is_empty() => {
             let mut fields: Vec<(&String, &Json)> = fields.iter().collect();
             fields.sort_by_key(|(key, _)| FIRST.iter().position(|first| first == key).unwrap_or(FIRST.len()));
-            fields.into_iter().flat_map(|(key, value)| field(key, value)).collect()
+            fields.into_iter().flat_map(|(key, value)| field(key, value, is_item)).collect()
         }
         Json::Array(items) if !items.is_empty() => items.iter().flat_map(item).collect(),
         other => [scalar(other)].into(),
     }
 }
 
-fn field(key: &str, value: &Json) -> Vec<String> {
-    let key = text(key);
+/// `is_in_item`: the mapping is an item of a list. Users never choose the keys of those.
+fn field(key: &str, value: &Json, is_in_item: bool) -> Vec<String> {
+    // Variables are not replaced in keys, so a `$` stays single.
+    let (mut all, head) = match text(key) {
+        long if long.len() > MAX_IMPLICIT_KEY_BYTES => (Vec::from([format!("? {long}")]), String::new()),
+        short => (Vec::new(), short),
+    };
     let is_block = match value {
         Json::Object(fields) => !fields.is_empty(),
         Json::Array(items) => !items.is_empty(),
         _ => false,
     };
-    if !is_block {
-        // A file's mode is an octal number, which JSON can only hold as text. So that text is written without quotes.
-        let value =
-            value.as_str().filter(|_| key == "mode").map_or_else(|| scalar(value), ToString::to_string);
-        return [format!("{key}: {value}")].into();
+    let is_octal =
+        |text: &&str| text.starts_with('0') && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
+    match value.as_str().filter(|_| is_in_item && key == "mode").filter(is_octal) {
+        // Docker's client needs the mode of a secret as an octal number, which JSON can only hold as text.
+        Some(mode) => all.push(format!("{head}: {mode}")),
+        None if is_block => {
+            all.push(format!("{head}:"));
+            all.extend(lines(value, false).into_iter().map(|line| format!("  {line}")));
+        }
+        None => all.push(format!("{head}: {}", scalar(value))),
     }
-    let inside = lines(value).into_iter().map(|line| format!("  {line}"));
-    [format!("{key}:")].into_iter().chain(inside).collect()
+    all
 }
 
 fn item(value: &Json) -> Vec<String> {
-    let lines = lines(value).into_iter().enumerate();
+    let lines = lines(value, true).into_iter().enumerate();
     lines.map(|(at, line)| format!("{}{line}", if at == 0 { "- " } else { "  " })).collect()
 }
 
 fn scalar(value: &Json) -> String {
     match value {
-        Json::String(value) => text(value),
+        // A single `$` would begin a variable.
+        Json::String(value) => text(&value.replace('$', "$$")),
         other => other.to_string(),
     }
 }
 
-/// Quotes a text if needed, and doubles each `$`, which would begin a variable.
+/// Quotes everything but words and paths that no YAML parser takes for anything else.
 fn text(value: &str) -> String {
-    let value = value.replace('$', "$$");
     let is_plain = value.starts_with(|first: char| first.is_ascii_alphabetic() || first == '/')
         && value.chars().all(|one| one.is_ascii_alphanumeric() || "-_./".contains(one))
         && !WORDS.contains(&value.to_ascii_lowercase().as_str());
-    // YAML understands the quotes of JSON.
-    if is_plain { value } else { Json::from(value).to_string() }
+    if is_plain {
+        return value.to_string();
+    }
+    // YAML understands the quotes of JSON, but forbids more characters, or takes them for line breaks.
+    let escape =
+        |one: char| match is_control_character(one) || matches!(one, '\u{feff}' | '\u{fffe}' | '\u{ffff}') {
+            true => format!("\\u{:04x}", u32::from(one)),
+            false => one.to_string(),
+        };
+    Json::from(value).to_string().chars().map(escape).collect()
 }

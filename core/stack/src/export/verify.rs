@@ -1,0 +1,114 @@
+//! Reads an exported file back, and names the fields that it lacks or changes. Stack files cannot express every spec.
+
+use super::network_name;
+use crate::inputs::{Inputs, Source};
+use crate::load::read_stack;
+use crate::stack::{IMAGE, NAMESPACE, Stack};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde_json::Value as Json;
+use swarm_spec::object::join;
+use swarm_spec::{ContainerSpec, Field, FileTarget, ServiceSpec, Style, capability_name, image};
+
+/// Returns a note for each difference. `services` are by their keys in the file, `networks` as Docker's API lists them.
+pub fn differences(
+    stack: &str,
+    text: &str,
+    services: &BTreeMap<String, &ServiceSpec>,
+    networks: &[Json],
+) -> Vec<String> {
+    let inputs = Inputs {
+        stack,
+        files: [Source { name: format!("{stack}.yml"), text: text.into() }].into(),
+        variables: &|_| None,
+        read: &|_| Ok(Vec::new()),
+        exists: &|_| false,
+        absolute: &|path| if path.starts_with('/') { path.into() } else { format!("/{path}") },
+    };
+    let read = match read_stack(&inputs) {
+        Ok(read) => read,
+        Err((sources, problems)) => {
+            return problems
+                .iter()
+                .map(|one| format!("edit the file first: {}", Stack::show(&sources, one)))
+                .collect();
+        }
+    };
+    let compare = |again: crate::StackService| {
+        let (before, mut after) = ((*services.get(&again.key)?).clone(), again.spec);
+        let name = before.name.clone();
+        if before.task.networks.is_empty() && before.legacy_networks.is_empty() {
+            // Every service of a stack file is on a network.
+            after.task.networks.clear();
+        }
+        let [before, after] = [before, after].map(|spec| comparable(spec, &again.key, networks));
+        let mut paths = Vec::new();
+        collect_differences("", &before, &after, &mut paths);
+        (!paths.is_empty()).then(|| {
+            format!("service {name} differs in what a stack file cannot express: {}", paths.join(", "))
+        })
+    };
+    read.services.into_iter().filter_map(compare).collect()
+}
+
+fn collect_differences(path: &str, before: &Json, after: &Json, found: &mut Vec<String>) {
+    let objects = [before, after].map(Json::as_object);
+    if before == after {
+        return;
+    }
+    if objects.iter().all(Option::is_none) {
+        return found.push(path.into());
+    }
+    for key in objects.into_iter().flatten().flat_map(|fields| fields.keys()).collect::<BTreeSet<_>>() {
+        collect_differences(&join(path, key), super::get(before, key), super::get(after, key), found);
+    }
+}
+
+/// The spec without what a deployment sets itself, and without differences in order and spelling.
+fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
+    let mut spec = ServiceSpec { name: String::new(), ..spec.with_defaults() };
+    remove_own(&mut spec.labels);
+    spec.endpoint.ports.sort_by_key(|port| (port.published, port.target));
+    let (legacy, task) = (core::mem::take(&mut spec.legacy_networks), &mut spec.task);
+    if task.networks.is_empty() {
+        task.networks = legacy;
+    }
+    for attachment in &mut task.networks {
+        attachment.target = network_name(networks, &attachment.target).into();
+        attachment.aliases.retain(|alias| alias != key);
+    }
+    task.networks.sort_by(|one, other| one.target.cmp(&other.target));
+    task.force_update = 0;
+    task.placement.platforms.clear();
+    normalize_container(&mut task.container);
+    spec.write(Style::Minimal)
+}
+
+fn normalize_container(container: &mut ContainerSpec) {
+    container.image = image::with_tag(&container.image);
+    remove_own(&mut container.labels);
+    let by_name = container.env.iter().map(|entry| (entry.split('=').next(), entry.clone()));
+    container.env = by_name.collect::<BTreeMap<_, _>>().into_values().collect();
+    container.hosts = container.extra_hosts();
+    container.ulimits.sort_by(|one, other| one.name.cmp(&other.name));
+    for capabilities in [&mut container.capability_add, &mut container.capability_drop] {
+        *capabilities =
+            Vec::from_iter(capabilities.iter().map(|one| capability_name(one)).collect::<BTreeSet<_>>());
+    }
+    container.mounts.iter_mut().for_each(|mount| remove_own(&mut mount.volume.labels));
+    container.secrets.sort_by(|one, other| one.name.cmp(&other.name));
+    container.configs.sort_by(|one, other| one.name.cmp(&other.name));
+    let secrets = container.secrets.iter_mut().map(|one| (&mut one.id, &mut one.file));
+    for (id, FileTarget { uid, gid, .. }) in
+        secrets.chain(container.configs.iter_mut().map(|one| (&mut one.id, &mut one.file)))
+    {
+        id.clear();
+        [uid, gid].into_iter().filter(|owner| *owner == "0").for_each(String::clear);
+    }
+}
+
+fn remove_own(labels: &mut BTreeMap<String, String>) {
+    labels.retain(|key, _| ![NAMESPACE, IMAGE].contains(&key.as_str()));
+}
