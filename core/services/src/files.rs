@@ -18,8 +18,8 @@ pub enum FileError {
     NotSupported(&'static str),
     #[error("malformed {0} reference: it needs an id, and a File with a Name")]
     Reference(FileKind),
-    #[error("{kind} '{name}' needs numbers as UID and GID, not '{given}'")]
-    Owner { kind: FileKind, name: String, given: String },
+    #[error("{kind} '{name}' needs numbers as UID and GID")]
+    Owner { kind: FileKind, name: String },
     #[error("{kind} references '{first}' and '{second}' have a conflicting target: '{target}'")]
     TargetTwice { kind: FileKind, first: String, second: String, target: String },
 }
@@ -109,10 +109,7 @@ fn read_use(reference: &Reference<'_>) -> Result<FileUse, FileError> {
         reference.id.parse().ok().filter(|_| !given.name.is_empty()).ok_or(FileError::Reference(kind))?;
     let owner = |id: &str| match id {
         "" => Ok(0),
-        id => id.parse().map_err(|_| {
-            let (name, given) = (reference.name.to_owned(), id.to_owned());
-            FileError::Owner { kind, name, given }
-        }),
+        id => id.parse().map_err(|_| FileError::Owner { kind, name: reference.name.to_owned() }),
     };
     let target = match (kind, given.name.starts_with('/')) {
         (_, true) => given.name.clone(),
@@ -179,7 +176,7 @@ mod tests {
         for (secrets, said) in [
             (json!([{ "SecretName": "a", "File": { "Name": "a" } }]), "malformed secret reference"),
             (json!([one("a", Value::Null)]), "malformed secret reference"),
-            (json!([one("a", json!({ "Name": "a", "UID": "bob" }))]), "not 'bob'"),
+            (json!([one("a", json!({ "Name": "a", "UID": "bob" }))]), "secret 'a' needs numbers as UID"),
             (
                 json!([one("a", json!({ "Name": "x" })), one("b", json!({ "Name": "x" }))]),
                 "secret references 'a' and 'b' have a conflicting target: '/run/secrets/x'",

@@ -24,12 +24,12 @@ mod work;
 
 pub use compare::{asks_for_stop_first, has_update_config, is_same_container};
 pub use container::{
-    ContainerFile, ContainerNetwork, ContainerRequest, Host, RequestError, container_request, fill_in,
-    task_name,
+    ContainerFile, ContainerNetwork, ContainerRequest, FetchedFiles, FieldError, FileContentsError, Host,
+    RequestError, container_request, file_contents, task_name,
 };
 pub use document::{AcceptedService, DocumentError, FoundNetwork, name_in, read_service, whole_document};
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
-pub use expand::ExpandError;
+pub use expand::{ExpandError, Position};
 pub use files::{FileError, FileSpec, read_file};
 pub use output::last_lines;
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network};

@@ -1,10 +1,9 @@
 //! The values of `{{.Node.Hostname}}` and the other placeholders of Docker Swarm.
 
-use crate::expand::{ExpandError, expand, string_literal};
+use crate::expand::{Budget, ExpandError, NoValue, expand, string_literal};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
-use alloc::vec::Vec;
 
 #[derive(Default)]
 pub struct TaskValues {
@@ -22,6 +21,8 @@ pub struct TaskValues {
 pub struct Placeholders<'l> {
     values: BTreeMap<&'static str, String>,
     service_labels: &'l BTreeMap<String, String>,
+    /// Shared by all fields of the container.
+    budget: Budget,
 }
 
 impl<'l> Placeholders<'l> {
@@ -37,7 +38,7 @@ impl<'l> Placeholders<'l> {
             (".Task.Name", task.task_name),
             (".Task.Slot", task.slot),
         ];
-        Self { values: values.into(), service_labels }
+        Self { values: values.into(), service_labels, budget: Budget::default() }
     }
 
     /// For checking and comparing specs without a task: labels have their values, and other placeholders become distinct markers.
@@ -47,25 +48,23 @@ impl<'l> Placeholders<'l> {
         placeholders
     }
 
+    /// Expands a field of the container.
     pub fn expand(&self, text: &str) -> Result<String, ExpandError> {
-        expand(text, &|expression| self.value(expression))
+        expand(text, &self.budget, &|expression| self.value(expression).ok_or(NoValue::Unknown))
     }
 
-    pub fn expand_all(&self, texts: &[String]) -> Result<Vec<String>, ExpandError> {
-        texts.iter().map(|text| self.expand(text)).collect()
-    }
-
-    /// `call` evaluates functions such as `secret "NAME"`.
-    pub fn expand_with(
+    /// Expands a secret or config, which has a size limit of its own. `call` evaluates functions such as `secret "NAME"`.
+    pub fn expand_file(
         &self,
         text: &str,
-        call: &dyn Fn(&str, &str) -> Option<String>,
+        call: &dyn Fn(&str, &str) -> Result<String, NoValue>,
     ) -> Result<String, ExpandError> {
         let called = |expression: &str| {
-            let (function, argument) = expression.split_once(char::is_whitespace)?;
-            call(function, &string_literal(argument)?)
+            let (function, argument) = expression.split_once(char::is_whitespace).ok_or(NoValue::Unknown)?;
+            call(function, &string_literal(argument).ok_or(NoValue::Unknown)?)
         };
-        expand(text, &|expression| self.value(expression).or_else(|| called(expression)))
+        let evaluate = |expression: &str| self.value(expression).map_or_else(|| called(expression), Ok);
+        expand(text, &Budget::default(), &evaluate)
     }
 
     fn value(&self, expression: &str) -> Option<String> {

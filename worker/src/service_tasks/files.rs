@@ -4,12 +4,13 @@
 
 use crate::WorkerError;
 use crate::context::WorkerContext;
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::Path;
-use swarm_model::{AssignedTask, FileData, FileKind, FileUse, NodeAssignment, TaskId};
-use swarm_services::{ContainerFile, Host, fill_in};
+use swarm_model::{AssignedTask, FileData, FileUse, NodeAssignment, TaskId};
+use swarm_services::{ContainerFile, FetchedFiles, Host, file_contents};
 
 /// Returns the task's files. If one is missing on this host, fetches all of them from a manager.
 pub(super) async fn provide(
@@ -21,14 +22,16 @@ pub(super) async fn provide(
     let path = |number: usize| folder.join(number.to_string());
     let files = task.files.iter().enumerate();
     if files.clone().any(|(number, _)| !path(number).exists()) {
-        let mut fetched = Vec::new();
-        for used in &task.files {
-            fetched.push(host.cluster.calls.fetch_file(used.file, used.version).await?);
+        let mut fetched = FetchedFiles::new();
+        for (file, version) in
+            task.files.iter().map(|used| (used.file, used.version)).collect::<BTreeSet<_>>()
+        {
+            fetched.insert((file, version), host.cluster.calls.fetch_file(file, version).await?);
         }
-        for (number, used) in files.clone() {
-            let data = fetched.get(number).cloned().unwrap_or_default();
-            let data = if used.is_template { fill_in_file(task, this_host, &data, &fetched)? } else { data };
-            write_if_needed(host, task.id, &path(number), used, &data)?;
+        let contents =
+            file_contents(task, this_host, &fetched).map_err(|e| WorkerError::Invalid(e.to_string()))?;
+        for ((number, used), data) in files.clone().zip(&contents) {
+            write_if_needed(host, task.id, &path(number), used, data)?;
         }
     }
     let file = |(number, used): (usize, &FileUse)| ContainerFile {
@@ -36,26 +39,6 @@ pub(super) async fn provide(
         target: used.target.clone(),
     };
     Ok(files.map(file).collect())
-}
-
-/// `fetched`: the contents of all files of the task, in their order.
-fn fill_in_file(
-    task: &AssignedTask,
-    this_host: &Host,
-    data: &FileData,
-    fetched: &[FileData],
-) -> Result<FileData, WorkerError> {
-    let text = |data: &FileData| String::from_utf8(data.0.clone()).ok();
-    let find = |kind: FileKind, name: &str| {
-        let has_kind_and_name =
-            |used: &FileUse| used.kind == kind && used.target.rsplit('/').next() == Some(name);
-        text(fetched.get(task.files.iter().position(has_kind_and_name)?)?)
-    };
-    let unusable =
-        |reason: String| WorkerError::Invalid(format!("a template of the task cannot be used: {reason}"));
-    let template = text(data).ok_or_else(|| unusable("it is not UTF-8".into()))?;
-    let filled = fill_in(&template, task, this_host, &find).map_err(|e| unusable(e.to_string()))?;
-    Ok(FileData(filled.into_bytes()))
 }
 
 fn write_if_needed(

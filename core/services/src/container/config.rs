@@ -5,27 +5,44 @@ use super::security::security_options;
 use crate::expand::ExpandError;
 use crate::placeholders::Placeholders;
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec;
+use alloc::vec::Vec;
 use swarm_spec::{DeviceRequest, Mount, NetworkAttachment, Resources, TaskTemplate, is_built_in_network};
 
 /// The only driver option of a network attachment that has an effect. The engine applies it itself.
 pub const INTERFACE_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
+/// A longer text before the `=` of an environment entry is not shown as its name.
+const MAX_VARIABLE_NAME: usize = 64;
+
+/// A field of a container that cannot be expanded.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("ContainerSpec.{field}: {error}")]
+pub struct FieldError {
+    field: String,
+    error: ExpandError,
+}
+
 /// `template` has its defaults filled in.
 pub fn container_config(
     template: &TaskTemplate,
     placeholders: &Placeholders<'_>,
-) -> Result<ContainerConfig, ExpandError> {
+) -> Result<ContainerConfig, FieldError> {
     let spec = &template.container;
-    let mounts = spec.mounts.iter().map(|mount| expand_mount(mount, placeholders));
+    let mounts = spec.mounts.iter().enumerate().map(|(index, mount)| {
+        expand_mount(mount, placeholders)
+            .map_err(|(part, error)| FieldError { field: format!("Mounts[{index}].{part}"), error })
+    });
+    let in_hostname = |error| FieldError { field: "Hostname".into(), error };
     Ok(ContainerConfig {
         image: spec.image.clone(),
         labels: spec.labels.clone(),
         entrypoint: spec.command.clone(),
         cmd: spec.args.clone(),
-        env: placeholders.expand_all(&spec.env)?,
-        hostname: placeholders.expand(&spec.hostname)?,
+        env: expand_env(&spec.env, placeholders)?,
+        hostname: placeholders.expand(&spec.hostname).map_err(in_hostname)?,
         user: spec.user.clone(),
         working_dir: spec.dir.clone(),
         tty: spec.tty,
@@ -93,17 +110,48 @@ fn gpu_request(resources: &Resources) -> Option<DeviceRequest> {
     Some(DeviceRequest { count, capabilities: vec![vec!["gpu".into()]], ..DeviceRequest::default() })
 }
 
-fn expand_mount(mount: &Mount, placeholders: &Placeholders<'_>) -> Result<Mount, ExpandError> {
+pub fn expand_env(env: &[String], placeholders: &Placeholders<'_>) -> Result<Vec<String>, FieldError> {
+    let expand = |(index, entry): (usize, &String)| {
+        placeholders.expand(entry).map_err(|error| FieldError { field: env_field(index, entry), error })
+    };
+    env.iter().enumerate().map(expand).collect()
+}
+
+/// The first entry without a name or with a NUL byte, as in `Env[2]`. The engine would reject it, and quote its value in the error.
+pub fn find_invalid_env(env: &[String]) -> Option<String> {
+    let is_invalid = |entry: &String| entry.is_empty() || entry.starts_with('=') || entry.contains('\0');
+    env.iter().enumerate().find(|(_, entry)| is_invalid(entry)).map(|(index, entry)| env_field(index, entry))
+}
+
+/// As in `Env[2] (PASSWORD)`. The name is left out if it could be a part of a value.
+fn env_field(index: usize, entry: &str) -> String {
+    let is_name = |name: &str| {
+        (1..=MAX_VARIABLE_NAME).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
+    };
+    match entry.split_once('=').filter(|(name, _)| is_name(name)) {
+        Some((name, _)) => format!("Env[{index}] ({name})"),
+        None => format!("Env[{index}]"),
+    }
+}
+
+/// The error names the field of the mount.
+fn expand_mount(
+    mount: &Mount,
+    placeholders: &Placeholders<'_>,
+) -> Result<Mount, (&'static str, ExpandError)> {
     let mut mount = Mount {
-        source: placeholders.expand(&mount.source)?,
-        target: placeholders.expand(&mount.target)?,
+        source: placeholders.expand(&mount.source).map_err(|error| ("Source", error))?,
+        target: placeholders.expand(&mount.target).map_err(|error| ("Target", error))?,
         consistency: String::new(),
         ..mount.clone()
     };
     for value in mount.volume.labels.values_mut().chain(mount.volume.driver.options.values_mut()) {
-        // The API rejects unknown placeholders here, but a stored spec can have them and must keep running.
-        if let Ok(expanded) = placeholders.expand(value) {
-            *value = expanded;
+        match placeholders.expand(value) {
+            Ok(expanded) => *value = expanded,
+            Err(error @ ExpandError::TooLarge) => return Err(("VolumeOptions", error)),
+            // The API rejects unknown placeholders here, but a stored spec can have them and must keep running.
+            Err(ExpandError::Unknown(_) | ExpandError::NoFile(_)) => {}
         }
     }
     Ok(mount)

@@ -2,14 +2,16 @@
 
 mod config;
 mod engine;
+mod file_contents;
 mod security;
 
-pub(crate) use config::{INTERFACE_SYSCTLS, container_config, driver_options};
+pub use config::FieldError;
+pub(crate) use config::{INTERFACE_SYSCTLS, container_config, driver_options, find_invalid_env};
 pub(crate) use engine::ContainerConfig;
+pub use file_contents::{FetchedFiles, FileContentsError, file_contents};
 pub(crate) use security::seccomp_profile;
 
 use crate::engine_run::{ENGINE_RUN_LABEL, EngineRun};
-use crate::expand::ExpandError;
 use crate::placeholders::{Placeholders, TaskValues};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
@@ -19,7 +21,7 @@ use alloc::vec::Vec;
 use core::net::{Ipv4Addr, Ipv6Addr};
 use engine::{EndpointConfig, PortBinding};
 use serde_json::{Value, json};
-use swarm_model::{AssignedTask, FileKind, NetworkId, NodeId, Platform, ServicePort};
+use swarm_model::{AssignedTask, NetworkId, NodeId, Platform, ServicePort};
 use swarm_spec::{Field, Mount, MountType, ParseError, Style, TaskTemplate};
 
 /// The paths at which programs expect the engine's socket.
@@ -72,7 +74,9 @@ pub enum RequestError {
     #[error("invalid {path}: expected {expected}")]
     Mount { path: String, expected: &'static str },
     #[error(transparent)]
-    Expand(#[from] ExpandError),
+    Expand(#[from] FieldError),
+    #[error("invalid ContainerSpec.{0}: expected NAME=VALUE without NUL bytes")]
+    Env(String),
 }
 
 /// `web.1.4tk0qf1n8p0i5x5zvnz4y6v8r`, as in Docker Swarm. Services with a task on every node have the node's id in the middle.
@@ -99,6 +103,9 @@ pub fn container_request(
     check_mounts(&template)?;
     let name = task_name(task, host.id);
     let mut config = container_config(&template, &placeholders(task, host))?;
+    if let Some(field) = find_invalid_env(&config.env) {
+        return Err(RequestError::Env(field));
+    }
     config.labels.extend(task_labels(task, host, &name));
     redirect_engine_socket(&mut config.host.mounts, host);
     config.host.mounts.extend(files.iter().map(file_mount));
@@ -118,28 +125,6 @@ pub fn container_request(
             .map(|(network, endpoint)| (network, endpoint.write(Style::Minimal)))
             .collect(),
     })
-}
-
-/// The contents of a secret or config with its placeholders filled in. `find` returns the contents of another secret or config of the
-/// task, by the name that its file has in the container.
-pub fn fill_in(
-    text: &str,
-    task: &AssignedTask,
-    host: &Host,
-    find: &dyn Fn(FileKind, &str) -> Option<String>,
-) -> Result<String, RequestError> {
-    let placeholders = placeholders(task, host);
-    let env = placeholders.expand_all(&TaskTemplate::parse(&task.template)?.container.env)?;
-    let variable = |name: &str| {
-        env.iter().rev().find_map(|one| Some(one.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
-    };
-    let call = |function: &str, name: &str| match function {
-        "env" => Some(variable(name).unwrap_or_default()),
-        "secret" => find(FileKind::Secret, name),
-        "config" => find(FileKind::Config, name),
-        _ => None,
-    };
-    Ok(placeholders.expand_with(text, &call)?)
 }
 
 fn placeholders<'t>(task: &'t AssignedTask, host: &Host) -> Placeholders<'t> {

@@ -34,14 +34,14 @@ fn settings_that_are_not_given_are_left_to_the_image() {
 }
 
 #[test]
-fn placeholders_in_files_name_the_task_its_environment_and_other_files() {
-    let template =
-        json!({ "ContainerSpec": { "Image": "busybox", "Env": ["PORT=80", "NODE={{.Node.Hostname}}"] } });
-    let find = |kind, name: &str| (kind == FileKind::Secret && name == "key").then(|| "s3cret".to_owned());
-    let fill = |text: &str| fill_in(text, &task(&template), &host(), &find);
-    let text = r#"{{.Service.Name}}:{{ env "PORT" }} on {{env "NODE"}} with {{ secret "key" }}"#;
-    assert_eq!(fill(text).unwrap(), "web:80 on h1 with s3cret");
-    assert!(fill(r#"{{ config "key" }}"#).is_err(), "the task has no such config");
+fn environment_that_the_engine_would_quote_in_an_error_is_not_sent() {
+    for (entry, field) in
+        [("{{.Service.Labels.none}}=s3cret", "Env[0]:"), ("PW=s3cret{{\"\\u0000\"}}", "Env[0] (PW):")]
+    {
+        let template = json!({ "ContainerSpec": { "Image": "busybox", "Env": [entry] } });
+        let error = container_request(&task(&template), &host(), &[], &[]).unwrap_err().to_string();
+        assert!(error.contains(field) && !error.contains("s3cret"), "{error}");
+    }
 }
 
 #[test]

@@ -40,7 +40,7 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
     })
 }
 
-fn service_name(name: &str) -> Result<DnsName, DocumentError> {
+pub fn service_name(name: &str) -> Result<DnsName, DocumentError> {
     name.parse().map_err(|_| if name.len() > 63 { DocumentError::LongName } else { DocumentError::Name })
 }
 

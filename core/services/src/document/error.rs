@@ -1,13 +1,14 @@
 //! Why a service is rejected.
 
-use crate::expand::ExpandError;
+use crate::container::FieldError;
 use crate::files::FileError;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
-use swarm_model::ConstraintError;
+use swarm_model::{ConstraintError, DnsName};
 use swarm_spec::ParseError;
 
-/// The texts are those of Docker where it has one, because scripts look for them.
+/// The texts are those of Docker where it has one, because scripts look for them. They reach the audit log, so they quote only what
+/// identifies an object: a name, an image, a mount point or a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentError {
     #[error("invalid service spec: {0}")]
@@ -28,6 +29,8 @@ pub enum DocumentError {
     NoImage,
     #[error("ContainerSpec: \"{0}\" is not a valid repository/tag")]
     Image(String),
+    #[error("ContainerSpec: the image is not a valid repository/tag")]
+    UnquotedImage,
     #[error("ContainerSpec: duplicate mount point: {0}")]
     MountTwice(String),
     #[error("invalid mount target, must be an absolute path: {0}")]
@@ -42,8 +45,8 @@ pub enum DocumentError {
     Constraint(#[from] Box<ConstraintError>),
     #[error(transparent)]
     File(#[from] FileError),
-    #[error(transparent)]
-    Placeholder(#[from] ExpandError),
+    #[error("invalid template in service {0}: {1}")]
+    Placeholder(DnsName, FieldError),
     #[error("{0}")]
     NotSupported(&'static str),
 }

@@ -4,7 +4,7 @@
 //! too, or if the stored spec already has the same value: a service that an older release accepted can still be scaled and updated.
 
 use super::error::DocumentError;
-use crate::container::{INTERFACE_SYSCTLS, seccomp_profile};
+use crate::container::{INTERFACE_SYSCTLS, find_invalid_env, seccomp_profile};
 use crate::placeholders::Placeholders;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -106,6 +106,13 @@ impl Findings {
         if container.isolation != Isolation::Default {
             self.reject("ContainerSpec.Isolation", &container.isolation, WINDOWS);
         }
+        if let Some(field) = find_invalid_env(&container.env) {
+            self.reject(
+                &format!("ContainerSpec.{field}"),
+                &container.env,
+                "expected NAME=VALUE without NUL bytes",
+            );
+        }
         let (credentials, seccomp) = (&container.privileges.credential_spec, &container.privileges.seccomp);
         if *credentials != CredentialSpec::default() {
             self.reject("Privileges.CredentialSpec", credentials, WINDOWS);
@@ -138,9 +145,14 @@ impl Findings {
         }
         let no_labels = BTreeMap::new();
         let placeholders = Placeholders::symbolic(&no_labels);
-        for value in mount.volume.labels.values().chain(mount.volume.driver.options.values()) {
+        for (key, value) in mount.volume.labels.iter().chain(&mount.volume.driver.options) {
             if let Err(error) = placeholders.expand(value) {
-                self.reject("Mounts[].VolumeOptions", value, &error.to_string());
+                let key: String = key.chars().take(MAX_PATH).collect();
+                self.reject(
+                    &format!("Mounts[].VolumeOptions ({})", key.escape_debug()),
+                    value,
+                    &error.to_string(),
+                );
             }
         }
     }

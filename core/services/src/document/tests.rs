@@ -194,7 +194,7 @@ fn a_document_that_cannot_be_used_is_refused_with_the_reason() {
         (with("TaskTemplate", json!({})), "ContainerSpec"),
         (with("TaskTemplate", json!({ "ContainerSpec": {} })), "image reference must be provided"),
         (with("Networks", json!([{ "Target": "side" }])), "network side not found"),
-        (container("Env", json!(["A={{.Nope}}"])), "{{.Nope}} is not known"),
+        (container("Env", json!(["A={{.Nope}}"])), "Env[0] (A): unknown placeholder at line 1, column 3"),
         (container("Mounts", json!([{ "Target": "data" }])), "must be an absolute path: data"),
         (container("Env", json!("A=secret")), "ContainerSpec.Env: expected a list"),
         (container("Image", json!("Bad:Image")), "\"Bad:Image\" is not a valid repository/tag"),
@@ -212,4 +212,42 @@ fn a_document_that_cannot_be_used_is_refused_with_the_reason() {
         let error = read(&document).unwrap_err().to_string();
         assert!(error.contains(said), "{document}: {error}");
     }
+}
+
+#[test]
+fn rejection_names_the_field_and_not_its_value() {
+    let volume = json!({ "DriverConfig": { "Options": { "o": "password={{s3cret}}" } } });
+    for (key, value, field) in [
+        ("Env", json!(["A=1", "PW=x{{s3cret}}"]), "Env[1] (PW)"),
+        ("Env", json!(["{{s3cret}}=1"]), "Env[0]"),
+        ("Env", json!(["=s3cret"]), "Env[0]"),
+        ("Env", json!({ "PW": "s3cret" }), "Env"),
+        ("Labels", json!({ "a": ["s3cret"] }), "Labels"),
+        ("Hostname", json!("{{s3cret}}"), "Hostname"),
+        ("Hosts", json!(["s3cret"]), "Hosts[0]"),
+        ("Image", json!("https://me:s3cret@a.example/app"), "image"),
+        ("Mounts", json!([{ "Source": "{{s3cret}}", "Target": "/a" }]), "Mounts[0].Source"),
+        ("Mounts", json!([{ "Target": "/a", "VolumeOptions": volume }]), "VolumeOptions (o)"),
+    ] {
+        let mut document = json!({ "TaskTemplate": template() });
+        document["TaskTemplate"]["ContainerSpec"][key] = value;
+        let error = read(&document).unwrap_err().to_string();
+        assert!(error.contains(field) && !error.contains("s3cret"), "{error}");
+    }
+}
+
+#[test]
+fn fields_that_together_expand_beyond_the_limit_are_rejected() {
+    let large = "{{.Service.Labels.a}}".repeat(150);
+    let with = |mounts: Value| {
+        let container = json!({ "Image": "busybox", "Env": [format!("A={large}")], "Mounts": mounts });
+        read(
+            &json!({ "Labels": { "a": "x".repeat(10_000) }, "TaskTemplate": { "ContainerSpec": container } }),
+        )
+    };
+    assert!(with(json!([])).is_ok());
+    let error = with(json!([{ "Target": "/a", "VolumeOptions": { "Labels": { "b": large } } }])).unwrap_err();
+    let expected = "invalid template in service unnamed: ContainerSpec.Mounts[0].VolumeOptions: templates expand to more than \
+                    the limit of 2097152 bytes";
+    assert_eq!(error.to_string(), expected);
 }

@@ -1,5 +1,6 @@
 //! Rejects specs that no node could run. No stored spec breaks these rules.
 
+use super::derive::service_name;
 use super::error::DocumentError;
 use crate::container::container_config;
 use crate::placeholders::Placeholders;
@@ -26,17 +27,21 @@ pub fn check(spec: &ServiceSpec) -> Result<(), DocumentError> {
     let container = &spec.task.container;
     match container.image.trim() {
         "" => return Err(DocumentError::NoImage),
+        // A URL with a password is a likely mistake.
+        name if !image::is_valid(name) && name.contains('@') => return Err(DocumentError::UnquotedImage),
         name if !image::is_valid(name) => return Err(DocumentError::Image(container.image.clone())),
         _ => {}
     }
     check_amounts(&spec.task.resources.limits)?;
     check_amounts(&spec.task.resources.reservations)?;
     check_targets(&container.mounts)?;
-    if let Some(host) = container.hosts.iter().find(|host| host.split_whitespace().count() < 2) {
-        return Err(DocumentError::Invalid(format!("expected ADDRESS NAME in Hosts, not {host:?}")));
+    if let Some(index) = container.hosts.iter().position(|host| host.split_whitespace().count() < 2) {
+        return Err(DocumentError::Invalid(format!("ContainerSpec.Hosts[{index}]: expected ADDRESS NAME")));
     }
-    // Finds unknown placeholders. The values of labels do not matter for that.
-    container_config(&spec.task, &Placeholders::symbolic(&Default::default()))?;
+    // Finds unknown placeholders, and labels that are repeated beyond the size limit.
+    if let Err(error) = container_config(&spec.task, &Placeholders::symbolic(&spec.labels)) {
+        return Err(DocumentError::Placeholder(service_name(&spec.name)?, error));
+    }
     Ok(())
 }
 
