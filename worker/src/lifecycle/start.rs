@@ -150,6 +150,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(other_firewalls::keep_open(kernel.clone(), stop.clone()));
     tasks.spawn(path_mtu::learn_paths(assignments.clone(), kernel.clone(), liveness.clone(), stop.clone()));
     tasks.spawn(sandbox::renew_dns_rules(host.clone()));
+    tasks.spawn(service_tasks::keep_removing_files(host.clone()));
     tasks.spawn(docker::run(host.clone()));
     tasks.spawn(membership::watch(host.clone()));
     tasks.spawn(health::check_host(host.clone()));

@@ -9,7 +9,8 @@ use std::fs::{self, DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::Path;
-use swarm_model::{AssignedTask, FileData, FileUse, NodeAssignment, TaskId};
+use std::sync::Arc;
+use swarm_model::{AssignedTask, FileData, FileUse, TaskId};
 use swarm_services::{ContainerFile, FetchedFiles, Host, file_contents};
 
 /// Returns the task's files. If one is missing on this host, fetches all of them from a manager.
@@ -50,7 +51,7 @@ fn write_if_needed(
 ) -> Result<(), WorkerError> {
     let _turn = host.task_board.files.lock();
     // If the task has ended, `remove_unneeded` may have run already, and the file would be left behind.
-    if !host.cluster.assignments.read(|assigned| needs_files(assigned, task)) {
+    if !needs_files(host, task) {
         return Err(WorkerError::Unavailable("the task has ended meanwhile".into()));
     }
     write(path, used, data)
@@ -70,18 +71,41 @@ fn write(path: &Path, used: &FileUse, FileData(data): &FileData) -> io::Result<(
     fs::rename(&part, path)
 }
 
-fn needs_files(assigned: &NodeAssignment, task: TaskId) -> bool {
-    assigned.tasks.get(&task).is_some_and(|task| !task.status.state.is_final())
+/// A task that has to stop never starts another container. One that still runs keeps its mounts when the files are removed.
+fn needs_files(host: &WorkerContext, task: TaskId) -> bool {
+    if !host.task_board.takes_tasks || host.cluster.departure.get().is_some() {
+        return false;
+    }
+    let assignments = &host.cluster.assignments;
+    // An assignment read from disk may lack running tasks.
+    let may_be_missing = !assignments.is_from_manager();
+    assignments.read(|assigned| {
+        assigned.tasks.get(&task).map_or(may_be_missing, |task| task.wanted && !task.status.state.is_final())
+    })
 }
 
-/// Removes the files of tasks that have ended or are gone. Containers that are just stopping keep theirs until they have stopped.
-pub(super) fn remove_unneeded(host: &WorkerContext) {
+/// Removes the files of tasks that no longer need them, until the worker stops. Does not depend on the engine, which may be stopped.
+pub(crate) async fn keep_removing_files(host: Arc<WorkerContext>) {
+    let (mut revisions, mut departures) = (host.cluster.assignments.watch(), host.cluster.departure.watch());
+    // `is_from_manager` depends on the roots, which change after the revision.
+    let mut roots = host.cluster.assignments.watch_roots();
+    loop {
+        remove_unneeded(&host);
+        tokio::select! {
+            Ok(()) = revisions.changed() => {}
+            Ok(()) = roots.changed() => {}
+            Ok(()) = departures.changed() => {}
+            () = host.tasks.stop.cancelled() => return,
+        }
+    }
+}
+
+fn remove_unneeded(host: &WorkerContext) {
     let _turn = host.task_board.files.lock();
     let Ok(folders) = fs::read_dir(host.config.task_files_dir()) else { return };
     for folder in folders.flatten() {
         let task = folder.file_name().to_str().and_then(|name| name.parse().ok());
-        let is_needed = |task| host.cluster.assignments.read(|assigned| needs_files(assigned, task));
-        if !task.is_some_and(is_needed)
+        if !task.is_some_and(|task| needs_files(host, task))
             && let Err(e) = fs::remove_dir_all(folder.path())
         {
             tracing::warn!("cannot remove {}: {e}", folder.path().display());

@@ -14,6 +14,7 @@ mod teardown;
 mod volumes;
 
 pub(crate) use consent::takes_tasks;
+pub(crate) use files::keep_removing_files;
 pub(crate) use log::read_log;
 pub(crate) use networks::task_networks;
 pub(crate) use supervisor::TASK_LABEL;

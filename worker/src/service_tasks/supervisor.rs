@@ -1,6 +1,5 @@
 //! Keeps a runner for each task of this node, and removes the containers of tasks that are gone.
 
-use super::files;
 use super::runner::Runner;
 use crate::context::WorkerContext;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +48,6 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
         if !host.cluster.assignments.is_from_manager() {
             continue;
         }
-        files::remove_unneeded(&host);
         if cleaned_up_for.as_ref() != Some(&ids) {
             cleaned_up_for = remove_surplus(&host, &docker, &ids).await.is_ok().then_some(ids);
         }

@@ -47,12 +47,6 @@ async fn remove_after_removal(host: &WorkerContext, docker: &DockerClient) {
         tracing::warn!("cannot stop the tasks of this removed node yet: {e}");
         tokio::time::sleep(RETRY).await;
     }
-    let secrets = host.config.task_files_dir();
-    if let Err(e) = std::fs::remove_dir_all(&secrets)
-        && e.kind() != std::io::ErrorKind::NotFound
-    {
-        tracing::warn!("cannot remove {}: {e}", secrets.display());
-    }
 }
 
 /// Returns when the node's containers are gone. All of them get their whole grace period, at the same time.

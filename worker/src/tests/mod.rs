@@ -13,5 +13,6 @@ mod restore;
 mod sandboxes;
 mod sessions;
 mod taps;
+mod task_files;
 mod traffic;
 mod world;
