@@ -44,7 +44,7 @@ pub enum ServicesMode {
     /// Only if the node joined with a release that has services: earlier members did not agree to that.
     Auto,
     On,
-    /// As `On`, but without tasks that have devices of this host, or more rights here than a container usually has.
+    /// As `On`, but only tasks that pass the allow-list of `swarm_spec::TaskTemplate::host_access`.
     Unprivileged,
     Off,
 }

@@ -7,8 +7,10 @@ use crate::slots::ServiceView;
 use crate::volumes;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{Node, NodeId, NodeState, Revision, ServiceSpec, SlotId, Task};
+use swarm_services::describe_host_access;
 
 /// How long new tasks avoid a node on which a task of the service has kept failing.
 const AVOID_MS: u64 = 5 * 60_000;
@@ -61,6 +63,8 @@ pub struct Candidates<'v, 'a> {
     failing: BTreeSet<NodeId>,
     /// Made when a version first needs a node. From then on, only the nodes that this plan changes are examined again.
     rankings: BTreeMap<Revision, Ranking>,
+    /// By task template, so that each is parsed once.
+    host_access: BTreeMap<Arc<str>, Option<String>>,
 }
 
 impl<'v, 'a> Candidates<'v, 'a> {
@@ -70,7 +74,14 @@ impl<'v, 'a> Candidates<'v, 'a> {
         };
         let failing =
             view.state.tasks_of(&view.service.id).filter(has_kept_failing).map(|task| task.node).collect();
-        Self { view, loads, leaving: BTreeMap::new(), failing, rankings: BTreeMap::new() }
+        Self {
+            view,
+            loads,
+            leaving: BTreeMap::new(),
+            failing,
+            rankings: BTreeMap::new(),
+            host_access: BTreeMap::new(),
+        }
     }
 
     /// Chooses a node. Call `place` to count the task there.
@@ -131,9 +142,18 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     fn obstacle(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
-        mismatch(spec, node)
+        self.rejected_host_access(spec, node)
+            .or_else(|| mismatch(spec, node))
             .or_else(|| unavailability(node))
             .or_else(|| self.loads.shortage(spec, node, freed))
+    }
+
+    /// New tasks go by this release's allow-list, as the node will. Running tasks go by the stored flag, so that an upgrade moves none.
+    fn rejected_host_access(&mut self, spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
+        node.engine.as_ref().filter(|engine| engine.refuses_host_rights)?;
+        let known = self.host_access.entry(Arc::clone(&spec.template));
+        let fields = known.or_insert_with(|| describe_host_access(&spec.template)).clone()?;
+        Some(Obstacle::HostRights(Some(fields)))
     }
 
     /// True if staying on the old task's node spreads the service as well as moving to `best` would.

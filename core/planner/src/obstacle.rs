@@ -17,7 +17,8 @@ pub enum Obstacle {
     Availability(Availability),
     NoEngine,
     EngineAway,
-    HostRights,
+    /// The node runs only unprivileged tasks. Has the fields that stand in the way, if they were looked up.
+    HostRights(Option<String>),
     Constraint(String),
     Platform,
     Cpus,
@@ -128,7 +129,7 @@ impl Obstacle {
             Self::Cpus | Self::Memory | Self::Port(_) | Self::Full(_) | Self::Endpoints(_) => {
                 Prospect::NoRoom
             }
-            Self::HostRights | Self::Constraint(_) | Self::Platform => Prospect::NoMatch,
+            Self::HostRights(_) | Self::Constraint(_) | Self::Platform => Prospect::NoMatch,
         }
     }
 
@@ -142,10 +143,11 @@ impl Obstacle {
             Self::Availability(_) => is("drained"),
             Self::NoEngine => has("no Docker engine that takes tasks"),
             Self::EngineAway => has("a Docker engine that does not answer"),
-            Self::HostRights => (
-                "refuses tasks with rights on the host".to_string(),
-                "refuse tasks with rights on the host".to_string(),
-            ),
+            Self::HostRights(fields) => {
+                let fields = fields.as_ref().map(|fields| format!(": {fields}")).unwrap_or_default();
+                let tasks = format!("tasks with rights on the host{fields}");
+                (format!("refuses {tasks}"), format!("refuse {tasks}"))
+            }
             Self::Constraint(text) => (format!("does not fulfil {text}"), format!("do not fulfil {text}")),
             Self::Platform => has("another platform than the image"),
             Self::Cpus => has("too few free CPUs"),
@@ -192,7 +194,7 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     }
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {
-        return Some(Obstacle::HostRights);
+        return Some(Obstacle::HostRights(None));
     }
     let platforms = &spec.placement.platforms;
     let runs = platforms.is_empty() || platforms.iter().any(|platform| platform.runs_on(&engine.platform));

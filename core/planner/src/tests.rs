@@ -472,6 +472,30 @@ fn a_node_can_refuse_tasks_with_rights_on_the_host() {
 }
 
 #[test]
+fn privileged_spec_of_an_older_release_keeps_its_tasks_and_gets_no_new_ones() {
+    let mut cluster = Cluster::new();
+    let template = r#"{"Networks": [{"Target": "host"}]}"#;
+    let older =
+        |name: &str| ServiceSpec { name: name.parse().unwrap(), template: template.into(), ..replicated(2) };
+    cluster.create(1, older("before"));
+    cluster.settle();
+    let hosts = cluster.hosts(1);
+    for n in 0..NODES {
+        let mut engine = cluster.state.node(&id(n)).unwrap().engine.clone().unwrap();
+        engine.refuses_host_rights = true;
+        cluster.ask(Command::NoteEngine(NoteEngine { node: id(n), session: id(n), engine: Some(engine) }));
+    }
+    cluster.create(2, older("after"));
+    cluster.settle();
+    assert_eq!((cluster.hosts(1), cluster.live(2).len()), (hosts, 0));
+    assert!(
+        cluster.reasons(2)[0].contains("the host network in Networks[].Target"),
+        "{:?}",
+        cluster.reasons(2)
+    );
+}
+
+#[test]
 fn a_task_that_keeps_failing_is_tried_on_each_node_once() {
     let mut cluster = Cluster::new();
     cluster.broken = "1";

@@ -20,6 +20,7 @@ mod placeholders;
 mod restart;
 #[cfg(test)]
 mod testing;
+mod unprivileged;
 mod work;
 
 pub use compare::{asks_for_stop_first, has_update_config, is_same_container};
@@ -33,6 +34,7 @@ pub use expand::{ExpandError, Position};
 pub use files::{FileError, FileSpec, read_file};
 pub use output::last_lines;
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network};
+pub use unprivileged::describe_host_access;
 pub use work::{
     Action, Container, ContainerState, ExitCause, Health, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
 };

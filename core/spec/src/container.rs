@@ -115,24 +115,6 @@ keywords! {
     Isolation { #[default] Default = "default", Process = "process", HyperV = "hyperv" } expected "default"
 }
 
-/// The capabilities that a container has unless they are dropped.
-const DEFAULT_CAPABILITIES: [&str; 14] = [
-    "CAP_AUDIT_WRITE",
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_FOWNER",
-    "CAP_FSETID",
-    "CAP_KILL",
-    "CAP_MKNOD",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_NET_RAW",
-    "CAP_SETFCAP",
-    "CAP_SETGID",
-    "CAP_SETPCAP",
-    "CAP_SETUID",
-    "CAP_SYS_CHROOT",
-];
-
 impl ContainerSpec {
     /// `hosts` in the form of containers and stack files: `ADDRESS NAME NAME` becomes `NAME:ADDRESS` twice.
     pub fn extra_hosts(&self) -> Vec<String> {
@@ -142,11 +124,6 @@ impl ContainerSpec {
             words.map(move |name| format!("{name}:{address}"))
         });
         entries.collect()
-    }
-
-    /// True if it adds a capability that containers do not have by default.
-    pub(crate) fn adds_capabilities(&self) -> bool {
-        self.capability_add.iter().any(|one| !DEFAULT_CAPABILITIES.contains(&capability_name(one).as_str()))
     }
 }
 

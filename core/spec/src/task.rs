@@ -80,16 +80,6 @@ impl TaskTemplate {
         self.extra.is_shown("ContainerSpec") || self.container != ContainerSpec::default()
     }
 
-    /// True if its containers get devices of the host, or more privileges than a container has by default.
-    pub fn has_host_rights(&self) -> bool {
-        let container = &self.container;
-        container.privileged
-            || !container.devices.is_empty()
-            || !container.device_requests.is_empty()
-            || container.adds_capabilities()
-            || self.resources.reservations.gpus() != 0
-    }
-
     /// The named volumes that exist only on the node where they were created.
     pub fn local_volumes(&self) -> Vec<String> {
         let local = self.container.mounts.iter().filter(|mount| mount.is_local_volume());

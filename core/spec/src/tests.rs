@@ -94,5 +94,5 @@ fn client_removes_only_fields_that_it_knows_or_sends() {
     assert_eq!(update((1, 41), stripped.clone()).0, stored);
     assert_eq!(update((1, 50), stripped).1, ["Devices", "Privileged"]);
     let (emptied, restored) = update((1, 50), json!({ "Privileged": false, "Devices": [] }));
-    assert!(!emptied.has_host_rights() && restored.is_empty());
+    assert!(emptied.host_access().is_empty() && restored.is_empty());
 }

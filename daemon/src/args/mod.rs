@@ -58,7 +58,7 @@ pub struct Args {
     #[arg(long, value_name = "PATH", value_parser = path())]
     docker_api_socket: Option<PathBuf>,
     /// Whether this node runs containers of services, which any administrator of the cluster can start: "on", "off", "unprivileged" for none with
-    /// devices or more rights than usual, or "auto" for nodes that joined with a release that has services [default: auto]
+    /// access to the host, or "auto" for nodes that joined with a release that has services [default: auto]
     #[arg(long, value_enum, ignore_case = true)]
     services: Option<Services>,
     /// Whether packets between containers bypass the bridges of their networks, which is faster: "auto" if the kernel can do that, or

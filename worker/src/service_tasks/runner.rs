@@ -14,7 +14,7 @@ use swarm_engine::client::DockerClient;
 use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
 use swarm_model::{
-    AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, PublishedPort, TaskId, TaskStatus,
+    AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, PublishedPort, TaskId, TaskState, TaskStatus,
 };
 use swarm_services::{
     Action, Container, ContainerRequest, ContainerState, ENGINE_RUN_LABEL, ExitCause, Health, Host,
@@ -84,6 +84,7 @@ impl From<WorkerError> for StartError {
 
 impl Runner {
     pub(super) async fn run(mut self) {
+        warn_of_host_access(&self.host, &self.task.borrow());
         loop {
             let task = self.task.borrow_and_update().clone();
             let pause = match self.advance(&task).await {
@@ -242,8 +243,26 @@ fn restart_policy(task: &AssignedTask) -> RestartPolicy {
     TaskTemplate::parse(&task.template).map(|template| template.restart_policy).unwrap_or_default()
 }
 
+fn check_host_access(host: &WorkerContext, task: &AssignedTask) -> Result<(), StartError> {
+    let Some(fields) = host.task_board.rejected_host_access(&task.template) else { return Ok(()) };
+    Err(StartError::refused(format!("this node refuses tasks with rights on the host: {fields}")))
+}
+
+/// A container that runs already is left alone, so that an upgrade with a stricter allow-list stops nothing.
+fn warn_of_host_access(host: &WorkerContext, task: &AssignedTask) {
+    if task.status.state == TaskState::Running
+        && let Some(fields) = host.task_board.rejected_host_access(&task.template)
+    {
+        let service = &task.service_name;
+        tracing::warn!(
+            "a running task of service {service} is not unprivileged, and will not restart on this node: {fields}"
+        );
+    }
+}
+
 /// Gets everything that can be had before the task's predecessor stops.
 async fn prepare(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask) -> Result<(), StartError> {
+    check_host_access(host, task)?;
     let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
     fetch_image(host, docker, task, &template.container.image).await
 }
@@ -267,15 +286,13 @@ async fn start(
     docker: &DockerClient,
     task: &AssignedTask,
 ) -> Result<String, StartError> {
+    check_host_access(host, task)?;
     let mut networks = networks::find(host, docker, task).await?;
     if networks.is_err() {
         host.engine.check_now().await;
         networks = networks::find(host, docker, task).await?;
     }
     let networks = networks.map_err(StartError::NotYet)?;
-    if host.task_board.refuses(&task.template) {
-        return Err(StartError::refused("this node refuses tasks with rights on the host"));
-    }
     let here = this_host(host, docker);
     let files = files::provide(host, task, &here).await?;
     let request = container_request(task, &here, &networks, &files).map_err(StartError::refused)?;

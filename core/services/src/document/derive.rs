@@ -33,7 +33,7 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
         rollback: update_rules(&spec.rollback)?,
         local_volumes: task.local_volumes(),
         leaves_volumes: spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| is_true(value)),
-        has_host_rights: task.has_host_rights(),
+        has_host_rights: !task.host_access().is_empty(),
         document: document.to_json().to_string().into(),
         template: task.to_json().to_string().into(),
         login: None,

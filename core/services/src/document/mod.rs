@@ -10,6 +10,7 @@ mod validate;
 
 pub use error::DocumentError;
 
+use crate::compare::is_same_container;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -55,6 +56,10 @@ pub fn read_service(
         derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
     stored.login = login;
     if let Some((previous, parsed)) = previous {
+        // The flag moves running tasks off unprivileged nodes. A stricter allow-list must not do that while the container stays the same.
+        if stored.has_host_rights && !previous.has_host_rights && is_same_container(previous, &stored) {
+            stored.has_host_rights = false;
+        }
         keep_unchanged_text(&mut stored, spec, (previous, parsed));
     }
     Ok(AcceptedService { spec: stored, warnings })

@@ -251,3 +251,15 @@ fn fields_that_together_expand_beyond_the_limit_are_rejected() {
                     the limit of 2097152 bytes";
     assert_eq!(error.to_string(), expected);
 }
+
+#[test]
+fn stricter_allow_list_moves_no_task_until_its_container_changes() {
+    let document = |image: &str, replicas: u32| {
+        let container =
+            json!({ "Image": image, "Mounts": [{ "Type": "bind", "Source": "/srv", "Target": "/srv" }] });
+        json!({ "Mode": { "Replicated": { "Replicas": replicas } }, "TaskTemplate": { "ContainerSpec": container } })
+    };
+    let older = StoredSpec { has_host_rights: false, ..read(&document("web:1", 1)).unwrap() };
+    let flag = |document: Value| accept(&document, Some(&older)).unwrap().spec.has_host_rights;
+    assert!(!flag(document("web:1", 2)) && flag(document("web:2", 1)));
+}

@@ -19,7 +19,7 @@ use swarm_engine::api::EngineInfo;
 use swarm_engine::client::DockerClient;
 use swarm_engine::outline::ContainerOutline;
 use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskStatus};
-use swarm_services::{EngineRun, TaskHistory, TaskTemplate};
+use swarm_services::{EngineRun, TaskHistory, describe_host_access};
 use tokio::sync::{Notify, Semaphore, watch};
 
 const STARTS_PER_PROCESSOR: usize = 2;
@@ -149,10 +149,9 @@ impl TaskBoard {
         self.starting.lock().contains_key(container)
     }
 
-    /// True if the template asks for rights on the host and this node refuses those. Managers cannot override this.
-    pub(crate) fn refuses(&self, template: &str) -> bool {
-        self.refuses_host_rights
-            && TaskTemplate::parse(template).is_ok_and(|template| template.has_host_rights())
+    /// The fields for which this node rejects a task template. Managers cannot override this.
+    pub(crate) fn rejected_host_access(&self, template: &str) -> Option<String> {
+        self.refuses_host_rights.then(|| describe_host_access(template)).flatten()
     }
 
     /// Notes that the engine runs.
