@@ -47,14 +47,14 @@ pub struct ServiceSpec {
     /// True if its tasks may move to nodes that do not have their volumes.
     #[serde(default)]
     pub leaves_volumes: bool,
-    /// True if its containers get devices of the host, or more rights there than a container usually has.
+    /// True if its tasks must leave nodes that run only unprivileged tasks. The release that first accepted the container decides this.
     #[serde(default)]
     pub has_host_rights: bool,
     /// Docker's `ServiceSpec` without its `TaskTemplate`, as JSON.
     pub document: Arc<str>,
     /// Docker's `TaskTemplate`, as JSON.
     pub template: Arc<str>,
-    /// For the registry of the image. `None` if none was given.
+    /// For the registry of the image. An update with `None` keeps the current login, and one with an empty login removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<RegistryLogin>,
 }

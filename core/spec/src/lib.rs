@@ -18,6 +18,7 @@ mod mount;
 pub mod object;
 mod older_clients;
 mod privileges;
+mod registry;
 mod resources;
 mod service;
 mod task;
@@ -34,6 +35,7 @@ pub use older_clients::ApiVersion;
 pub use privileges::{
     AppArmor, AppArmorMode, CredentialSpec, Privileges, Seccomp, SeccompMode, SelinuxContext,
 };
+pub use registry::Registry;
 pub use resources::{ALL_GPUS, Amounts, DiscreteResource, GenericResource, NamedResource, Resources, is_gpu};
 pub use service::{
     EndpointSpec, Mode, Port, PortProtocol, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig,

@@ -18,7 +18,7 @@ use swarm_model::{
 };
 use swarm_services::{
     Action, Container, ContainerRequest, ContainerState, ENGINE_RUN_LABEL, ExitCause, Health, Host,
-    RestartPolicy, TaskTemplate, container_request, last_lines, refuse_task,
+    RestartPolicy, TaskTemplate, check_login, container_request, last_lines, refuse_task,
 };
 use tokio::sync::{Notify, watch};
 
@@ -273,10 +273,13 @@ async fn fetch_image(
     task: &AssignedTask,
     image: &str,
 ) -> Result<(), StartError> {
-    host.task_board.images.fetch(docker, image, task.login.as_ref()).await.map_err(|e| {
+    let other_registry = task.login.as_ref().and_then(|login| check_login(login, image).err());
+    let login = task.login.as_ref().filter(|_| other_registry.is_none());
+    host.task_board.images.fetch(docker, image, login).await.map_err(|e| {
         let failure =
             if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
-        StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({e})"))
+        let hint = other_registry.map(|other| format!("; {other}")).unwrap_or_default();
+        StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({e}){hint}"))
     })
 }
 

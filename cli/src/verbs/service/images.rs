@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use swarm_engine::transport::{DockerError, Transport};
-use swarm_spec::image::with_tag;
+use swarm_spec::image::{is_valid, with_tag};
 use swarm_spec::{Platform, TaskTemplate};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -64,6 +64,10 @@ impl Images {
 }
 
 async fn ask(transport: &Transport, image: &str, login: &str) -> Result<Found, String> {
+    // The engine resolves `..` in the path, so `a.example/../b.example/app` would take the login to another registry.
+    if !is_valid(image.trim()) {
+        return Err("it is not a valid image reference".into());
+    }
     let mut request =
         Request::get(format!("/distribution/{}/json", image.trim())).header(header::HOST, "docker");
     if !login.is_empty() {

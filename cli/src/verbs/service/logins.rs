@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use swarm_spec::Registry;
 
-/// The registry for images whose names do not include one.
+/// The name under which Docker's client stores the login for Docker Hub.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
 /// Docker's configuration, with the logins in it.
@@ -26,7 +27,8 @@ impl Logins {
 
     /// The login for an image as in `X-Registry-Auth`; empty if there is none.
     pub fn of(&self, image: &str) -> Result<String, CliError> {
-        let registry = registry(image);
+        let registry = Registry::named_in(image).filter(|_| !Registry::of_image(image).is_docker_hub());
+        let registry = registry.unwrap_or(DOCKER_HUB);
         let helpers = self.0.get("credHelpers").and_then(|helpers| helpers.get(registry));
         match helpers.or_else(|| self.0.get("credsStore")).and_then(Value::as_str) {
             Some(store) if !store.is_empty() => stored_login(store, registry),
@@ -36,9 +38,11 @@ impl Logins {
 
     fn written_login(&self, registry: &str) -> String {
         let known = self.0.get("auths").and_then(Value::as_object).into_iter().flatten();
-        let bare = |name: &str| name.trim_start_matches("https://").trim_end_matches('/').to_owned();
-        let mut found = known.filter(|(name, _)| bare(name) == bare(registry));
-        let Some((server, login)) = found.next() else { return String::new() };
+        let found = known.filter(|(name, _)| Registry::of_server(name) == Registry::of_server(registry));
+        // Docker's client also keeps tokens under longer URLs of Docker Hub, so the exact name goes first.
+        let Some((server, login)) = found.min_by_key(|(name, _)| (*name != registry, name.len())) else {
+            return String::new();
+        };
         let mut login = login.clone();
         // `auth` is `USER:PASSWORD` in Base64, which nodes expect in two fields.
         let pair = login.get("auth").and_then(Value::as_str).and_then(decoded);
@@ -47,6 +51,8 @@ impl Logins {
             fields.remove("auth");
             fields.insert("username".into(), json!(user));
             fields.insert("password".into(), json!(password));
+        }
+        if let Value::Object(fields) = &mut login {
             fields.insert("serveraddress".into(), json!(server));
         }
         encoded(login.to_string().as_bytes())
@@ -82,13 +88,6 @@ fn stored_login(store: &str, registry: &str) -> Result<String, CliError> {
     Ok(encoded(login.to_string().as_bytes()))
 }
 
-fn registry(image: &str) -> &str {
-    match image.split_once('/') {
-        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => first,
-        _ => DOCKER_HUB,
-    }
-}
-
 fn decoded(text: &str) -> Option<String> {
     use base64::Engine;
     String::from_utf8(base64::prelude::BASE64_STANDARD.decode(text).ok()?).ok()
@@ -119,6 +118,8 @@ mod tests {
         assert_eq!(shown("nginx:1").as_deref(), Some("me:x:y"));
         assert_eq!(shown("library/nginx").as_deref(), Some("me:x:y"));
         assert_eq!(shown("registry.example:5000/app").as_deref(), Some("team:z"));
+        assert_eq!(shown("docker.io/team/app").as_deref(), Some("me:x:y"));
+        assert_eq!(shown("registry.example:5001/app"), None);
         assert_eq!(shown("other.example/app"), None);
     }
 }

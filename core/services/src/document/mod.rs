@@ -11,6 +11,7 @@ mod validate;
 pub use error::DocumentError;
 
 use crate::compare::is_same_container;
+use crate::login::bind_login;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -50,11 +51,14 @@ pub fn read_service(
     let networks = resolve_networks(&mut spec.task.networks, find_network)?;
     let legacy_networks = resolve_networks(&mut spec.legacy_networks, find_network)?;
     let previous = previous.map(|stored| (stored, parse_stored(stored)));
-    let warnings = support::check(&spec, previous.as_ref().map(|(_, parsed)| parsed))?;
+    let mut warnings = support::check(&spec, previous.as_ref().map(|(_, parsed)| parsed))?;
     validate::check(&spec)?;
     let mut stored =
         derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
-    stored.login = login;
+    match login.map(|login| bind_login(login, &spec.task.container.image)).transpose() {
+        Ok(login) => stored.login = login,
+        Err(other_registry) => warnings.push(other_registry.to_string()),
+    }
     if let Some((previous, parsed)) = previous {
         // The flag moves running tasks off unprivileged nodes. A stricter allow-list must not do that while the container stays the same.
         if stored.has_host_rights && !previous.has_host_rights && is_same_container(previous, &stored) {

@@ -12,8 +12,8 @@ use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSp
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
 use swarm_services::{
-    AcceptedService, DocumentError, FoundNetwork, is_built_in_network, is_same_container, read_service,
-    whole_document,
+    AcceptedService, DocumentError, FoundNetwork, inherit_login, is_built_in_network, is_same_container,
+    read_service, whole_document,
 };
 use swarm_state::{Command, CreateService, Reply, ServiceChange, State, UpdateService, Verb};
 use tonic::Status;
@@ -71,8 +71,9 @@ pub async fn update(
     let (change, warnings) = if asked.rollback {
         (ServiceChange::Back, Vec::new())
     } else {
-        let AcceptedService { spec, warnings } =
+        let AcceptedService { mut spec, mut warnings } =
             read_spec(ctx, &asked.document, &asked.registry_login, &before.spec.name, Some(&before.spec))?;
+        warnings.extend(inherit_login(&mut spec, &before));
         (ServiceChange::To(Box::new(spec)), warnings)
     };
     // A rollback is for the version that the caller has seen, even if it does not say so.

@@ -1,0 +1,147 @@
+//! Keeps a registry login with its registry. An engine sends the login of a pull to whichever registry the image names.
+//!
+//! A login names its registry in `serveraddress`. Managers add that field if a client leaves it out, and nodes check it before each pull.
+
+use alloc::string::{String, ToString};
+use base64::Engine;
+use base64::prelude::{BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD};
+use serde_json::{Map, Value};
+use swarm_model::{RegistryLogin, Service, ServiceSpec as StoredSpec};
+use swarm_spec::{Registry, TaskTemplate};
+
+const SERVER: &str = "serveraddress";
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the login for registry {login} is not sent to {image}; use --with-registry-auth if that needs a login"
+)]
+pub struct OtherRegistry {
+    login: Registry,
+    image: Registry,
+}
+
+/// Fails if the login names another registry than the image does.
+pub fn check_login(login: &RegistryLogin, image: &str) -> Result<(), OtherRegistry> {
+    let image = Registry::of_image(image);
+    named_registry(login)
+        .filter(|login| *login != image)
+        .map_or(Ok(()), |login| Err(OtherRegistry { login, image }))
+}
+
+/// The form in which a client's login for this image is stored.
+pub(crate) fn bind_login(login: RegistryLogin, image: &str) -> Result<RegistryLogin, OtherRegistry> {
+    check_login(&login, image)?;
+    let Some(mut fields) = decode(&login).filter(|fields| server(fields).is_none()) else { return Ok(login) };
+    fields.retain(|key, _| !key.eq_ignore_ascii_case(SERVER));
+    fields.insert(SERVER.into(), Registry::of_image(image).to_string().into());
+    Ok(RegistryLogin(BASE64_URL_SAFE.encode(Value::Object(fields).to_string())))
+}
+
+/// Chooses the login of an update that has none: the service's current or an earlier login for the image's registry, and no other.
+/// Returns a warning if the service loses its login.
+pub fn inherit_login(update: &mut StoredSpec, service: &Service) -> Option<String> {
+    let kept = service.last_changed.iter().chain(&service.previous).map(|earlier| &*earlier.spec);
+    let earlier = kept.chain(service.earlier.values().rev().map(|spec| &**spec));
+    inherit_from(update, &service.spec, earlier).map(|dropped| dropped.to_string())
+}
+
+fn inherit_from<'s>(
+    update: &mut StoredSpec,
+    current: &StoredSpec,
+    earlier: impl Iterator<Item = &'s StoredSpec>,
+) -> Option<OtherRegistry> {
+    if update.login.is_some() {
+        return None;
+    }
+    let image = image_registry(update);
+    let login = current.login.as_ref().filter(|login| !login.0.is_empty());
+    let owner = login.map(|login| named_registry(login).unwrap_or_else(|| image_registry(current)));
+    if owner.as_ref() == Some(&image) {
+        return None;
+    }
+    let mut logins = earlier.filter_map(|spec| spec.login.as_ref());
+    update.login = logins.find(|login| named_registry(login).as_ref() == Some(&image)).cloned();
+    let dropped = owner.filter(|_| update.login.is_none())?;
+    update.login = Some(RegistryLogin(String::new()));
+    Some(OtherRegistry { login: dropped, image })
+}
+
+fn image_registry(spec: &StoredSpec) -> Registry {
+    Registry::of_image(&TaskTemplate::parse(&spec.template).unwrap_or_default().container.image)
+}
+
+fn named_registry(login: &RegistryLogin) -> Option<Registry> {
+    server(&decode(login)?).map(Registry::of_server)
+}
+
+fn server(fields: &Map<String, Value>) -> Option<&str> {
+    let named = fields.iter().filter(|(key, _)| key.eq_ignore_ascii_case(SERVER));
+    named.filter_map(|(_, value)| value.as_str()).find(|address| !address.trim().is_empty())
+}
+
+/// Clients use both Base64 alphabets, with and without padding.
+fn decode(login: &RegistryLogin) -> Option<Map<String, Value>> {
+    let text = login.0.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
+    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::tests::read;
+    use alloc::format;
+    use serde_json::json;
+
+    fn login(server: &str) -> RegistryLogin {
+        RegistryLogin(
+            BASE64_URL_SAFE.encode(json!({ "password": "???>>>", "ServerAddress": server }).to_string()),
+        )
+    }
+
+    fn spec(image: &str, login: Option<RegistryLogin>) -> StoredSpec {
+        StoredSpec {
+            login,
+            ..read(&json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } })).unwrap()
+        }
+    }
+
+    /// The login after an update without one, and whether there is a warning.
+    fn updated(current: &StoredSpec, earlier: &[StoredSpec], image: &str) -> (Option<RegistryLogin>, bool) {
+        let mut update = spec(image, None);
+        let warning = inherit_from(&mut update, current, earlier.iter());
+        (update.login.or(current.login.clone()).filter(|login| !login.0.is_empty()), warning.is_some())
+    }
+
+    #[test]
+    fn update_keeps_a_login_only_within_its_registry() {
+        for login in [login("a.example"), login(""), RegistryLogin("not Base64".into())] {
+            let current = spec("a.example/app:1", Some(login.clone()));
+            assert_eq!(updated(&current, &[], "a.example/other:2"), (Some(login), false));
+            assert_eq!(updated(&current, &[], "b.example/app:1"), (None, true));
+            assert_eq!(updated(&current, &[], "app"), (None, true));
+        }
+        assert_eq!(updated(&spec("app", None), &[], "b.example/app"), (None, false));
+    }
+
+    #[test]
+    fn update_back_to_a_registry_gets_its_earlier_login() {
+        let [a, b] = ["a.example", "b.example"].map(|host| spec(&format!("{host}/app"), Some(login(host))));
+        assert_eq!(updated(&b, &[a], "a.example/app"), (Some(login("a.example")), false));
+    }
+
+    #[test]
+    fn stored_login_of_another_registry_is_not_used() {
+        assert!(check_login(&login("a.example"), "b.example/app").is_err());
+        assert!(check_login(&login("https://index.docker.io/v1/"), "docker.io/team/app").is_ok());
+        let carried_over = spec("b.example/app:1", Some(login("a.example")));
+        assert_eq!(updated(&carried_over, &[], "b.example/app:2"), (None, true));
+    }
+
+    #[test]
+    fn login_without_a_server_is_bound_to_the_registry_of_its_image() {
+        let bound = bind_login(login(""), "a.example/app").unwrap();
+        assert_eq!(decode(&bound).unwrap()["password"], "???>>>");
+        assert!(check_login(&bound, "a.example/other").is_ok() && check_login(&bound, "app").is_err());
+        assert!(bind_login(login("a.example"), "b.example/app").is_err());
+    }
+}
