@@ -15,26 +15,30 @@ mod document;
 mod engine_run;
 mod expand;
 mod files;
+mod login;
 mod output;
 mod placeholders;
 mod redact;
 mod restart;
 #[cfg(test)]
 mod testing;
+mod unprivileged;
 mod work;
 
 pub use compare::{asks_for_stop_first, has_update_config, is_same_container};
 pub use container::{
-    ContainerFile, ContainerNetwork, ContainerRequest, Host, RequestError, container_request, fill_in,
-    task_name,
+    ContainerFile, ContainerNetwork, ContainerRequest, FetchedFiles, FieldError, FileContentsError, Host,
+    RequestError, container_request, file_contents, task_name,
 };
 pub use document::{AcceptedService, DocumentError, FoundNetwork, read_service, whole_document};
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
-pub use expand::ExpandError;
+pub use expand::{ExpandError, Position};
 pub use files::{FileError, FileSpec, read_file};
+pub use login::{OtherRegistry, check_login, inherit_login};
 pub use output::last_lines;
 pub use redact::redacted_document;
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in};
+pub use unprivileged::describe_host_access;
 pub use work::{
     Action, Container, ContainerState, ExitCause, Health, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
 };

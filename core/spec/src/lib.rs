@@ -12,11 +12,13 @@ extern crate alloc;
 mod container;
 mod defaults;
 mod field;
+mod host_access;
 pub mod image;
 mod mount;
 pub mod object;
 mod older_clients;
 mod privileges;
+mod registry;
 mod resources;
 mod service;
 mod size;
@@ -27,12 +29,14 @@ pub use container::{
     SecretReference, Ulimit, capability_name,
 };
 pub use field::{Field, Style, Unparsed};
+pub use host_access::{HostAccess, HostAccessKind};
 pub use mount::{BindOptions, Driver, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 pub use object::ParseError;
 pub use older_clients::ApiVersion;
 pub use privileges::{
     AppArmor, AppArmorMode, CredentialSpec, Privileges, Seccomp, SeccompMode, SelinuxContext,
 };
+pub use registry::Registry;
 pub use resources::{ALL_GPUS, Amounts, DiscreteResource, GenericResource, NamedResource, Resources, is_gpu};
 pub use service::{
     EndpointSpec, Mode, Port, PortProtocol, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig,

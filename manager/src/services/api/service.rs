@@ -9,7 +9,8 @@ use swarm_identity::random;
 use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec};
 use swarm_proto::v1;
 use swarm_services::{
-    AcceptedService, DocumentError, FoundNetwork, is_built_in_network, is_same_container, read_service,
+    AcceptedService, DocumentError, FoundNetwork, inherit_login, is_built_in_network, is_same_container,
+    read_service,
 };
 use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
 use tonic::Status;
@@ -68,8 +69,9 @@ pub async fn update(
     let (change, warnings) = if asked.rollback {
         (ServiceChange::Back, Vec::new())
     } else {
-        let AcceptedService { spec, warnings } =
+        let AcceptedService { mut spec, mut warnings } =
             read_spec(ctx, &asked.document, &asked.registry_login, &before.spec.name, Some(&before.spec))?;
+        warnings.extend(inherit_login(&mut spec, &before));
         (ServiceChange::To(Box::new(spec)), warnings)
     };
     // A rollback is for the version that the caller has seen, even if it does not say so.
