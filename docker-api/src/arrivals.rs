@@ -9,6 +9,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+/// The most open connections.
+pub const MAX_CONNECTIONS: usize = 4_608;
 /// How long a client may take to send its request.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// The size limit of all incomplete requests together.
@@ -90,9 +92,8 @@ impl Arrival {
         tokio::select! {
             biased;
             () = self.evicted.cancelled() => Err(ApiError::unavailable(format!(
-                "the request was dropped before it was complete, because the Docker API socket is at its limit of {} connections or \
-                 {MAX_BYTES} bytes of incomplete requests",
-                crate::MAX_CONNECTIONS
+                "the request was dropped before it was complete, because the Docker API socket is at its limit of {MAX_CONNECTIONS} connections or \
+                 {MAX_BYTES} bytes of incomplete requests"
             ))),
             received = receiving => received,
             () = sleep_until(self.deadline) => Err(ApiError::new(

@@ -1,7 +1,7 @@
 //! Serves one connection: passes it on, or answers its request.
 
 use crate::answer::raw_error;
-use crate::arrivals::{Arrival, Arrivals};
+use crate::arrivals::{Arrival, Arrivals, MAX_CONNECTIONS};
 use crate::calls::{Calls, LocalCalls};
 use crate::engine::HostEngine;
 use crate::error::ApiError;
@@ -21,8 +21,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, join};
 use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
 
-/// The most connections that are passed on to the engine. Each container in the foreground keeps one.
-pub const MAX_RELAYED: usize = 4_096;
+/// The most connections that are passed on to the engine. Each container in the foreground keeps one. The rest is room for the cluster's calls.
+const MAX_RELAYED: usize = MAX_CONNECTIONS - 512;
 /// An error fits into the socket's buffer, so writing it does not wait for the client.
 const REJECT_WITHIN: Duration = Duration::from_secs(1);
 

@@ -41,7 +41,8 @@ mod version;
 pub use calls::LocalCalls;
 pub use engine::is_same_file;
 
-use connection::{Connections, MAX_RELAYED, reject};
+use arrivals::MAX_CONNECTIONS;
+use connection::{Connections, reject};
 use engine::HostEngine;
 use error::ApiError;
 use std::path::PathBuf;
@@ -52,8 +53,6 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The most open connections. Those that are passed on to the engine leave room for the cluster's calls.
-const MAX_CONNECTIONS: usize = MAX_RELAYED + 512;
 /// The pause after a connection could not be accepted.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 

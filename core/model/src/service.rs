@@ -5,7 +5,6 @@
 //! managers decide by the same values, also when their releases read a document differently.
 
 use crate::node::text_enum;
-use crate::task::OUTPUT_FOLLOWS;
 use crate::{
     DnsName, FileUse, HostPort, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources,
     Revision, ServiceId, UnknownValue, volume_name,
@@ -225,6 +224,9 @@ pub struct ServiceUpdate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started: Option<Revision>,
 }
+
+/// Precedes a container's log lines in the description of a failure. Released versions have stored such texts, so it must not change.
+pub(crate) const OUTPUT_FOLLOWS: &str = "; its output: ";
 
 impl ServiceUpdate {
     /// The message up to the log lines of a failed container, and the rest. Only callers that may read logs get the rest.

@@ -2,6 +2,7 @@
 //! moves to another node, or needs another container, is replaced by another task.
 
 use crate::node::text_enum;
+use crate::service::OUTPUT_FOLLOWS;
 use crate::{
     DnsName, EndpointId, FileUse, HostPort, NodeId, PublishedPort, RegistryLogin, Revision, SLOTS_LEVEL,
     ServiceId, ServicePort, SlotId, TaskId, UnknownValue, is_control_character,
@@ -136,8 +137,6 @@ pub struct TaskStatus {
     pub last_attempt: Option<AttemptEnd>,
 }
 
-/// Precedes a container's log lines in the description of a failure. Released versions have stored such texts, so it must not change.
-pub(crate) const OUTPUT_FOLLOWS: &str = "; its output: ";
 /// The longest text that a node can record with a task.
 const MAX_TEXT_BYTES: usize = 1000;
 

@@ -109,7 +109,10 @@ mod tests {
     fn updated(current: &StoredSpec, earlier: &[StoredSpec], image: &str) -> (Option<RegistryLogin>, bool) {
         let mut update = spec(image, None);
         let warning = inherit_from(&mut update, current, earlier.iter());
-        (update.login.or(current.login.clone()).as_deref().cloned().filter(|login| !login.0.is_empty()), warning.is_some())
+        (
+            update.login.or(current.login.clone()).as_deref().cloned().filter(|login| !login.0.is_empty()),
+            warning.is_some(),
+        )
     }
 
     #[test]

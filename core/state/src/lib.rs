@@ -26,6 +26,7 @@ mod refusal;
 mod reply;
 mod requests;
 mod retired;
+mod size;
 mod snapshot;
 mod state;
 mod tables;

@@ -2,10 +2,10 @@
 //! here. Whether a change is allowed is decided in `apply`.
 
 use crate::Event;
-use crate::apply::size;
 use crate::indices::Indices;
 use crate::limits::REST_MS;
 use crate::pool::{FreeAddress, KeptAddress, Leases};
+use crate::size;
 use crate::tables::rows::Row;
 use crate::tables::{EndpointRow, Tables, VolumeKey};
 use alloc::sync::Arc;

@@ -7,9 +7,10 @@
 //! The two join tokens that every cluster has, one for each role, are stored in clear, because `join-token worker` must be able
 //! to show them. For every other token only a digest is stored.
 
-use super::{Step, eviction, node, size};
+use super::{Step, eviction, node};
 use crate::entry::access::{AdmitByToken, CreateToken, CreateUser};
 use crate::limits::{ENDED_TOKEN_MS, MAX_TOKENS, MAX_USERS};
+use crate::size;
 use crate::{Refusal, Reply};
 use alloc::string::ToString;
 use alloc::sync::Arc;

@@ -9,8 +9,8 @@
 //! Certificates are only text here. The proposer has checked them.
 
 use super::cluster::MAX_PEM_BYTES;
-use super::size::check_text;
 use super::{Step, access};
+use crate::size::check_text;
 use crate::{Event, Refusal, Reply, RotateRoot};
 use alloc::collections::BTreeSet;
 use alloc::string::ToString;

@@ -3,8 +3,8 @@
 //! A change that needs no more room is always accepted, and so is an automatic rollback. An operator can therefore scale down and remove
 //! services in a cluster that is past a limit.
 
-use super::size;
 use crate::limits::{MAX_SERVICE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
+use crate::size;
 use crate::{Refusal, State};
 use alloc::format;
 use swarm_model::{Service, ServiceMode, ServiceSpec};

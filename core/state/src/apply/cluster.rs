@@ -1,6 +1,7 @@
 //! Rules for creating the cluster, its join secrets and its feature level.
 
-use super::{Step, network, node, size, slot};
+use super::{Step, network, node, slot};
+use crate::size;
 use crate::{CreateCluster, CreateNetwork, Event, LeaderRecords, Refusal, Reply, RotateJoinSecret};
 use alloc::string::ToString;
 use alloc::sync::Arc;

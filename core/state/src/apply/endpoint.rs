@@ -1,12 +1,13 @@
 //! Rules for endpoints. All endpoints of a command are planned first (addresses, MACs, names); then either all or none are
 //! created.
 
-use super::{Step, names, network, ports, size, task_names};
+use super::{Step, names, network, ports, task_names};
 use crate::limits::{
     MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_RELEASES_PER_COMMAND, REST_MS,
     SHORT_REST_MS,
 };
 use crate::pool::{FreeAddress, find_address, is_reserved};
+use crate::size;
 use crate::{CreateEndpoints, NameEndpoint, NewEndpoint, Refusal, Reply};
 use alloc::string::ToString;
 use alloc::sync::Arc;

@@ -1,7 +1,8 @@
 //! Rules for secrets and configs.
 
-use super::{Step, size, version};
+use super::{Step, version};
 use crate::limits::{MAX_FILE_BYTES, MAX_FILES, MAX_OBJECT_BYTES};
+use crate::size;
 use crate::{CreateFile, Refusal, Reply, UpdateFile};
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;

@@ -1,6 +1,7 @@
 //! Rules for locking the managers' files.
 
-use super::{Step, size};
+use super::Step;
+use crate::size;
 use crate::{Event, Refusal, Reply, SetLock};
 use alloc::sync::Arc;
 use swarm_model::UnlockSecret;

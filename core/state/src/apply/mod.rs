@@ -22,7 +22,6 @@ mod recovery;
 mod role;
 mod rollout;
 mod service;
-pub(crate) mod size;
 mod slot;
 mod task;
 mod task_endpoints;

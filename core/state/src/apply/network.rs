@@ -1,8 +1,9 @@
 //! Rules for networks. Subnets, gateways and VNIs are allocated here. Only unused networks can be removed.
 
-use super::{Step, names, size, task_endpoints};
+use super::{Step, names, task_endpoints};
 use crate::limits::{MAX_ENDPOINTS_NAMED, MAX_NETWORKS};
 use crate::pool::{Cursors, default_gateway, next_ipv4, next_ipv6, next_vni};
+use crate::size;
 use crate::{CreateNetwork, EndpointRef, Refusal, Reply};
 use alloc::collections::BTreeSet;
 use alloc::format;

@@ -1,7 +1,8 @@
 //! Rules for nodes: admission, registration, status, membership in Raft, leaving.
 
-use super::{Step, eviction, key_generations, size};
+use super::{Step, eviction, key_generations};
 use crate::limits::{MAX_HOSTNAME_BYTES, MAX_MESSAGE_BYTES, MAX_NODES, MAX_VERSION_BYTES};
+use crate::size;
 use crate::tables::Session;
 use crate::{AdmitNode, AnnounceStop, NoteEngine, NoteIncarnation, Refusal, RegisterNode, Reply};
 use alloc::string::{String, ToString};

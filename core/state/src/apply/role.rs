@@ -4,7 +4,8 @@
 //! are known here, not which managers can be reached; the leader checks that before it changes Raft.
 
 use super::node::{active_node, check_features, put};
-use super::{Step, key_generations, size};
+use super::{Step, key_generations};
+use crate::size;
 use crate::{Refusal, Reply, UpdateNode};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

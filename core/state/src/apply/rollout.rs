@@ -1,9 +1,10 @@
 //! Records how a rollout ends: it completes, pauses, or turns into a rollback.
 
+use super::Step;
 use super::service::existing;
 use super::version::{put, roll_back};
-use super::{Step, size};
 use crate::limits::MAX_OBJECT_BYTES;
+use crate::size;
 use crate::{JudgeVersion, Refusal, Reply, Verdict};
 use alloc::format;
 use alloc::string::String;

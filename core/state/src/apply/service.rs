@@ -1,8 +1,9 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
-use super::{Step, capacity, file, ports, size, slot, task};
+use super::{Step, capacity, file, ports, slot, task};
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::publishes_on_ingress;
+use crate::size;
 use crate::{CreateService, Refusal, Reply, endpoints_of_task};
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;

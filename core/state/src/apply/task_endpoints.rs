@@ -1,7 +1,8 @@
 //! Creates and releases the endpoints of tasks.
 
-use super::{Step, endpoint, names, ports, size};
+use super::{Step, endpoint, names, ports};
 use crate::query::services::publishes_on_ingress;
+use crate::size;
 use crate::{NewEndpoint, NewTask, Refusal, State, endpoints_of_task};
 use alloc::format;
 use alloc::string::String;

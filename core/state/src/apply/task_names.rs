@@ -3,7 +3,8 @@
 //! The task's node reports them, because only the node knows the container's id. They get no virtual IPs.
 
 use super::endpoint::TASKS_PREFIX;
-use super::{Step, names, size};
+use super::{Step, names};
+use crate::size;
 use crate::{NameEndpoint, Refusal, Reply};
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,8 +1,9 @@
 //! Records what nodes report about their tasks, and trims the history of ended tasks.
 
 use super::task::check_task_count;
-use super::{Step, file, node, size, slot, task_endpoints, volume};
+use super::{Step, file, node, slot, task_endpoints, volume};
 use crate::limits::{MAX_FAILED_ATTEMPTS, MAX_MESSAGE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
+use crate::size;
 use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

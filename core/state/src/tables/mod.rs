@@ -2,11 +2,11 @@
 
 pub mod rows;
 
-use crate::apply::size;
 use crate::clock::Clock;
 use crate::indices::Indices;
 use crate::pool::{Cursors, Leases};
 use crate::requests::Requests;
+use crate::size;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
