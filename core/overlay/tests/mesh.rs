@@ -552,3 +552,12 @@ fn flow_that_leaves_from_a_port_in_use_is_recognised() {
     let connection = Flow { protocol: Protocol::Tcp, ..flow(sandbox, host) };
     assert!(!connection.leaves_from(gateway, &[30303].into()), "it would end");
 }
+
+#[test]
+fn packets_from_other_hosts_to_a_loopback_address_are_not_translated() {
+    let mut world = world();
+    world.publish(1, 5, 8080);
+    let text = world.tables(&[]).host.unwrap().text();
+    let chain = text.split("chain arriving {").nth(1).unwrap().split("vmap").next().unwrap();
+    assert!(chain.contains("ip daddr != 127.0.0.0/8"), "{text}");
+}

@@ -47,10 +47,13 @@ pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Optio
     // With `route_localnet` the kernel can send packets from 127.0.0.1 to the bridge. But it would also accept
     // packets for 127.0.0.0/8 from the bridge, so these are dropped.
     let closed = format!("iifname \"{bridge}\" ip daddr 127.0.0.0/8 drop");
+    // The kernel drops packets for 127.0.0.0/8 that come from other hosts, but only if they still have that destination when they are
+    // routed. Translating them would open a port at 127.0.0.1 to the host's neighbors.
+    let arriving = dispatch().into_iter().map(|rule| format!("ip daddr != 127.0.0.0/8 {rule}"));
     let back = format!("oifname \"{bridge}\" ct status dnat ip saddr {{ 127.0.0.0/8, {subnet} }} masquerade");
     let table = Table::new(HOST_TABLE)
         .hooked("closed", FIRST, [closed])
-        .hooked("arriving", ARRIVING, dispatch())
+        .hooked("arriving", ARRIVING, arriving)
         .hooked("own", OWN, dispatch())
         .hooked("leaving", LEAVING, [back]);
     let table = chains.into_iter().fold(table, |table, (port, rules)| table.chain(name(port), rules));
