@@ -33,8 +33,10 @@ impl Kernel {
             | Act::DeleteBridge
             | Act::SetVxlan(_)
             | Act::DeleteVxlan => self.segment(op.scope).change_device(&op.act),
-            Act::LoadRules { gateway_settings, allowed } => {
-                self.segment(op.scope).load_rules(Rules::of(op.scope, *gateway_settings), allowed)
+            Act::LoadRules { gateway_settings, allowed, admitted } => {
+                let rules = Rules::new(op.scope, *gateway_settings, admitted.is_some());
+                self.segment(op.scope).0.admitted.clone_from(admitted);
+                self.segment(op.scope).load_rules(rules, allowed)
             }
             Act::DeleteRules => self.segment(op.scope).delete_rules(),
             Act::LoadGuard(guard) => {
@@ -45,7 +47,7 @@ impl Kernel {
                 self.segment(Scope::Gateway).0.guard = None;
                 Ok(())
             }
-            Act::Forward(_) | Act::StopForwarding => {
+            Act::Forward(_) | Act::StopForwarding | Act::Admit(_) | Act::Revoke(_) => {
                 self.observed.apply(op);
                 Ok(())
             }
@@ -124,7 +126,7 @@ impl SegmentModel<'_> {
     }
 
     fn delete_rules(self) -> Done {
-        self.0.rules = None;
+        (self.0.rules, self.0.admitted) = (None, None);
         self.0.strays.clear();
         self.0.ports_mut().for_each(|port| port.allowed.clear());
         Ok(())

@@ -6,6 +6,9 @@ use core::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+/// The name of a node's router is this prefix and the node's short id. Other nodes recognize routers by it, so it must not change.
+pub const ROUTER_PREFIX: &str = "router-";
+
 /// `apply` writes this record when it allocates the addresses, and removes it when the endpoint is released. After that, its
 /// addresses are not allocated automatically for a few seconds.
 ///
@@ -102,6 +105,13 @@ pub struct RetiredAddress {
 impl Endpoint {
     pub fn ips(&self) -> impl Iterator<Item = IpAddr> + '_ {
         self.addresses.iter().map(IpNet::addr)
+    }
+
+    /// For an endpoint on `ingress`: true if it belongs to its node's router. Missing ports are not enough to tell, because a task of
+    /// an earlier version may have none.
+    pub fn is_router(&self) -> bool {
+        let has_name = self.name.as_str().strip_prefix(ROUTER_PREFIX) == Some(self.node.short());
+        has_name && self.ports.is_empty() && self.aliases.is_empty()
     }
 
     /// Its name, then its aliases.

@@ -63,7 +63,7 @@ pub use assignment::{
 pub use backoff::Backoff;
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError};
-pub use endpoint::{Endpoint, Readiness, RetiredAddress, VirtualAddress};
+pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, VirtualAddress};
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};

@@ -25,6 +25,10 @@ impl Protocol {
             Self::Udp => 17,
         }
     }
+
+    pub fn from_number(number: u8) -> Option<Self> {
+        [Self::Tcp, Self::Udp].into_iter().find(|protocol| protocol.number() == number)
+    }
 }
 
 text_enum! {

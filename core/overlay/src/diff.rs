@@ -146,13 +146,23 @@ impl Steps {
     /// A new table is loaded together with its elements, so the elements of an outdated table need no steps.
     fn rules(&mut self, have: &Segment, want: &Segment, changed_ports: &BTreeSet<&PortName>) {
         if have.rules == want.rules {
+            self.admissions(have, want);
             return self.elements(have, want, changed_ports);
         }
         match want.rules {
             Some(Rules { gateway_settings, .. }) => {
-                self.devices.push(Act::LoadRules { gateway_settings, allowed: want.allowed().collect() });
+                let (allowed, admitted) = (want.allowed().collect(), want.admitted.clone());
+                self.devices.push(Act::LoadRules { gateway_settings, allowed, admitted });
             }
             None => self.device_removals.push(Act::DeleteRules),
+        }
+    }
+
+    /// A router is admitted before its forwarding entry exists, and a target before its port, so that no first packet is lost.
+    fn admissions(&mut self, have: &Segment, want: &Segment) {
+        if let Some((have, want)) = have.admitted.as_ref().zip(want.admitted.as_ref()) {
+            self.removals.extend(have.difference(want).copied().map(Act::Revoke));
+            self.devices.extend(want.difference(have).copied().map(Act::Admit));
         }
     }
 

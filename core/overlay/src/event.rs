@@ -5,7 +5,7 @@
 //! as a contradiction. The reconciler ignores them for a short time after its own steps.
 
 use crate::esp::GuardElement;
-use crate::{Allowed, FOR_SANDBOXES, FdbEntry, PortName, Route, Segment};
+use crate::{Admission, Allowed, FOR_SANDBOXES, FdbEntry, PortName, Route, Segment};
 use alloc::string::String;
 use core::net::IpAddr;
 use ipnet::IpNet;
@@ -98,6 +98,11 @@ pub enum Event {
         element: Allowed,
         gone: bool,
     },
+    /// An element of the filter of `ingress`.
+    Admission {
+        element: Admission,
+        gone: bool,
+    },
     /// An element of one of the guard's sets.
     GuardElement {
         element: GuardElement,
@@ -141,6 +146,9 @@ pub fn contradicts(event: &Event, want: &Segment) -> bool {
         }
         // `wanted == gone` holds if a wanted object is gone, or an unwanted one exists.
         Event::Element { element, gone } => want.allows(element) == *gone,
+        Event::Admission { element, gone } => {
+            want.admitted.as_ref().is_some_and(|admitted| admitted.contains(element) == *gone)
+        }
         Event::GuardElement { element, gone } => {
             want.guard.as_ref().is_some_and(|guard| guard.elements.contains(element) == *gone)
         }

@@ -33,6 +33,7 @@ impl FastPath {
                 .map(|(name, port)| (*name, memo.fast.get(*name, port.clone(), FastPort::of)))
                 .collect(),
             remote,
+            admitted: segment.admitted.clone(),
         }
     }
 
@@ -43,6 +44,10 @@ impl FastPath {
             FastPathStep::DeletePort(name, _) => drop(self.ports.remove(name)),
             FastPathStep::PutRemote(mac) => self.remote.insert(*mac, ()),
             FastPathStep::DeleteRemote(mac) => self.remote.remove(mac),
+            FastPathStep::Admit(one) => self.admitted.iter_mut().for_each(|all| all.extend([*one])),
+            FastPathStep::Revoke(one) => {
+                self.admitted.iter_mut().for_each(|all| all.retain(|held| held != one))
+            }
         }
     }
 }
@@ -67,10 +72,15 @@ impl FastPathSteps {
             return steps;
         };
         let nothing = FastPath::default();
-        let is_kept = |held: &&FastPath| held.current && held.room == wanted.room && keeps_device(have, want);
+        let (room, is_filtered) = (wanted.room, wanted.admitted.is_some());
+        let is_kept = |held: &&FastPath| {
+            held.current
+                && (held.room, held.admitted.is_some()) == (room, is_filtered)
+                && keeps_device(have, want)
+        };
         let held = have.fast_path.as_ref().filter(is_kept);
         if held.is_none() {
-            steps.entries.push(FastPathStep::Load { room: wanted.room }.into());
+            steps.entries.push(FastPathStep::Load { room, is_filtered }.into());
         }
         let held = held.unwrap_or(&nothing);
         let mut changed = differences(&held.ports, &wanted.ports);
@@ -83,6 +93,10 @@ impl FastPathSteps {
         let (gone, missing) = held.remote.difference(&wanted.remote);
         steps.removals.extend(gone.into_iter().map(|(mac, ())| FastPathStep::DeleteRemote(*mac).into()));
         steps.entries.extend(missing.into_iter().map(|(mac, ())| FastPathStep::PutRemote(*mac).into()));
+        let none = BTreeSet::new();
+        let [held, wanted] = [held, wanted].map(|path| path.admitted.as_ref().unwrap_or(&none));
+        steps.removals.extend(held.difference(wanted).map(|one| FastPathStep::Revoke(*one).into()));
+        steps.entries.extend(wanted.difference(held).map(|one| FastPathStep::Admit(*one).into()));
         steps
     }
 }
@@ -109,8 +123,9 @@ impl Segment {
     /// Applies a step as the kernel does, for simulated kernels.
     pub fn apply_to_fast_path(&mut self, step: &FastPathStep) {
         match (step, &mut self.fast_path) {
-            (FastPathStep::Load { room }, held) => {
-                *held = Some(FastPath { current: true, room: *room, ..FastPath::default() });
+            (FastPathStep::Load { room, is_filtered }, held) => {
+                let admitted = is_filtered.then(BTreeSet::new);
+                *held = Some(FastPath { current: true, room: *room, admitted, ..FastPath::default() });
             }
             (FastPathStep::Unload, held) => *held = None,
             (step, Some(held)) => held.apply(step),

@@ -39,6 +39,8 @@ struct NetworkIndex {
     own: BTreeSet<EndpointId>,
     /// The endpoints with published ports or virtual addresses, of any host.
     balanced: BTreeSet<EndpointId>,
+    /// The routers of other hosts. Only meaningful on `ingress`.
+    routers: BTreeSet<EndpointId>,
     /// The other nodes, each with the number of its endpoints.
     others: BTreeMap<NodeId, usize>,
     /// The entries for nodes with an IPv4 address. A host sends VXLAN packets only to addresses of its own
@@ -217,6 +219,12 @@ impl IndexedAssignment {
         nodes.filter_map(|node| self.assigned.peers.get(node))
     }
 
+    /// The MACs of other hosts' routers on the network `ingress`.
+    pub(crate) fn remote_routers(&self, ingress: &NetworkId) -> impl Iterator<Item = MacAddr> {
+        let all = self.by_network.get(ingress).into_iter().flat_map(|network| &network.routers);
+        all.filter_map(|id| Some(self.assigned.endpoints.get(id)?.mac))
+    }
+
     /// `vtep`: this host's outer address.
     pub(crate) fn remote_entries(&self, network: &NetworkId, vtep: IpAddr) -> RemoteEntries {
         let entries = |network: &NetworkIndex| network.entries(vtep).clone();
@@ -245,7 +253,10 @@ impl NetworkIndex {
         }
         match place {
             Place::Here => drop(self.own.insert(endpoint.id)),
-            Place::Elsewhere(_) => *self.others.entry(endpoint.node).or_default() += 1,
+            Place::Elsewhere(_) => {
+                *self.others.entry(endpoint.node).or_default() += 1;
+                self.routers.extend(endpoint.is_router().then_some(endpoint.id));
+            }
         }
     }
 
@@ -259,6 +270,7 @@ impl NetworkIndex {
     fn remove(&mut self, endpoint: &Endpoint, place: Place) {
         self.balanced.remove(&endpoint.id);
         self.own.remove(&endpoint.id);
+        self.routers.remove(&endpoint.id);
         let Place::Elsewhere(vtep) = place else { return };
         if let Some(count) = self.others.get_mut(&endpoint.node) {
             *count -= 1;

@@ -24,6 +24,7 @@ pub mod gateway;
 mod guard;
 mod host_facts;
 mod indexed;
+pub mod ingress;
 pub mod local;
 mod memo;
 pub mod mesh;
@@ -56,6 +57,7 @@ pub use forwarding::{
 };
 pub use host_facts::HostFacts;
 pub use indexed::IndexedAssignment;
+pub use ingress::Admission;
 pub use names::{
     BRIDGE, EXPOSED_PORT_PREFIX, GATEWAY_BRIDGE, GATEWAY_IFNAME, GATEWAY_PORT_PREFIX, NetnsPath, OverlayNs,
     PortName, ROUTE_METRIC, ROUTE_PROTOCOL, Scope, TABLE, VXLAN, sandbox_file_name,

@@ -3,7 +3,9 @@
 use crate::esp::{GUARD_TABLE, Guard};
 use crate::names::{GATEWAY_BRIDGE, ROUTE_METRIC, ROUTE_PROTOCOL, TABLE, VXLAN};
 use crate::segment::FastPort;
-use crate::{Allowed, Bridge, FdbEntry, GatewaySettings, Inside, PortLink, PortName, Route, Scope, Vxlan};
+use crate::{
+    Admission, Allowed, Bridge, FdbEntry, GatewaySettings, Inside, PortLink, PortName, Route, Scope, Vxlan,
+};
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -34,6 +36,8 @@ pub enum Act {
     LoadRules {
         gateway_settings: Option<GatewaySettings>,
         allowed: Vec<Allowed>,
+        /// Only for `ingress`.
+        admitted: Option<BTreeSet<Admission>>,
     },
     DeleteRules,
     /// Makes the guard's table equal to this one.
@@ -56,6 +60,9 @@ pub enum Act {
     DeleteRoute(PortName, Inside, Route),
     Allow(Allowed),
     Forbid(Allowed),
+    /// Adds an element to the filter of `ingress`.
+    Admit(Admission),
+    Revoke(Admission),
     PutFdb(MacAddr, IpAddr),
     /// Removes a MAC from the tables it is in.
     DeleteFdb(MacAddr, FdbEntry),
@@ -84,6 +91,7 @@ impl Act {
                 | Self::DeleteAddress(..)
                 | Self::DeleteRoute(..)
                 | Self::Forbid(_)
+                | Self::Revoke(_)
                 | Self::DeleteFdb(..)
                 | Self::DeleteNeighbour(_)
         )
@@ -115,6 +123,8 @@ impl Act {
             | Self::DeleteGuard
             | Self::Forward(_)
             | Self::StopForwarding
+            | Self::Admit(_)
+            | Self::Revoke(_)
             | Self::PutFdb(..)
             | Self::DeleteFdb(..)
             | Self::PutNeighbour(..)
@@ -136,7 +146,12 @@ impl fmt::Display for Op {
             | Act::AddVxlan(_)
             | Act::SetVxlan(_)
             | Act::DeleteVxlan => self.device(f),
-            Act::LoadRules { .. } | Act::DeleteRules | Act::Allow(_) | Act::Forbid(_) => self.rules(f),
+            Act::LoadRules { .. }
+            | Act::DeleteRules
+            | Act::Allow(_)
+            | Act::Forbid(_)
+            | Act::Admit(_)
+            | Act::Revoke(_) => self.rules(f),
             Act::LoadGuard(guard) => write!(f, "nft -f - (the guard with {} elements)", guard.elements.len()),
             Act::DeleteGuard => write!(f, "nft delete table inet {GUARD_TABLE}"),
             Act::Forward(interfaces) => {
@@ -243,6 +258,8 @@ impl Op {
             }
             Act::Allow(a) => element("add", a, f),
             Act::Forbid(a) => element("delete", a, f),
+            Act::Admit(a) => write!(f, "{enter}nft add element bridge {TABLE} {} {{ {a} }}", a.set()),
+            Act::Revoke(a) => write!(f, "{enter}nft delete element bridge {TABLE} {} {{ {a} }}", a.set()),
             _ => write!(f, "{enter}nft delete table bridge {TABLE}"),
         }
     }
@@ -350,17 +367,21 @@ pub enum FastPathStep {
     /// Removes any program from the network's devices, and attaches a new one without entries to the VXLAN device.
     Load {
         room: u32,
+        /// The program applies the filter of `ingress`.
+        is_filtered: bool,
     },
     Unload,
     PutPort(PortName, Arc<FastPort>),
     DeletePort(PortName, MacAddr),
     PutRemote(MacAddr),
     DeleteRemote(MacAddr),
+    Admit(Admission),
+    Revoke(Admission),
 }
 
 impl FastPathStep {
     pub(crate) fn is_removal(&self) -> bool {
-        matches!(self, Self::Unload | Self::DeletePort(..) | Self::DeleteRemote(_))
+        matches!(self, Self::Unload | Self::DeletePort(..) | Self::DeleteRemote(_) | Self::Revoke(_))
     }
 }
 
@@ -377,6 +398,8 @@ impl fmt::Display for FastPathStep {
             Self::DeletePort(name, _) => write!(f, "tc qdisc delete dev {name} ingress"),
             Self::PutRemote(mac) => write!(f, "bpftool map update name destinations key {mac} value vxlan0"),
             Self::DeleteRemote(mac) => write!(f, "bpftool map delete name destinations key {mac}"),
+            Self::Admit(one) => write!(f, "bpftool map update name admitted key {one}"),
+            Self::Revoke(one) => write!(f, "bpftool map delete name admitted key {one}"),
         }
     }
 }

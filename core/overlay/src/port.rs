@@ -21,6 +21,7 @@ pub(crate) struct EndpointPort {
     addresses: Vec<IpNet>,
     subnets: Arc<[IpNet]>,
     mtu: u32,
+    is_isolated: bool,
 }
 
 /// Everything that the port of a macvlan interface is derived from.
@@ -44,17 +45,20 @@ pub(crate) struct GatewayPort {
     pub(crate) is_reachable: bool,
 }
 
-/// The ports of these endpoints on their network's bridge.
+/// The ports of these endpoints on their network's bridge. On `ingress`, all but the router's are isolated.
 pub(crate) fn ports_on_bridge(
     locals: &[Local<'_>],
     subnets: &[Subnet],
     mtu: u32,
+    is_ingress: bool,
     memo: &mut PortMemo,
 ) -> BTreeMap<PortName, Arc<Port>> {
     let subnets = cidrs(subnets);
     let mut port = |local: &Local<'_>| {
         let name = local.port_name();
-        (name, memo.endpoints.get(name, EndpointPort::of(local, &subnets, mtu), EndpointPort::derive))
+        let is_isolated = is_ingress && !local.endpoint.is_router();
+        let port = EndpointPort { is_isolated, ..EndpointPort::of(local, &subnets, mtu) };
+        (name, memo.endpoints.get(name, port, EndpointPort::derive))
     };
     locals.iter().map(&mut port).collect()
 }
@@ -72,6 +76,7 @@ impl EndpointPort {
             addresses: local.endpoint.addresses.clone(),
             subnets: subnets.clone(),
             mtu,
+            is_isolated: false,
         }
     }
 
@@ -106,7 +111,7 @@ impl EndpointPort {
                 host_mtu: self.mtu,
                 plugged: true,
                 up: true,
-                isolated: false,
+                isolated: self.is_isolated,
                 hairpin: false,
                 tap: None,
                 parent: None,

@@ -5,6 +5,8 @@
 //! Every other EtherType, VLAN tags included, is dropped. So are router advertisements and redirects, because no
 //! endpoint is a router.
 //!
+//! **On `ingress`** a second chain filters what the bridge forwards: see [`ingress`].
+//!
 //! **On the gateway** sandboxes reach each other only through published ports. Everything that leaves to the outside
 //! is masqueraded. For that the host tracks all its connections; its own VXLAN packets are exempted (`notrack`).
 //!
@@ -15,7 +17,8 @@
 
 use crate::names::{GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX, TABLE, VXLAN};
 use crate::typed_rule::{Action, Condition, Rule};
-use crate::{PortName, Scope};
+use crate::{Admission, PortName, Scope, ingress};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -55,7 +58,12 @@ pub struct Rules {
 
 impl Rules {
     pub fn of(scope: Scope, gateway_settings: Option<GatewaySettings>) -> Self {
-        Self { gateway_settings, digest: expected(scope, gateway_settings).digest }
+        Self::new(scope, gateway_settings, false)
+    }
+
+    /// `is_ingress`: the tables include the filter of `ingress`.
+    pub fn new(scope: Scope, gateway_settings: Option<GatewaySettings>, is_ingress: bool) -> Self {
+        Self { gateway_settings, digest: expected(scope, gateway_settings, is_ingress).digest }
     }
 
     /// Stands for existing tables that are not as they should be.
@@ -182,7 +190,7 @@ pub struct Expected {
     pub rules: usize,
 }
 
-pub fn expected(scope: Scope, gateway_settings: Option<GatewaySettings>) -> Expected {
+pub fn expected(scope: Scope, gateway_settings: Option<GatewaySettings>, is_ingress: bool) -> Expected {
     let mut digest = Fnv::new();
     let mut rules = 0;
     let mut count = |rule: &str| {
@@ -190,6 +198,7 @@ pub fn expected(scope: Scope, gateway_settings: Option<GatewaySettings>) -> Expe
         rules += 1;
     };
     source_rules(scope, gateway_settings).for_each(|rule| count(&rule));
+    is_ingress.then(|| ingress::rules(SET_V4)).into_iter().flatten().for_each(|rule| count(&rule));
     gateway_settings.map(gateway_rules).into_iter().flatten().for_each(|(_, rule)| count(&rule));
     Expected { digest: RulesDigest(digest.0), rules }
 }
@@ -201,9 +210,14 @@ pub fn comment(digest: RulesDigest, number: usize) -> String {
 
 /// The text that creates the tables, together with `allowed`. It fails if the tables exist. Then it is loaded in one
 /// transaction with [`removal`], so that no frame slips through between the old check and the new one, and no frame of an
-/// allowed port is lost.
-pub fn creation(scope: Scope, gateway_settings: Option<GatewaySettings>, allowed: &[Allowed]) -> String {
-    let digest = expected(scope, gateway_settings).digest;
+/// allowed port is lost. Only `ingress` has `admitted`.
+pub fn creation(
+    scope: Scope,
+    gateway_settings: Option<GatewaySettings>,
+    allowed: &[Allowed],
+    admitted: Option<&BTreeSet<Admission>>,
+) -> String {
+    let digest = expected(scope, gateway_settings, admitted.is_some()).digest;
     let mut out = String::new();
     let mut number = 0;
     let mut next = |rule: String| {
@@ -221,6 +235,14 @@ pub fn creation(scope: Scope, gateway_settings: Option<GatewaySettings>, allowed
         elements(allowed, IpAddr::is_ipv4),
         elements(allowed, IpAddr::is_ipv6),
     );
+    if let Some(admitted) = admitted {
+        let (sets, rules) = (ingress::sets(admitted), ingress::rules(SET_V4).map(&mut next).concat());
+        let _ = write!(
+            out,
+            "table bridge {TABLE} {{\n{sets}  chain mesh {{\n    \
+             type filter hook forward priority 0; policy accept;\n{rules}  }}\n}}\n"
+        );
+    }
     if let Some(gateway_settings) = gateway_settings {
         let rules = gateway_rules(gateway_settings).map(|(chain, rule)| (chain, next(rule)));
         let _ = writeln!(out, "create table inet {TABLE}\ntable inet {TABLE} {{\n  {CALLED}");

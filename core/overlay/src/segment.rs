@@ -7,7 +7,7 @@
 
 use crate::guard::Guard;
 use crate::rules::Allowed;
-use crate::{Forwarding, NetnsPath, PortName, Rules, SharedMap};
+use crate::{Admission, Forwarding, NetnsPath, PortName, Rules, SharedMap};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::net::IpAddr;
@@ -28,6 +28,8 @@ pub struct Segment {
     /// Elements of the port check without a port here, or with another MAC than the port's. Only observed, never
     /// desired.
     pub strays: BTreeSet<Allowed>,
+    /// The elements of the filter of `ingress`. `None` on every other bridge.
+    pub admitted: Option<BTreeSet<Admission>>,
     /// Forwarding entries for endpoints of other hosts.
     pub fdb: SharedMap<MacAddr, FdbEntry>,
     /// The guard of the data path. It belongs to the gateway's segment, because VXLAN packets leave from the daemon's
@@ -227,6 +229,8 @@ pub struct FastPath {
     pub ports: BTreeMap<PortName, Arc<FastPort>>,
     /// The MACs of endpoints on other hosts.
     pub remote: SharedMap<MacAddr, ()>,
+    /// On `ingress`, the program forwards only the frames that these elements admit. `None` on every other network.
+    pub admitted: Option<BTreeSet<Admission>>,
 }
 
 /// A port that the program forwards from and to.

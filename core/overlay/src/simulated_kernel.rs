@@ -31,12 +31,13 @@ impl Segment {
     /// In the kernel the elements of the port check are one set, which does not depend on the ports that exist.
     fn apply_to_elements(&mut self, op: &Op, mut elements: BTreeSet<Allowed>) -> BTreeSet<Allowed> {
         match &op.act {
-            Act::LoadRules { gateway_settings, allowed } => {
-                self.rules = Some(Rules::of(op.scope, *gateway_settings));
+            Act::LoadRules { gateway_settings, allowed, admitted } => {
+                self.rules = Some(Rules::new(op.scope, *gateway_settings, admitted.is_some()));
+                self.admitted.clone_from(admitted);
                 allowed.iter().copied().collect()
             }
             Act::DeleteRules | Act::DeleteNamespace => {
-                self.rules = None;
+                (self.rules, self.admitted) = (None, None);
                 BTreeSet::new()
             }
             Act::Allow(allowed) => {
@@ -45,6 +46,14 @@ impl Segment {
             }
             Act::Forbid(allowed) => {
                 elements.remove(allowed);
+                elements
+            }
+            Act::Admit(one) => {
+                self.admitted.iter_mut().for_each(|all| all.extend([*one]));
+                elements
+            }
+            Act::Revoke(one) => {
+                self.admitted.iter_mut().for_each(|all| all.retain(|held| held != one));
                 elements
             }
             _ => elements,

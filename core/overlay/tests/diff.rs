@@ -106,12 +106,24 @@ fn bridge() -> impl Strategy<Value = Bridge> {
     })
 }
 
+/// The elements of the filter, if the network is `ingress`.
+fn admitted() -> impl Strategy<Value = Option<std::collections::BTreeSet<Admission>>> {
+    let target = swarm_model::HostPort { protocol: swarm_model::Protocol::Tcp, port: 80 };
+    let one = prop_oneof![
+        mac().prop_map(Admission::Router),
+        mac().prop_map(move |mac| Admission::Target(mac, target))
+    ];
+    proptest::option::of(btree_set(one, 0..3))
+}
+
 /// The program of the fast path, which may be outdated.
 fn fast_path(damage: Damage) -> impl Strategy<Value = Option<FastPath>> {
     let port =
         (mac(), btree_set(ip(), 0..3)).prop_map(|(mac, addresses)| Arc::new(FastPort { mac, addresses }));
-    let path = (any::<bool>(), 1u32..3, btree_map(port_name(), port, 0..4), btree_set(mac(), 0..4));
-    proptest::option::of(path.prop_map(move |(current, room, ports, remote)| FastPath {
+    let path =
+        (any::<bool>(), 1u32..3, btree_map(port_name(), port, 0..4), btree_set(mac(), 0..4), admitted());
+    proptest::option::of(path.prop_map(move |(current, room, ports, remote, admitted)| FastPath {
+        admitted,
         current: current || damage == Damage::None,
         room,
         ports,
@@ -146,6 +158,7 @@ fn seen() -> impl Strategy<Value = Segment> {
                 rules,
                 ports,
                 strays,
+                admitted: None,
                 fdb: fdb.into_iter().collect(),
                 guard,
                 neighbours: neighbours.into_iter().collect(),
@@ -187,9 +200,10 @@ fn possible(mut segment: Segment) -> Segment {
 
 /// Any state that can be desired of this scope.
 fn wanted(scope: Scope) -> impl Strategy<Value = Segment> {
-    let entries = (btree_map(mac(), ip(), 0..4), btree_map(ip(), mac(), 0..4), fast_path(Damage::None));
+    let entries =
+        (btree_map(mac(), ip(), 0..4), btree_map(ip(), mac(), 0..4), fast_path(Damage::None), admitted());
     (bridge(), vxlan(), btree_map(port_name(), port(Damage::None), 0..4), entries, 4789u16..4791).prop_map(
-        move |(bridge, vxlan, ports, (fdb, neighbours, fast_path), data_path_port)| {
+        move |(bridge, vxlan, ports, (fdb, neighbours, fast_path, admitted), data_path_port)| {
             let of_port = |mut path: FastPath| {
                 path.ports.retain(|name, _| ports.contains_key(name));
                 path
@@ -206,9 +220,11 @@ fn wanted(scope: Scope) -> impl Strategy<Value = Segment> {
                 data_path_port,
             });
             let bridged = |(mac, vtep)| (mac, FdbEntry { vtep: Some(vtep), bridged: true });
+            let admitted = admitted.filter(|_| !gateway);
             Segment {
                 namespace: true,
-                rules: Some(Rules::of(scope, gateway_settings)),
+                rules: Some(Rules::new(scope, gateway_settings, admitted.is_some())),
+                admitted,
                 bridge: Some(Bridge { up: true, tuned: true, address, ..bridge }),
                 vxlan: (!gateway).then_some(Vxlan { nolearning: true, up: true, on_bridge: true, ..vxlan }),
                 ports,

@@ -496,6 +496,7 @@ fn false_resets_are_dropped_in_every_translating_table() {
         Scope::Gateway,
         gateway_settings,
         &[],
+        None,
     )]);
     for text in texts {
         let drop = "tcp flags & (rst | ack) == rst ct state invalid drop";
@@ -551,6 +552,27 @@ fn flow_that_leaves_from_a_port_in_use_is_recognised() {
     assert!(!leaves(host, host, 30303), "from a program of the host");
     let connection = Flow { protocol: Protocol::Tcp, ..flow(sandbox, host) };
     assert!(!connection.leaves_from(gateway, &[30303].into()), "it would end");
+}
+
+#[test]
+fn ingress_admits_all_routers_and_the_target_ports_of_this_host() {
+    let mut world = world();
+    world.publish(1, 5, 8080);
+    world.publish(2, 6, 8080);
+    // A task of an earlier version may be on `ingress` without ports.
+    world.endpoint(2, 0, 7).aliases.push("web".parse().unwrap());
+    for (node, sandbox) in [(1, 8), (3, 9)] {
+        let router = world.endpoint(node, 0, sandbox);
+        router.name = format!("{ROUTER_PREFIX}{}", router.node.short()).parse().unwrap();
+    }
+    world.endpoint(1, 1, 5);
+    let desired = world.desired();
+    let admitted =
+        |network| desired.segment(Scope::Overlay(OverlayNs::of(id(2, network)))).unwrap().admitted.clone();
+    let mac = |sandbox| mac_for_ip(IpAddr::from([10, 0, 0, sandbox]));
+    let target = Admission::Target(mac(5), HostPort { protocol: Protocol::Tcp, port: 80 });
+    assert_eq!(admitted(0), Some([Admission::Router(mac(8)), Admission::Router(mac(9)), target].into()));
+    assert_eq!(admitted(1), None);
 }
 
 #[test]

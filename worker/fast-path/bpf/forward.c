@@ -6,6 +6,9 @@
 // ARP, neighbour discovery, unknown destinations, and every frame that the port check would drop. So without the
 // program, or with empty maps, the network works the same, only slower.
 //
+// On `ingress` it also leaves to the bridge every frame that it cannot tell to pass the filter there
+// (`core/overlay/src/ingress.rs`).
+//
 // Each network has a program and maps of its own, so no frame can get from one network into another.
 // `src/records.rs` writes the maps and must match the structures here.
 
@@ -20,13 +23,16 @@
 #include <bpf/bpf_helpers.h>
 
 #define ICMPV6_ECHO_REPLY 129
+// The flag "more fragments" and the fragment offset.
+#define IP_FRAGMENT 0x3fff
 
 // The source addresses that a device may use.
 struct source {
 	__u8 mac[ETH_ALEN];
 	// Frames from other hosts were checked there.
 	__u8 is_vxlan;
-	__u8 unused;
+	// The network is `ingress`.
+	__u8 is_filtered;
 	// Unused addresses are zero.
 	__be32 ipv4;
 	__be32 ipv6[2][4];
@@ -41,6 +47,14 @@ struct destination {
 struct mac {
 	__u8 bytes[ETH_ALEN];
 	__u8 unused[2];
+};
+
+// A target port of an endpoint on this host, or a router if protocol and port are zero.
+struct admission {
+	__u8 mac[ETH_ALEN];
+	__u8 protocol;
+	__u8 unused;
+	__be16 port;
 };
 
 struct counter {
@@ -65,6 +79,14 @@ struct {
 	__type(key, struct mac);
 	__type(value, struct destination);
 } destinations SEC(".maps");
+
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__uint(max_entries, 1); // set when it is loaded for `ingress`
+	__type(key, struct admission);
+	__type(value, __u8); // unused
+} admitted SEC(".maps");
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
@@ -115,6 +137,39 @@ static __always_inline int may_send(const struct source *source, const struct et
 	return 0;
 }
 
+static __always_inline int is_admitted(const __u8 *mac, __u8 protocol, __be16 port)
+{
+	struct admission key = { .protocol = protocol, .port = port };
+
+	__builtin_memcpy(key.mac, mac, ETH_ALEN);
+	return bpf_map_lookup_elem(&admitted, &key) != NULL;
+}
+
+// True if the filter of `ingress` accepts the frame. False also if that takes a closer look.
+static __always_inline int passes_filter(const struct ethhdr *eth, const void *end, const struct destination *to)
+{
+	const struct iphdr *ip = (const void *)(eth + 1);
+	// TCP and UDP headers begin with the source port and the destination port.
+	const __be16 *ports = (const void *)(ip + 1);
+
+	if (eth->h_proto != bpf_htons(ETH_P_IP) || (const void *)(ports + 2) > end)
+		return 0;
+	if (ip->ihl != sizeof(*ip) / 4 || (ip->frag_off & bpf_htons(IP_FRAGMENT)))
+		return 0;
+	if (ip->protocol != IPPROTO_TCP && ip->protocol != IPPROTO_UDP)
+		return 0;
+	if (!to->is_vxlan) {
+		__u32 ifindex = to->ifindex;
+		const struct source *receiver = bpf_map_lookup_elem(&sources, &ifindex);
+
+		if (!receiver || receiver->ipv4 != ip->daddr)
+			return 0;
+	}
+	if (!is_admitted(eth->h_source, 0, 0))
+		return is_admitted(eth->h_dest, 0, 0);
+	return to->is_vxlan || is_admitted(eth->h_dest, ip->protocol, ports[1]);
+}
+
 static __always_inline void count(void *map, __u32 key, __u32 bytes)
 {
 	struct counter *counter = bpf_map_lookup_elem(map, &key);
@@ -142,6 +197,8 @@ int forward(struct __sk_buff *skb)
 	struct destination *to = bpf_map_lookup_elem(&destinations, &mac);
 	// A bridge does not send a frame back where it came from.
 	if (!to || to->ifindex == from)
+		return TC_ACT_UNSPEC;
+	if (source->is_filtered && !passes_filter(eth, end, to))
 		return TC_ACT_UNSPEC;
 	// The helpers that redirect check no MTU.
 	if (bpf_check_mtu(skb, to->ifindex, &mtu, 0, 0))

@@ -10,4 +10,4 @@ mod program;
 mod records;
 
 pub use program::{FastPathError, LoadedPrograms, Program};
-pub use records::{Amount, Destination, Source, Traffic};
+pub use records::{Admitted, Amount, Destination, Source, Traffic};

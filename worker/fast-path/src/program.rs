@@ -1,7 +1,8 @@
 //! A network's program and its maps.
 
 use crate::records::{
-    Amount, Destination, DestinationBytes, MacBytes, Source, SourceBytes, Traffic, mac_key, mac_of,
+    Admitted, AdmittedBytes, Amount, Destination, DestinationBytes, MacBytes, Source, SourceBytes, Traffic,
+    mac_key, mac_of,
 };
 use aya::include_bytes_aligned;
 use aya::maps::{HashMap, IterableMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap, PerCpuValues};
@@ -19,6 +20,9 @@ static OBJECT: &[u8] = include_bytes_aligned!("../bpf/forward.o");
 
 /// The program's name in the object.
 const NAME: &str = "forward";
+
+/// The most routers and target ports in a filtering program. The frames of any others take the bridge.
+const MAX_ADMITTED: u32 = 16_384;
 
 /// The kernel's digest of the program's instructions, known once it has been loaded.
 static TAG: OnceLock<u64> = OnceLock::new();
@@ -40,6 +44,8 @@ pub struct Program {
     destinations: HashMap<MapData, MacBytes, DestinationBytes>,
     /// The most destinations that fit.
     room: u32,
+    admitted: HashMap<MapData, AdmittedBytes, u8>,
+    is_filtered: bool,
     counters: PerCpuArray<MapData, [u64; 2]>,
     received: PerCpuHashMap<MapData, u32, [u64; 2]>,
 }
@@ -74,12 +80,17 @@ impl LoadedPrograms {
 
 impl Program {
     /// Loads the program with empty maps. Then it leaves every frame to the bridge. `room`: the most destinations.
-    pub fn load(room: u32) -> Result<Self, FastPathError> {
+    /// `is_filtered`: it forwards only what [`Self::admit`] allows.
+    pub fn load(room: u32, is_filtered: bool) -> Result<Self, FastPathError> {
         let mut object = Object::parse(OBJECT).map_err(|e| refused(&e))?;
         let defined = std::mem::take(&mut object.maps);
         let mut maps = BTreeMap::new();
         for (name, map) in &defined {
-            let most = if name == "destinations" { room } else { map.max_entries() };
+            let most = match name.as_str() {
+                "destinations" => room,
+                "admitted" if is_filtered => MAX_ADMITTED,
+                _ => map.max_entries(),
+            };
             let map = MapDefinition::new_from_params(
                 map.map_type(),
                 map.key_size(),
@@ -107,12 +118,17 @@ impl Program {
         let mut map = |name| map(name).ok_or_else(|| missing(name));
         let destinations: HashMap<MapData, MacBytes, DestinationBytes> =
             map("destinations")?.try_into().map_err(|e| cannot("open", e))?;
+        let admitted: HashMap<MapData, AdmittedBytes, u8> =
+            map("admitted")?.try_into().map_err(|e| cannot("open", e))?;
         Ok(Self {
             fd,
             id,
             sources: map("sources")?.try_into().map_err(|e| cannot("open", e))?,
             room: destinations.map().info().map_err(|e| cannot("open", e))?.max_entries(),
             destinations,
+            // The map's size tells this also of a program that an earlier daemon has loaded.
+            is_filtered: admitted.map().info().map_err(|e| cannot("open", e))?.max_entries() == MAX_ADMITTED,
+            admitted,
             counters: map("counters")?.try_into().map_err(|e| cannot("open", e))?,
             received: map("received")?.try_into().map_err(|e| cannot("open", e))?,
         })
@@ -137,7 +153,7 @@ impl Program {
         let zero_counters =
             PerCpuValues::try_from(vec![[0; 2]; processors]).map_err(|e| cannot("write to", e))?;
         self.received.insert(index, zero_counters, 0).map_err(|e| cannot("write to", e))?;
-        self.sources.insert(index, source.to_bytes(), 0).map_err(|e| cannot("write to", e))
+        self.sources.insert(index, source.to_bytes(self.is_filtered), 0).map_err(|e| cannot("write to", e))
     }
 
     pub fn delete_source(&mut self, index: u32) -> Result<(), FastPathError> {
@@ -147,7 +163,7 @@ impl Program {
 
     /// True if the map holds exactly this for the device.
     pub fn has_source(&self, index: u32, source: Source) -> bool {
-        self.sources.get(&index, 0).is_ok_and(|held| held == source.to_bytes())
+        self.sources.get(&index, 0).is_ok_and(|held| held == source.to_bytes(self.is_filtered))
     }
 
     pub fn put_destinations(
@@ -165,6 +181,20 @@ impl Program {
     pub fn destinations(&self) -> Result<BTreeMap<MacAddr, Destination>, FastPathError> {
         let entries = read_entries(self.destinations.map().fd().as_fd()).map_err(|e| cannot("read", e))?;
         Ok(entries.into_iter().map(|(mac, to)| (mac_of(mac), Destination::from_bytes(to))).collect())
+    }
+
+    pub fn admit(&mut self, one: Admitted) -> Result<(), FastPathError> {
+        self.admitted.insert(one.to_bytes(), 0, 0).map_err(|e| cannot("write to", e))
+    }
+
+    pub fn revoke(&mut self, one: Admitted) -> Result<(), FastPathError> {
+        unless_gone(self.admitted.remove(&one.to_bytes()))
+    }
+
+    /// `None` if the program does not filter.
+    pub fn admitted(&self) -> Result<Option<Vec<Admitted>>, FastPathError> {
+        let read = || self.admitted.keys().map(|key| key.map(Admitted::from_bytes)).collect();
+        self.is_filtered.then(read).transpose().map_err(|e: MapError| cannot("read", e))
     }
 
     /// The traffic that the program has forwarded past the bridge until now.

@@ -1,11 +1,12 @@
 //! The maps' keys and values, as `bpf/forward.c` declares them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use swarm_model::MacAddr;
+use swarm_model::{HostPort, MacAddr, Protocol};
 
 pub(crate) type SourceBytes = [u8; 44];
 pub(crate) type MacBytes = [u8; 8];
 pub(crate) type DestinationBytes = [u8; 8];
+pub(crate) type AdmittedBytes = [u8; 10];
 
 /// The source addresses that a device may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,12 +35,13 @@ impl Source {
         Self::Port { mac, ipv4, ipv6 }
     }
 
-    pub(crate) fn to_bytes(self) -> SourceBytes {
+    pub(crate) fn to_bytes(self, is_filtered: bool) -> SourceBytes {
         let (mac, is_vxlan, ipv4, [first, second]) = match self {
             Self::Port { mac, ipv4, ipv6 } => (mac.0, 0, ipv4, ipv6),
             Self::Vxlan => ([0; 6], 1, Ipv4Addr::UNSPECIFIED, [Ipv6Addr::UNSPECIFIED; 2]),
         };
-        let parts = [&mac[..], &[is_vxlan, 0], &ipv4.octets(), &first.octets(), &second.octets()];
+        let parts =
+            [&mac[..], &[is_vxlan, is_filtered.into()], &ipv4.octets(), &first.octets(), &second.octets()];
         let mut bytes = [0; 44];
         bytes.iter_mut().zip(parts.concat()).for_each(|(to, from)| *to = from);
         bytes
@@ -66,6 +68,28 @@ impl Destination {
     pub(crate) fn from_bytes([a, b, c, d, e, f, g, h]: DestinationBytes) -> Self {
         let (index, is_vxlan) = (u32::from_ne_bytes([a, b, c, d]), u32::from_ne_bytes([e, f, g, h]));
         if is_vxlan == 0 { Self::Port(index) } else { Self::Vxlan(index) }
+    }
+}
+
+/// An element of the filter of `ingress`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Admitted {
+    pub mac: MacAddr,
+    /// The port that routers may connect to. `None` if the MAC is that of a router.
+    pub target: Option<HostPort>,
+}
+
+impl Admitted {
+    pub(crate) fn to_bytes(self) -> AdmittedBytes {
+        let (protocol, port) = self.target.map_or((0, 0), |target| (target.protocol.number(), target.port));
+        let ([a, b, c, d, e, f], [high, low]) = (self.mac.0, port.to_be_bytes());
+        [a, b, c, d, e, f, protocol, 0, high, low]
+    }
+
+    pub(crate) fn from_bytes([a, b, c, d, e, f, protocol, _, high, low]: AdmittedBytes) -> Self {
+        let port = u16::from_be_bytes([high, low]);
+        let target = Protocol::from_number(protocol).map(|protocol| HostPort { protocol, port });
+        Self { mac: MacAddr([a, b, c, d, e, f]), target }
     }
 }
 
@@ -119,9 +143,9 @@ mod tests {
         let mac = MacAddr([2, 0x42, 10, 0, 1, 2]);
         let addresses = ["10.0.1.2", "fd00::2", "10.0.1.3", "fe80::2", "fd00::3"];
         let addresses = addresses.map(|address| address.parse().unwrap());
-        let bytes = Source::of_port(mac, addresses).to_bytes();
+        let bytes = Source::of_port(mac, addresses).to_bytes(false);
         assert_eq!(bytes[..12], [2, 0x42, 10, 0, 1, 2, 0, 0, 10, 0, 1, 2]);
         assert_eq!((bytes[12], bytes[27], bytes[28], bytes[43]), (0xfd, 2, 0xfe, 2));
-        assert_eq!(Source::Vxlan.to_bytes()[..8], [0, 0, 0, 0, 0, 0, 1, 0]);
+        assert_eq!(Source::Vxlan.to_bytes(true)[..8], [0, 0, 0, 0, 0, 0, 1, 1]);
     }
 }

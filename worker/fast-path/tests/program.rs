@@ -14,7 +14,7 @@ fn destinations() -> BTreeMap<MacAddr, Destination> {
 
 #[test]
 fn a_full_map_is_read_back_also_by_the_next_daemon() {
-    let mut program = Program::load(MANY).unwrap();
+    let mut program = Program::load(MANY, false).unwrap();
     let mut all = destinations();
     program.put_destinations(all.clone()).unwrap();
     assert_eq!(program.destinations().unwrap(), all);
@@ -29,6 +29,6 @@ fn a_full_map_is_read_back_also_by_the_next_daemon() {
 
 #[test]
 fn a_map_that_is_too_small_gives_an_error() {
-    let refused = Program::load(100).unwrap().put_destinations(destinations()).unwrap_err();
+    let refused = Program::load(100, false).unwrap().put_destinations(destinations()).unwrap_err();
     assert!(refused.to_string().starts_with("cannot write to a map of the fast path: "), "{refused}");
 }

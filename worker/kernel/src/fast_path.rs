@@ -76,7 +76,7 @@ impl FastPathPrograms {
 /// Tests in an empty namespace whether the kernel accepts the program. The error is a sentence for the user.
 pub fn detect() -> Result<(), String> {
     let test = || -> Result<(), KernelError> {
-        let program = Program::load(1)?;
+        let program = Program::load(1, false)?;
         let mut route = NetlinkSocket::route()?;
         let loopback = index_of(&mut route, "lo")?.unwrap_or(1);
         attach(&mut route, loopback, &program)

@@ -11,7 +11,7 @@ use crate::context::WorkerContext;
 use crate::store::{Origin, Phase, Sandbox};
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::SandboxId;
+use swarm_model::{ROUTER_PREFIX, SandboxId};
 
 /// How long a router is kept after it was last needed, because published services are often restarted.
 const LINGER: Duration = Duration::from_secs(10);
@@ -80,7 +80,7 @@ pub(crate) fn router(host: &WorkerContext) -> Option<SandboxId> {
 
 async fn make_router(host: Arc<WorkerContext>) -> Result<(), WorkerError> {
     // All routers are on one network, so their names must differ.
-    let name = request::name(&format!("router-{}", host.config.node.short()))?;
+    let name = request::name(&format!("{ROUTER_PREFIX}{}", host.config.node.short()))?;
     let new_sandbox = NewSandbox {
         id: swarm_identity::random::new_id(),
         hostname: name.to_string(),

@@ -93,7 +93,7 @@ fn bridge_segment(
         namespace: true,
         bridge: Some(Bridge::of_network(mtu)),
         rules: Some(Rules::of(Scope::Overlay(OverlayNs::of(network.id)), None)),
-        ports: ports_on_bridge(locals, &network.subnets, mtu, memo),
+        ports: ports_on_bridge(locals, &network.subnets, mtu, false, memo),
         ..Segment::default()
     }
 }

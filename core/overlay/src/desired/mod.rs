@@ -10,7 +10,7 @@ use crate::port::{GatewayPort, ports_on_bridge};
 use crate::sandbox::{Local, local_endpoints};
 use crate::{
     Bridge, FastPath, Forwarding, GatewaySettings, IndexedAssignment, LocalSandbox, PortMemo, Rules,
-    SandboxKind, Scope, Segment, Vxlan, gateway, path_check,
+    SandboxKind, Scope, Segment, Vxlan, gateway, ingress, path_check,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -240,14 +240,17 @@ fn overlay_segment(
         on_bridge: true,
     };
     let remote = context.assigned.remote_entries(&network.id, facts.data_path_addr);
+    let is_ingress = network.predefined;
     let mut segment = Segment {
         namespace: true,
         bridge: Some(Bridge::of_network(mtu)),
         vxlan: Some(vxlan),
         fdb: remote.fdb,
         neighbours: remote.neighbours,
-        rules: Some(Rules::of(Scope::Overlay(OverlayNs::of(network.id)), None)),
-        ports: ports_on_bridge(locals, &network.subnets, mtu, memo),
+        rules: Some(Rules::new(Scope::Overlay(OverlayNs::of(network.id)), None, is_ingress)),
+        admitted: is_ingress
+            .then(|| ingress::admissions(locals, context.assigned.remote_routers(&network.id))),
+        ports: ports_on_bridge(locals, &network.subnets, mtu, is_ingress, memo),
         ..Segment::default()
     };
     segment.fast_path = facts.lacks_fast_path.is_none().then(|| FastPath::of(&segment, remote.macs, memo));

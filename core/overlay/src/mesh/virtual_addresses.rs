@@ -37,7 +37,11 @@ pub fn derive(
 ) -> BTreeMap<SandboxId, Arc<[VirtualService]>> {
     let mut networks: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, VirtualService>> = BTreeMap::new();
     let mut by_alias: BTreeMap<(NetworkId, &DnsName), Ipv4Addr> = BTreeMap::new();
-    for endpoint in assigned.balanced_endpoints() {
+    // Only routers can connect to endpoints on `ingress`, and they use no virtual addresses.
+    let is_on_ingress = |endpoint: &Endpoint| {
+        assigned.networks.get(&endpoint.network).is_some_and(|network| network.predefined)
+    };
+    for endpoint in assigned.balanced_endpoints().filter(|endpoint| !is_on_ingress(endpoint)) {
         for one in &endpoint.virtuals {
             let all = networks.entry(endpoint.network).or_default();
             let held = all.entry(one.ip).or_insert_with(|| {

@@ -85,13 +85,10 @@ pub fn transaction(changes: &[ElementChange<'_>]) -> (Messages, usize) {
     end_batch(messages)
 }
 
-/// Builds one transaction that adds or deletes elements of the port check.
-pub fn elements(kind: u16, all: &[Allowed]) -> (Messages, usize) {
-    let change = |allowed: &Allowed| {
-        let set = if allowed.ip.is_ipv4() { SET_V4 } else { SET_V6 };
-        ElementChange { kind, family: NFT_FAMILY_BRIDGE, table: TABLE, set, key: key(allowed) }
-    };
-    transaction(&all.iter().map(change).collect::<Vec<_>>())
+/// Adds or deletes an element of the port check.
+pub fn change(kind: u16, allowed: &Allowed) -> ElementChange<'static> {
+    let set = if allowed.ip.is_ipv4() { SET_V4 } else { SET_V6 };
+    ElementChange { kind, family: NFT_FAMILY_BRIDGE, table: TABLE, set, key: key(allowed) }
 }
 
 /// Asks for the elements of one set.
@@ -189,7 +186,7 @@ mod tests {
     #[test]
     fn a_batch_asks_for_one_acknowledgement() {
         let all = [allowed("a", "10.0.0.5"), allowed("b", "fd00::1")];
-        let (messages, answers_to) = elements(NFT_NEW_SETELEM, &all);
+        let (messages, answers_to) = transaction(&all.map(|one| change(NFT_NEW_SETELEM, &one)));
         let [piece] = <[_; 1]>::try_from(messages.pieces(1, usize::MAX, REQUEST, 0)).ok().expect("one piece");
         let received: Vec<_> = wire::split(&piece.bytes).collect();
         let kinds: Vec<u16> = received.iter().map(|r| r.kind).collect();

@@ -1,5 +1,6 @@
 //! Loads and reads nftables tables, and deletes conntrack entries.
 
+pub mod admissions;
 pub mod conntrack;
 mod expressions;
 pub mod filter;

@@ -33,6 +33,7 @@ enum Subject {
     /// Family, interface, whether the entry is in the bridge's table, address, and MAC (of forwarding entries only).
     Neighbour(u8, u32, bool, Option<IpAddr>, Option<MacAddr>),
     Element(swarm_overlay::Allowed),
+    Admission(swarm_overlay::Admission),
     GuardElement(swarm_overlay::esp::GuardElement),
     Forwarding(u32),
 }
@@ -48,6 +49,7 @@ impl Subject {
             Notification::Address { index, address, .. } => Self::Address(*index, *address),
             Notification::Route { index, route, .. } => Self::Route(*index, *route),
             Notification::Element { element, .. } => Self::Element(*element),
+            Notification::Admission { element, .. } => Self::Admission(*element),
             Notification::GuardElement { element, .. } => Self::GuardElement(*element),
             Notification::Forwarding { index, .. } => Self::Forwarding(*index),
             // Each table has one forwarding entry per MAC, whichever port it points to.

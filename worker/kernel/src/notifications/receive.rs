@@ -1,7 +1,7 @@
 //! Receives the kernel's notifications about links, addresses, routes, neighbours and nftables.
 
 use crate::KernelError;
-use crate::netfilter::{filter, guard_sets};
+use crate::netfilter::{admissions, filter, guard_sets};
 use crate::netlink::read::{self, Link};
 use crate::netlink::uapi::*;
 use crate::netlink::{socket, wire};
@@ -13,8 +13,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use swarm_overlay::engine_dns::NAMES_TABLE;
 use swarm_overlay::esp::{GUARD_TABLE, GuardElement};
 use swarm_overlay::{
-    Allowed, EXPOSED_PORT_PREFIX, FORWARDING_TABLE, GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX, NetnsPath, Route,
-    Scope, TABLE,
+    Admission, Allowed, EXPOSED_PORT_PREFIX, FORWARDING_TABLE, GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX,
+    NetnsPath, Route, Scope, TABLE,
 };
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -56,6 +56,10 @@ pub enum Notification {
     },
     Element {
         element: Allowed,
+        gone: bool,
+    },
+    Admission {
+        element: Admission,
         gone: bool,
     },
     GuardElement {
@@ -275,8 +279,11 @@ fn nftables(kind: u16, body: &[u8]) -> Option<Notification> {
             Some(Notification::GuardElement { element, gone: kind == NFT_DEL_SETELEM })
         }
         NFT_NEW_SETELEM | NFT_DEL_SETELEM => {
-            let element = filter::read_event_element(body)?;
-            Some(Notification::Element { element, gone: kind == NFT_DEL_SETELEM })
+            let gone = kind == NFT_DEL_SETELEM;
+            match filter::read_event_element(body) {
+                Some(element) => Some(Notification::Element { element, gone }),
+                None => Some(Notification::Admission { element: admissions::read(body).next()?, gone }),
+            }
         }
         _ => Some(Notification::Rules),
     }

@@ -5,13 +5,14 @@
 
 use super::open::NetlinkScope;
 use crate::KernelError;
-use crate::netfilter::filter;
+use crate::netfilter::admissions;
+use crate::netfilter::filter::{self, ElementChange};
 use crate::netlink::messages;
 use crate::netlink::socket::Failure;
 use crate::netlink::uapi::{NFT_DEL_SETELEM, NTF_MASTER, NTF_SELF};
 use crate::netlink::wire::Messages;
 use nix::errno::Errno;
-use swarm_overlay::{Act, Allowed, FdbEntry, Op};
+use swarm_overlay::{Act, FdbEntry, Op};
 
 /// Failures, each with the index of its operation in the group. An error that concerns the whole group has index 0.
 pub type Failures = Vec<(usize, KernelError)>;
@@ -76,24 +77,24 @@ fn is_already_deleted(act: &Act, errno: Errno) -> bool {
     delete && matches!(errno, Errno::ENOENT | Errno::ENODEV | Errno::ESRCH)
 }
 
-/// Adds or deletes elements of the port check in one transaction. `kind` is `NFT_NEW_SETELEM` or `NFT_DEL_SETELEM`.
+/// Adds or deletes elements of the port check and of the filter of `ingress` in one transaction. `kind` is `NFT_NEW_SETELEM` or `NFT_DEL_SETELEM`.
 pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op], kind: u16) -> Failures {
     let element = |op: &Op| match &op.act {
-        Act::Allow(allowed) | Act::Forbid(allowed) => Some(*allowed),
+        Act::Allow(allowed) | Act::Forbid(allowed) => Some(filter::change(kind, allowed)),
+        Act::Admit(one) | Act::Revoke(one) => Some(admissions::change(kind, *one)),
         _ => None,
     };
-    let all: Vec<Allowed> = ops.iter().filter_map(element).collect();
-    match transact(netlink, &all, kind) {
+    let all: Vec<ElementChange<'_>> = ops.iter().filter_map(element).collect();
+    match transact(netlink, &all) {
         Ok(None) => Vec::new(),
         // Deleting an element that does not exist fails the whole transaction. So the elements are then deleted one at a time.
         Ok(Some(failure)) if kind == NFT_DEL_SETELEM && failure.errno == Errno::ENOENT => {
-            let each =
-                all.iter().enumerate().filter_map(|(index, one)| match transact(netlink, &[*one], kind) {
-                    Ok(None) => None,
-                    Ok(Some(failure)) if failure.errno == Errno::ENOENT => None,
-                    Ok(Some(failure)) => Some((index, failure.into_error("change the port check"))),
-                    Err(error) => Some((index, error)),
-                });
+            let each = all.chunks(1).enumerate().filter_map(|(index, one)| match transact(netlink, one) {
+                Ok(None) => None,
+                Ok(Some(failure)) if failure.errno == Errno::ENOENT => None,
+                Ok(Some(failure)) => Some((index, failure.into_error("change the port check"))),
+                Err(error) => Some((index, error)),
+            });
             each.collect()
         }
         Ok(Some(failure)) => vec![(0, failure.into_error("change the port check"))],
@@ -101,8 +102,8 @@ pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op], kind: u16) -> Fai
     }
 }
 
-fn transact(netlink: &mut NetlinkScope, all: &[Allowed], kind: u16) -> Result<Option<Failure>, KernelError> {
-    let (batch, answers_to) = filter::elements(kind, all);
+fn transact(netlink: &mut NetlinkScope, all: &[ElementChange<'_>]) -> Result<Option<Failure>, KernelError> {
+    let (batch, answers_to) = filter::transaction(all);
     let failures = netlink.here()?.filter.transact(batch, answers_to)?;
     Ok(failures.into_iter().next())
 }

@@ -64,8 +64,8 @@ impl NetlinkScope {
             Act::AddVxlan(vxlan) => self.add_vxlan(vxlan).map_err(|e| e.naming_module("vxlan")),
             Act::SetVxlan(vxlan) => self.set_vxlan(vxlan),
             Act::DeleteVxlan => self.delete_vxlan(),
-            Act::LoadRules { gateway_settings, allowed } => {
-                let creation = rules::creation(self.scope, *gateway_settings, allowed);
+            Act::LoadRules { gateway_settings, allowed, admitted } => {
+                let creation = rules::creation(self.scope, *gateway_settings, allowed, admitted.as_ref());
                 self.load_rules(|removal| nft::replace(removal, &creation))?;
                 gateway_settings.iter().for_each(|gateway_settings| {
                     conntrack::delete_untranslated_flows(gateway_settings.gateway_cidr)
@@ -87,6 +87,8 @@ impl NetlinkScope {
             | Act::DeleteRoute(..)
             | Act::Allow(_)
             | Act::Forbid(_)
+            | Act::Admit(_)
+            | Act::Revoke(_)
             | Act::PutFdb(..)
             | Act::DeleteFdb(..)
             | Act::PutNeighbour(..)
@@ -241,8 +243,8 @@ impl OpGroup {
             Act::Announce(..) => Self::Announcement,
             Act::FastPath(_) => Self::FastPath,
             Act::DeletePort(_) => Self::DeletePort,
-            Act::Allow(_) => Self::Allow,
-            Act::Forbid(_) => Self::Forbid,
+            Act::Allow(_) | Act::Admit(_) => Self::Allow,
+            Act::Forbid(_) | Act::Revoke(_) => Self::Forbid,
             Act::AddAddress(port, ..)
             | Act::DeleteAddress(port, ..)
             | Act::PutRoute(port, ..)

@@ -12,9 +12,9 @@ use crate::netlink::query::index_of;
 use crate::netlink::read::Link;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use swarm_fast_path::{Destination, Program, Source};
+use swarm_fast_path::{Admitted, Destination, Program, Source};
 use swarm_model::MacAddr;
-use swarm_overlay::{Act, FastPath, FastPathStep, FastPort, Op, PortName, Segment, VXLAN};
+use swarm_overlay::{Act, Admission, FastPath, FastPathStep, FastPort, Op, PortName, Segment, VXLAN};
 
 /// Executes steps of the fast path. Failures are logged.
 pub fn change(netlink: &mut NetlinkScope, ops: &[Op]) {
@@ -48,7 +48,7 @@ fn put_remote(netlink: &mut NetlinkScope, macs: &mut Vec<MacAddr>) -> Result<(),
 
 fn execute(netlink: &mut NetlinkScope, step: &FastPathStep) -> Result<(), KernelError> {
     match step {
-        FastPathStep::Load { room } => return load(netlink, *room),
+        FastPathStep::Load { room, is_filtered } => return load(netlink, *room, *is_filtered),
         FastPathStep::Unload => return unload(netlink),
         _ => {}
     }
@@ -60,6 +60,8 @@ fn execute(netlink: &mut NetlinkScope, step: &FastPathStep) -> Result<(), Kernel
         // The first two are handled above, and `change` writes all `PutRemote` together.
         FastPathStep::Load { .. } | FastPathStep::Unload | FastPathStep::PutRemote(_) => {}
         FastPathStep::DeleteRemote(mac) => program.delete_destination(*mac)?,
+        FastPathStep::Admit(one) => program.admit(to_record(*one))?,
+        FastPathStep::Revoke(one) => program.revoke(to_record(*one))?,
         FastPathStep::PutPort(name, port) => {
             // A port that could not be created has been reported already.
             let Some(index) = index_of(route, name.as_str())? else { return Ok(()) };
@@ -79,9 +81,9 @@ fn execute(netlink: &mut NetlinkScope, step: &FastPathStep) -> Result<(), Kernel
 }
 
 /// Replaces whatever program the network's devices have. The new one forwards nothing until its maps have entries.
-fn load(netlink: &mut NetlinkScope, room: u32) -> Result<(), KernelError> {
+fn load(netlink: &mut NetlinkScope, room: u32, is_filtered: bool) -> Result<(), KernelError> {
     unload(netlink)?;
-    let mut program = Program::load(room)?;
+    let mut program = Program::load(room, is_filtered)?;
     let here = netlink.here()?;
     let vxlan = here.vxlan_index()?;
     program.put_source(vxlan, Source::Vxlan)?;
@@ -98,6 +100,17 @@ fn unload(netlink: &mut NetlinkScope) -> Result<(), KernelError> {
 
 fn source_of(port: &FastPort) -> Source {
     Source::of_port(port.mac, port.addresses.iter().copied())
+}
+
+fn to_record(admission: Admission) -> Admitted {
+    match admission {
+        Admission::Router(mac) => Admitted { mac, target: None },
+        Admission::Target(mac, port) => Admitted { mac, target: Some(port) },
+    }
+}
+
+fn from_record(Admitted { mac, target }: Admitted) -> Admission {
+    target.map_or(Admission::Router(mac), |port| Admission::Target(mac, port))
 }
 
 /// Reads the fast path's state. `links` are the devices of the network's namespace.
@@ -148,6 +161,7 @@ pub fn observe(
         room: program.room(),
         ports,
         remote: destinations.into_keys().map(|mac| (mac, ())).collect(),
+        admitted: program.admitted()?.map(|all| all.into_iter().map(from_record).collect()),
     }))
 }
 

@@ -6,7 +6,7 @@ use super::observe_sandbox::ObservedSandbox;
 use super::open::{NetlinkScope, OpenNamespace};
 use super::ports::{exposed, macvlan, tap};
 use super::{fast_path, forwarding};
-use crate::netfilter::filter;
+use crate::netfilter::{admissions, filter};
 use crate::netlink::messages;
 use crate::netlink::port_links::other_end;
 use crate::netlink::query::{addresses, links};
@@ -19,10 +19,11 @@ use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use swarm_model::MacAddr;
+use swarm_overlay::ingress::{SET_ROUTERS, SET_TARGETS};
 use swarm_overlay::rules::{self, SET_V4, SET_V6};
 use swarm_overlay::{
-    Allowed, Bridge, FdbEntry, GATEWAY_PORT_PREFIX, Inside, NetnsPath, Port, PortLink, PortName, Rules,
-    Scope, Segment, TABLE, VXLAN, Vxlan,
+    Admission, Allowed, Bridge, FdbEntry, GATEWAY_PORT_PREFIX, Inside, NetnsPath, Port, PortLink, PortName,
+    Rules, Scope, Segment, TABLE, VXLAN, Vxlan,
 };
 
 impl NetlinkScope {
@@ -35,8 +36,9 @@ impl NetlinkScope {
         let guard_loader = self.guard_loader.clone();
         let Some(here) = self.open()? else { return Ok(Segment::default()) };
         let links = links(&mut here.route)?;
-        let (rules, allowed) = here.observe_rules(scope, want.rules)?;
-        let mut segment = Segment { namespace: true, rules, ..Segment::default() };
+        let (rules, allowed) = here.observe_rules(scope, want)?;
+        let admitted = want.admitted.is_some().then(|| here.observe_admitted()).transpose()?;
+        let mut segment = Segment { namespace: true, rules, admitted, ..Segment::default() };
         let bridge = links.iter().find(|l| l.name == scope.bridge() && l.bridge.is_some());
         here.bridge = bridge.map(|l| l.index);
         segment.bridge = bridge.map(|l| here.observe_bridge(scope, l)).transpose()?;
@@ -142,9 +144,10 @@ impl OpenNamespace {
     fn observe_rules(
         &mut self,
         scope: Scope,
-        wanted: Option<Rules>,
+        want: &Segment,
     ) -> Result<(Option<Rules>, BTreeSet<Allowed>), KernelError> {
-        let expected = rules::expected(scope, wanted.and_then(|rules| rules.gateway_settings));
+        let gateway_settings = want.rules.and_then(|rules| rules.gateway_settings);
+        let expected = rules::expected(scope, gateway_settings, want.admitted.is_some());
         let families: &[u8] = if scope == Scope::Gateway {
             &[NFT_FAMILY_BRIDGE, NFT_FAMILY_INET]
         } else {
@@ -163,7 +166,17 @@ impl OpenNamespace {
             let elements = self.filter.dump_or_nothing(ask, "read an nftables set")?;
             allowed.extend(filter::read_elements(&elements));
         }
-        Ok((filter::read_rules(&answers, wanted, expected), allowed))
+        Ok((filter::read_rules(&answers, want.rules, expected), allowed))
+    }
+
+    fn observe_admitted(&mut self) -> Result<BTreeSet<Admission>, KernelError> {
+        let mut admitted = BTreeSet::new();
+        for set in [SET_ROUTERS, SET_TARGETS] {
+            let ask = |m: &mut Messages| filter::get_elements(m, NFT_FAMILY_BRIDGE, TABLE, set);
+            let answers = self.filter.dump_or_nothing(ask, "read an nftables set")?;
+            admitted.extend(answers.iter().flat_map(|answer| admissions::read(&answer.body)));
+        }
+        Ok(admitted)
     }
 
     fn observe_bridge(&mut self, scope: Scope, link: &Link) -> Result<Bridge, KernelError> {

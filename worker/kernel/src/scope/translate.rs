@@ -28,6 +28,9 @@ impl NetlinkScope {
             (_, Notification::Element { element, gone }) => {
                 Some(Event::Element { element: *element, gone: *gone })
             }
+            (_, Notification::Admission { element, gone }) => {
+                Some(Event::Admission { element: *element, gone: *gone })
+            }
             (_, Notification::GuardElement { element, gone }) => {
                 Some(Event::GuardElement { element: *element, gone: *gone })
             }
@@ -125,6 +128,7 @@ impl NetlinkScope {
             }
             Notification::Neighbour { .. }
             | Notification::Element { .. }
+            | Notification::Admission { .. }
             | Notification::GuardElement { .. }
             | Notification::Forwarding { .. }
             | Notification::Rules

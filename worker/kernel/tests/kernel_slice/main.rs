@@ -3,6 +3,7 @@
 mod exposed;
 mod fast_path;
 mod frames;
+mod ingress;
 mod leftovers;
 #[path = "../net/mod.rs"]
 mod net;
