@@ -1,6 +1,6 @@
 //! Conversions of tasks, their status, and the engines that run them.
 
-use crate::convert::{ConvertError, ID, NAME, each, narrow, parse, parse_all, required};
+use crate::convert::{ConvertError, ID, NAME, each, narrow, optional, parse, parse_all, required};
 use crate::enums::enum_field;
 use crate::v1;
 use swarm_model as model;
@@ -42,6 +42,7 @@ impl From<&model::ServicePort> for v1::ServicePort {
             published: port.published.map_or(0, u32::from),
             target: port.target.into(),
             mode: v1::PublishMode::from(port.mode).into(),
+            ip: port.ip.map(|ip| ip.to_string()).unwrap_or_default(),
         }
     }
 }
@@ -56,6 +57,7 @@ impl TryFrom<v1::ServicePort> for model::ServicePort {
             target: narrow("target", port.target, PORT)?,
             published: Some(published).filter(|port| *port > 0),
             mode: enum_field("mode", port.mode)?,
+            ip: optional("ip", &port.ip, "an IP address")?,
         })
     }
 }
@@ -201,7 +203,8 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             earlier_failures: task.earlier_failures,
             status: Some((&task.status).into()),
             endpoints: task.endpoints.iter().map(ToString::to_string).collect(),
-            host_ports: task.host_ports.iter().map(Into::into).collect(),
+            host_ports: task.host_ports.iter().filter(|port| port.ip.is_none()).map(Into::into).collect(),
+            bound_ports: task.host_ports.iter().filter(|port| port.ip.is_some()).map(Into::into).collect(),
             files: task.files.iter().map(Into::into).collect(),
             template: task.template.to_string(),
             registry_login: task.login.as_ref().map(|login| login.0.clone()).unwrap_or_default(),
@@ -227,7 +230,7 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
             earlier_failures: task.earlier_failures,
             status: required("status", task.status)?.into(),
             endpoints: parse_all("endpoints", &task.endpoints, ID)?,
-            host_ports: each("host_ports", task.host_ports)?,
+            host_ports: each("host_ports", [task.host_ports, task.bound_ports].concat())?,
             files: each("files", task.files)?,
             template: task.template.into(),
             login: Some(task.registry_login).filter(|login| !login.is_empty()).map(model::RegistryLogin),

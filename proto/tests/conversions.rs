@@ -66,10 +66,17 @@ prop_compose! {
     }
 }
 prop_compose! {
-    fn service_port()(port in port(), is_chosen: bool, host: bool) -> ServicePort {
+    /// Ports with an address come last, as they do in a message.
+    fn host_ports()(mut ports in vec(service_port(), 0..3)) -> Vec<ServicePort> {
+        ports.sort_by_key(|port| port.ip.is_some());
+        ports
+    }
+}
+prop_compose! {
+    fn service_port()(port in port(), is_chosen: bool, host: bool, ip: Option<std::net::IpAddr>) -> ServicePort {
         let PublishedPort { protocol, published, target } = port;
         let mode = if host { PublishMode::Host } else { PublishMode::Ingress };
-        ServicePort { protocol, target, published: Some(published).filter(|_| !is_chosen), mode }
+        ServicePort { protocol, target, published: Some(published).filter(|_| !is_chosen), mode, ip: ip.filter(|_| host) }
     }
 }
 prop_compose! {
@@ -98,7 +105,7 @@ prop_compose! {
 prop_compose! {
     fn task()(ids in (id(), id()), service_name in name(), service_labels in words(), slot: u32,
         flags: (bool, bool, bool, bool), earlier: (u32, u32), status in task_status(), endpoints in vec(id(), 0..3),
-        host_ports in vec(service_port(), 0..3), files in vec(file_use(), 0..3), template in text(),
+        host_ports in host_ports(), files in vec(file_use(), 0..3), template in text(),
         login in "[a-z]{0,3}") -> AssignedTask {
         let ((id, service), (is_job, wanted, hands_over, is_held), (earlier_failures, earlier_attempts)) = (ids, flags, earlier);
         let login = Some(login).filter(|login| !login.is_empty()).map(RegistryLogin);

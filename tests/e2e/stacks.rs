@@ -17,6 +17,33 @@ fn containers(host: &Host) -> Result<String> {
 }
 
 #[test]
+fn port_with_an_address_is_open_only_there_even_after_updates_by_dockers_client() {
+    scenario(Setup::hosts(1), |w| {
+        let _engines = form(w, 1)?;
+        let h1 = w.host(1);
+        let file = w.dir().join("compose.yml");
+        let compose = format!(
+            "version: '3.8'\nservices:\n  db:\n    image: {IMAGE}\n    init: true\n    ports: ['127.0.0.1:5432:80']\n    \
+             command: [sh, -c, 'echo data >/tmp/index.html; exec httpd -f -h /tmp']\n    deploy: {{update_config: {{monitor: 1s}}}}\n"
+        );
+        std::fs::write(&file, compose)?;
+        let is_bound = || {
+            eventually("the port answers", || h1.sh("wget -qO- -T 2 http://127.0.0.1:5432")?.ok())?;
+            let elsewhere = h1.sh(&format!("wget -qO- -T 2 http://{}:5432", h1.ip))?.ok();
+            ensure!(elsewhere.is_err(), "the port is open at the node's address");
+            let listed = h1.ctl("service ls")?.ok()?;
+            ensure!(listed.contains("127.0.0.1:5432->80/tcp"), "{listed}");
+            Ok(())
+        };
+        h1.ctl(&format!("stack deploy -c {} shop", file.display()))?.ok()?;
+        is_bound()?;
+        swarm(h1, &format!("docker stack deploy --resolve-image never -c {} shop", file.display()))?.ok()?;
+        swarm(h1, "docker service update --force --no-resolve-image shop_db")?.ok()?;
+        is_bound()
+    });
+}
+
+#[test]
 fn stack_is_deployed_in_order_and_goes_on_under_dockers_client() {
     scenario(Setup::hosts(1), |w| {
         let _engines = form(w, 1)?;

@@ -5,8 +5,10 @@ use super::words::short;
 use super::{Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use swarm_model::PublishMode;
 use swarm_proto::v1::{self, TaskState};
-use swarm_spec::{ServiceSpec, image};
+use swarm_spec::{Port, ServiceSpec, image};
 
 /// The label by which the objects of a stack are found.
 pub const NAMESPACE: &str = "com.docker.stack.namespace";
@@ -38,6 +40,8 @@ pub struct ServiceRow {
 impl ServiceRow {
     pub fn new(service: v1::Service) -> Self {
         let spec = ServiceSpec::parse(&service.document).unwrap_or_default();
+        let on_every_node = service.ports.into_iter().map(super::words::publication);
+        let ports = on_every_node.chain(spec.endpoint.ports.iter().filter_map(host_port)).collect();
         Self {
             mode: spec.mode.name().to_owned(),
             image: image::without_digest(&spec.task.container.image).to_owned(),
@@ -46,7 +50,7 @@ impl ServiceRow {
             wanted: service.wanted,
             completed: service.completed,
             update: service.update.map(|update| update.phase).unwrap_or_default(),
-            ports: service.ports.into_iter().map(super::words::publication).collect(),
+            ports,
             id: service.id,
             name: service.name,
         }
@@ -63,6 +67,17 @@ impl ServiceRow {
             false => format!("{}/{}", self.running, self.wanted),
         }
     }
+}
+
+/// As in `127.0.0.1:5432->5432/tcp`, without the first number if the engine chooses it. `None` for a port on every node.
+fn host_port(port: &Port) -> Option<String> {
+    let at = match port.bound_ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into()) {
+        IpAddr::V4(ip) => ip.to_string(),
+        IpAddr::V6(ip) => format!("[{ip}]"),
+    };
+    let published = if port.published == 0 { String::new() } else { port.published.to_string() };
+    (port.mode == Some(PublishMode::Host))
+        .then(|| format!("{at}:{published}->{}/{}", port.target, port.protocol.as_str()))
 }
 
 impl View for ServiceRow {

@@ -10,6 +10,8 @@ pub const SLOTS_LEVEL: u32 = 10;
 pub const HAND_OVER_LEVEL: u32 = 10;
 /// The first level at which tasks have the names of their containers, and services have a virtual IP on `ingress`.
 pub const DISCOVERY_LEVEL: u32 = 10;
+/// The first level at which a port of a service can be bound to one address. Older managers and nodes would open it on all addresses.
+pub const BOUND_PORTS_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual addresses.

@@ -73,9 +73,9 @@ pub use id::{
     SessionId, TaskId, TokenId, UserId,
 };
 pub use level::{
-    DATA_PATH_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL,
-    HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL,
-    SERVICES_LEVEL, SLOTS_LEVEL, TEXT_LEVEL,
+    BOUND_PORTS_LEVEL, DATA_PATH_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL,
+    FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, READINESS_LEVEL,
+    RESTARTS_LEVEL, SERVICES_LEVEL, SLOTS_LEVEL, TEXT_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -95,7 +95,9 @@ pub use node::{
 pub use placement::{Comparison, Constraint, ConstraintError, NodeProperty, PlacementRules};
 pub use plain::{Escaped, TextError, check_pairs, check_text, escape_json, is_control_character};
 pub use platform::Platform;
-pub use port::{HostPort, MAX_PORTS, Protocol, Publication, PublishError, PublishMode, PublishedPort};
+pub use port::{
+    HostBinding, HostPort, MAX_PORTS, Protocol, Publication, PublishError, PublishMode, PublishedPort,
+};
 pub use reference::{Purpose, ShortPrefix};
 pub use revision::Revision;
 pub use routes::{HostRoutes, destinations_in_use};

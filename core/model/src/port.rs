@@ -5,7 +5,7 @@ use crate::node::text_enum;
 use crate::typed::{number, pair};
 use alloc::string::{String, ToString};
 use core::fmt;
-use core::net::Ipv4Addr;
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +67,39 @@ impl PublishedPort {
 impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.port, self.protocol)
+    }
+}
+
+/// A port that a task holds on its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HostBinding {
+    pub protocol: Protocol,
+    pub port: u16,
+    /// `None` for all addresses. `::` stands for all IPv6 addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip: Option<IpAddr>,
+}
+
+impl HostBinding {
+    pub fn host_port(&self) -> HostPort {
+        HostPort { protocol: self.protocol, port: self.port }
+    }
+
+    /// True if one host cannot have both.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let covers = |one: IpAddr, other: IpAddr| one.is_unspecified() && one.is_ipv6() == other.is_ipv6();
+        let shares_address = |(one, other)| one == other || covers(one, other) || covers(other, one);
+        self.host_port() == other.host_port() && self.ip.zip(other.ip).is_none_or(shares_address)
+    }
+}
+
+/// As in `8080/tcp` or `[::1]:8080/tcp`.
+impl fmt::Display for HostBinding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.ip {
+            Some(ip) => write!(f, "{}/{}", SocketAddr::new(ip, self.port), self.protocol),
+            None => self.host_port().fmt(f),
+        }
     }
 }
 
@@ -209,6 +242,25 @@ mod tests {
         }
         let on_all: Publication = "published=1,target=2,mode=host".parse().unwrap();
         assert_eq!(on_all.to_string(), "0.0.0.0:1->2/tcp");
+    }
+
+    #[test]
+    fn bindings_overlap_if_they_share_an_address() {
+        let at = |ip: &str| HostBinding { protocol: Protocol::Tcp, port: 80, ip: ip.parse().ok() };
+        for (one, other, overlaps) in [
+            ("all", "::1", true),
+            ("127.0.0.1", "127.0.0.1", true),
+            ("127.0.0.1", "10.0.0.1", false),
+            ("::", "::1", true),
+            ("::", "127.0.0.1", false),
+        ] {
+            assert_eq!(
+                [at(one).overlaps(&at(other)), at(other).overlaps(&at(one))],
+                [overlaps; 2],
+                "{one} {other}"
+            );
+        }
+        assert!(!at("all").overlaps(&HostBinding { protocol: Protocol::Udp, ..at("all") }));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, FileUse, HostPort, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources,
+    DnsName, FileUse, HostBinding, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources,
     Revision, ServiceId, UnknownValue, volume_name,
 };
 use alloc::collections::BTreeMap;
@@ -14,6 +14,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
+use core::net::IpAddr;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
@@ -107,6 +108,9 @@ pub struct ServicePort {
     /// The port on the hosts. `None`: with [`PublishMode::Ingress`] the cluster chooses one, with [`PublishMode::Host`] the engine.
     pub published: Option<u16>,
     pub mode: PublishMode,
+    /// The only address of the node at which the port is open. Only with [`PublishMode::Host`]. Since `BOUND_PORTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip: Option<IpAddr>,
 }
 
 text_enum! {
@@ -358,8 +362,15 @@ impl ServiceSpec {
     }
 
     /// The ports of the host that only one task at a time can have.
-    pub fn fixed_host_ports(&self) -> impl Iterator<Item = HostPort> {
-        self.host_ports().filter_map(|port| Some(HostPort { protocol: port.protocol, port: port.published? }))
+    pub fn fixed_host_ports(&self) -> impl Iterator<Item = HostBinding> {
+        self.host_ports().filter_map(|port| {
+            Some(HostBinding { protocol: port.protocol, port: port.published?, ip: port.ip })
+        })
+    }
+
+    /// True if a port is bound to one address.
+    pub fn has_bound_ports(&self) -> bool {
+        self.ports.iter().any(|port| port.ip.is_some())
     }
 
     /// The ports that each node opens only for its own tasks.

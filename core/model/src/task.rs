@@ -3,7 +3,7 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, EndpointId, FileUse, HostPort, NodeId, PublishedPort, RegistryLogin, Revision, SLOTS_LEVEL,
+    DnsName, EndpointId, FileUse, HostBinding, NodeId, PublishedPort, RegistryLogin, Revision, SLOTS_LEVEL,
     ServiceId, ServicePort, SlotId, TaskId, UnknownValue, is_control_character,
 };
 use alloc::collections::BTreeMap;
@@ -63,7 +63,7 @@ pub struct Task {
     pub volumes: Vec<String>,
     /// The fixed host ports. Like the volumes, they stay in use until the task exits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub host_ports: Vec<HostPort>,
+    pub host_ports: Vec<HostBinding>,
     /// The last attempts that failed and were followed by a restart, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_attempts: Vec<FailedAttempt>,

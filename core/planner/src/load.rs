@@ -4,7 +4,7 @@ use crate::obstacle::Obstacle;
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use swarm_model::{HostPort, Node, NodeId, Resources, ServiceSpec, Task};
+use swarm_model::{HostBinding, Node, NodeId, Resources, ServiceSpec, Task};
 use swarm_state::State;
 
 /// The resources and host ports of the unfinished tasks of all services on one node.
@@ -12,7 +12,7 @@ use swarm_state::State;
 struct Usage {
     reserved: Resources,
     /// A port is listed twice while a held task waits for it.
-    ports: Vec<HostPort>,
+    ports: Vec<HostBinding>,
 }
 
 pub struct Loads<'a> {
@@ -69,7 +69,7 @@ impl<'a> Loads<'a> {
         let (capacity, usage) = (node.engine.as_ref()?.resources, self.usage(node.id));
         let mut released = Usage::default();
         freed().for_each(|task| released.add_task(state, task));
-        let holders = |usage: &Usage, port| usage.ports.iter().filter(|used| **used == port).count();
+        let holders = |usage: &Usage, port| usage.ports.iter().filter(|used| used.overlaps(&port)).count();
         if let Some(port) =
             spec.fixed_host_ports().find(|port| holders(usage, *port) > holders(&released, *port))
         {
@@ -126,7 +126,7 @@ fn uses_anything(spec: &ServiceSpec) -> bool {
 }
 
 impl Usage {
-    fn add(&mut self, reserved: Resources, ports: impl Iterator<Item = HostPort>) {
+    fn add(&mut self, reserved: Resources, ports: impl Iterator<Item = HostBinding>) {
         self.reserved = self.reserved.plus(reserved);
         self.ports.extend(ports);
     }

@@ -5,7 +5,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
-    Availability, Constraint, DnsName, HostPort, Node, NodeState, ServiceSpec, SlotId, TaskId,
+    Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, ServiceSpec, SlotId,
+    TaskId,
 };
 
 /// How many nodes a sentence names for each reason.
@@ -22,7 +23,9 @@ pub enum Obstacle {
     Platform,
     Cpus,
     Memory,
-    Port(HostPort),
+    Port(HostBinding),
+    /// The node would open a port on all addresses instead of one.
+    CannotBindPorts,
     /// The node already has the maximum number of the service's tasks.
     Full(u32),
     /// The node has the maximum number of endpoints on this network.
@@ -128,7 +131,9 @@ impl Obstacle {
             Self::Cpus | Self::Memory | Self::Port(_) | Self::Full(_) | Self::Endpoints(_) => {
                 Prospect::NoRoom
             }
-            Self::HostRights | Self::Constraint(_) | Self::Platform => Prospect::NoMatch,
+            Self::HostRights | Self::CannotBindPorts | Self::Constraint(_) | Self::Platform => {
+                Prospect::NoMatch
+            }
         }
     }
 
@@ -151,6 +156,7 @@ impl Obstacle {
             Self::Cpus => has("too few free CPUs"),
             Self::Memory => has("too little free memory"),
             Self::Port(port) => has(&format!("port {port} in use")),
+            Self::CannotBindPorts => has("a swarmd that is too old to bind a port to one address"),
             Self::Full(1) => has("one task of the service already"),
             Self::Full(tasks) => has(&format!("{tasks} tasks of the service already")),
             Self::Endpoints(network) => has(&format!("the maximum number of endpoints on network {network}")),
@@ -189,6 +195,9 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
         spec.placement.constraints.iter().filter(is_known).find(|constraint| !constraint.allows(node))
     {
         return Some(Obstacle::Constraint(broken.to_string()));
+    }
+    if spec.has_bound_ports() && node.features < BOUND_PORTS_LEVEL {
+        return Some(Obstacle::CannotBindPorts);
     }
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {

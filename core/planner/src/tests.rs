@@ -429,6 +429,27 @@ fn waiting_tasks_say_why_for_all_nodes_together() {
 }
 
 #[test]
+fn bound_port_needs_a_new_node_on_which_its_address_is_free() {
+    let mut cluster = Cluster::new();
+    let bound = |name, ip: &str| {
+        let (protocol, mode) = (Protocol::Tcp, PublishMode::Host);
+        let port = ServicePort { protocol, target: 80, published: Some(80), mode, ip: ip.parse().ok() };
+        ServiceSpec { ports: vec![port], ..spec(name, ServiceMode::Replicated { replicas: 5 }) }
+    };
+    for (n, name, ip, tasks) in
+        [(1, "one", "127.0.0.1", 5), (2, "two", "::1", 5), (3, "three", "::1", 0), (4, "four", "all", 0)]
+    {
+        cluster.create(n, bound(name, ip));
+        cluster.settle();
+        assert_eq!(cluster.live(n).len(), tasks, "{name}");
+    }
+    assert!(cluster.reasons(3)[0].contains("have port [::1]:80/tcp in use"));
+    let old = Node { features: BOUND_PORTS_LEVEL - 1, ..cluster.state.nodes().next().unwrap().clone() };
+    let mismatch = |ip| crate::obstacle::mismatch(&bound("one", ip), &old);
+    assert_eq!([mismatch("::1"), mismatch("all")], [Some(crate::obstacle::Obstacle::CannotBindPorts), None]);
+}
+
+#[test]
 fn reservations_and_ports_of_a_host_are_not_given_twice() {
     let mut cluster = Cluster::new();
     let reserved = Resources { nano_cpus: 0, memory_bytes: 3 << 30 };
@@ -441,6 +462,7 @@ fn reservations_and_ports_of_a_host_are_not_given_twice() {
         target: 80,
         published: Some(published),
         mode: PublishMode::Host,
+        ip: None,
     };
     for (n, name) in [(2, "one"), (3, "two")] {
         let mode = ServiceMode::Replicated { replicas: 3 };

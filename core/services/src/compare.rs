@@ -38,7 +38,7 @@ fn networks(spec: &StoredSpec) -> BTreeMap<NetworkId, BTreeSet<&DnsName>> {
 
 fn ports(spec: &StoredSpec) -> Vec<ServicePort> {
     let mut ports = spec.ports.clone();
-    ports.sort_by_key(|port| (port.target, port.published, port.protocol, port.mode));
+    ports.sort_by_key(|port| (port.target, port.published, port.protocol, port.mode, port.ip));
     ports
 }
 

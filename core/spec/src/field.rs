@@ -2,8 +2,9 @@
 
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use serde_json::Value as Json;
 use swarm_model::{Discovery, FailureAction, PublishMode, UpdateOrder};
 
@@ -78,6 +79,20 @@ impl Field for f64 {
     fn write(&self, _: Style) -> Json {
         // Docker writes `0`, not `0.0`.
         if *self == 0.0 { 0.into() } else { (*self).into() }
+    }
+}
+
+impl Field for IpAddr {
+    fn read(json: &Json) -> Result<Self, &'static str> {
+        json.as_str().and_then(|text| text.parse().ok()).ok_or("an IP address")
+    }
+
+    fn write(&self, _: Style) -> Json {
+        self.to_string().into()
+    }
+
+    fn unset() -> Json {
+        "".into()
     }
 }
 

@@ -3,8 +3,11 @@
 
 use crate::mount::Mount;
 use crate::object::Extra;
+use crate::service::{Port, ServiceSpec};
 use crate::task::TaskTemplate;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use swarm_model::{MAX_PORTS, PublishMode};
 
 /// A version of Docker's API, as in `(1, 44)`.
 pub type ApiVersion = (u32, u32);
@@ -47,10 +50,54 @@ impl Restorer {
     }
 }
 
-impl TaskTemplate {
+/// The ways to recognize a stored port in an update, from the closest match to the loosest. A port whose number changes on one side
+/// keeps its address, because opening it on all addresses is the worse mistake.
+const SAME_PORT: [fn(&Port, &Port) -> bool; 4] = [
+    |new, old| (new.target, new.published, new.mode) == (old.target, old.published, old.mode),
+    |new, old| (new.target, new.published) == (old.target, old.published),
+    |new, old| new.target == old.target,
+    |new, old| new.published == old.published && old.published > 0,
+];
+
+/// Gives the ports that were sent without `HostIP` the addresses that they had. Returns true if a port has changed.
+fn restore_addresses(sent: &mut [Port], stored: &[Port]) -> bool {
+    // A longer list is rejected later.
+    let mut sent: Vec<&mut Port> = sent.iter_mut().take(MAX_PORTS).collect();
+    let mut stored: Vec<&Port> = stored.iter().collect();
+    stored.sort_by_key(|old| old.bound_ip().is_none());
+    let mut is_changed = false;
+    for is_same in SAME_PORT {
+        sent.retain_mut(|new| {
+            let found = stored.iter().position(|old| new.protocol == old.protocol && is_same(new, old));
+            let Some(old) = found.map(|index| stored.remove(index)) else { return true };
+            if old.bound_ip().is_some() && new.host_ip.is_none() && !new.extra.is_shown("HostIP") {
+                // For the same stack file, `docker stack deploy` sends the mode `ingress`.
+                (new.host_ip, new.mode) = (old.host_ip, Some(PublishMode::Host));
+                is_changed = true;
+            }
+            false
+        });
+    }
+    is_changed
+}
+
+impl ServiceSpec {
     /// Copies from `stored` the fields that the client did not send and that its API version does not have. Returns their names.
     /// A client removes such a field by sending an empty value.
     pub fn restore_fields_unknown_to(&mut self, client: ApiVersion, stored: &Self) -> BTreeSet<&'static str> {
+        let mut restored = self.task.restore_fields_unknown_to(client, &stored.task);
+        restored
+            .extend(restore_addresses(&mut self.endpoint.ports, &stored.endpoint.ports).then_some("HostIP"));
+        restored
+    }
+}
+
+impl TaskTemplate {
+    pub(crate) fn restore_fields_unknown_to(
+        &mut self,
+        client: ApiVersion,
+        stored: &Self,
+    ) -> BTreeSet<&'static str> {
         let mut fields = Restorer { client, restored: BTreeSet::new() };
         let (new, old) = (&mut self.container, &stored.container);
         fields.restore(("Privileged", NEVER), &new.extra, &mut new.privileged, &old.privileged);

@@ -6,6 +6,7 @@ use crate::task::{NetworkAttachment, TaskTemplate};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use serde_json::{Value as Json, json};
 use swarm_model::{Discovery, FailureAction, PublishMode, ServiceMode, UpdateOrder};
 
@@ -63,6 +64,8 @@ crate::object! {
         /// 0 for any free port.
         published: u16 = "PublishedPort",
         mode: Option<PublishMode> = "PublishMode",
+        /// Docker Swarm lacks this field. Use [`Port::bound_ip`].
+        host_ip: Option<IpAddr> = "HostIP",
     }
 }
 
@@ -92,6 +95,13 @@ impl ServiceSpec {
     /// The attachments in both lists of networks.
     pub fn networks_mut(&mut self) -> impl Iterator<Item = &mut NetworkAttachment> {
         self.task.networks.iter_mut().chain(&mut self.legacy_networks)
+    }
+}
+
+impl Port {
+    /// The only address at which the port is open. `None` for all addresses, which `0.0.0.0` stands for too.
+    pub fn bound_ip(&self) -> Option<IpAddr> {
+        self.host_ip.map(|ip| ip.to_canonical()).filter(|ip| !(ip.is_ipv4() && ip.is_unspecified()))
     }
 }
 

@@ -96,3 +96,30 @@ fn client_removes_only_fields_that_it_knows_or_sends() {
     let (emptied, restored) = update((1, 50), json!({ "Privileged": false, "Devices": [] }));
     assert!(!emptied.has_host_rights() && restored.is_empty());
 }
+
+#[test]
+fn client_that_does_not_know_addresses_opens_no_port_wider() {
+    let spec = |ports: Json| ServiceSpec::read(&json!({ "EndpointSpec": { "Ports": ports } })).unwrap();
+    let port = |published: u16, target: u16, mode: &str| json!({ "PublishedPort": published, "TargetPort": target, "PublishMode": mode });
+    let bound = |published: u16, target: u16, ip: &str| {
+        let mut port = port(published, target, "host");
+        port["HostIP"] = ip.into();
+        port
+    };
+    let web = port(8080, 80, "ingress");
+    let both = json!([web, bound(90, 80, "127.0.0.1"), bound(90, 80, "::1")]);
+    for (sent, expected) in [
+        // `docker service scale`, then `docker stack deploy`.
+        (json!([web, port(90, 80, "host"), port(90, 80, "host")]), both.clone()),
+        (json!([web, port(90, 80, "ingress"), port(90, 80, "ingress")]), both.clone()),
+        (json!([port(91, 80, "ingress"), web]), json!([bound(91, 80, "127.0.0.1"), web])),
+        (json!([port(90, 81, "ingress")]), json!([bound(90, 81, "127.0.0.1")])),
+        (json!([web, port(70, 71, "ingress")]), json!([web, port(70, 71, "ingress")])),
+        (json!([bound(90, 80, "")]), json!([port(90, 80, "host")])),
+    ] {
+        let mut updated = spec(sent.clone());
+        let restored = updated.restore_fields_unknown_to((1, 50), &spec(both.clone()));
+        assert_eq!(updated, spec(expected), "{sent}");
+        assert_eq!(restored.contains("HostIP"), updated != spec(sent));
+    }
+}

@@ -300,6 +300,12 @@ pub enum Refusal {
     FileChanged { kind: FileKind, name: String, expected: Revision, found: Revision },
     #[error("{kind} '{name}' is in use by the following service{}", ServiceList(.services))]
     FileInUse { kind: FileKind, name: String, services: Vec<DnsName> },
+    #[error("port {port} cannot be published on every node: service {service} binds it to an address")]
+    PortBound { port: HostPort, service: DnsName },
+    #[error(
+        "service {0} cannot bind a port to an address, because all its networks are internal: add one that is not"
+    )]
+    BoundPortUnreachable(DnsName),
 }
 
 fn count_nodes(number: u32) -> String {
@@ -382,6 +388,8 @@ impl Refusal {
             | Self::IngressOfService(_)
             | Self::PortsWithoutAddress
             | Self::PortOfService { .. }
+            | Self::PortBound { .. }
+            | Self::BoundPortUnreachable(_)
             | Self::FileSize(_)
             | Self::FileInUse { .. }
             | Self::AddressReserved { .. } => Kind::Invalid,

@@ -103,7 +103,7 @@ async fn read_spec(api: &Api, asked: &Asked) -> Result<ServiceSpec, ApiError> {
 
 /// Returns a warning if fields were kept, because the user may have meant to remove one, such as `Privileged`.
 fn restore_unknown_fields(spec: &mut ServiceSpec, current: &pb::Service, asked: &Asked) -> Option<String> {
-    let restored = spec.task.restore_fields_unknown_to(asked.api_version(), &spec_of(current).task);
+    let restored = spec.restore_fields_unknown_to(asked.api_version(), &spec_of(current));
     let names = Vec::from_iter(restored).join(", ");
     (!names.is_empty()).then(|| {
         format!("kept {names}, which this client does not know; use `swarmctl stack deploy` to change that")

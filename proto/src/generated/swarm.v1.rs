@@ -924,7 +924,7 @@ pub struct VirtualAddress {
     pub ip: ::prost::alloc::string::String,
 }
 /// A port of a service. `published` is 0 if the cluster (ingress) or the node's engine (host) chooses it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServicePort {
     #[prost(enumeration = "Protocol", tag = "1")]
     pub protocol: i32,
@@ -934,6 +934,9 @@ pub struct ServicePort {
     pub target: u32,
     #[prost(enumeration = "PublishMode", tag = "4")]
     pub mode: i32,
+    /// only with PUBLISH_MODE_HOST: the address that it is bound to; empty: all addresses
+    #[prost(string, tag = "80")]
+    pub ip: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskStatus {
@@ -6684,6 +6687,9 @@ pub struct AssignedTask {
     pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "10")]
     pub host_ports: ::prost::alloc::vec::Vec<ServicePort>,
+    /// host ports with an address; in host_ports, older releases would open them on all addresses
+    #[prost(message, repeated, tag = "80")]
+    pub bound_ports: ::prost::alloc::vec::Vec<ServicePort>,
     /// Docker's TaskTemplate as JSON; empty: the service has been removed
     #[prost(string, tag = "11")]
     pub template: ::prost::alloc::string::String,

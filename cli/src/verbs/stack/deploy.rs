@@ -13,7 +13,7 @@ use crate::verbs::service::spec_of;
 use crate::verbs::service::wait::{Outcome, Watch};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::FileKind;
+use swarm_model::{BOUND_PORTS_LEVEL, FileKind};
 use swarm_proto::v1;
 use swarm_spec::{ContainerSpec, TaskTemplate, image};
 use swarm_stack::{Condition, Contents, Stack, StackFile, StackService};
@@ -25,6 +25,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let cluster = Cluster::read(&client).await?;
     check_name(&args.stack, &cluster)?;
     check_external(&stack, &cluster)?;
+    check_bound_ports(&stack, &client).await?;
     let needs_lookup = |service: &&StackService| match args.resolve_image {
         ResolveImage::Always => true,
         ResolveImage::Changed => !has_image(&cluster, service),
@@ -85,6 +86,22 @@ fn check_external(stack: &Stack, cluster: &Cluster) -> Result<(), CliError> {
     let Some((last, others)) = missing.split_last() else { return Ok(()) };
     others.iter().for_each(|one| say(&format!("error: {one}")));
     Err(CliError::Failed(last.clone()))
+}
+
+/// A manager of an older release accepts a port's address as an unknown field, and opens the port on all addresses.
+async fn check_bound_ports(stack: &Stack, client: &Client) -> Result<(), CliError> {
+    let binds =
+        |service: &&StackService| service.spec.endpoint.ports.iter().any(|port| port.bound_ip().is_some());
+    let Some(service) = stack.services.iter().find(binds) else { return Ok(()) };
+    let response = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
+    match response.cluster.unwrap_or_default().feature_level {
+        BOUND_PORTS_LEVEL.. => Ok(()),
+        level => Err(CliError::Failed(format!(
+            "service {} binds a port to one address, which needs feature level {BOUND_PORTS_LEVEL}, and the cluster is at {level}: \
+             upgrade all managers first",
+            service.name
+        ))),
+    }
 }
 
 /// The registry login for each image. The logins are read before anything is changed.

@@ -359,6 +359,7 @@ fn task_keeps_running_while_another_service_has_its_new_port() {
             target: 80,
             published: Some(published),
             mode: PublishMode::Ingress,
+            ip: None,
         }]
     };
     let mut cluster = Cluster::new();

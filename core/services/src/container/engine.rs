@@ -65,6 +65,7 @@ swarm_spec::object! {
     }
 
     PortBinding {
+        host_ip: Option<core::net::IpAddr> = "HostIp",
         host_port: Option<String> = "HostPort",
     }
 

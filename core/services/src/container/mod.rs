@@ -203,7 +203,7 @@ fn publish(ports: &[ServicePort], config: &mut ContainerConfig) {
         let host_port = Some(port.published.map(|port| port.to_string()).unwrap_or_default());
         config.exposed_ports.insert(inside.clone(), json!({}));
         let bindings = config.host.port_bindings.entry(inside).or_default();
-        bindings.push(PortBinding { host_port, ..PortBinding::default() });
+        bindings.push(PortBinding { host_ip: port.ip, host_port, ..PortBinding::default() });
     }
 }
 

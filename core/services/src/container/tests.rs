@@ -103,8 +103,13 @@ fn a_service_becomes_a_container_with_the_same_meaning() {
         "LogDriver": { "Name": "json-file", "Options": { "max-size": "1m" } }
     });
     let mut task = task(&template);
-    let port =
-        |published| ServicePort { protocol: Protocol::Tcp, target: 80, published, mode: PublishMode::Host };
+    let port = |published| ServicePort {
+        protocol: Protocol::Tcp,
+        target: 80,
+        published,
+        mode: PublishMode::Host,
+        ip: published.map(|_| [127, 0, 0, 1].into()),
+    };
     task.host_ports = [port(Some(8080)), port(None)].into();
     let network = |name: &str, last: u8| ContainerNetwork {
         id: Id::from_random([last; 16]),
@@ -126,7 +131,10 @@ fn a_service_becomes_a_container_with_the_same_meaning() {
     assert_eq!(host["Mounts"][1], file);
     assert_eq!((&host["NanoCpus"], &host["Memory"]), (&json!(500_000_000), &json!(67_108_864)));
     assert_eq!(host["LogConfig"]["Type"], "json-file");
-    assert_eq!(host["PortBindings"]["80/tcp"], json!([{ "HostPort": "8080" }, { "HostPort": "" }]));
+    assert_eq!(
+        host["PortBindings"]["80/tcp"],
+        json!([{ "HostIp": "127.0.0.1", "HostPort": "8080" }, { "HostPort": "" }])
+    );
     assert_eq!(host["NetworkMode"], "front");
     let first = &body["NetworkingConfig"]["EndpointsConfig"]["front"];
     assert_eq!(first["IPAMConfig"]["IPv4Address"], "10.0.1.5");

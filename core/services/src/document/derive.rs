@@ -104,5 +104,6 @@ fn port(port: &Port) -> Result<ServicePort, DocumentError> {
         target: port.target,
         published: Some(port.published).filter(|port| *port > 0),
         mode: port.mode.unwrap_or(PublishMode::Ingress),
+        ip: port.bound_ip(),
     })
 }

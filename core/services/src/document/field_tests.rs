@@ -48,6 +48,8 @@ const FIELDS: &[Section] = &[
             ("EndpointSpec.Ports[].TargetPort", "81", Task),
             ("EndpointSpec.Ports[].PublishedPort", "81", Task),
             ("EndpointSpec.Ports[].PublishMode", r#""host""#, Task),
+            ("EndpointSpec.Ports[].HostIP", r#""127.0.0.1""#, Task),
+            ("EndpointSpec.Ports[].HostIP", r#""localhost""#, Rejected),
         ],
     ),
     ("UpdateConfig.", UPDATE),
@@ -246,6 +248,9 @@ fn base(path: &str) -> Value {
     let networks =
         if path.starts_with("Networks") { "Networks[].Target" } else { "TaskTemplate.Networks[].Target" };
     set(&mut document, networks, "front".into());
+    if path.ends_with("HostIP") {
+        set(&mut document, "EndpointSpec.Ports[].PublishMode", "host".into());
+    }
     if path.starts_with("Mode.ReplicatedJob") {
         set(&mut document, "Mode.ReplicatedJob", json!({}));
     }

@@ -213,3 +213,16 @@ fn a_document_that_cannot_be_used_is_refused_with_the_reason() {
         assert!(error.contains(said), "{document}: {error}");
     }
 }
+
+#[test]
+fn address_that_the_port_would_not_be_bound_to_is_rejected() {
+    let bound_to = |ip: &str, mode: &str, network: &str| {
+        let task = json!({ "ContainerSpec": { "Image": "busybox" }, "Networks": [{ "Target": network }] });
+        let ports = json!([{ "TargetPort": 80, "PublishMode": mode, "HostIP": ip }]);
+        read(&json!({ "TaskTemplate": task, "EndpointSpec": { "Ports": ports } }))
+            .map(|spec| spec.ports[0].ip)
+    };
+    assert_eq!(bound_to("::1", "host", "front"), Ok("::1".parse().ok()));
+    assert_eq!(bound_to("0.0.0.0", "ingress", "front"), Ok(None));
+    assert!(bound_to("::1", "ingress", "front").is_err() && bound_to("::1", "host", "host").is_err());
+}

@@ -5,6 +5,7 @@ use crate::container::container_config;
 use crate::placeholders::Placeholders;
 use alloc::collections::BTreeSet;
 use alloc::format;
+use swarm_model::PublishMode;
 use swarm_spec::{Amounts, Mount, ServiceSpec, image};
 
 /// The smallest limits that the engine accepts.
@@ -32,11 +33,30 @@ pub fn check(spec: &ServiceSpec) -> Result<(), DocumentError> {
     check_amounts(&spec.task.resources.limits)?;
     check_amounts(&spec.task.resources.reservations)?;
     check_targets(&container.mounts)?;
+    check_bound_ports(spec)?;
     if let Some(host) = container.hosts.iter().find(|host| host.split_whitespace().count() < 2) {
         return Err(DocumentError::Invalid(format!("expected ADDRESS NAME in Hosts, not {host:?}")));
     }
     // Finds unknown placeholders. The values of labels do not matter for that.
     container_config(&spec.task, &Placeholders::symbolic(&Default::default()))?;
+    Ok(())
+}
+
+/// Rejects an address that the port would not be bound to.
+fn check_bound_ports(spec: &ServiceSpec) -> Result<(), DocumentError> {
+    let unbindable = spec.task.networks.iter().find(|one| matches!(one.target.as_str(), "host" | "none"));
+    for port in &spec.endpoint.ports {
+        let Some(ip) = port.bound_ip() else { continue };
+        let reason = match unbindable {
+            _ if port.mode != Some(PublishMode::Host) => "HostIP needs the PublishMode host".into(),
+            Some(network) => format!("ports are not published on the network {}", network.target),
+            None => continue,
+        };
+        return Err(DocumentError::Invalid(format!(
+            "port {} cannot be bound to {ip}: {reason}",
+            port.target
+        )));
+    }
     Ok(())
 }
 

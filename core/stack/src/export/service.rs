@@ -183,6 +183,7 @@ fn port(port: &Port) -> Json {
     keys([
         ("target", port.target.into()),
         ("published", nonzero(port.published).into()),
+        ("host_ip", port.host_ip.map(|ip| format!("{ip}")).into()),
         ("protocol", port.protocol.as_str().into()),
         ("mode", port.mode.map(PublishMode::as_str).into()),
     ])

@@ -87,3 +87,13 @@ networks:
 "#;
     assert_eq!(shop.text, expected);
 }
+
+#[test]
+fn exported_port_keeps_its_address() {
+    let text = "services: {db: {image: a, ports: ['[::1]:1:1', {target: 2, published: 2, host_ip: 127.0.0.1, mode: ingress}]}}";
+    let again = load(&[("shop.yml", &export(&running(text))[0].text)]).unwrap();
+    let ports = &again.services[0].spec.to_json()["EndpointSpec"]["Ports"];
+    for (port, ip) in [(&ports[0], "::1"), (&ports[1], "127.0.0.1")] {
+        assert_eq!((&port["HostIP"], &port["PublishMode"]), (&json!(ip), &json!("host")));
+    }
+}

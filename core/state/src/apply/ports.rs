@@ -8,7 +8,7 @@
 use crate::{NewEndpoint, Refusal, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Endpoint, GOSSIP_PORT, HostPort, MAX_PORTS, Network, Protocol};
+use swarm_model::{DnsName, Endpoint, GOSSIP_PORT, HostPort, MAX_PORTS, Network, Protocol, ServiceId};
 
 /// Ports can only be published on `ingress`, and only publishing endpoints and routers can be there.
 pub fn check_network(network: &Network, new: &NewEndpoint) -> Result<(), Refusal> {
@@ -43,6 +43,9 @@ pub fn check<'a>(
             let (name, id) = (service.spec.name.clone(), service.id);
             return Err(Refusal::PortOfService { port, service: name, id });
         }
+        if !is_of_task {
+            check_not_bound(state, port, None)?;
+        }
         let placed = state.indices.ports.get(&port).into_iter().flatten();
         let placed = placed.filter_map(|id| state.endpoint(id));
         let mut holders =
@@ -53,6 +56,14 @@ pub fn check<'a>(
         }
     }
     Ok(())
+}
+
+/// A port on every node would take the connections of a service that binds it to an address. `own`: the service that asks.
+pub fn check_not_bound(state: &State, port: HostPort, own: Option<ServiceId>) -> Result<(), Refusal> {
+    match state.services_binding(port).find(|service| Some(service.id) != own) {
+        Some(other) => Err(Refusal::PortBound { port, service: other.spec.name.clone() }),
+        None => Ok(()),
+    }
 }
 
 fn is_one_service(holder: &Endpoint, new: &NewEndpoint) -> bool {

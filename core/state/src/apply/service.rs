@@ -11,8 +11,8 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Discovery, HostPort, MAX_PORTS, Publication, PublishMode, PublishedPort, Service, ServiceId, ServiceMode,
-    ServicePort, ServiceSpec, check_new_name,
+    Discovery, HostPort, MAX_PORTS, Network, Publication, PublishMode, PublishedPort, Service, ServiceId,
+    ServiceMode, ServicePort, ServiceSpec, check_new_name,
 };
 
 /// Published ports without a number get one of these, as in Docker Swarm.
@@ -92,6 +92,14 @@ pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
             return Err(Refusal::IngressOfService(network.name().clone()));
         }
     }
+    // The engine publishes ports through its gateway bridge, and silently skips them for a container that is not on it.
+    let is_internal = |network: &Network| network.spec.internal;
+    if spec.has_bound_ports()
+        && !spec.networks.is_empty()
+        && step.state.networks_of_task(spec).all(is_internal)
+    {
+        return Err(Refusal::BoundPortUnreachable(spec.name.clone()));
+    }
     if publishes_on_ingress(spec) && step.state.indices.predefined.is_empty() {
         // The same message as Docker's, because scripts look for it.
         let reason = "service needs ingress network, but no ingress network is present";
@@ -121,12 +129,19 @@ pub fn choose_ports(
             return Err(Refusal::PortTwice(port.host_port()));
         }
         check_port(step, port.host_port(), own)?;
+        ports::check_not_bound(step.state, port.host_port(), own)?;
         open.push(Publication { port, mode: PublishMode::Ingress, ip: None });
     }
+    check_bound_ports(step, spec, &open, own)?;
     for port in ingress_ports().filter(|port| port.published.is_none()) {
         let is_free = |candidate: &HostPort| {
             let taken = open.iter().any(|other| other.port.host_port() == *candidate);
-            !taken && check_port(step, *candidate, own).is_ok()
+            let is_bound =
+                spec.fixed_host_ports().any(|held| held.ip.is_some() && held.host_port() == *candidate);
+            !taken
+                && !is_bound
+                && check_port(step, *candidate, own).is_ok()
+                && ports::check_not_bound(step.state, *candidate, own).is_ok()
         };
         let had = before.and_then(|service| chosen_before(service, port)).filter(is_free);
         let mut candidates = CHOSEN_PORTS.map(|number| HostPort { protocol: port.protocol, port: number });
@@ -135,6 +150,25 @@ pub fn choose_ports(
         open.push(Publication { port, mode: PublishMode::Ingress, ip: None });
     }
     Ok(open)
+}
+
+/// A port that is bound to an address must not be open on every node too, nor overlap with another port of the service. The scheduler
+/// keeps tasks of different services apart.
+fn check_bound_ports(
+    step: &Step<'_>,
+    spec: &ServiceSpec,
+    open: &[Publication],
+    own: Option<ServiceId>,
+) -> Result<(), Refusal> {
+    for bound in spec.fixed_host_ports().filter(|held| held.ip.is_some()) {
+        let port = bound.host_port();
+        let overlapping = spec.fixed_host_ports().filter(|other| other.overlaps(&bound)).count();
+        if overlapping > 1 || open.iter().any(|other| other.port.host_port() == port) {
+            return Err(Refusal::PortTwice(port));
+        }
+        check_port(step, port, own)?;
+    }
+    Ok(())
 }
 
 /// The number that the cluster chose for this port, if it chose one.

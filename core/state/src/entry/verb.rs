@@ -1,11 +1,11 @@
 //! The name of each command, and the feature level from which on it can be proposed.
 
-use super::services::Verdict;
+use super::services::{ServiceChange, Verdict};
 use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL,
-    SLOTS_LEVEL,
+    BOUND_PORTS_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL,
+    SERVICES_LEVEL, SLOTS_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -101,6 +101,10 @@ impl Command {
             // Older managers would ignore these settings.
             Self::UpdateSettings(change) if change.is_scheduling_paused.is_some() => SLOTS_LEVEL,
             Self::JudgeVersion(judge) if judge.verdict == Verdict::Untested => SLOTS_LEVEL,
+            Self::CreateService(create) if create.spec.has_bound_ports() => BOUND_PORTS_LEVEL,
+            Self::UpdateService(update) if matches!(&update.change, ServiceChange::To(spec) if spec.has_bound_ports()) => {
+                BOUND_PORTS_LEVEL
+            }
             Self::UpdateSettings(change) if change.needs_services_level() => SERVICES_LEVEL,
             Self::RotateRoot(rotate) if rotate.force_rotate.is_some() => SERVICES_LEVEL,
             Self::UpdateNode(_)

@@ -5,8 +5,8 @@ use alloc::collections::BTreeSet;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
-    AssignedTask, DnsName, Endpoint, EndpointId, FileUse, HostPort, NetworkId, NodeId, NodeState, Purpose,
-    Readiness, Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
+    AssignedTask, DnsName, Endpoint, EndpointId, FileUse, HostBinding, HostPort, NetworkId, NodeId,
+    NodeState, Purpose, Readiness, Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
 };
 
 use super::only_prefix_match;
@@ -130,6 +130,12 @@ impl State {
     /// The service that publishes this port on every node.
     pub(crate) fn service_with_port(&self, port: HostPort) -> Option<&Service> {
         self.services().find(|service| service.ports.iter().any(|open| open.port.host_port() == port))
+    }
+
+    /// The services that bind this port to an address of their nodes.
+    pub(crate) fn services_binding(&self, port: HostPort) -> impl Iterator<Item = &Service> {
+        let is_bound = move |held: HostBinding| held.ip.is_some() && held.host_port() == port;
+        self.services().filter(move |service| service.spec.fixed_host_ports().any(is_bound))
     }
 
     /// The virtual address of an alias on a network, with the prefix length of its subnet. An alias keeps it while it has no endpoint.

@@ -37,7 +37,7 @@ pub fn task_id(n: u64) -> TaskId {
 }
 
 pub fn on_every_node(published: Option<u16>) -> ServicePort {
-    ServicePort { protocol: Protocol::Tcp, target: 80, published, mode: PublishMode::Ingress }
+    ServicePort { protocol: Protocol::Tcp, target: 80, published, mode: PublishMode::Ingress, ip: None }
 }
 
 pub fn service(n: u64, spec: ServiceSpec) -> Command {
@@ -314,6 +314,44 @@ fn a_port_on_all_nodes_belongs_to_one_service() {
     let ports = vec![PublishedPort { protocol: Protocol::Tcp, published: 30_001, target: 80 }];
     let sandbox = NewEndpoint { ports, ..endpoint(5, 999, "other") };
     assert!(log.refused(attach(1, vec![sandbox])).to_string().contains("by service 'two'"));
+}
+
+#[test]
+fn port_bound_to_an_address_cannot_be_open_on_every_node_too() {
+    let mut log = Log::with_engines();
+    let bound = |port, ip: &str| ServicePort {
+        mode: PublishMode::Host,
+        ip: ip.parse().ok(),
+        ..on_every_node(Some(port))
+    };
+    let with =
+        |text: &str, ports: &[ServicePort]| ServiceSpec { ports: ports.into(), ..service_spec(text, &[]) };
+    let db = with("db", &[bound(30_000, "127.0.0.1"), bound(30_000, "::1")]);
+    assert_eq!([service(1, db.clone()).level(), change(1, db.clone()).level()], [BOUND_PORTS_LEVEL; 2]);
+    log.ask(service(1, db));
+    assert_eq!(log.state.service(&id(1)).unwrap().ports, []);
+    let refused = log.refused(service(2, with("web", &[on_every_node(Some(30_000))])));
+    assert!(matches!(refused, Refusal::PortBound { .. }), "{refused}");
+    let ports = vec![PublishedPort { protocol: Protocol::Tcp, published: 30_000, target: 80 }];
+    assert_eq!(log.refused(attach(1, vec![NewEndpoint { ports, ..endpoint(5, 999, "other") }])), refused);
+    log.ask(service(2, with("web", &[on_every_node(None)])));
+    let refused = log.refused(service(3, with("late", &[bound(30_001, "::1")])));
+    assert!(matches!(refused, Refusal::PortOfService { .. }), "{refused}");
+    for other in [bound(90, "::1"), bound(90, "all"), on_every_node(Some(90))] {
+        let refused = log.refused(service(3, with("twice", &[bound(90, "::1"), other])));
+        assert!(matches!(refused, Refusal::PortTwice(_)), "{refused}");
+    }
+}
+
+#[test]
+fn bound_port_on_only_internal_networks_is_rejected() {
+    let mut log = Log::with_engines();
+    let spec = NetworkSpec { internal: true, ..spec("inner") };
+    log.ask(Command::CreateNetwork(CreateNetwork { id: id(77), spec, avoid: Vec::new(), is_ingress: false }));
+    let port = ServicePort { mode: PublishMode::Host, ip: "::1".parse().ok(), ..on_every_node(None) };
+    let db = |networks| service(1, ServiceSpec { ports: vec![port], ..service_spec("db", networks) });
+    assert_eq!(log.refused(db(&[77])), Refusal::BoundPortUnreachable(name("db")));
+    log.ask(db(&[77, 10]));
 }
 
 #[test]
