@@ -68,6 +68,10 @@ fn stack_is_deployed_in_order_and_goes_on_under_dockers_client() {
         );
         let before = containers(h1)?;
         ensure!(before.lines().count() == 3, "{before}");
+        // No peer can reach a task's address on `ingress`, so its hostname must have only the other one.
+        let listed = "for c in $(/usr/bin/docker ps -q); do /usr/bin/docker exec $c sh -c 'grep -c $(hostname) /etc/hosts'; done";
+        let counts = h1.sh(listed)?.ok()?;
+        ensure!(counts == "1\n1\n1", "{counts}");
         let traced = h1.ctl("trace shop_web.2 db")?.ok()?;
         ensure!(traced.contains("virtual address") && traced.contains("answered"), "{traced}");
 

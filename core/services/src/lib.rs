@@ -15,6 +15,7 @@ mod document;
 mod engine_run;
 mod expand;
 mod files;
+mod mesh_endpoint;
 mod output;
 mod placeholders;
 mod restart;
@@ -31,6 +32,7 @@ pub use document::{AcceptedService, DocumentError, FoundNetwork, name_in, read_s
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::ExpandError;
 pub use files::{FileError, FileSpec, read_file};
+pub use mesh_endpoint::mesh_endpoint;
 pub use output::last_lines;
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network};
 pub use work::{

@@ -34,6 +34,11 @@ impl SandboxReadiness {
         }
     }
 
+    /// Call this when a sandbox has got an endpoint that the managers recorded earlier, with another readiness.
+    pub(crate) fn check_again(&self) {
+        self.changes.send_replace(());
+    }
+
     /// The readiness that new endpoints of the sandbox should have.
     pub(crate) fn of(&self, sandbox: SandboxId) -> Readiness {
         self.known.lock().get(&sandbox).copied().unwrap_or_default()

@@ -7,8 +7,8 @@ use swarm_engine::NETWORK_OPTION;
 use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, Endpoint, Network, NetworkId, NodeAssignment};
-use swarm_services::ContainerNetwork;
+use swarm_model::{AssignedTask, Endpoint, EndpointId, Network, NetworkId, NodeAssignment};
+use swarm_services::{ContainerNetwork, mesh_endpoint};
 
 /// The networks of this node's tasks that have not ended. The engine needs them in addition to the attachable networks.
 pub(crate) fn task_networks(assigned: &NodeAssignment) -> Vec<Network> {
@@ -16,6 +16,15 @@ pub(crate) fn task_networks(assigned: &NodeAssignment) -> Vec<Network> {
     let endpoints = unfinished.flat_map(|task| &task.endpoints).filter_map(|id| assigned.endpoints.get(id));
     let networks: BTreeSet<NetworkId> = endpoints.map(|endpoint| endpoint.network).collect();
     networks.iter().filter_map(|id| assigned.networks.get(id).cloned()).collect()
+}
+
+/// The endpoints to which the engine connects the task's container.
+fn engine_endpoints<'t>(
+    assigned: &NodeAssignment,
+    task: &'t AssignedTask,
+) -> impl Iterator<Item = &'t EndpointId> + use<'t> {
+    let mesh = mesh_endpoint(assigned, task).map(|endpoint| endpoint.id);
+    task.endpoints.iter().filter(move |id| Some(**id) != mesh)
 }
 
 /// The engine's networks for a task, with the task's addresses there. The inner error says which network or endpoint is still missing.
@@ -32,7 +41,7 @@ pub(super) async fn find(
         .filter_map(|network| Some((network.options.get(NETWORK_OPTION)?.parse().ok()?, network.id)))
         .collect();
     Ok(host.cluster.assignments.read(|assigned| {
-        let container_networks = task.endpoints.iter().map(|id| {
+        let container_networks = engine_endpoints(assigned, task).map(|id| {
             let endpoint = assigned.endpoints.get(id).ok_or("its addresses are not assigned yet")?;
             let name =
                 || assigned.networks.get(&endpoint.network).map_or("", |network| network.name().as_str());
@@ -59,7 +68,8 @@ pub(super) fn lost(
     let addresses: Vec<IpAddr> = joined.filter_map(|settings| settings.ip_address.parse().ok()).collect();
     let is_lost = |endpoint: &&Endpoint| endpoint.ips().any(|ip| ip.is_ipv4() && !addresses.contains(&ip));
     host.cluster.assignments.read(|assigned| {
-        let lost = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id)).find(is_lost)?;
+        let lost =
+            engine_endpoints(assigned, task).filter_map(|id| assigned.endpoints.get(id)).find(is_lost)?;
         Some(assigned.networks.get(&lost.network)?.name().to_string())
     })
 }

@@ -1,6 +1,7 @@
 //! Waits until an engine has moved an interface into its container, and then reconciles it there.
 
 use super::release::{EndpointRef, release_endpoint};
+use super::task::mesh_link;
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::live::Live;
@@ -128,12 +129,20 @@ async fn claim_if_arrived(
     if awaited_link(host, sandbox.id, link.endpoint).is_none() {
         return Ok(Arrival::Done);
     }
+    // Its port can be created only now that the container's namespace is open.
+    let mesh = mesh_link(host, sandbox.id);
+    let has_mesh = mesh.is_some();
     host.sandboxes.store.update(sandbox.id, |sandbox| {
+        let missing = mesh.filter(|mesh| sandbox.link(mesh.endpoint).is_none());
+        sandbox.links.extend(missing);
         for held in sandbox.links.iter_mut().filter(|held| held.endpoint == link.endpoint) {
             held.ifname.clone_from(&ifname);
             held.engine.iter_mut().for_each(|engine| engine.stage = Stage::Held);
         }
     });
+    if has_mesh {
+        host.readiness.check_again();
+    }
     host.program(sandbox.id).await.map(|()| Arrival::Done)
 }
 

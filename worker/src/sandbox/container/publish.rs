@@ -12,7 +12,7 @@ use std::sync::Arc;
 use swarm_model::PublishedPort;
 
 /// The name of a container's interface on `ingress`. It must differ from the names that the engine gives (`eth0`, `eth1`, …).
-const CONTAINER_IFNAME: &str = "mesh0";
+pub(super) const CONTAINER_IFNAME: &str = "mesh0";
 
 /// Publishes ports on all nodes for the container with one of these addresses. The ports lead to the container through `ingress` only, also on its
 /// own host, because the container's way to the outside belongs to its engine.

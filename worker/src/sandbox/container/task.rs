@@ -1,5 +1,6 @@
 //! Gives the container of a task the endpoint that the managers have made for the task. No manager is asked, so tasks start without managers.
 
+use super::publish::CONTAINER_IFNAME;
 use super::release::engine_ifname;
 use super::release_if_unused;
 use crate::WorkerError;
@@ -9,7 +10,8 @@ use crate::store::{Contents, EngineEndpoint, Link, Origin, Phase, Sandbox, Stage
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{Endpoint, NetworkId};
+use swarm_model::{Endpoint, NetworkId, SandboxId};
+use swarm_services::mesh_endpoint;
 
 /// How long to wait until the task's last container has returned the endpoint.
 const RETURN_WAIT: Duration = Duration::from_secs(10);
@@ -47,6 +49,14 @@ pub(crate) async fn hand_out(host: &Arc<WorkerContext>, endpoint: &Endpoint) -> 
     });
     release_if_unused(host, endpoint.sandbox);
     Ok(())
+}
+
+/// The link to `ingress`, if the sandbox is that of a task which the engine does not connect there.
+pub(super) fn mesh_link(host: &WorkerContext, sandbox: SandboxId) -> Option<Link> {
+    host.cluster.assignments.read(|assigned| {
+        let endpoint = mesh_endpoint(assigned, assigned.tasks.get(&sandbox.task())?)?;
+        Some(Link { engine: None, ifname: CONTAINER_IFNAME.into(), ..link(endpoint) })
+    })
 }
 
 fn link(endpoint: &Endpoint) -> Link {

@@ -1,0 +1,15 @@
+//! Decides whether swarmd connects a task to `ingress` itself, without the engine.
+//!
+//! The engine lists a container's hostname in `/etc/hosts` with its address on each network, in no fixed order. Programs that advertise
+//! that address to their peers must not get the one on `ingress`, where no peer can reach them. So the engine is not told about `ingress`.
+
+use swarm_model::{AssignedTask, Endpoint, NodeAssignment};
+
+/// The task's endpoint on `ingress`, unless the engine has to connect it. It has to if all other networks of the task are internal,
+/// because the engine gives egress only to containers with a network that is not.
+pub fn mesh_endpoint<'a>(assigned: &'a NodeAssignment, task: &AssignedTask) -> Option<&'a Endpoint> {
+    let endpoints = || task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
+    let mut networks = endpoints().filter_map(|endpoint| assigned.networks.get(&endpoint.network));
+    let has_egress = networks.any(|network| !network.predefined && !network.spec.internal);
+    endpoints().find(|endpoint| has_egress && !endpoint.ports.is_empty())
+}
