@@ -12,6 +12,8 @@ pub const HAND_OVER_LEVEL: u32 = 10;
 pub const DISCOVERY_LEVEL: u32 = 10;
 /// The first level at which a node gets the spec that several of its tasks share only once.
 pub const SHARED_SPECS_LEVEL: u32 = 10;
+/// The first level at which a port of a service can be bound to one address. Older managers and nodes would open it on all addresses.
+pub const BOUND_PORTS_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual addresses.

@@ -309,6 +309,12 @@ pub enum Refusal {
          {limit}"
     )]
     SpecsTooLarge { name: DnsName, total: usize, limit: usize },
+    #[error("port {port} cannot be published on every node: service {service} binds it to an address")]
+    PortBound { port: HostPort, service: DnsName },
+    #[error(
+        "service {0} cannot bind a port to an address, because all its networks are internal: add one that is not"
+    )]
+    BoundPortUnreachable(DnsName),
 }
 
 fn count_nodes(number: u32) -> String {
@@ -391,6 +397,8 @@ impl Refusal {
             | Self::IngressOfService(_)
             | Self::PortsWithoutAddress
             | Self::PortOfService { .. }
+            | Self::PortBound { .. }
+            | Self::BoundPortUnreachable(_)
             | Self::FileSize(_)
             | Self::FileInUse { .. }
             | Self::AddressReserved { .. } => Kind::Invalid,

@@ -263,3 +263,16 @@ fn stricter_allow_list_moves_no_task_until_its_container_changes() {
     let flag = |document: Value| accept(&document, Some(&older)).unwrap().spec.has_host_rights;
     assert!(!flag(document("web:1", 2)) && flag(document("web:2", 1)));
 }
+
+#[test]
+fn address_that_the_port_would_not_be_bound_to_is_rejected() {
+    let bound_to = |ip: &str, mode: &str, network: &str| {
+        let task = json!({ "ContainerSpec": { "Image": "busybox" }, "Networks": [{ "Target": network }] });
+        let ports = json!([{ "TargetPort": 80, "PublishMode": mode, "HostIP": ip }]);
+        read(&json!({ "TaskTemplate": task, "EndpointSpec": { "Ports": ports } }))
+            .map(|spec| spec.ports[0].ip)
+    };
+    assert_eq!(bound_to("::1", "host", "front"), Ok("::1".parse().ok()));
+    assert_eq!(bound_to("0.0.0.0", "ingress", "front"), Ok(None));
+    assert!(bound_to("::1", "ingress", "front").is_err() && bound_to("::1", "host", "host").is_err());
+}

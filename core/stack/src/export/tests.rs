@@ -135,3 +135,13 @@ fn fields_that_a_stack_file_cannot_express_are_named() {
     assert_eq!(exported[0].notes, [expected]);
     assert!(!exported[0].text.contains("TAG"), "it would get the value of the deploying user's variable");
 }
+
+#[test]
+fn exported_port_keeps_its_address() {
+    let text = "services: {db: {image: a, ports: ['[::1]:1:1', {target: 2, published: 2, host_ip: 127.0.0.1, mode: ingress}]}}";
+    let again = load(&[("shop.yml", &export(&running(text))[0].text)]).unwrap();
+    let ports = &again.services[0].spec.to_json()["EndpointSpec"]["Ports"];
+    for (port, ip) in [(&ports[0], "::1"), (&ports[1], "127.0.0.1")] {
+        assert_eq!((&port["HostIP"], &port["PublishMode"]), (&json!(ip), &json!("host")));
+    }
+}
