@@ -199,3 +199,12 @@ async fn full_network_is_a_problem_once_it_has_refused_an_endpoint() {
     worker.attach(&host, &network, "e5").await.unwrap_err();
     assert_eq!(problems().await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn attachable_ingress_network_is_rejected() {
+    let host = Host::first().await;
+    let spec = Some(v1::NetworkSpec { attachable: true, ..spec("mesh") });
+    let request = v1::CreateNetworkRequest { spec, request_id: request_id(), is_ingress: true };
+    let error = host.control().await.create_network(request).await.unwrap_err();
+    assert_eq!(error.message(), "ingress network cannot be attachable");
+}

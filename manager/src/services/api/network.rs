@@ -22,6 +22,10 @@ pub async fn create(
         let is_ingress = asked.is_ingress;
         let spec: NetworkSpec = required("spec", asked.spec)?.try_into()?;
         check_network_name(spec.name.as_str()).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        if is_ingress && spec.attachable {
+            // Containers could attach, but would reach nothing. The words are Docker's.
+            return Err(Status::invalid_argument("ingress network cannot be attachable"));
+        }
         let given: Vec<IpNet> = spec.given_subnets().collect();
         let avoid = settings.map(|settings| routes_to_avoid(&routes, &given, &settings)).unwrap_or_default();
         Ok::<_, Status>(Command::CreateNetwork(CreateNetwork {
