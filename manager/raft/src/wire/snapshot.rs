@@ -13,8 +13,8 @@ use super::connection::PeerConnection;
 use super::envelope::{Envelope, decode, encode};
 use crate::types::{Snapshot, SnapshotMeta, Types, Vote};
 
-/// Limit for a snapshot, because it is held in memory while it arrives.
-const MAX_BYTES: u64 = 512 * 1024 * 1024;
+/// Limit for a snapshot, because it is held in memory while it arrives. The same as for a backup.
+const MAX_BYTES: u64 = 1 << 30;
 const PIECE_BYTES: usize = 1024 * 1024;
 /// Longest wait for the next piece.
 const PIECE_DEADLINE: Duration = Duration::from_secs(10);
