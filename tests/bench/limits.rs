@@ -39,11 +39,13 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         "manager at all limits: start until 9,999 workers are shown down",
         format!("{} s", short(settled.as_secs_f64())),
     )];
-    let (file, one_more) =
-        (write_stack(host, "last", LAST_STACK_SERVICES)?, write_stack(host, "surplus", 1)?);
+    let (file, one_more) = (
+        write_stack(host, "last", LAST_STACK_SERVICES)?,
+        write_stack(host, "surplus", LAST_STACK_SERVICES + 1)?,
+    );
     let deploy = |file: &str, name: &str| format!("stack deploy -d --resolve-image never -c {file} {name}");
     rows.push(command(host, "… `stack deploy`", &deploy(&file, "last"), None)?);
-    host.ctl(&deploy(&one_more, "surplus"))?.fails().context("the cluster is not full")?;
+    host.ctl(&deploy(&one_more, "last"))?.fails().context("the cluster is not full")?;
     for (what, lines) in
         [("service", MAX_SERVICES), ("node", MAX_NODES), ("network", MAX_NETWORKS), ("config", MAX_FILES)]
     {

@@ -22,8 +22,10 @@ const USER: u8 = 7;
 const FILE: u8 = 8;
 const SERVICE: u8 = 9;
 const TASK: u8 = 10;
-/// The manager is one node, and `ingress` one network.
-const WORKERS: usize = if MAX_NODES < MAX_NETWORKS { MAX_NODES } else { MAX_NETWORKS } - 1;
+/// The manager is a node too.
+const WORKERS: usize = MAX_NODES - 1;
+/// `ingress` and the last stack have one each.
+const NETWORKS: usize = MAX_NETWORKS - 2;
 const SERVICES: usize = MAX_SERVICES - LAST_STACK_SERVICES;
 const TASKS: usize = MAX_TASKS - LAST_STACK_TASKS;
 /// A service takes less than this besides its environment.
@@ -31,7 +33,13 @@ const SERVICE_BYTES: usize = 1_400;
 
 pub fn fill(seed: &mut SeedState) -> Result<()> {
     for number in 0..WORKERS {
-        seed.add_node_with_network(number.try_into()?, share(MAX_ENDPOINTS, WORKERS, number).try_into()?)?;
+        match number {
+            ..NETWORKS => seed.add_node_with_network(
+                number.try_into()?,
+                share(MAX_ENDPOINTS, NETWORKS, number).try_into()?,
+            )?,
+            _ => seed.apply(Command::AdmitNode(node(number.try_into()?)?))?,
+        }
         add_engine(seed, number.try_into()?)?;
     }
     add_access(seed)?;
