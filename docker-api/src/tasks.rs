@@ -196,8 +196,7 @@ fn status_object(status: &pb::TaskStatus) -> Value {
         "PortStatus": {},
     });
     if is_error && !status.message.is_empty() {
-        let output =
-            Some(swarm_model::without_color_remnants(&status.output)).filter(|output| !output.is_empty());
+        let output = Some(status.output.as_str()).filter(|output| !output.is_empty());
         let error = output.map(|output| format!("{}: {output}", status.message));
         set(&mut shown, "Err", error.unwrap_or_else(|| status.message.clone()));
     }

@@ -6,7 +6,7 @@ use super::{Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use swarm_model::{PublishMode, without_color_remnants};
+use swarm_model::PublishMode;
 use swarm_proto::v1::{self, TaskState};
 use swarm_spec::{Port, ServiceSpec, image};
 
@@ -158,7 +158,7 @@ impl TaskRow {
             since: rfc3339(status.since_ms),
             age_ms: now_ms.saturating_sub(status.since_ms),
             message: status.message,
-            output: without_color_remnants(&status.output),
+            output: status.output,
             container: status.container,
             failures: status.failures,
         }

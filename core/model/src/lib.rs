@@ -80,7 +80,7 @@ pub use level::{
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
-pub use log_text::{log_line_for_terminal, without_color_remnants};
+pub use log_text::log_line_for_terminal;
 pub use name::{
     Alias, DnsName, Labels, LabelsError, MAX_LABEL_BYTES, MAX_LABELS, NameError, check_host_name,
     check_label_limits, check_labels, is_dns_label, is_dns_name,

@@ -1,4 +1,4 @@
-//! Makes a container's output safe to show: on a terminal, and in the status of a task.
+//! Makes a container's output safe to show on a terminal.
 
 use crate::plain::is_control_character;
 use alloc::format;
@@ -36,25 +36,6 @@ pub fn log_line_for_terminal(line: &[u8]) -> String {
     shown
 }
 
-/// Removes color codes that have lost their ESC byte, such as `[31m`. Nodes below feature level 10 report a task's last log lines so.
-pub fn without_color_remnants(output: &str) -> String {
-    // `[5m]`, `[20ms]` and `[main]` are ordinary text.
-    let is_color = |(parameters, after): &(&str, &str)| {
-        let is_word = parameters.is_empty() && after.starts_with(char::is_alphanumeric);
-        !is_word && !["]", "s]", "in]"].iter().any(|end| after.starts_with(end))
-    };
-    let (mut plain, mut rest) = (String::with_capacity(output.len()), output.chars());
-    loop {
-        if let Some((_, after)) = split_sgr(rest.as_str()).filter(is_color) {
-            // `grep` and `gcc` follow each color with "erase to the end of the line".
-            rest = after.strip_prefix("[K").unwrap_or(after).chars();
-            continue;
-        }
-        let Some(character) = rest.next() else { return plain };
-        plain.push(character);
-    }
-}
-
 /// Splits `[PARAMETERSm` off the beginning of a text. Returns the parameters and the rest of the text.
 fn split_sgr(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix('[')?;
@@ -80,12 +61,5 @@ mod tests {
         ] {
             assert_eq!(log_line_for_terminal(line), expected);
         }
-    }
-
-    #[test]
-    fn color_codes_from_older_nodes_are_removed_and_brackets_stay() {
-        assert_eq!(without_color_remnants("[1;31m[KERROR[0m: no [32mlicense[m"), "ERROR: no license");
-        let ordinary = "[main] rate(x[5m]) took [20ms] [3] [m]";
-        assert_eq!(without_color_remnants(ordinary), ordinary);
     }
 }

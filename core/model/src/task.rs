@@ -166,8 +166,7 @@ impl TaskStatus {
             "" => format!("exit code {}", self.exit_code.unwrap_or_default()),
             message => message.to_string(),
         };
-        let output = crate::without_color_remnants(&self.output);
-        if output.is_empty() { error } else { format!("{error}{OUTPUT_FOLLOWS}{output}") }
+        if self.output.is_empty() { error } else { format!("{error}{OUTPUT_FOLLOWS}{}", self.output) }
     }
 
     /// Returns the status that should replace `recorded`. `None` if nothing differs, or if the record is final and cannot change.

@@ -213,7 +213,7 @@ fn standing(service: &v1::Service, tasks: &[v1::Task], host: &dyn Fn(&str) -> St
 }
 
 fn failure_reason(status: &v1::TaskStatus) -> String {
-    match swarm_model::without_color_remnants(&status.output).as_str() {
+    match status.output.as_str() {
         "" => status.message.clone(),
         output => format!("{}: {output}", status.message),
     }

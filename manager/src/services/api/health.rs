@@ -13,7 +13,7 @@ use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, NodeRef, NotExamined, PRESENCE_MS,
     SERVICE_FAILS, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
 };
-use swarm_model::{Node, NodeId, Purpose, without_color_remnants};
+use swarm_model::{Node, NodeId, Purpose};
 use swarm_proto::required;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::State;
@@ -90,7 +90,7 @@ fn add_output(state: &State, finding: &mut v1::Finding) {
     if [SERVICE_FAILS, SERVICE_UPDATE_PAUSED].contains(&finding.code.as_str())
         && let Ok(service) = state.resolve_service(&finding.object, Purpose::Show)
     {
-        finding.output = without_color_remnants(output_of_failure(state, service, now_ms()));
+        finding.output = output_of_failure(state, service, now_ms()).to_owned();
     }
 }
 
