@@ -58,7 +58,7 @@ impl From<&Finding> for v1::Finding {
             breaks: finding.breaks.clone(),
             cure: finding.cure.clone(),
             since_ms: finding.since_ms,
-            output: String::new(),
+            details: String::new(),
             also: Vec::new(),
         }
     }

@@ -64,7 +64,7 @@ fn no_log_contains_a_secret() {
 
 /// Every secret of [`LEAKY_STACK`] begins with this.
 const CANARY: &str = "canary-";
-/// `steady` runs, `crashes` prints its secret and fails, and `broken` has a template without its closing braces.
+/// `steady` runs, `crashes` prints its secret and fails, `mistyped` cannot start, and `broken` has a template without its closing braces.
 const LEAKY_STACK: &str = r#"
 x-common: &common {image: "busybox:test", stop_grace_period: 0s, deploy: {restart_policy: {delay: 1s}}}
 services:
@@ -74,6 +74,7 @@ services:
     environment: {PASSWORD: canary-environment}
     deploy: {labels: {basic-auth: canary-label}}
   crashes: {<<: *common, command: [sh, -c, "cat /run/secrets/plain; exit 3"], secrets: [plain]}
+  mistyped: {<<: *common, command: [mysql -pcanary-command]}
   broken: {<<: *common, command: sleep 1000, secrets: [template]}
 secrets:
   plain: {file: ./plain}
@@ -93,11 +94,13 @@ fn provoke_leaks(host: &Host) -> Result<String> {
     all_run(host, "s_steady", 1)?;
     let failing_update = "--update-order start-first --args 'sh -c \"echo $PASSWORD; exit 3\"' s_steady";
     swarm(host, &format!("docker service update -d {failing_update}"))?.ok()?;
-    eventually("all three services have failed, and their output is known", || {
+    eventually("all services have failed, and the details are known", || {
         ensure!(host.ctl("service ls")?.ok()?.contains("paused"), "the update is not paused");
         let found = host.ctl("doctor")?.stdout;
         ensure!(
-            ["s_broken", "canary-output", "canary-environment"].iter().all(|text| found.contains(text)),
+            ["s_broken", "canary-command", "canary-output", "canary-environment"]
+                .iter()
+                .all(|text| found.contains(text)),
             "{found}"
         );
         Ok(())

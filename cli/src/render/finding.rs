@@ -33,9 +33,9 @@ pub struct FindingObject {
     breaks: String,
     cure: String,
     since: String,
-    /// The last log lines of a failed container. Only `doctor` shows them, to users who may read logs.
+    /// The last log lines of a failed container, or the error of its start. Only `doctor` shows them, to users who may read logs.
     #[serde(skip_serializing_if = "String::is_empty")]
-    output: String,
+    details: String,
 }
 
 impl FindingObject {
@@ -55,7 +55,7 @@ impl FindingObject {
             breaks: finding.breaks,
             cure: finding.cure,
             since: rfc3339(finding.since_ms),
-            output: finding.output,
+            details: finding.details,
         }
     }
 
@@ -94,7 +94,7 @@ impl Object for FindingObject {
     fn pretty(&self) -> String {
         let mut lines = Lines::default();
         lines.put(&capital(&self.severity), &self.what);
-        lines.indented(1, "Output", &self.output);
+        lines.indented(1, "Details", &self.details);
         lines.indented(1, "Breaks", &self.breaks).indented(1, "Cure", self.cure_with_host());
         lines.indented(1, "Since", &self.since).finish()
     }

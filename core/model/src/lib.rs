@@ -15,6 +15,7 @@ mod assignment;
 mod backoff;
 mod ca;
 mod cluster;
+mod details;
 mod endpoint;
 mod engine;
 mod epoch;

@@ -215,7 +215,7 @@ pub enum RolloutCause {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceUpdate {
     pub phase: UpdatePhase,
-    /// For operators: what the service is doing, or why it has stopped. May quote log lines: see [`Self::split_output`].
+    /// For operators: what the service is doing, or why it has stopped. See [`Self::split_details`].
     pub message: String,
     pub started_ms: u64,
     /// `None` while it is open.
@@ -227,16 +227,6 @@ pub struct ServiceUpdate {
     /// The revision at which it began. Since `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started: Option<Revision>,
-}
-
-/// Precedes a container's log lines in the description of a failure. Released versions have stored such texts, so it must not change.
-pub(crate) const OUTPUT_FOLLOWS: &str = "; its output: ";
-
-impl ServiceUpdate {
-    /// The message up to the log lines of a failed container, and the rest. Only callers that may read logs get the rest.
-    pub fn split_output(&self) -> (&str, &str) {
-        self.message.split_once(OUTPUT_FOLLOWS).unwrap_or((&self.message, ""))
-    }
 }
 
 /// A version of a service that is not the current one.

@@ -2,7 +2,6 @@
 //! moves to another node, or needs another container, is replaced by another task.
 
 use crate::node::text_enum;
-use crate::service::OUTPUT_FOLLOWS;
 use crate::{
     DnsName, EndpointId, FileUse, HostBinding, NodeId, PublishedPort, RegistryLogin, Revision, SLOTS_LEVEL,
     ServiceId, ServicePort, SlotId, TaskId, UnknownValue, is_control_character,
@@ -161,12 +160,11 @@ impl TaskStatus {
 
     /// For operators: why the last attempt ended, with the last log lines.
     pub fn describe_failure(&self) -> String {
-        let of_attempt = self.last_attempt.as_ref().map(|attempt| attempt.message.as_str());
-        let error = match of_attempt.unwrap_or(&self.message) {
+        let error = match self.failure_message() {
             "" => format!("exit code {}", self.exit_code.unwrap_or_default()),
             message => message.to_string(),
         };
-        if self.output.is_empty() { error } else { format!("{error}{OUTPUT_FOLLOWS}{}", self.output) }
+        if self.output.is_empty() { error } else { format!("{error}; its output: {}", self.output) }
     }
 
     /// Returns the status that should replace `recorded`. `None` if nothing differs, or if the record is final and cannot change.

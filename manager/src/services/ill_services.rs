@@ -33,19 +33,22 @@ fn paused(service: &Service) -> Option<ServiceTrouble> {
     // A version that has become stable since needs no attention.
     let update = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)?;
     Some(ServiceTrouble::RolloutPaused {
-        message: update.split_output().0.to_owned(),
+        message: update.split_details().0.to_owned(),
         has_earlier_version: service.previous.is_some(),
     })
 }
 
-/// The last log lines that explain the finding about a service; may be empty. Findings themselves never contain them, because they reach
-/// viewers, events and bug reports.
-pub fn output_of_failure<'s>(state: &'s State, service: &'s Service, now_ms: u64) -> &'s str {
+/// The details of the finding about a service; may be empty. Findings themselves never contain them, because they reach viewers, events and
+/// bug reports.
+pub fn details_of_failure(state: &State, service: &Service, now_ms: u64) -> String {
     let paused = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good);
-    match failing_task(state, service, now_ms) {
-        Some(task) => &task.status.output,
-        None => paused.map_or("", |update| update.split_output().1),
-    }
+    let Some(Task { status, .. }) = failing_task(state, service, now_ms) else {
+        return paused.map_or("", |update| update.split_details().1).to_owned();
+    };
+    let hidden = Some(status.failure_message())
+        .filter(|message| *message != status.without_details().failure_message());
+    let details = hidden.into_iter().chain([status.output.as_str()]).filter(|text| !text.is_empty());
+    details.collect::<Vec<_>>().join(": ")
 }
 
 /// The task that has failed most often.
@@ -65,14 +68,9 @@ fn failing_task<'s>(state: &'s State, service: &Service, now_ms: u64) -> Option<
 fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
     let task = failing_task(state, service, now_ms)?;
     let host = state.hostname(task.node);
-    let status = &task.status;
+    let status = &task.status.without_details();
     // Docker's prefix would not fit into the sentence of the finding.
-    let why = status
-        .last_attempt
-        .as_ref()
-        .map_or(&status.message, |attempt| &attempt.message)
-        .trim_start_matches("task: ")
-        .to_owned();
+    let why = status.failure_message().trim_start_matches("task: ").to_owned();
     Some(match status.failure() {
         Some(FailureReason::RegistryLogin) => ServiceTrouble::NoLogin { host, why },
         Some(FailureReason::ImagePull) => {

@@ -425,9 +425,10 @@ pub struct Finding {
     /// `node`.
     #[prost(message, repeated, tag = "10")]
     pub also: ::prost::alloc::vec::Vec<NodeRef>,
-    /// The last log lines of a service's failed container. Only in ExamineResponse, and only for callers that may read logs.
+    /// The last log lines of a service's failed container, or the error of its start. Only in ExamineResponse, and only for callers
+    /// that may read logs.
     #[prost(string, tag = "11")]
-    pub output: ::prost::alloc::string::String,
+    pub details: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Findings {
@@ -2805,7 +2806,7 @@ pub struct ListTasksRequest {
     #[prost(bool, tag = "6")]
     pub without_templates: bool,
 }
-/// Viewers get no templates, and no output of containers.
+/// Viewers get no templates, no output of containers, and no errors of their start.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTasksResponse {
     /// with the last ones that have ended

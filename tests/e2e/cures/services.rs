@@ -22,7 +22,7 @@ fn services_that_do_not_run_are_named_and_mended() {
         swarm(h1, &format!("docker service update -d {broken}"))?.ok()?;
         let found = Cure::new("service-fails", commands::show_service_logs("app")).run(h1, h1)?;
         ensure!(text(&found, "What").ends_with("on h1: non-zero exit (3)."), "{found:#}");
-        ensure!(text(&found, "Output") == "no licence", "{found:#}");
+        ensure!(text(&found, "Details") == "no licence", "{found:#}");
         ensure!(h1.ctl("service logs app")?.ok()?.contains("app.1@h1 | no licence"));
         Cure::new("service-fails", commands::roll_service_back("app")).mends(h1, h1)?;
 

@@ -160,7 +160,10 @@ impl Runner {
                 tasks.with(task.id, |known| known.history.note_wait(reason, now + RETRY));
             }
             Err(StartError::Refused(failure, message)) => {
-                tracing::info!("a task of service {} cannot start: {message}", task.service_name);
+                // The engine's error may quote the command or a password, and the log goes into bug reports.
+                let reason =
+                    if failure == FailureReason::StartError { "see `swarmctl service ps`" } else { &message };
+                tracing::info!("a task of service {} cannot start: {reason}", task.service_name);
                 tasks
                     .with(task.id, |known| known.history.note_refusal(task, policy, (failure, message), now));
             }

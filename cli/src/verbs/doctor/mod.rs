@@ -51,8 +51,8 @@ async fn write_bundle(target: &Target, path: &Path, force: bool) -> Result<(), C
     let file = Output::open(path, force)?;
     let client = Client::connect(target).await?;
     let Examination { mut findings, notes, .. } = examine(&client, Vec::new()).await?;
-    // A container's output may have passwords, and a bug report is meant to be published.
-    findings.iter_mut().for_each(|finding| finding.output.clear());
+    // Details may have passwords, and a bug report is meant to be published.
+    findings.iter_mut().for_each(|finding| finding.details.clear());
     let mut bundle = Bundle::new(file);
     bundle.add_findings(&FindingObject::all(findings), &notes)?;
     let local_info = match client.manager() {

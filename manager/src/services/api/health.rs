@@ -4,7 +4,7 @@ use crate::access::{Authorized, Denied, permits_details, permits_question};
 use crate::clock::now_ms;
 use crate::services::ManagerContext;
 use crate::services::api::node;
-use crate::services::ill_services::output_of_failure;
+use crate::services::ill_services::details_of_failure;
 use crate::services::questions::{AskFailed, ask};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,16 +81,16 @@ pub async fn examine(
     };
     let mut findings: Vec<v1::Finding> = findings.iter().filter(is_shown).map(Into::into).collect();
     if permits_details(permit.caller_role()) {
-        ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_output(state, finding)));
+        ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_details(state, finding)));
     }
     Ok(v1::ExamineResponse { findings, examined: count, notes })
 }
 
-fn add_output(state: &State, finding: &mut v1::Finding) {
+fn add_details(state: &State, finding: &mut v1::Finding) {
     if [SERVICE_FAILS, SERVICE_UPDATE_PAUSED].contains(&finding.code.as_str())
         && let Ok(service) = state.resolve_service(&finding.object, Purpose::Show)
     {
-        finding.output = output_of_failure(state, service, now_ms()).to_owned();
+        finding.details = details_of_failure(state, service, now_ms());
     }
 }
 

@@ -104,7 +104,7 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
         given_up: Some(count_u32(finished_slots(state, service, SlotResult::GaveUp).len())),
         update: service.update.as_ref().map(|update| v1::ServiceUpdate {
             phase: update.phase.to_string(),
-            message: if has_details { &update.message } else { update.split_output().0 }.to_owned(),
+            message: if has_details { &update.message } else { update.split_details().0 }.to_owned(),
             started_ms: update.started_ms,
             ended_ms: update.ended_ms.unwrap_or_default(),
             state: v1::RolloutPhase::from(update.phase).into(),

@@ -7,6 +7,7 @@ use crate::clock::now_ms;
 use crate::services::ManagerContext;
 use crate::services::failure::refusal;
 use prost::Message;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use swarm_model::{NodeId, Purpose, Revision, ServiceId, SlotId, TaskId};
@@ -126,9 +127,11 @@ impl<'a> Page<'a> {
             if self.budget.is_spent() {
                 return Some(at);
             }
-            self.add(at.service, to_message(state, task, &held));
+            let task =
+                if self.has_details { Cow::Borrowed(task) } else { Cow::Owned(task.without_details()) };
+            self.add(at.service, to_message(state, &task, &held));
             if self.request.with_failed_attempts {
-                failed_attempts(task).for_each(|attempt| self.add(at.service, attempt));
+                failed_attempts(&task).for_each(|attempt| self.add(at.service, attempt));
             }
             at.after = Some(task.id);
         }
@@ -146,13 +149,12 @@ impl<'a> Page<'a> {
     }
 
     /// Adds a task, and its template unless the page has it.
-    fn add(&mut self, service: ServiceId, mut task: v1::Task) {
+    fn add(&mut self, service: ServiceId, task: v1::Task) {
         if !task.id.starts_with(&self.id_prefix) {
             return;
         }
-        if !self.has_details {
-            task.status.iter_mut().for_each(|status| status.output.clear());
-        } else if !self.request.without_templates
+        if self.has_details
+            && !self.request.without_templates
             && self.versions.insert((service, task.version))
             && let Some(spec) = self.state.service(&service).and_then(|service| service.spec_of(task.version))
         {

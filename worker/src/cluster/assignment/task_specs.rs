@@ -1,4 +1,4 @@
-//! Keeps the tasks of a locked manager in the run-time folder, which is in memory. Its disk has them without their specs and output, which
+//! Keeps the tasks of a locked manager in the run-time folder, which is in memory. Its disk has them without their specs and error details, which
 //! often contain passwords. So its containers still restart after a restart of the daemon, but after a restart of the host they wait until
 //! the manager is unlocked.
 
@@ -7,7 +7,7 @@ use prost::Message;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use swarm_model::{AssignedTask, NodeAssignment, TaskId};
+use swarm_model::{AssignedTask, NodeAssignment, TaskId, TaskStatus};
 use swarm_proto::{AssignmentDecoder, AssignmentEncoder, v1};
 
 type Tasks = BTreeMap<TaskId, AssignedTask>;
@@ -61,5 +61,7 @@ impl SavedTaskSpecs {
 pub(super) fn strip(task: &mut v1::AssignedTask) {
     task.template.clear();
     task.service_labels.clear();
-    task.status.iter_mut().for_each(|status| status.output.clear());
+    if let Some(status) = &mut task.status {
+        *status = (&TaskStatus::from(status.clone()).without_details()).into();
+    }
 }
