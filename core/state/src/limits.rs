@@ -30,8 +30,8 @@ pub const MAX_FAILED_ATTEMPTS: usize = 5;
 /// Tasks that one command can place, stop or report.
 pub const MAX_TASKS_PER_COMMAND: usize = 64;
 /// Size of the specs of all services, with the earlier ones that tasks and rollbacks need. Each manager has them in memory, and in each
-/// snapshot.
-pub const MAX_SPEC_BYTES: usize = 128 * 1024 * 1024;
+/// snapshot. A current spec counts three times, so this admits 64 MiB of them.
+pub const MAX_SPEC_BYTES: usize = 192 * 1024 * 1024;
 /// Secrets and configs of one cluster.
 pub const MAX_FILES: usize = 2_000;
 /// Size of the contents of all secrets and configs. Each manager has them in memory, and in each snapshot.

@@ -6,7 +6,7 @@ use crate::{NewEndpoint, Refusal};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::fmt::Display;
-use swarm_model::{DnsName, Engine, IpamConfig, NetworkSpec, Service, ServiceSpec};
+use swarm_model::{DnsName, EarlierVersion, Engine, IpamConfig, NetworkSpec, Service, ServiceSpec};
 
 /// Ids, numbers and field names of one object, with their encoding.
 const FIXED: usize = 512;
@@ -74,10 +74,14 @@ pub fn of_service(spec: &ServiceSpec) -> usize {
     fixed + texts + targets + aliases.sum::<usize>() + names + of_map(&spec.labels)
 }
 
-/// The size of all specs that a service keeps.
+/// The size of all specs that a service keeps. It includes room for the two that any change keeps for rollbacks, so scaling down never
+/// needs more.
 pub fn of_versions(service: &Service) -> usize {
-    let for_rollback = service.previous.iter().chain(&service.last_changed).map(|earlier| &earlier.spec);
-    service.versions().map(|(_, spec)| spec).chain(for_rollback).map(|spec| of_service(spec)).sum()
+    let current = of_service(&service.spec);
+    let for_rollback =
+        |kept: &Option<EarlierVersion>| kept.as_ref().map_or(0, |kept| of_service(&kept.spec)).max(current);
+    let earlier: usize = service.earlier.values().map(|spec| of_service(spec)).sum();
+    current + for_rollback(&service.previous) + for_rollback(&service.last_changed) + earlier
 }
 
 pub fn of_node(hostname: &str, labels: &BTreeMap<String, String>) -> usize {

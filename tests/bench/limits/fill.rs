@@ -5,10 +5,13 @@ use crate::seed::{NODE, SeedState, id, node};
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use swarm_model::{Engine, FileData, FileKind, Labels, Platform, Resources, Role, UserRole};
+use swarm_model::{
+    Engine, FileData, FileKind, Labels, Platform, Resources, Role, ServiceMode, ServiceSpec, UserRole,
+};
 use swarm_services::read_service;
 use swarm_state::{
-    AdmitNode, Command, CreateFile, CreateService, CreateToken, CreateUser, NewTask, NoteEngine, RegisterNode,
+    AdmitNode, Command, CreateFile, CreateService, CreateToken, CreateUser, NewTask, NoteEngine,
+    RegisterNode, ServiceChange, UpdateService,
 };
 use swarm_state::{
     MAX_ENDPOINTS, MAX_FILE_BYTES, MAX_FILES, MAX_NETWORKS, MAX_NODES, MAX_SERVICES, MAX_SPEC_BYTES,
@@ -28,6 +31,8 @@ const WORKERS: usize = MAX_NODES - 1;
 const NETWORKS: usize = MAX_NETWORKS - 2;
 const SERVICES: usize = MAX_SERVICES - LAST_STACK_SERVICES;
 const TASKS: usize = MAX_TASKS - LAST_STACK_TASKS;
+/// A service that was changed keeps two more specs for rollbacks.
+const SPECS_PER_SERVICE: usize = 3;
 /// A service takes less than this besides its environment.
 const SERVICE_BYTES: usize = 1_400;
 
@@ -103,7 +108,7 @@ fn add_service(seed: &mut SeedState, number: usize) -> Result<()> {
     let volume =
         |at| json!({ "Type": "volume", "Source": format!("{name}-{at}"), "Target": format!("/{at}") });
     let mounts: Vec<Value> = (0..MAX_VOLUMES / MAX_TASKS).map(volume).collect();
-    let env = [format!("A={}", "x".repeat(MAX_SPEC_BYTES / SERVICES - SERVICE_BYTES))];
+    let env = [format!("A={}", "x".repeat(MAX_SPEC_BYTES / SERVICES / SPECS_PER_SERVICE - SERVICE_BYTES))];
     let document = json!({
         "Name": name,
         "Mode": { "Replicated": { "Replicas": replicas } },
@@ -112,7 +117,11 @@ fn add_service(seed: &mut SeedState, number: usize) -> Result<()> {
     let name = name.parse().map_err(|e| anyhow::anyhow!("{e}"))?;
     let spec = read_service(&document.to_string(), None, &name, None, &|_| None)?.spec;
     let (service, placed) = (id(SERVICE, number.try_into()?, 0), seed.state.tasks().len());
-    seed.apply(Command::CreateService(Box::new(CreateService { id: service, spec })))?;
+    let unscaled = ServiceSpec { mode: ServiceMode::Replicated { replicas: 0 }, ..spec.clone() };
+    seed.apply(Command::CreateService(Box::new(CreateService { id: service, spec: unscaled })))?;
+    let change = ServiceChange::To(Box::new(spec));
+    let scale = UpdateService { service, change, if_revision: None, same_container: Vec::new() };
+    seed.apply(Command::UpdateService(Box::new(scale)))?;
     let version = seed.state.service(&service).context("the service")?.version;
     let task = |slot: usize| {
         Ok(NewTask {

@@ -7,18 +7,23 @@ use crate::limits::{MAX_SERVICE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
 use crate::size;
 use crate::{Refusal, State};
 use alloc::format;
+use alloc::string::String;
 use swarm_model::{Service, ServiceMode, ServiceSpec};
-
-/// How much a spec grows at most when only its number of replicas changes.
-const SCALING_BYTES: usize = 32;
 
 /// Needs no state, so a manager can call it before it writes the spec to the log.
 pub fn check_service_size(spec: &ServiceSpec) -> Result<(), Refusal> {
+    check_size_of(format!("service {}", spec.name), spec)
+}
+
+/// Refusals are part of the state, so their text stays that of older releases.
+pub fn check_stored_size(spec: &ServiceSpec) -> Result<(), Refusal> {
+    check_size_of("the service".into(), spec)
+}
+
+fn check_size_of(what: String, spec: &ServiceSpec) -> Result<(), Refusal> {
     match size::of_service(spec) {
         0..=MAX_SERVICE_BYTES => Ok(()),
-        bytes => {
-            Err(Refusal::TooLong { what: format!("service {}", spec.name), bytes, limit: MAX_SERVICE_BYTES })
-        }
+        bytes => Err(Refusal::TooLong { what, bytes, limit: MAX_SERVICE_BYTES }),
     }
 }
 
@@ -53,12 +58,7 @@ fn replicas(spec: &ServiceSpec) -> Option<usize> {
 pub fn check_spec_bytes(state: &State, service: &Service, before: Option<&Service>) -> Result<(), Refusal> {
     let (bytes, had) = (size::of_versions(service), before.map_or(0, size::of_versions));
     let total = state.indices.spec_bytes.saturating_sub(had) + bytes;
-    // Scaling keeps the spec before it for a rollback, so it may need room too.
-    let is_scaled = |before: &Service| {
-        before.spec.template == service.spec.template
-            && size::of_service(&service.spec) <= size::of_service(&before.spec) + SCALING_BYTES
-    };
-    if !state.has_slots() || total <= MAX_SPEC_BYTES || bytes <= had || before.is_some_and(is_scaled) {
+    if !state.has_slots() || total <= MAX_SPEC_BYTES || bytes <= had {
         return Ok(());
     }
     Err(Refusal::SpecsTooLarge { name: service.spec.name.clone(), total, limit: MAX_SPEC_BYTES })

@@ -68,7 +68,7 @@ pub fn existing(step: &Step<'_>, id: ServiceId) -> Result<Arc<Service>, Refusal>
 }
 
 pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
-    capacity::check_service_size(spec)?;
+    capacity::check_stored_size(spec)?;
     let tasks = match spec.mode {
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::ReplicatedJob { completions, .. } => completions,

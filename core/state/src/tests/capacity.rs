@@ -49,16 +49,24 @@ fn specs_are_limited_together_but_scaling_and_removal_stay_possible() {
     let mut log = Log::new();
     let large = ServiceSpec { template: "x".repeat(MAX_SERVICE_BYTES - 514).into(), ..scaled("s", 1) };
     let named = |n: u64| ServiceSpec { name: name(&format!("s{n}")), ..large.clone() };
-    let fitting = (MAX_SPEC_BYTES / MAX_SERVICE_BYTES) as u64;
+    let fitting = (MAX_SPEC_BYTES / MAX_SERVICE_BYTES / 3) as u64;
     (0..fitting).for_each(|n| accept(&mut log, service(n, named(n))));
     assert_eq!(
         log.refused(service(fitting, named(fitting))).to_string(),
-        "the cluster has no room for the spec of service s512: the specs of all services would take 134479872 bytes, and the limit is \
-         134217728"
+        "the cluster has no room for the spec of service s256: the specs of all services would take 202113024 bytes, and the limit is \
+         201326592"
     );
-    // The spec before an update is kept for a rollback.
-    assert!(matches!(log.refused(change(0, scaled("s0", 1))), Refusal::SpecsTooLarge { .. }));
-    accept(&mut log, change(0, ServiceSpec { mode: scaled("s", 0).mode, ..named(0) }));
+    // An update also keeps the spec of the tasks that it replaces.
+    assert!(matches!(
+        log.refused(change(
+            0,
+            ServiceSpec { template: "y".repeat(MAX_SERVICE_BYTES - 514).into(), ..named(0) }
+        )),
+        Refusal::SpecsTooLarge { .. }
+    ));
+    (0..fitting)
+        .for_each(|n| accept(&mut log, change(n, ServiceSpec { mode: scaled("s", 0).mode, ..named(n) })));
+    assert_eq!(log.state.indices.spec_bytes, MAX_SPEC_BYTES);
     assert_eq!(log.ask(Command::RemoveService { service: id(0) }), Reply::Done);
     accept(&mut log, service(fitting, named(fitting)));
 }
