@@ -6,14 +6,20 @@ use alloc::string::String;
 use serde::Deserialize;
 use swarm_model::MAX_SERVICE_BYTES;
 
-/// The most values of a document. A service of the largest size has fewer.
-const MAX_JSON_VALUES: usize = 50_000;
+/// The most values of a document. A value takes at least two bytes, so a service of the largest size has no more.
+const MAX_JSON_VALUES: usize = MAX_SERVICE_BYTES / 2;
+/// Objects take the most memory. The smallest valid mount takes 16 bytes, so a service has fewer.
+const MAX_JSON_OBJECTS: usize = 20_000;
 /// No name is longer.
 const MAX_NAME_CHARS: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("it has more than {MAX_JSON_VALUES} JSON values, which is the limit")]
-pub struct TooManyValues;
+pub enum TooManyValues {
+    #[error("it has more than {MAX_JSON_VALUES} JSON values, which is the limit")]
+    Values,
+    #[error("it has more than {MAX_JSON_OBJECTS} JSON objects, which is the limit")]
+    Objects,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the spec of service {name:?} is too large: {reason}")]
@@ -48,18 +54,23 @@ pub fn name_in(document: &[u8]) -> String {
 
 /// Counts the values without parsing them. The text need not be valid JSON.
 pub fn check_value_count(json: &[u8]) -> Result<(), TooManyValues> {
-    let (mut values, mut in_string, mut is_escaped) = (1, false, false);
+    let (mut values, mut objects, mut in_string, mut is_escaped) = (1, 0, false, false);
     for byte in json {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' => is_escaped = in_string,
             b'"' => in_string = !in_string,
             // Each value in an array or object follows one of these.
-            b',' | b'[' | b'{' if !in_string => values += 1,
+            b',' | b'[' if !in_string => values += 1,
+            b'{' if !in_string => (values, objects) = (values + 1, objects + 1),
             _ => {}
         }
     }
-    if values > MAX_JSON_VALUES { Err(TooManyValues) } else { Ok(()) }
+    match (values, objects) {
+        (..=MAX_JSON_VALUES, ..=MAX_JSON_OBJECTS) => Ok(()),
+        (_, ..=MAX_JSON_OBJECTS) => Err(TooManyValues::Values),
+        _ => Err(TooManyValues::Objects),
+    }
 }
 
 #[cfg(test)]
@@ -75,8 +86,8 @@ mod tests {
             "the spec of service \"web\" is too large: it has 600025 bytes, and the limit is 262144"
         );
         assert_eq!(
-            error(format!("[{}0]", "{},".repeat(MAX_JSON_VALUES))),
-            "the spec of service \"web\" is too large: it has more than 50000 JSON values, which is the limit"
+            error(format!("[{}0]", "{},".repeat(MAX_JSON_OBJECTS))),
+            "the spec of service \"web\" is too large: it has more than 20000 JSON objects, which is the limit"
         );
     }
 
@@ -84,8 +95,11 @@ mod tests {
     fn values_are_counted_and_the_contents_of_strings_are_not() {
         let array = |item: &str, count: usize| format!("[{}0]", item.repeat(count - 1));
         assert_eq!(check_value_count(array("0,", MAX_JSON_VALUES - 1).as_bytes()), Ok(()));
-        assert_eq!(check_value_count(array("0,", MAX_JSON_VALUES).as_bytes()), Err(TooManyValues));
-        assert_eq!(check_value_count(array(r#""\\","#, MAX_JSON_VALUES).as_bytes()), Err(TooManyValues));
+        assert_eq!(check_value_count(array("0,", MAX_JSON_VALUES).as_bytes()), Err(TooManyValues::Values));
+        assert_eq!(
+            check_value_count(array(r#""\\","#, MAX_JSON_VALUES).as_bytes()),
+            Err(TooManyValues::Values)
+        );
         assert_eq!(check_value_count(array(r#""[\",{","#, MAX_JSON_VALUES - 1).as_bytes()), Ok(()));
     }
 }

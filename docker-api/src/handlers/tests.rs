@@ -254,7 +254,7 @@ async fn oversized_bodies_are_rejected_with_their_limit() {
     let (blanks, objects) = (|count| " ".repeat(count), format!("[{}{{}}]", "{},".repeat(30_000)));
     for (request, body, status, words) in [
         ("POST /containers/create", blanks(5 << 20), 413, "limit of 4194304 bytes"),
-        ("POST /containers/create", objects, 400, "more than 50000 JSON values"),
+        ("POST /containers/create", objects, 400, "more than 20000 JSON objects"),
         (
             "POST /services/create",
             format!(r#"{{"Name":"web"{}}}"#, blanks(1 << 20)),
