@@ -31,7 +31,9 @@ pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedFiles, FieldError, FileContentsError, Host,
     RequestError, container_request, file_contents, task_name,
 };
-pub use document::{AcceptedService, DocumentError, FoundNetwork, read_service, whole_document};
+pub use document::{
+    AcceptedService, DocumentError, FoundNetwork, read_service, whole_document, with_host_ips,
+};
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use files::{FileError, FileSpec, read_file};

@@ -86,9 +86,13 @@ impl ServiceSpec {
     /// A client removes such a field by sending an empty value.
     pub fn restore_fields_unknown_to(&mut self, client: ApiVersion, stored: &Self) -> BTreeSet<&'static str> {
         let mut restored = self.task.restore_fields_unknown_to(client, &stored.task);
+        restored.extend(self.restore_host_ips(stored).then_some("HostIP"));
         restored
-            .extend(restore_addresses(&mut self.endpoint.ports, &stored.endpoint.ports).then_some("HostIP"));
-        restored
+    }
+
+    /// For a client that does not know `HostIP`. Returns true if a port has changed.
+    pub fn restore_host_ips(&mut self, stored: &Self) -> bool {
+        restore_addresses(&mut self.endpoint.ports, &stored.endpoint.ports)
     }
 }
 

@@ -94,6 +94,7 @@ pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
         if_revision: Some(version),
         registry_login: asked.registry_login.clone(),
         rollback,
+        knows_host_ip: true,
         ..Default::default()
     };
     let response =

@@ -208,3 +208,32 @@ async fn attachable_ingress_network_is_rejected() {
     let error = host.control().await.create_network(request).await.unwrap_err();
     assert_eq!(error.message(), "ingress network cannot be attachable");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn older_client_does_not_open_a_bound_port_on_all_addresses() {
+    let host = Host::first().await;
+    let mut control = host.control().await;
+    let document = |more: &str| {
+        let ports = format!(r#"[{{"TargetPort": 80, "PublishedPort": 8080{more}}}]"#);
+        format!(
+            r#"{{"Name": "db", "TaskTemplate": {{"ContainerSpec": {{"Image": "a"}}}}, "EndpointSpec": {{"Ports": {ports}}}}}"#
+        )
+    };
+    let bound = document(r#", "PublishMode": "host", "HostIP": "127.0.0.1""#);
+    control.create_service(v1::CreateServiceRequest { document: bound, ..Default::default() }).await.unwrap();
+    for (knows_host_ip, mesh_ports) in [(false, 0), (true, 1)] {
+        let (reference, document) = ("db".to_owned(), document(""));
+        control
+            .update_service(v1::UpdateServiceRequest {
+                reference,
+                document,
+                knows_host_ip,
+                ..Default::default()
+            })
+            .await
+            .unwrap();
+        let listed = control.list_services(v1::ListServicesRequest::default()).await.unwrap().into_inner();
+        assert_eq!(listed.services[0].ports.len(), mesh_ports);
+        assert_eq!(listed.services[0].document.contains("127.0.0.1"), !knows_host_ip);
+    }
+}

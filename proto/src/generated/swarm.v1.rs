@@ -2671,6 +2671,9 @@ pub struct UpdateServiceRequest {
     /// bring the previous version back
     #[prost(bool, tag = "5")]
     pub rollback: bool,
+    /// false, as from older clients: ports without HostIP keep the address that they have
+    #[prost(bool, tag = "6")]
+    pub knows_host_ip: bool,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
 }

@@ -59,6 +59,7 @@ pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliErr
     Ok(v1::UpdateServiceRequest {
         reference: service.id.clone(),
         request_id: request_id()?,
+        knows_host_ip: true,
         ..Default::default()
     })
 }

@@ -259,6 +259,7 @@ impl Deploy<'_> {
             // Updating the secrets and configs may have changed the service's revision.
             if_revision: None,
             rollback: false,
+            knows_host_ip: true,
         };
         let answer = call(self.client.control().update_service(request)).await?;
         print_warnings(&answer.warnings);

@@ -70,6 +70,13 @@ pub fn read_service(
     Ok(AcceptedService { spec: stored, warnings })
 }
 
+/// The update of an older client, with the addresses that the service's ports are bound to. `None` if it lacks none, or cannot be read.
+pub fn with_host_ips(document: &str, stored: &StoredSpec) -> Option<String> {
+    check_spec_size(document.as_bytes()).ok().filter(|()| stored.has_bound_ports())?;
+    let mut spec = ServiceSpec::parse(document).ok()?;
+    spec.restore_host_ips(&parse_stored(stored)).then(|| spec.to_json().to_string())
+}
+
 /// The document that clients get back.
 pub fn whole_document(stored: &StoredSpec) -> String {
     parse_stored(stored).with_required_fields().to_json().to_string()

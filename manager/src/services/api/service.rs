@@ -10,7 +10,7 @@ use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSp
 use swarm_proto::v1;
 use swarm_services::{
     AcceptedService, DocumentError, FoundNetwork, inherit_login, is_built_in_network, is_same_container,
-    read_service,
+    read_service, with_host_ips,
 };
 use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
 use tonic::Status;
@@ -69,8 +69,11 @@ pub async fn update(
     let (change, warnings) = if asked.rollback {
         (ServiceChange::Back, Vec::new())
     } else {
+        let restored = if asked.knows_host_ip { None } else { with_host_ips(&asked.document, &before.spec) };
+        let document = restored.as_ref().unwrap_or(&asked.document);
         let AcceptedService { mut spec, mut warnings } =
-            read_spec(ctx, &asked.document, &asked.registry_login, &before.spec.name, Some(&before.spec))?;
+            read_spec(ctx, document, &asked.registry_login, &before.spec.name, Some(&before.spec))?;
+        warnings.extend(restored.map(|_| "kept HostIP, which this client does not know".to_owned()));
         warnings.extend(inherit_login(&mut spec, &before));
         (ServiceChange::To(Box::new(spec)), warnings)
     };
