@@ -83,7 +83,7 @@ pub async fn update(
 /// Whether this is the endpoint of a node's router. An operator who drains the node does not have to move this
 /// endpoint.
 fn is_router(state: &State, endpoint: &Endpoint) -> bool {
-    endpoint.ports.is_empty() && state.network(&endpoint.network).is_some_and(|network| network.predefined)
+    endpoint.is_router() && state.network(&endpoint.network).is_some_and(|network| network.predefined)
 }
 
 /// Whether a change can be proposed without first waiting for current records. The records are used only to find the
