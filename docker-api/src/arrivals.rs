@@ -14,7 +14,7 @@ pub const MAX_CONNECTIONS: usize = 4_608;
 /// How long a client may take to send its request.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// The size limit of all incomplete requests together.
-const MAX_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 128 << 20;
 
 #[derive(Default)]
 pub struct Arrivals(Mutex<Incomplete>);
@@ -29,6 +29,8 @@ struct Incomplete {
 
 struct Received {
     bytes: usize,
+    /// When the last bytes came.
+    at: Instant,
     evicted: CancellationToken,
 }
 
@@ -47,7 +49,9 @@ impl Arrivals {
         let (mut incomplete, evicted) = (self.0.lock(), CancellationToken::new());
         let number = incomplete.next_number;
         incomplete.next_number += 1;
-        incomplete.requests.insert(number, Received { bytes: 0, evicted: evicted.clone() });
+        incomplete
+            .requests
+            .insert(number, Received { bytes: 0, at: Instant::now(), evicted: evicted.clone() });
         Arrival { arrivals: self.clone(), number, evicted, deadline: Instant::now() + DEADLINE }
     }
 
@@ -68,19 +72,16 @@ pub struct Arrival {
 }
 
 impl Arrival {
-    /// Counts bytes that are kept. Past the limit, the largest request is evicted, which may be this one.
+    /// Counts bytes that are kept. Past the limit, the requests that have stalled for longest are evicted.
     pub fn add_bytes(&self, bytes: usize) {
         let mut incomplete = self.arrivals.0.lock();
         let Some(request) = incomplete.requests.get_mut(&self.number) else { return };
-        request.bytes += bytes;
+        (request.bytes, request.at) = (request.bytes + bytes, Instant::now());
         incomplete.bytes += bytes;
-        if incomplete.bytes > MAX_BYTES {
-            let largest = incomplete
-                .requests
-                .iter()
-                .max_by_key(|(_, request)| request.bytes)
-                .map(|(number, _)| *number);
-            incomplete.evict(largest);
+        while incomplete.bytes > MAX_BYTES {
+            let with_bytes = incomplete.requests.iter().filter(|(_, request)| request.bytes > 0);
+            let stalled = with_bytes.min_by_key(|(_, request)| request.at).map(|(number, _)| *number);
+            incomplete.evict(stalled);
         }
     }
 
@@ -135,14 +136,13 @@ mod tests {
     }
 
     #[test]
-    fn largest_request_makes_room_for_more_bytes() {
+    fn stalled_requests_make_room_for_a_larger_one_that_is_arriving() {
         let all = Arc::new(Arrivals::default());
-        let arrivals = [all.add(), all.add(), all.add()];
-        arrivals[0].add_bytes(1);
-        arrivals[1].add_bytes(MAX_BYTES - 1);
-        assert_eq!(evicted(&arrivals), [false; 3]);
-        arrivals[2].add_bytes(1);
-        arrivals[2].add_bytes(MAX_BYTES - 2);
-        assert_eq!(evicted(&arrivals), [false, true, false]);
+        let arrivals = [all.add(), all.add(), all.add(), all.add()];
+        arrivals[..3].iter().for_each(|stalled| stalled.add_bytes(1));
+        arrivals[3].add_bytes(MAX_BYTES - 3);
+        assert_eq!(evicted(&arrivals), [false; 4]);
+        arrivals[3].add_bytes(2);
+        assert_eq!(evicted(&arrivals), [true, true, false, false]);
     }
 }

@@ -38,7 +38,7 @@ pub fn is_listed(shown: &Value, filters: &Filters) -> bool {
 pub fn split(mut spec: Value) -> Result<(String, Vec<u8>), ApiError> {
     let data = spec.as_object_mut().and_then(|fields| fields.remove("Data")).unwrap_or_default();
     let data = BASE64_STANDARD.decode(data.as_str().unwrap_or_default());
-    let data = data.map_err(|e| ApiError::bad_request(format!("Data is not base64: {e}")))?;
+    let data = data.map_err(|_| ApiError::bad_request("Data is not base64"))?;
     Ok((spec.to_string(), data))
 }
 

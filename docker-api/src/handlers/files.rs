@@ -7,6 +7,7 @@ use crate::body::parse;
 use crate::error::ApiError;
 use crate::files::{FILTERS, file, is_listed, split};
 use crate::filter::Filters;
+use crate::json_array;
 use crate::standing::require_manager;
 use hyper::StatusCode;
 use serde_json::{Value, json};
@@ -17,8 +18,14 @@ pub async fn list(api: &Api, kind: FileKind, asked: &Asked) -> Result<Answer, Ap
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     require_manager(&api.calls.info().await?)?;
     let files = api.calls.files(kind, "").await?;
-    let shown = files.iter().map(|one| file(kind, one)).filter(|shown| is_listed(shown, &filters));
-    Ok(answer::ok(&shown.collect()))
+    json_array::respond(|mut array| async move {
+        for shown in files.into_iter().map(|one| file(kind, &one)).filter(|shown| is_listed(shown, &filters))
+        {
+            array.push(&shown).await?;
+        }
+        Ok(array)
+    })
+    .await
 }
 
 pub async fn inspect(api: &Api, kind: FileKind, reference: &str) -> Result<Answer, ApiError> {
