@@ -3,9 +3,12 @@
 use crate::restart::{AfterExit, Attempts, CountedAttempts, after_exit, is_used_up, pause};
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
-use swarm_model::{AssignedTask, AttemptEnd, FailureReason, PublishedPort, TaskState, TaskStatus};
+use swarm_model::{
+    AssignedTask, AttemptEnd, FailureReason, PublishedPort, RegistryLogin, TaskState, TaskStatus,
+};
 use swarm_spec::RestartPolicy;
 
 /// After a container has run this long, its earlier failures no longer count.
@@ -103,6 +106,8 @@ pub struct TaskHistory {
     /// When the current container was started, or first seen running.
     started: Option<Duration>,
     next_start: Option<Duration>,
+    /// The login of the last attempt that could not start.
+    refused_login: Option<Arc<RegistryLogin>>,
     is_prepared: bool,
     /// Why the task does not run.
     reason: String,
@@ -151,6 +156,7 @@ impl TaskHistory {
         now: Duration,
     ) {
         self.output.clear();
+        self.refused_login.clone_from(&task.login);
         // An earlier container may still be there, and its exit must not be counted again.
         let container =
             self.last_attempt.as_ref().map(|attempt| attempt.container.clone()).unwrap_or_default();
@@ -376,7 +382,10 @@ impl TaskHistory {
         policy: &RestartPolicy,
         now: Duration,
     ) -> (Action, TaskState, String) {
-        let action = match self.next_start.filter(|at| *at > now) {
+        let failure = self.last_attempt.as_ref().and_then(|attempt| attempt.failure);
+        let has_new_login =
+            failure.is_some_and(FailureReason::is_missing_image) && task.login != self.refused_login;
+        let action = match self.next_start.filter(|at| *at > now && !has_new_login) {
             Some(at) => Action::WaitUntil(at),
             None if task.is_held && self.is_prepared => Action::Wait,
             None if task.is_held => Action::Prepare,

@@ -208,6 +208,19 @@ fn restart_limit_covers_containers_that_cannot_start() {
 }
 
 #[test]
+fn new_registry_login_is_tried_at_once() {
+    let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
+    let corrected = AssignedTask { login: Some(RegistryLogin("new".into()).into()), ..task() };
+    let refusal = || (FailureReason::RegistryLogin, "denied".into());
+    assert_eq!(history.next(&task(), &policy, None, SECOND).0, Action::Start);
+    history.note_refusal(&task(), &policy, refusal(), SECOND);
+    assert!(matches!(history.next(&task(), &policy, None, SECOND).0, Action::WaitUntil(_)));
+    assert_eq!(history.next(&corrected, &policy, None, SECOND).0, Action::Start);
+    history.note_refusal(&corrected, &policy, refusal(), SECOND);
+    assert!(matches!(history.next(&corrected, &policy, None, SECOND).0, Action::WaitUntil(_)));
+}
+
+#[test]
 fn held_task_gets_its_image_and_starts_when_released() {
     let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::None));
     let held = AssignedTask { is_held: true, ..task() };
