@@ -60,12 +60,12 @@ const SAME_PORT: [fn(&Port, &Port) -> bool; 4] = [
 ];
 
 /// Gives the ports that were sent without `HostIP` the addresses that they had. Returns true if a port has changed.
-fn restore_addresses(sent: &mut [Port], stored: &[Port]) -> bool {
+fn restore_addresses(ports: &mut Vec<Port>, stored: &[Port]) -> bool {
     // A longer list is rejected later.
-    let mut sent: Vec<&mut Port> = sent.iter_mut().take(MAX_PORTS).collect();
+    let mut sent: Vec<&mut Port> = ports.iter_mut().take(MAX_PORTS).collect();
     let mut stored: Vec<&Port> = stored.iter().collect();
     stored.sort_by_key(|old| old.bound_ip().is_none());
-    let mut is_changed = false;
+    let mut restored = Vec::new();
     for is_same in SAME_PORT {
         sent.retain_mut(|new| {
             let found = stored.iter().position(|old| new.protocol == old.protocol && is_same(new, old));
@@ -73,12 +73,17 @@ fn restore_addresses(sent: &mut [Port], stored: &[Port]) -> bool {
             if old.bound_ip().is_some() && new.host_ip.is_none() && !new.extra.is_shown("HostIP") {
                 // For the same stack file, `docker stack deploy` sends the mode `ingress`.
                 (new.host_ip, new.mode) = (old.host_ip, Some(PublishMode::Host));
-                is_changed = true;
+                restored.push((new.protocol, new.target, new.published));
             }
             false
         });
     }
-    is_changed
+    // `docker service update --publish-add` merges ports that differ only in their address.
+    let is_merged = |old: &&Port| {
+        old.bound_ip().is_some() && restored.contains(&(old.protocol, old.target, old.published))
+    };
+    ports.extend(stored.into_iter().filter(is_merged).cloned());
+    !restored.is_empty()
 }
 
 impl ServiceSpec {

@@ -112,6 +112,8 @@ fn client_that_does_not_know_addresses_opens_no_port_wider() {
         // `docker service scale`, then `docker stack deploy`.
         (json!([web, port(90, 80, "host"), port(90, 80, "host")]), both.clone()),
         (json!([web, port(90, 80, "ingress"), port(90, 80, "ingress")]), both.clone()),
+        // `docker service update --publish-add`.
+        (json!([web, port(90, 80, "host")]), both.clone()),
         (json!([port(91, 80, "ingress"), web]), json!([bound(91, 80, "127.0.0.1"), web])),
         (json!([port(90, 81, "ingress")]), json!([bound(90, 81, "127.0.0.1")])),
         (json!([web, port(70, 71, "ingress")]), json!([web, port(70, 71, "ingress")])),
