@@ -27,6 +27,21 @@ pub fn refusal(refusal: &Refusal) -> Status {
     }
 }
 
+/// Converts the error. If it is about a limit, the message begins with `object`, as in `secret "db"`.
+pub fn naming(object: String) -> impl FnOnce(ProposeFailed) -> Status {
+    move |failed| {
+        let is_limit = matches!(
+            failed,
+            ProposeFailed::TooLarge(_)
+                | ProposeFailed::Refused(Refusal::TooLong { .. } | Refusal::Limit { .. })
+        );
+        match Status::from(failed) {
+            status if is_limit => Status::new(status.code(), format!("{object}: {}", status.message())),
+            status => status,
+        }
+    }
+}
+
 fn reason(refusal: &Refusal) -> Option<ErrorReason> {
     Some(match refusal {
         Refusal::NodeChanged { .. } | Refusal::ServiceChanged { .. } | Refusal::FileChanged { .. } => {

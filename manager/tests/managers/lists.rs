@@ -1,4 +1,4 @@
-//! Lists of services and tasks that need several pages.
+//! Large services and secrets: lists that need several pages, and objects past their limit.
 
 use crate::harness::Host;
 use serde_json::json;
@@ -45,6 +45,18 @@ async fn pages_have_each_service_and_task_once() {
 
     let garbled = v1::ListTasksRequest { page: Some("x".into()), ..Default::default() };
     assert_eq!(control.clone().list_tasks(garbled).await.unwrap_err().code(), Code::InvalidArgument);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn secret_with_too_large_labels_is_rejected_with_its_name() {
+    let host = Host::first().await;
+    for bytes in [100_000, 3_000_000] {
+        let document = json!({ "Name": "fat", "Labels": { "a": "x".repeat(bytes) } }).to_string();
+        let (kind, data) = (v1::FileKind::Secret.into(), b"x".into());
+        let request = v1::CreateFileRequest { kind, document, data, ..Default::default() };
+        let error = host.control().await.create_file(request).await.unwrap_err();
+        assert!(error.message().starts_with("secret \"fat\": "), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

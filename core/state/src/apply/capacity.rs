@@ -3,15 +3,32 @@
 //! A change that needs no more room is always accepted, and so is an automatic rollback. An operator can therefore scale down and remove
 //! services in a cluster that is past a limit.
 
-use crate::limits::{MAX_SERVICE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
+use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
 use crate::size;
-use crate::{Refusal, State};
+use crate::{Refusal, State, endpoints_of_task};
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{Service, ServiceMode, ServiceSpec};
+use swarm_model::{MAX_PORTS, Service, ServiceMode, ServiceSpec};
 
-/// Needs no state, so a manager can call it before it writes the spec to the log.
+/// Checks the limits of one service. Needs no state, so a manager can call it before it writes the spec to the log.
 pub fn check_service_size(spec: &ServiceSpec) -> Result<(), Refusal> {
+    let completions = match spec.mode {
+        ServiceMode::ReplicatedJob { completions, .. } => completions as usize,
+        ServiceMode::Replicated { .. } | ServiceMode::Global | ServiceMode::GlobalJob => 0,
+    };
+    let for_ingress = endpoints_of_task(spec) - spec.networks.len();
+    for (what, count, limit) in [
+        ("published ports", spec.ports.len(), MAX_PORTS),
+        ("networks", spec.networks.len(), MAX_ENDPOINTS_PER_COMMAND - for_ingress),
+        ("completions", completions, MAX_TASKS),
+    ] {
+        if count > limit {
+            return Err(Refusal::Invalid(format!(
+                "service {} has {count} {what}, and the limit is {limit}",
+                spec.name
+            )));
+        }
+    }
     check_size_of(format!("service {}", spec.name), spec)
 }
 

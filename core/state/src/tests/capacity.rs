@@ -70,3 +70,18 @@ fn specs_are_limited_together_but_scaling_and_removal_stay_possible() {
     assert_eq!(log.ask(Command::RemoveService { service: id(0) }), Reply::Done);
     accept(&mut log, service(fitting, named(fitting)));
 }
+
+#[test]
+fn service_past_one_of_its_own_limits_is_named_with_that_limit() {
+    let error = |spec: ServiceSpec| check_service_size(&spec).unwrap_err().to_string();
+    let ports = alloc::vec![on_every_node(None); MAX_PORTS + 1];
+    assert_eq!(
+        error(ServiceSpec { ports, ..scaled("a", 1) }),
+        "service a has 65 published ports, and the limit is 64"
+    );
+    let mode = ServiceMode::ReplicatedJob { concurrent: 1, completions: 20_001 };
+    assert_eq!(
+        error(ServiceSpec { mode, ..scaled("a", 1) }),
+        "service a has 20001 completions, and the limit is 20000"
+    );
+}

@@ -2,7 +2,7 @@
 
 use crate::access::Authorized;
 use crate::audit::AuditObject;
-use crate::services::failure::{refusal, unexpected};
+use crate::services::failure::{naming, refusal, unexpected};
 use crate::services::{ManagerContext, request_id};
 use std::sync::Arc;
 use swarm_identity::random;
@@ -21,9 +21,16 @@ pub async fn create(
     let kind = enum_field("kind", asked.kind)?;
     let data = Arc::new(FileData(asked.data));
     let FileSpec { name, document, is_template } = read(kind, &asked.document)?;
+    let named = naming(format!("{kind} {name:?}"));
     let create =
         CreateFile { id: random::new_id(), kind, name, document: document.into(), data, is_template };
-    match ctx.proposer.propose(permit.map(|()| Command::CreateFile(create)), request).await?.reply {
+    match ctx
+        .proposer
+        .propose(permit.map(|()| Command::CreateFile(create)), request)
+        .await
+        .map_err(named)?
+        .reply
+    {
         Reply::File(id) => Ok(v1::CreateFileResponse { id: id.to_string() }),
         other => Err(unexpected(&other)),
     }
@@ -52,8 +59,15 @@ pub async fn update(
         return Err(Status::invalid_argument("only updates to Labels and Data are allowed"));
     }
     let (file, if_revision) = (before.id, asked.if_revision);
+    let named = naming(format!("{kind} {name:?}"));
     let update = UpdateFile { file, document: document.into(), data, if_revision };
-    match ctx.proposer.propose(permit.map(|()| Command::UpdateFile(update)), request).await?.reply {
+    match ctx
+        .proposer
+        .propose(permit.map(|()| Command::UpdateFile(update)), request)
+        .await
+        .map_err(named)?
+        .reply
+    {
         Reply::File(_) => Ok(v1::UpdateFileResponse {}),
         other => Err(unexpected(&other)),
     }

@@ -3,7 +3,7 @@
 use super::service_warnings::{cluster_warnings, spec_warnings};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
-use crate::services::failure::{refusal, unexpected};
+use crate::services::failure::{naming, refusal, unexpected};
 use crate::services::{ManagerContext, request_id};
 use swarm_identity::random;
 use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec};
@@ -25,8 +25,9 @@ pub async fn create(
     let name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
     let AcceptedService { spec, warnings } =
         read_spec(ctx, &asked.document, &asked.registry_login, &name, None)?;
+    let named = naming(format!("service \"{}\"", spec.name));
     let command = permit.map(|_| Command::CreateService(Box::new(CreateService { id, spec })));
-    match ctx.proposer.propose(command, request).await?.reply {
+    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
         Reply::Service { service, .. } => {
             let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
             Ok(v1::CreateServiceResponse { id: service.to_string(), warnings })
@@ -88,8 +89,9 @@ pub async fn update(
         ServiceChange::Back => Vec::new(),
     };
     let update = UpdateService { service: before.id, change, if_revision, same_container };
+    let named = naming(format!("service \"{}\"", before.spec.name));
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
-    match ctx.proposer.propose(command, request).await?.reply {
+    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
         Reply::Service { .. } => {
             let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
             Ok(v1::UpdateServiceResponse { warnings })
