@@ -44,6 +44,29 @@ fn port_with_an_address_is_open_only_there_even_after_updates_by_dockers_client(
 }
 
 #[test]
+fn published_port_gives_a_task_on_internal_networks_no_other_address_or_route() {
+    scenario(Setup::hosts(1), |w| {
+        let _engines = form(w, 1)?;
+        let h1 = w.host(1);
+        let serve = "sh -c 'echo data >/tmp/index.html; exec httpd -f -h /tmp'";
+        swarm(h1, "docker network create -d overlay --internal --subnet 10.9.0.0/24 back")?.ok()?;
+        swarm(
+            h1,
+            &format!("docker service create -d --init --name db --network back -p 8080:80 {IMAGE} {serve}"),
+        )?
+        .ok()?;
+        eventually("the port answers", || h1.sh(&format!("wget -qO- -T 2 http://{}:8080", h1.ip))?.ok())?;
+        let inside = |command: &str| {
+            h1.sh(&format!("/usr/bin/docker exec $(/usr/bin/docker ps -q) busybox {command}"))?.ok()
+        };
+        let (hosts, routes) = (inside("cat /etc/hosts")?, inside("ip route")?);
+        ensure!(hosts.contains("10.9.0.") && !hosts.contains("10.0.0."), "{hosts}");
+        ensure!(!routes.contains("default"), "{routes}");
+        Ok(())
+    });
+}
+
+#[test]
 fn stack_is_deployed_in_order_and_goes_on_under_dockers_client() {
     scenario(Setup::hosts(1), |w| {
         let _engines = form(w, 1)?;

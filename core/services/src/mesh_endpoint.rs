@@ -5,11 +5,12 @@
 
 use swarm_model::{AssignedTask, Endpoint, NodeAssignment};
 
-/// The task's endpoint on `ingress`, unless the engine has to connect it. It has to if all other networks of the task are internal,
-/// because the engine gives egress only to containers with a network that is not.
+/// The task's endpoint on `ingress`, unless the engine has to connect it. It has to if the task has no other network, and if it has ports
+/// of the host but only internal networks: the engine publishes ports only for containers with a network that is not internal.
 pub fn mesh_endpoint<'a>(assigned: &'a NodeAssignment, task: &AssignedTask) -> Option<&'a Endpoint> {
     let endpoints = || task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
     let mut networks = endpoints().filter_map(|endpoint| assigned.networks.get(&endpoint.network));
-    let has_egress = networks.any(|network| !network.predefined && !network.spec.internal);
-    endpoints().find(|endpoint| has_egress && !endpoint.ports.is_empty())
+    let has_other_network =
+        networks.any(|network| !network.predefined && (!network.spec.internal || task.host_ports.is_empty()));
+    endpoints().find(|endpoint| has_other_network && !endpoint.ports.is_empty())
 }
