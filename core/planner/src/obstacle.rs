@@ -105,6 +105,9 @@ impl Blocked {
     pub fn by_volume(volume: &str, host: &str, obstacle: &Obstacle) -> Self {
         let (singular, _) = obstacle.phrases();
         let help = match obstacle.prospect() {
+            Prospect::NoMatch if matches!(obstacle, Obstacle::CannotBindPorts) => {
+                "; upgrade swarmd there and deploy again. Until then the old task keeps its ports"
+            }
             Prospect::NoMatch => {
                 "; the service label swarm.leave-volumes=true lets it start elsewhere, without the data"
             }

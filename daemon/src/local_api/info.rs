@@ -38,6 +38,7 @@ pub async fn info(daemon: &Daemon) -> pb::InfoResponse {
             data_path_addr: locked.member.data_path.to_string(),
             sandboxes: u32::try_from(locked.worker.status().sandboxes).unwrap_or(u32::MAX),
             data_path_port: locked.worker.status().data_path_port.into(),
+            docker: locked.worker.status().engine,
             join_error: LOCKED_MESSAGE.into(),
             ..common
         },

@@ -114,10 +114,14 @@ async fn examine_host(client: &Client, info: v1::InfoResponse) -> Result<Examina
     let answer::Kind::Findings(v1::Findings { findings }) = answer.into_result()? else {
         return Err(CliError::Failed("swarmd answered another question: its log may say more".into()));
     };
+    let is_locked = info.state() == v1::MembershipState::Locked;
     let managers: Vec<String> = info.managers.into_iter().map(|manager| manager.addr).collect();
-    let note = format!(
-        "only this host is examined, because it is no manager; for the whole cluster, run this on a manager: {}",
-        managers.join(", ")
-    );
+    let note = match is_locked {
+        true => "only this host is examined, and it reaches no manager, because it is locked: run `swarmctl unlock`".to_owned(),
+        false => format!(
+            "only this host is examined, because it is no manager; for the whole cluster, run this on a manager: {}",
+            managers.join(", ")
+        ),
+    };
     Ok(Examination { findings, notes: vec![note], place: info.hostname })
 }
