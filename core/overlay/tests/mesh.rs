@@ -574,12 +574,3 @@ fn ingress_admits_all_routers_and_the_target_ports_of_this_host() {
     assert_eq!(admitted(0), Some([Admission::Router(mac(8)), Admission::Router(mac(9)), target].into()));
     assert_eq!(admitted(1), None);
 }
-
-#[test]
-fn packets_from_other_hosts_to_a_loopback_address_are_not_translated() {
-    let mut world = world();
-    world.publish(1, 5, 8080);
-    let text = world.tables(&[]).host.unwrap().text();
-    let chain = text.split("chain arriving {").nth(1).unwrap().split("vmap").next().unwrap();
-    assert!(chain.contains("ip daddr != 127.0.0.0/8"), "{text}");
-}

@@ -101,6 +101,25 @@ fn only_the_published_port_is_opened() {
 }
 
 #[test]
+fn neighbor_does_not_reach_a_port_at_the_loopback_address() {
+    let mut world = World::new(2, 1500);
+    let network = world.network(1, &["10.0.1.0/24"], |_| {});
+    let sandbox = world.sandbox(0, 1);
+    world.attach(0, network, sandbox, &["10.0.1.2/24"]);
+    world.hosts[0].sandboxes[0].ports = vec!["127.0.0.1:8080:80".parse().unwrap()];
+    world.apply_all();
+    let (wanted, host) = (tables(&world).host.unwrap(), world.hosts[0].ns.clone());
+    host.run(|| ensure_table(HOST_TABLE, Some(&wanted))).unwrap().unwrap();
+    serve(&world.in_sandbox(0, sandbox), 80);
+    let neighbor = world.hosts[1].ns.clone();
+    must(&neighbor, "ip address flush dev lo");
+    must(&neighbor, "sysctl -qw net.ipv4.conf.all.route_localnet=1");
+    must(&neighbor, "ip route add 127.0.0.1/32 via 192.0.2.1");
+    assert!(call(&host, "127.0.0.1:8080").is_ok());
+    assert!(call(&neighbor, "127.0.0.1:8080").is_err());
+}
+
+#[test]
 fn datagrams_from_one_port_follow_changes_of_published_ports() {
     let mut world = World::new(2, 1500);
     let network = world.network(1, &["10.0.1.0/24"], |_| {});
