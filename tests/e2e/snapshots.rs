@@ -2,6 +2,7 @@
 
 use crate::code;
 use anyhow::{Context, Result, ensure};
+use std::ops::RangeInclusive;
 use swarm_tests::{Host, Setup, eventually, scenario};
 
 /// Writes at least `count` entries to the log.
@@ -19,14 +20,15 @@ fn snapshots(host: &Host) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Checks that `count` writes lead to another snapshot. Returns the names of all that are kept.
-fn wait_for_another(host: &Host, count: u32) -> Result<Vec<String>> {
+/// Checks that `count` writes lead to another snapshot. `kept`: how many there are once the older ones have been removed.
+fn wait_for_another(host: &Host, count: u32, kept: RangeInclusive<usize>) -> Result<()> {
     let before = snapshots(host)?;
     write(host, count)?;
     eventually("another snapshot", || {
         let now = snapshots(host)?;
         ensure!(now.last() > before.last(), "still {now:?}");
-        Ok(now)
+        ensure!(kept.contains(&now.len()), "{now:?} are kept");
+        Ok(())
     })
 }
 
@@ -36,27 +38,16 @@ fn snapshots_follow_the_settings_also_after_a_restart() {
         let h1 = w.host(1);
         h1.start()?;
         h1.ctl("init --snapshot-interval 20 --max-snapshots 1")?.ok()?;
-        wait_for_another(h1, 25)?;
-        wait_for_another(h1, 25)?;
-        ensure!(
-            wait_for_another(h1, 25)?.len() == 2,
-            "the newest snapshot and one older one should be kept: {:?}",
-            snapshots(h1)?
-        );
+        wait_for_another(h1, 25, 1..=2)?;
+        // The newest snapshot and one older one.
+        wait_for_another(h1, 25, 2..=2)?;
+        wait_for_another(h1, 25, 2..=2)?;
         // The settings are also valid after a restart.
         h1.restart()?;
-        ensure!(
-            wait_for_another(h1, 25)?.len() == 2,
-            "the newest snapshot and one older one should be kept: {:?}",
-            snapshots(h1)?
-        );
+        wait_for_another(h1, 25, 2..=2)?;
         h1.ctl("update --snapshot-interval 0")?.refused_naming(&[code::USAGE], &["snapshot interval"])?;
         h1.ctl("update --snapshot-interval 10 --max-snapshots 0")?.ok()?;
-        ensure!(
-            wait_for_another(h1, 15)?.len() == 1,
-            "only the newest snapshot should be kept: {:?}",
-            snapshots(h1)?
-        );
+        wait_for_another(h1, 15, 1..=1)?;
         h1.ctl("update --snapshot-interval 5000")?.ok()?;
         let last = snapshots(h1)?;
         write(h1, 30)?;

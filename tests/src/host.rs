@@ -155,7 +155,8 @@ impl Host {
 
     fn end(&self, signal: Signal) -> Result<()> {
         let mut daemon = self.daemon.lock().take().context("no daemon runs here")?;
-        kill(Pid::from_raw(daemon.pid), signal)?;
+        kill(Pid::from_raw(daemon.pid), signal)
+            .with_context(|| format!("the daemon has ended by itself: {:?}", daemon.nsenter.try_wait()))?;
         let limit = Duration::from_secs(15);
         wait_gone(daemon.pid, limit)?;
         wait(&mut daemon.nsenter, limit).map(drop)

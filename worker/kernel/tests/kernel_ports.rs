@@ -110,6 +110,7 @@ fn neighbor_does_not_reach_a_port_at_the_loopback_address() {
     world.apply_all();
     let (wanted, host) = (tables(&world).host.unwrap(), world.hosts[0].ns.clone());
     host.run(|| ensure_table(HOST_TABLE, Some(&wanted))).unwrap().unwrap();
+    must(&host, "sysctl -qw net.ipv4.conf.swarm_gwbridge.route_localnet=1");
     serve(&world.in_sandbox(0, sandbox), 80);
     let neighbor = world.hosts[1].ns.clone();
     must(&neighbor, "ip address flush dev lo");
