@@ -22,7 +22,7 @@ pub struct TaskContext<'a> {
     networks: NetworkObjects<'a>,
 }
 
-/// What a list of tasks needs to know of a service.
+/// Holds the fields of a service that the task list reads.
 pub struct ServiceSummary {
     pub id: String,
     pub name: String,

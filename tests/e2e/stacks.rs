@@ -17,7 +17,7 @@ fn containers(host: &Host) -> Result<String> {
 }
 
 #[test]
-fn port_with_an_address_is_open_only_there_even_after_updates_by_dockers_client() {
+fn port_with_an_address_is_open_only_there_even_after_updates() {
     scenario(Setup::hosts(1), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);
@@ -44,7 +44,7 @@ fn port_with_an_address_is_open_only_there_even_after_updates_by_dockers_client(
 }
 
 #[test]
-fn published_port_gives_a_task_on_internal_networks_no_other_address_or_route() {
+fn published_port_gives_an_internal_task_no_other_address_or_route() {
     scenario(Setup::hosts(1), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);

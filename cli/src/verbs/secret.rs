@@ -3,6 +3,7 @@
 use crate::error::CliError;
 use crate::error::exit::INTERRUPTED;
 use crate::stdio::say;
+use crate::verbs::input::is_stdin;
 use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -59,7 +60,7 @@ fn from_file(secret: &Secret, path: &Path) -> Result<String, CliError> {
     let failed = |e: &dyn std::fmt::Display| {
         CliError::Failed(format!("cannot read the {} from {}: {e}", secret.name, path.display()))
     };
-    let read = match path.as_os_str() == "-" {
+    let read = match is_stdin(path) {
         true => read_bounded(io::stdin()),
         false => GivenFile::open(path).and_then(GivenFile::read),
     };

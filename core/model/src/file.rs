@@ -3,6 +3,7 @@
 use crate::node::text_enum;
 use crate::{FileId, Revision, UnknownValue};
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,6 +26,15 @@ impl FileKind {
             Self::Secret => 512_000,
             Self::Config => 1_024_000,
         }
+    }
+
+    /// Lets a client reject contents before it sends them. The error is the message for the user.
+    pub fn check_size(self, name: &str, data: &[u8]) -> Result<(), String> {
+        let limit = self.size_limit();
+        if data.len() >= limit {
+            return Err(format!("{self} {name} is too large: it must be less than {limit} bytes"));
+        }
+        Ok(())
     }
 }
 

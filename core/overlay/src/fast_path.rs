@@ -46,7 +46,9 @@ impl FastPath {
             FastPathStep::DeleteRemote(mac) => self.remote.remove(mac),
             FastPathStep::Admit(one) => self.admitted.iter_mut().for_each(|all| all.extend([*one])),
             FastPathStep::Revoke(one) => {
-                self.admitted.iter_mut().for_each(|all| all.retain(|held| held != one))
+                if let Some(all) = &mut self.admitted {
+                    all.remove(one);
+                }
             }
         }
     }

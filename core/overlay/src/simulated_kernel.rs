@@ -53,7 +53,9 @@ impl Segment {
                 elements
             }
             Act::Revoke(one) => {
-                self.admitted.iter_mut().for_each(|all| all.retain(|held| held != one));
+                if let Some(all) = &mut self.admitted {
+                    all.remove(one);
+                }
                 elements
             }
             _ => elements,

@@ -494,7 +494,7 @@ fn a_node_can_refuse_tasks_with_rights_on_the_host() {
 }
 
 #[test]
-fn privileged_spec_of_an_older_release_keeps_its_tasks_and_gets_no_new_ones() {
+fn older_privileged_spec_keeps_its_tasks_and_gets_no_new_ones() {
     let mut cluster = Cluster::new();
     let template = r#"{"Networks": [{"Target": "host"}]}"#;
     let older =

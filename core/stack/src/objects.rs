@@ -165,12 +165,9 @@ pub fn read_files(top: &Fields<'_>, inputs: &Inputs<'_>) -> BTreeMap<(FileKind, 
             let fields = Fields::new(&entry.node, key, top.findings);
             let (name, is_external) = name_of(&fields, &entry.key, inputs.stack);
             let mut contents = contents(&fields, entry.at, inputs, is_external);
-            let limit = kind.size_limit();
-            if contents.take_if(|contents| contents.data.len() >= limit).is_some() {
-                top.findings.error(
-                    entry.at,
-                    format!("{kind} {name} is too large: it must be less than {limit} bytes"),
-                );
+            if let Some(Err(message)) = contents.as_ref().map(|given| kind.check_size(&name, &given.data)) {
+                top.findings.error(entry.at, message);
+                contents = None;
             }
             fields.finish();
             files.insert((kind, entry.key.clone()), StackFile { at: entry.at, kind, name, contents });

@@ -92,7 +92,7 @@ async fn our_answers_offer_the_engines_versions() {
 }
 
 #[tokio::test]
-async fn half_sent_request_is_closed_with_an_error_when_its_connection_is_needed() {
+async fn half_sent_request_gets_an_error_when_its_connection_is_needed() {
     for sent in ["GET /_pi", "POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{"] {
         let served = Served::without_engine(&MockCluster::manager());
         let evicting = async {

@@ -41,14 +41,10 @@ async fn create(target: &Target, kind: FileKind, args: FileCreateArgs) -> Result
 
 fn read_contents(kind: FileKind, args: &FileCreateArgs) -> Result<Vec<u8>, CliError> {
     let kind = swarm_model::FileKind::try_from(kind).map_err(|e| CliError::Failed(e.to_string()))?;
-    let (name, limit) = (&args.name, kind.size_limit());
-    match read_argument(&args.file, limit) {
-        Ok(data) if data.len() < limit => Ok(data),
-        Ok(_) => {
-            Err(CliError::Failed(format!("{kind} {name} is too large: it must be less than {limit} bytes")))
-        }
-        Err(e) => Err(CliError::Failed(format!("cannot read {}: {e}", args.file.display()))),
-    }
+    let data = read_argument(&args.file, kind.size_limit())
+        .map_err(|e| CliError::Failed(format!("cannot read {}: {e}", args.file.display())))?;
+    kind.check_size(&args.name, &data).map_err(CliError::Failed)?;
+    Ok(data)
 }
 
 async fn remove(target: &Target, kind: FileKind, args: FileRmArgs) -> Result<(), CliError> {

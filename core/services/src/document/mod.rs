@@ -72,7 +72,9 @@ pub fn read_service(
 
 /// The update of an older client, with the addresses that the service's ports are bound to. `None` if it lacks none, or cannot be read.
 pub fn with_host_ips(document: &str, stored: &StoredSpec) -> Option<String> {
-    check_spec_size(document.as_bytes()).ok().filter(|()| stored.has_bound_ports())?;
+    if !stored.has_bound_ports() || check_spec_size(document.as_bytes()).is_err() {
+        return None;
+    }
     let mut spec = ServiceSpec::parse(document).ok()?;
     spec.restore_host_ips(&parse_stored(stored)).then(|| spec.to_json().to_string())
 }

@@ -129,7 +129,7 @@ async fn claim_if_arrived(
     if awaited_link(host, sandbox.id, link.endpoint).is_none() {
         return Ok(Arrival::Done);
     }
-    // Its port can be created only now that the container's namespace is open.
+    // The mesh link is added here, because its port needs the container's namespace to be open.
     let mesh = mesh_link(host, sandbox.id);
     let has_mesh = mesh.is_some();
     host.sandboxes.store.update(sandbox.id, |sandbox| {
