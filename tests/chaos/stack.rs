@@ -104,9 +104,8 @@ fn kill_host(engine: &Engine<'_>) -> Result<()> {
     host.sh(CUT_OFF)?.ok()?;
     host.kill()?;
     engine.kill()?;
-    host.sh(&format!("kill -9 {processes}\numount /run/swarmd/netns/*; rm -rf /run/swarmd/*; true"))?
-        .ok()
-        .map(drop)
+    host.sh(&format!("kill -9 {processes}; true"))?.ok()?;
+    host.clear_run_dir()
 }
 
 fn inject(world: &World, engine: &Engine<'_>, fault: Fault, lasts: usize, round: usize) -> Result<()> {

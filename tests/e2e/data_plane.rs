@@ -184,11 +184,8 @@ fn f34_rebooted_host_can_use_its_networks_again() {
         ensure!(child.success());
         // Only the state folder survives a reboot. Sandboxes, namespaces and runtime files are gone.
         w.host(2).kill()?;
-        w.host(2)
-            .sh(
-                "kill -9 $(pgrep -x sleep); umount /run/swarmd/netns/* 2>/dev/null; rm -rf /run/swarmd; true",
-            )?
-            .ok()?;
+        w.host(2).sh("kill -9 $(pgrep -x sleep); true")?.ok()?;
+        w.host(2).clear_run_dir()?;
         w.host(2).start()?;
         w.wait_until_ready(2)?;
         let (_, took) =

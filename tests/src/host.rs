@@ -153,6 +153,14 @@ impl Host {
         self.end(Signal::SIGKILL)
     }
 
+    /// Removes the daemon's network namespaces and runtime files, as a reboot does. The daemon must not be running.
+    pub fn clear_run_dir(&self) -> Result<()> {
+        // The kernel destroys a namespace in the background, and a VXLAN device holds its VNI until then.
+        let script = "for ns in /run/swarmd/netns/*; do nsenter --net=$ns ip link del vxlan0; umount $ns; done 2>/dev/null; \
+                      rm -rf /run/swarmd/*";
+        self.sh(script)?.ok().map(drop)
+    }
+
     fn end(&self, signal: Signal) -> Result<()> {
         let mut daemon = self.daemon.lock().take().context("no daemon runs here")?;
         kill(Pid::from_raw(daemon.pid), signal)
