@@ -26,6 +26,15 @@ pub struct EngineVersion {
     pub oldest: String,
 }
 
+/// Has no `Debug`, because the options of a network file system may include its password.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct EngineVolume {
+    pub driver: String,
+    #[serde(deserialize_with = "null_as_default")]
+    pub options: HashMap<String, String>,
+}
+
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct EngineInfo {

@@ -3,9 +3,10 @@
 use crate::DRIVER;
 use crate::api::{
     ConnectContainer, ContainerDetails, ContainerSummary, CreateNetwork, CreatedContainer,
-    DisconnectContainer, EngineInfo, EngineNetwork, EngineVersion, Event, PullProgress,
+    DisconnectContainer, EngineInfo, EngineNetwork, EngineVersion, EngineVolume, Event, PullProgress,
 };
 use crate::process::EngineProcess;
+use crate::registry::{RegistryImage, resolve_image};
 use crate::transport::{DockerError, Lines, Pieces, Target, Transport};
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -154,8 +155,22 @@ impl DockerClient {
         self.exists(&format!("/images/{}/json", utf8_percent_encode(image, NON_ALPHANUMERIC))).await
     }
 
-    pub async fn has_volume(&self, name: &str) -> Result<bool, DockerError> {
-        self.exists(&format!("/volumes/{}", checked(name)?)).await
+    /// `None` if there is no such volume.
+    pub async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, DockerError> {
+        match self.get(&format!("/volumes/{}", checked(name)?)).await {
+            Err(DockerError::Refused { status: 404, .. }) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    /// `within`: how long the registry may take.
+    pub async fn resolve_image(
+        &self,
+        image: &str,
+        login: Option<&str>,
+        within: Duration,
+    ) -> Result<RegistryImage, DockerError> {
+        resolve_image(&Transport { deadline: within, ..self.transport.clone() }, image, login).await
     }
 
     async fn exists(&self, path: &str) -> Result<bool, DockerError> {
@@ -299,7 +314,7 @@ impl Events {
     }
 }
 
-fn parse<T: DeserializeOwned>(path: &str, body: &[u8]) -> Result<T, DockerError> {
+pub(crate) fn parse<T: DeserializeOwned>(path: &str, body: &[u8]) -> Result<T, DockerError> {
     let unreadable =
         |e: serde_json::Error| DockerError::Unreadable { path: path.into(), error: e.to_string() };
     serde_json::from_slice(body).map_err(unreadable)
@@ -320,7 +335,11 @@ pub fn parse_version(given: &str) -> Option<Version> {
 }
 
 /// A request without a body. `login`: the value of `X-Registry-Auth`.
-fn with_login(method: Method, path: &str, login: Option<&str>) -> Result<Request<Full<Bytes>>, DockerError> {
+pub(crate) fn with_login(
+    method: Method,
+    path: &str,
+    login: Option<&str>,
+) -> Result<Request<Full<Bytes>>, DockerError> {
     let request = Request::builder().method(method).uri(path).header(header::HOST, "docker");
     let request = match login {
         Some(login) => request.header("X-Registry-Auth", login),

@@ -11,6 +11,7 @@ pub mod failure;
 pub mod log;
 pub mod outline;
 pub mod process;
+pub mod registry;
 pub mod transport;
 
 /// The name of our network plugin and of its two drivers.

@@ -37,6 +37,9 @@ debug_without_secrets! {
     UpdateFileRequest shows kind, reference, if_revision, request_id;
     ServiceFile shows id, name, revision;
     FetchFileResponse shows;
+    ResolveImageRequest shows image, service;
+    ResolveImage shows image;
+    EngineVolume shows name, driver;
 }
 
 #[cfg(test)]

@@ -149,7 +149,13 @@ impl Cluster {
     }
 
     fn change(&mut self, n: u64, change: ServiceChange) {
-        let update = UpdateService { service: id(n), change, if_revision: None, same_container: Vec::new() };
+        let update = UpdateService {
+            service: id(n),
+            change,
+            if_revision: None,
+            same_container: Vec::new(),
+            is_redeploy: false,
+        };
         let reply = self.ask(Command::UpdateService(Box::new(update)));
         assert!(matches!(reply, Reply::Service { .. }), "{reply:?}");
     }

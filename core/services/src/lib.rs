@@ -37,7 +37,7 @@ pub use document::{
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use files::{FileError, FileSpec, read_file};
-pub use login::{OtherRegistry, check_login, inherit_login};
+pub use login::{OtherRegistry, check_login, inherit_login, login_for};
 pub use mesh_endpoint::mesh_endpoint;
 pub use output::last_lines;
 pub use redact::redacted_document;

@@ -45,6 +45,13 @@ pub fn inherit_login(update: &mut StoredSpec, service: &Service) -> Option<Strin
     inherit_from(update, &service.spec, earlier).map(|dropped| dropped.to_string())
 }
 
+/// The service's login, if it is for the registry of `image`.
+pub fn login_for<'s>(spec: &'s StoredSpec, image: &str) -> Option<&'s RegistryLogin> {
+    let login = spec.login.as_deref().filter(|login| !login.0.is_empty())?;
+    let owner = named_registry(login).unwrap_or_else(|| image_registry(spec));
+    (owner == Registry::of_image(image)).then_some(login)
+}
+
 fn inherit_from<'s>(
     update: &mut StoredSpec,
     current: &StoredSpec,

@@ -68,7 +68,7 @@ impl Service<http::Request<Body>> for CallTasks {
 fn ends_with_caller(path: &str) -> bool {
     let method = path.rsplit('/').next().unwrap_or_default();
     let reads = method.starts_with("Get") || method.starts_with("List");
-    reads || matches!(method, "Info" | "Join" | "Backup" | "WatchEvents")
+    reads || matches!(method, "Info" | "Join" | "Backup" | "WatchEvents" | "CheckChanges" | "ResolveImage")
 }
 
 fn answer(

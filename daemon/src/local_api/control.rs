@@ -6,7 +6,7 @@ use std::sync::Arc;
 use swarm_manager::{BackupStream, EventStream};
 use swarm_proto::v1::control_server::Control;
 use swarm_proto::v1::{self as pb};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 /// Looks up the manager for each call, because this host can be promoted or demoted at any time.
 pub struct LocalControl(pub Arc<Daemon>);
@@ -39,6 +39,13 @@ macro_rules! pass_on {
                 let answer = self.0.control()?.set_lock(request).await?;
                 crate::upkeep::lock::wait_until_sealed(&self.0).await?;
                 Ok(answer)
+            }
+
+            async fn check_changes(
+                &self,
+                request: Request<Streaming<pb::PlannedChange>>,
+            ) -> Result<Response<pb::CheckChangesResponse>, Status> {
+                self.0.control()?.check_changes(request).await
             }
 
             $(async fn $method(
@@ -74,6 +81,7 @@ pass_on! {
     remove_service(RemoveServiceRequest) -> RemoveServiceResponse;
     list_services(ListServicesRequest) -> ListServicesResponse;
     list_tasks(ListTasksRequest) -> ListTasksResponse;
+    resolve_image(ResolveImageRequest) -> ImageResolution;
     create_file(CreateFileRequest) -> CreateFileResponse;
     update_file(UpdateFileRequest) -> UpdateFileResponse;
     remove_file(RemoveFileRequest) -> RemoveFileResponse;

@@ -175,12 +175,12 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             Worker | Anonymous | User(Viewer) => false,
         },
         // A caller that can start any container is root on the nodes that take tasks.
-        CreateService | UpdateService | RemoveService | CreateFile | UpdateFile | RemoveFile => {
-            match caller_role {
-                LocalOperator | Manager | User(Admin) => true,
-                Worker | Anonymous | User(Viewer | Operator) => false,
-            }
-        }
+        // `CheckChanges` confirms a guess of a secret's data, and `ResolveImage` uses the registry logins of services.
+        CreateService | UpdateService | RemoveService | CreateFile | UpdateFile | RemoveFile
+        | CheckChanges | ResolveImage => match caller_role {
+            LocalOperator | Manager | User(Admin) => true,
+            Worker | Anonymous | User(Viewer | Operator) => false,
+        },
         GetJoinToken | RotateJoinToken | CreateJoinToken | RevokeJoinToken | CreateUser | RemoveUser
         | RemoveNode | Backup | SetLock | GetUnlockKey | UpdateCluster | RotateRoot | AdoptVolumes
         | ForgetVolume => match caller_role {
@@ -213,6 +213,7 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
         question::Kind::Examine(_) | question::Kind::ReadTraffic(_) => permits(Method::Examine, caller_role),
         question::Kind::ReadLog(_) => permits_details(caller_role),
         question::Kind::FindVolumes(_) => permits(Method::AdoptVolumes, caller_role),
+        question::Kind::ResolveImage(_) => permits(Method::ResolveImage, caller_role),
         // The node's log may name everything that happens there, so only those who may make a backup can read it.
         question::Kind::Describe(_) => permits(Method::Backup, caller_role),
         // A trace sends packets in the name of a sandbox.
@@ -233,12 +234,13 @@ fn needs_certificate_only(method: Method) -> bool {
         GetRootCa | Issue | Renew | RenewExpired | UpdateCluster | RotateRoot | GetCluster | GetJoinToken
         | RotateJoinToken | ListNodes | GetNode | UpdateNode | RemoveNode | CreateNetwork | ListNetworks
         | GetNetwork | RemoveNetwork | PruneNetworks | ListEndpoints | CreateService | UpdateService
-        | RemoveService | ListServices | ListTasks | CreateFile | UpdateFile | RemoveFile | ListFiles
-        | ListVolumes | AdoptVolumes | ForgetVolume | Backup | SetLock | GetUnlockKey | CreateJoinToken
-        | ListJoinTokens | RevokeJoinToken | CreateUser | ListUsers | RemoveUser | Examine | AskNode
-        | WatchEvents | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint
-        | OfferNetworks | FollowPackets | FetchFile | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh
-        | Propose | PassQuestion | CollectFindings | AwaitProgrammed => false,
+        | RemoveService | ListServices | ListTasks | ResolveImage | CheckChanges | CreateFile
+        | UpdateFile | RemoveFile | ListFiles | ListVolumes | AdoptVolumes | ForgetVolume | Backup
+        | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens | RevokeJoinToken | CreateUser
+        | ListUsers | RemoveUser | Examine | AskNode | WatchEvents | Session | Leave | CreateEndpoints
+        | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets | FetchFile | JoinRaft
+        | LeaveRaft | ReadIndex | Heard | Weigh | Propose | PassQuestion | CollectFindings
+        | AwaitProgrammed => false,
     }
 }
 

@@ -278,7 +278,8 @@ impl AuditSummary for v1::CreateFileRequest {
 
 impl AuditSummary for v1::UpdateFileRequest {
     fn audit_summary(&self) -> String {
-        format!("the labels of {} {}", file_kind(self.kind), self.reference)
+        let part = if self.data.is_empty() { "labels" } else { "labels and data" };
+        format!("the {part} of {} {}", file_kind(self.kind), self.reference)
     }
 }
 

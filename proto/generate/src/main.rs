@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
 /// Messages that contain a secret. `src/secret.rs` implements `Debug` for them.
-const SECRET_MESSAGES: [&str; 18] = [
+const SECRET_MESSAGES: [&str; 21] = [
     "IssueRequest",
     "JoinTokenResponse",
     "CreateJoinTokenResponse",
@@ -25,6 +25,9 @@ const SECRET_MESSAGES: [&str; 18] = [
     "UpdateFileRequest",
     "ServiceFile",
     "FetchFileResponse",
+    "ResolveImageRequest",
+    "ResolveImage",
+    "EngineVolume",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

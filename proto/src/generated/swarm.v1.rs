@@ -445,7 +445,10 @@ pub struct Question {
     #[prost(uint64, tag = "2")]
     pub deadline_ms: u64,
     /// A node answers that it does not know a question if its release is too old for it.
-    #[prost(oneof = "question::Kind", tags = "10, 11, 20, 21, 22, 23, 24, 30, 60, 61")]
+    #[prost(
+        oneof = "question::Kind",
+        tags = "10, 11, 20, 21, 22, 23, 24, 30, 60, 61, 62"
+    )]
     pub kind: ::core::option::Option<question::Kind>,
 }
 /// Nested message and enum types in `Question`.
@@ -475,6 +478,9 @@ pub mod question {
         /// since feature level 10
         #[prost(message, tag = "61")]
         FindVolumes(super::FindVolumes),
+        /// since feature level 10
+        #[prost(message, tag = "62")]
+        ResolveImage(super::ResolveImage),
     }
 }
 /// Runs all checks of the node now. Answered with `findings`.
@@ -493,7 +499,7 @@ pub struct Answer {
     /// gRPC status code of the error
     #[prost(int32, tag = "3")]
     pub code: i32,
-    #[prost(oneof = "answer::Kind", tags = "10, 11, 20, 21, 22, 23, 30, 60, 61")]
+    #[prost(oneof = "answer::Kind", tags = "10, 11, 20, 21, 22, 23, 30, 60, 61, 62")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -518,6 +524,8 @@ pub mod answer {
         LogPiece(super::LogPiece),
         #[prost(message, tag = "61")]
         FoundVolumes(super::FoundVolumes),
+        #[prost(message, tag = "62")]
+        ImageResolution(super::ImageResolution),
     }
 }
 /// Reads the output of a task's container. Answered with `log_piece`.
@@ -548,7 +556,7 @@ pub struct FindVolumes {
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundVolumes {
     /// those that exist
     #[prost(string, repeated, tag = "1")]
@@ -556,6 +564,52 @@ pub struct FoundVolumes {
     /// names of running containers that mount one of them, and are tasks of another node id
     #[prost(string, repeated, tag = "2")]
     pub leftovers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the same as `names`, with their settings
+    #[prost(message, repeated, tag = "3")]
+    pub volumes: ::prost::alloc::vec::Vec<EngineVolume>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct EngineVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub driver: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub options: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Looks up an image's tag in its registry. Answered with `image_resolution`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ResolveImage {
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub registry_login: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImageResolution {
+    /// empty: the tag was not resolved
+    #[prost(string, tag = "1")]
+    pub digest: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub platforms: ::prost::alloc::vec::Vec<ImagePlatform>,
+    /// why it was not resolved
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
+    /// the registry wants a login, or another one
+    #[prost(bool, tag = "4")]
+    pub needs_login: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImagePlatform {
+    #[prost(string, tag = "1")]
+    pub os: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub architecture: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Description {
@@ -2674,6 +2728,9 @@ pub struct UpdateServiceRequest {
     /// false, as from older clients: ports without HostIP keep the address that they have
     #[prost(bool, tag = "6")]
     pub knows_host_ip: bool,
+    /// also take the current data of secrets and configs, and retry failed slots; needs feature level 10
+    #[prost(bool, tag = "7")]
+    pub is_redeploy: bool,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
 }
@@ -2695,6 +2752,67 @@ pub struct RemoveServiceResponse {
     pub id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ResolveImageRequest {
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    /// as in X-Registry-Auth; empty: the login that `service` has for this registry, if any
+    #[prost(string, tag = "2")]
+    pub registry_login: ::prost::alloc::string::String,
+    /// id; may be empty
+    #[prost(string, tag = "3")]
+    pub service: ::prost::alloc::string::String,
+}
+/// One request for CheckChanges. Its request id is ignored.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlannedChange {
+    /// with `create_file`: the id by which later changes refer to the new secret or config
+    #[prost(string, tag = "15")]
+    pub file_id: ::prost::alloc::string::String,
+    #[prost(oneof = "planned_change::Request", tags = "1, 2, 3, 4, 5, 6")]
+    pub request: ::core::option::Option<planned_change::Request>,
+}
+/// Nested message and enum types in `PlannedChange`.
+pub mod planned_change {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Request {
+        #[prost(message, tag = "1")]
+        CreateNetwork(super::CreateNetworkRequest),
+        #[prost(message, tag = "2")]
+        CreateFile(super::CreateFileRequest),
+        #[prost(message, tag = "3")]
+        UpdateFile(super::UpdateFileRequest),
+        #[prost(message, tag = "4")]
+        CreateService(super::CreateServiceRequest),
+        #[prost(message, tag = "5")]
+        UpdateService(super::UpdateServiceRequest),
+        #[prost(message, tag = "6")]
+        RemoveService(super::RemoveServiceRequest),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckChangesResponse {
+    /// one for each change; a rejected change is left out for the later ones
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<ChangeResult>,
+    /// about the whole cluster
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeResult {
+    /// gRPC status code with which the request would be rejected; 0: accepted
+    #[prost(int32, tag = "1")]
+    pub code: i32,
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the data of a secret or config, or a registry login, differs from the stored one
+    #[prost(bool, tag = "4")]
+    pub has_new_data: bool,
 }
 /// Lists of services and tasks come in pages if the request has a `page`: empty for the first one, and after that the `next_page` of
 /// the last response. Pages are read one after the other, so an object that changes in the meantime may be missing from the list.
@@ -2763,6 +2881,9 @@ pub struct Service {
     /// in the whole cluster, so its tasks do not change
     #[prost(bool, tag = "17")]
     pub is_scheduling_paused: bool,
+    /// ids of the secrets and configs that have newer data than the service uses
+    #[prost(string, repeated, tag = "18")]
+    pub outdated_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceUpdate {
@@ -2898,6 +3019,9 @@ pub struct UpdateFileRequest {
     /// refuse the change if the file's revision is another one
     #[prost(uint64, optional, tag = "5")]
     pub if_revision: ::core::option::Option<u64>,
+    /// ids of services that keep the old data until they are redeployed; needs feature level 10
+    #[prost(string, repeated, tag = "6")]
+    pub deferred_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
 }
@@ -3789,6 +3913,56 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "ListTasks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Looks up the digest of an image's tag in its registry, through the engine of a node.
+        pub async fn resolve_image(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResolveImageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImageResolution>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ResolveImage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ResolveImage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Applies changes in order to a copy of the state, and returns the result of each. Changes nothing.
+        pub async fn check_changes(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PlannedChange>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckChangesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/CheckChanges",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "CheckChanges"));
+            self.inner.client_streaming(req, path, codec).await
+        }
         /// Secrets and configs of services.
         pub async fn create_file(
             &mut self,
@@ -3814,7 +3988,7 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "CreateFile"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes labels. Everything else stays as it was created.
+        /// Changes labels and data. Everything else stays as it was created.
         pub async fn update_file(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateFileRequest>,
@@ -4403,6 +4577,19 @@ pub mod control_server {
             tonic::Response<super::ListTasksResponse>,
             tonic::Status,
         >;
+        /// Looks up the digest of an image's tag in its registry, through the engine of a node.
+        async fn resolve_image(
+            &self,
+            request: tonic::Request<super::ResolveImageRequest>,
+        ) -> std::result::Result<tonic::Response<super::ImageResolution>, tonic::Status>;
+        /// Applies changes in order to a copy of the state, and returns the result of each. Changes nothing.
+        async fn check_changes(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PlannedChange>>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckChangesResponse>,
+            tonic::Status,
+        >;
         /// Secrets and configs of services.
         async fn create_file(
             &self,
@@ -4411,7 +4598,7 @@ pub mod control_server {
             tonic::Response<super::CreateFileResponse>,
             tonic::Status,
         >;
-        /// Changes labels. Everything else stays as it was created.
+        /// Changes labels and data. Everything else stays as it was created.
         async fn update_file(
             &self,
             request: tonic::Request<super::UpdateFileRequest>,
@@ -5519,6 +5706,98 @@ pub mod control_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ResolveImage" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResolveImageSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ResolveImageRequest>
+                    for ResolveImageSvc<T> {
+                        type Response = super::ImageResolution;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResolveImageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::resolve_image(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResolveImageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/CheckChanges" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckChangesSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::ClientStreamingService<super::PlannedChange>
+                    for CheckChangesSvc<T> {
+                        type Response = super::CheckChangesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PlannedChange>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::check_changes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckChangesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

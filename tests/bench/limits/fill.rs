@@ -120,7 +120,8 @@ fn add_service(seed: &mut SeedState, number: usize) -> Result<()> {
     let unscaled = ServiceSpec { mode: ServiceMode::Replicated { replicas: 0 }, ..spec.clone() };
     seed.apply(Command::CreateService(Box::new(CreateService { id: service, spec: unscaled })))?;
     let change = ServiceChange::To(Box::new(spec));
-    let scale = UpdateService { service, change, if_revision: None, same_container: Vec::new() };
+    let scale =
+        UpdateService { service, change, if_revision: None, same_container: Vec::new(), is_redeploy: false };
     seed.apply(Command::UpdateService(Box::new(scale)))?;
     let version = seed.state.service(&service).context("the service")?.version;
     let task = |slot: usize| {

@@ -90,6 +90,9 @@ impl Answerer {
             question::Kind::FindVolumes(asked) => {
                 Ok(answer::Kind::FoundVolumes(service_tasks::find_volumes(worker, asked).await?))
             }
+            question::Kind::ResolveImage(asked) => {
+                Ok(answer::Kind::ImageResolution(service_tasks::resolve_image(worker, asked, within).await?))
+            }
             question::Kind::Trace(asked) => Ok(trace::answer_trace(worker, asked).await?),
             question::Kind::WatchEntry(asked) => Ok(trace::watch_entry(worker, searches, asked).await?),
             question::Kind::TraceEntry(asked) => Ok(trace::trace_entry(worker, searches, asked).await?),

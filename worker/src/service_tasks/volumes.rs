@@ -2,7 +2,7 @@
 
 use super::supervisor::NODE_LABEL;
 use crate::context::WorkerContext;
-use swarm_engine::api::ContainerSummary;
+use swarm_engine::api::{ContainerSummary, EngineVolume};
 use swarm_engine::transport::DockerError;
 use swarm_proto::v1;
 use tonic::Status;
@@ -21,11 +21,18 @@ pub(crate) async fn find_volumes(
     };
     let mut found = v1::FoundVolumes::default();
     for name in asked.names {
-        if docker.has_volume(&name).await.map_err(unavailable)? {
+        if let Some(EngineVolume { driver, options }) =
+            docker.inspect_volume(&name).await.map_err(unavailable)?
+        {
             let users = docker.all_containers("volume", &[&name]).await.map_err(unavailable)?;
             let names =
                 users.into_iter().filter(is_leftover).filter_map(|user| user.names.into_iter().next());
             found.leftovers.extend(names.map(|name| name.trim_start_matches('/').to_owned()));
+            found.volumes.push(v1::EngineVolume {
+                name: name.clone(),
+                driver,
+                options: options.into_iter().collect(),
+            });
             found.names.push(name);
         }
     }

@@ -104,6 +104,7 @@ fn finished_replica_starts_again_with_another_restart_policy() {
             change,
             if_revision: None,
             same_container: vec![version],
+            is_redeploy: false,
         })));
         cluster.settle();
         assert_eq!((cluster.live(1).len(), cluster.service(1).version), (1, version), "{state}");
@@ -122,4 +123,27 @@ fn scaled_down_job_keeps_only_the_tasks_of_its_slots() {
         cluster.state.tasks().map(|task| (task.slot, task.status.state)).collect::<Vec<_>>(),
         [(1, TaskState::Complete)]
     );
+}
+
+#[test]
+fn redeploy_retries_the_failed_slots_of_a_job_and_no_others() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, spec("job", ServiceMode::ReplicatedJob { concurrent: 2, completions: 2 }));
+    cluster.settle();
+    for task in cluster.live(1) {
+        cluster.report(task.id, if task.slot == 1 { TaskState::Complete } else { TaskState::Failed });
+    }
+    for (is_redeploy, expected) in [(false, [].as_slice()), (true, &[2])] {
+        let change = ServiceChange::To(Box::new((*cluster.service(1).spec).clone()));
+        let update = UpdateService {
+            service: id(1),
+            change,
+            if_revision: None,
+            same_container: Vec::new(),
+            is_redeploy,
+        };
+        cluster.ask(Command::UpdateService(Box::new(update)));
+        cluster.settle();
+        assert_eq!(cluster.live(1).iter().map(|task| task.slot).collect::<Vec<_>>(), expected);
+    }
 }

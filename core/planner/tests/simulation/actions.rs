@@ -157,6 +157,7 @@ impl World {
             change,
             if_revision: None,
             same_container,
+            is_redeploy: false,
         })))
         .map(drop)
     }

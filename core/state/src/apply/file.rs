@@ -67,7 +67,7 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
     }
     // Services are updated even if the data is the same, because a service may have been rolled back to earlier data.
     if update.data.is_some() {
-        version::update_file_users(step, before.id, version)?;
+        version::update_file_users(step, before.id, version, &update.deferred)?;
         forget_unused_versions(step);
     }
     Ok(Reply::File(before.id))

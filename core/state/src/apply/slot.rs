@@ -148,6 +148,17 @@ pub fn forgive_failures(step: &mut Step<'_>, service: &Service, is_new_rollout: 
     }
 }
 
+/// Lets slots that have given up on the current container try again. Other slots keep their results and counts.
+pub fn retry_given_up(step: &mut Step<'_>, service: &Service) {
+    let gave_up =
+        |runs: &SlotRuns| runs.container == service.container() && runs.result == Some(SlotResult::GaveUp);
+    let affected = step.state.recorded_slots(service.id).filter(|slot| slot.runs.iter().any(gave_up));
+    for mut slot in affected.cloned().collect::<Vec<_>>() {
+        slot.runs.retain(|runs| !gave_up(runs));
+        step.state.put_slot(slot);
+    }
+}
+
 pub fn remove_all(step: &mut Step<'_>, service: ServiceId) {
     let slots: Vec<SlotId> = step.state.recorded_slots(service).map(|slot| slot.id).collect();
     slots.into_iter().for_each(|id| step.state.remove_slot(service, id));

@@ -20,7 +20,7 @@ pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refu
         return Err(Refusal::ServiceChanged { name, expected, found: before.revision });
     }
     match &update.change {
-        ServiceChange::To(spec) => change_to(step, &before, spec, &update.same_container)?,
+        ServiceChange::To(spec) => change_to(step, &before, spec, update)?,
         ServiceChange::Back => {
             let stable = before.previous.as_ref().filter(|stable| stable.spec != before.spec);
             let target = stable.or(before.last_changed.as_ref()).or(before.previous.as_ref());
@@ -50,7 +50,7 @@ fn change_to(
     step: &mut Step<'_>,
     before: &Service,
     spec: &ServiceSpec,
-    same_container: &[Revision],
+    update: &UpdateService,
 ) -> Result<(), Refusal> {
     if spec.name != before.spec.name {
         return Err(Refusal::ServiceRenamed(before.spec.name.clone()));
@@ -59,12 +59,16 @@ fn change_to(
         return Err(Refusal::ServiceModeChanged(before.spec.name.clone()));
     }
     let login = spec.login.clone().or_else(|| before.spec.login.clone());
-    let files = file::choose_versions(step, &spec.files, &before.spec.files)?;
+    let kept_versions: &[FileUse] = if update.is_redeploy { &[] } else { &before.spec.files };
+    let files = file::choose_versions(step, &spec.files, kept_versions)?;
     let spec = Arc::new(ServiceSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
     check_spec(step, &spec)?;
-    let service = with_spec(step, before, spec, same_container)?;
+    let service = with_spec(step, before, spec, &update.same_container)?;
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
+    if update.is_redeploy {
+        slot::retry_given_up(step, &service);
+    }
     put(step, before, service);
     Ok(())
 }
@@ -189,11 +193,17 @@ pub fn forget_unused(step: &mut Step<'_>, service: ServiceId) {
     file::forget_unused_versions(step);
 }
 
-/// Updates every service that uses another version of this file to `version`.
-pub fn update_file_users(step: &mut Step<'_>, file: FileId, version: Revision) -> Result<(), Refusal> {
+/// Updates every service that uses another version of this file to `version`, except the `deferred` ones.
+pub fn update_file_users(
+    step: &mut Step<'_>,
+    file: FileId,
+    version: Revision,
+    deferred: &[ServiceId],
+) -> Result<(), Refusal> {
     let is_outdated = |used: &FileUse| used.file == file && used.version != version;
     let services = step.state.services().filter(|service| service.spec.files.iter().any(is_outdated));
-    let services: Vec<Service> = services.cloned().collect();
+    let services: Vec<Service> =
+        services.filter(|service| !deferred.contains(&service.id)).cloned().collect();
     for before in services {
         let renew = |used: &FileUse| match used.file == file {
             true => FileUse { version, ..used.clone() },

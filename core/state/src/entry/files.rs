@@ -2,8 +2,9 @@
 
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use swarm_model::{FileData, FileId, FileKind, Revision};
+use swarm_model::{FileData, FileId, FileKind, Revision, ServiceId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateFile {
@@ -27,4 +28,7 @@ pub struct UpdateFile {
     pub data: Option<Arc<FileData>>,
     /// If set, the command is refused unless the file still has this revision.
     pub if_revision: Option<Revision>,
+    /// Services that keep the old data for now, because a redeploy will give them the new data together with a new spec.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deferred: Vec<ServiceId>,
 }

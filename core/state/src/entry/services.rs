@@ -24,6 +24,9 @@ pub struct UpdateService {
     /// `apply` reads no JSON. Ignored below `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub same_container: Vec<Revision>,
+    /// The service also gets the current data of its secrets and configs, and slots that have given up try again.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_redeploy: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -105,6 +105,8 @@ impl Command {
             Self::UpdateService(update) if matches!(&update.change, ServiceChange::To(spec) if spec.has_bound_ports()) => {
                 BOUND_PORTS_LEVEL
             }
+            Self::UpdateService(update) if update.is_redeploy => SLOTS_LEVEL,
+            Self::UpdateFile(update) if !update.deferred.is_empty() => SLOTS_LEVEL,
             Self::UpdateSettings(change) if change.needs_services_level() => SERVICES_LEVEL,
             Self::RotateRoot(rotate) if rotate.force_rotate.is_some() => SERVICES_LEVEL,
             Self::UpdateNode(_)

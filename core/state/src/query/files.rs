@@ -66,6 +66,13 @@ impl State {
         uses.map(|used| used.version).collect()
     }
 
+    /// The secrets and configs that have newer data than the service's current spec uses.
+    pub fn outdated_files<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = FileId> + 's {
+        let is_outdated =
+            |used: &&FileUse| self.file(&used.file).is_some_and(|file| file.version != used.version);
+        service.spec.files.iter().filter(is_outdated).map(|used| used.file)
+    }
+
     /// The services whose containers have a file, or get it when they start again.
     pub(crate) fn services_with_file(&self, file: FileId) -> impl Iterator<Item = &Service> {
         self.services().filter(move |service| {

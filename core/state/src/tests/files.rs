@@ -116,7 +116,7 @@ fn change_of_labels_needs_the_revision_that_was_read() {
     let revision = log.state.file(&id(5)).unwrap().revision;
     let update = |if_revision| {
         let document = r#"{"Labels":{"a":"b"}}"#.into();
-        Command::UpdateFile(UpdateFile { file: id(5), document, data: None, if_revision })
+        Command::UpdateFile(UpdateFile { file: id(5), document, data: None, if_revision, deferred: vec![] })
     };
     assert_eq!(log.ask(update(Some(revision))), Reply::File(id(5)));
     let changed = log.state.file(&id(5)).unwrap();
@@ -132,7 +132,7 @@ fn changed_data_gives_services_a_new_version_and_a_rollback_brings_the_old_data_
     log.place(1, 1, (1, 1));
     let update = |bytes| {
         let (document, data) = ("{}".into(), Some(Arc::new(FileData(vec![b'x'; bytes]))));
-        Command::UpdateFile(UpdateFile { file: id(5), document, data, if_revision: None })
+        Command::UpdateFile(UpdateFile { file: id(5), document, data, if_revision: None, deferred: vec![] })
     };
     let record = |log: &Log| log.state.service(&id(1)).unwrap().clone();
     let bytes = |log: &Log| {
@@ -160,4 +160,29 @@ fn changed_data_gives_services_a_new_version_and_a_rollback_brings_the_old_data_
     assert_eq!(bytes(&log), 8, "sending it again does");
     log.ask(Command::RemoveService { service: id(1) });
     assert!(log.state.file(&id(5)).unwrap().earlier.is_empty());
+}
+
+#[test]
+fn deferred_service_gets_new_data_only_with_its_redeploy() {
+    let mut log = Log::with_engines();
+    log.ask(file(5, FileKind::Secret, "s1", 7));
+    log.ask(service(1, with_secret("job", 5)));
+    log.ask(service(2, with_secret("other", 5)));
+    let outdated =
+        |log: &Log| [1, 2].map(|n| log.state.outdated_files(log.state.service(&id(n)).unwrap()).count());
+    let version = log.state.service(&id(1)).unwrap().version;
+    let (document, data) = ("{}".into(), Some(Arc::new(FileData(vec![b'x'; 8]))));
+    log.ask(Command::UpdateFile(UpdateFile {
+        file: id(5),
+        document,
+        data,
+        if_revision: None,
+        deferred: vec![id(1)],
+    }));
+    assert_eq!((outdated(&log), log.state.service(&id(1)).unwrap().version), ([1, 0], version));
+    let Command::UpdateService(mut update) = change(1, with_secret("job", 5)) else { unreachable!() };
+    update.is_redeploy = true;
+    log.ask(Command::UpdateService(update));
+    assert_eq!(outdated(&log), [0, 0]);
+    assert!(log.state.service(&id(1)).unwrap().version > version);
 }

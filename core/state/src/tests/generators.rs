@@ -183,7 +183,7 @@ fn command() -> impl Strategy<Value = Command> {
         }),
         3 => (0..FILES, 0u8..3, option::weighted(0.2, 0u64..60), 0usize..4).prop_map(|(n, text, if_revision, bytes)| {
             let data = (bytes > 0).then(|| Arc::new(FileData(vec![b'y'; bytes])));
-            Command::UpdateFile(UpdateFile { file: id(n), document: format!("{text}").into(), data, if_revision })
+            Command::UpdateFile(UpdateFile { file: id(n), document: format!("{text}").into(), data, if_revision, deferred: Vec::new() })
         }),
         2 => (0..FILES).prop_map(|n| Command::RemoveFile { file: id(n) }),
         25 => (0..NODES, collection::vec(0..ENDPOINTS, 1..6)).prop_map(|(n, ids)| Command::ReleaseEndpoints {

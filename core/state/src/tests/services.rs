@@ -49,6 +49,7 @@ pub fn change(n: u64, spec: ServiceSpec) -> Command {
         change: ServiceChange::To(Box::new(spec)),
         if_revision: None,
         same_container: Vec::new(),
+        is_redeploy: false,
     }))
 }
 
@@ -60,6 +61,7 @@ pub fn back(n: u64) -> Command {
         change,
         if_revision: None,
         same_container: Vec::new(),
+        is_redeploy: false,
     }))
 }
 
@@ -287,6 +289,7 @@ fn a_decision_about_an_earlier_version_is_refused() {
         change: spec,
         if_revision: Some(version),
         same_container: Vec::new(),
+        is_redeploy: false,
     };
     let refused = log.refused(Command::UpdateService(Box::new(stale))).to_string();
     assert!(refused.starts_with("update out of sequence"), "{refused}");

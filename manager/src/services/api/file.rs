@@ -1,12 +1,13 @@
 //! Creates, changes, removes and lists secrets and configs.
 
+use super::records::Records;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::services::failure::{naming, refusal, unexpected};
 use crate::services::{ManagerContext, request_id};
 use std::sync::Arc;
 use swarm_identity::random;
-use swarm_model::{FileData, FileKind, Purpose, ServiceFile};
+use swarm_model::{FileData, FileId, FileKind, Purpose, ServiceFile};
 use swarm_proto::{enum_field, v1};
 use swarm_services::{FileError, FileSpec, read_file};
 use swarm_state::{Command, CreateFile, Reply, UpdateFile, Verb};
@@ -18,22 +19,20 @@ pub async fn create(
 ) -> Result<v1::CreateFileResponse, Status> {
     let (permit, asked) = permit.split();
     let request = request_id(&asked.request_id)?;
-    let kind = enum_field("kind", asked.kind)?;
-    let data = Arc::new(FileData(asked.data));
-    let FileSpec { name, document, is_template } = read(kind, &asked.document)?;
-    let named = naming(format!("{kind} {name:?}"));
-    let create =
-        CreateFile { id: random::new_id(), kind, name, document: document.into(), data, is_template };
-    match ctx
-        .proposer
-        .propose(permit.map(|()| Command::CreateFile(create)), request)
-        .await
-        .map_err(named)?
-        .reply
-    {
+    let create = create_command(random::new_id(), asked)?;
+    let named = naming(format!("{} {:?}", create.kind, create.name));
+    let command = permit.map(|()| Command::CreateFile(create));
+    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
         Reply::File(id) => Ok(v1::CreateFileResponse { id: id.to_string() }),
         other => Err(unexpected(&other)),
     }
+}
+
+pub fn create_command(id: FileId, asked: v1::CreateFileRequest) -> Result<CreateFile, Status> {
+    let kind = enum_field("kind", asked.kind)?;
+    let FileSpec { name, document, is_template } = read(kind, &asked.document)?;
+    let data = Arc::new(FileData(asked.data));
+    Ok(CreateFile { id, kind, name, document: document.into(), data, is_template })
 }
 
 fn read(kind: FileKind, document: &str) -> Result<FileSpec, Status> {
@@ -51,39 +50,40 @@ pub async fn update(
 ) -> Result<v1::UpdateFileResponse, Status> {
     let (permit, asked) = permit.split();
     let request = request_id(&asked.request_id)?;
-    let kind = enum_field("kind", asked.kind)?;
-    let data = Some(FileData(asked.data)).filter(|data| !data.0.is_empty()).map(Arc::new);
-    let before = find(ctx, kind, &asked.reference, object)?;
-    let FileSpec { name, document, .. } = read(kind, &asked.document)?;
-    if name != before.name {
-        return Err(Status::invalid_argument("only updates to Labels and Data are allowed"));
-    }
-    let (file, if_revision) = (before.id, asked.if_revision);
-    let named = naming(format!("{kind} {name:?}"));
-    let update = UpdateFile { file, document: document.into(), data, if_revision };
-    match ctx
-        .proposer
-        .propose(permit.map(|()| Command::UpdateFile(update)), request)
-        .await
-        .map_err(named)?
-        .reply
-    {
+    let before = find(&*ctx.replica, asked.kind, &asked.reference)?;
+    object.set(&before.name, before.id.as_str());
+    let update = update_command(&before, asked)?;
+    let named = naming(format!("{} {:?}", before.kind, before.name));
+    let command = permit.map(|()| Command::UpdateFile(update));
+    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
         Reply::File(_) => Ok(v1::UpdateFileResponse {}),
         other => Err(unexpected(&other)),
     }
 }
 
-fn find(
-    ctx: &ManagerContext,
-    kind: FileKind,
-    reference: &str,
-    object: &AuditObject,
-) -> Result<ServiceFile, Status> {
-    ctx.replica.read(|state| {
-        let file = state.resolve_file(kind, reference, Purpose::Change).map_err(|e| refusal(&e))?;
-        object.set(&file.name, file.id.as_str());
-        Ok(file.clone())
+pub fn update_command(before: &ServiceFile, asked: v1::UpdateFileRequest) -> Result<UpdateFile, Status> {
+    let FileSpec { name, document, .. } = read(before.kind, &asked.document)?;
+    if name != before.name {
+        return Err(Status::invalid_argument("only updates to Labels and Data are allowed"));
+    }
+    let data = Some(FileData(asked.data)).filter(|data| !data.0.is_empty()).map(Arc::new);
+    let deferred = asked.deferred_services.iter().map(|id| id.parse()).collect::<Result<_, _>>();
+    let deferred =
+        deferred.map_err(|_| Status::invalid_argument("deferred_services must be IDs of services"))?;
+    Ok(UpdateFile {
+        file: before.id,
+        document: document.into(),
+        data,
+        if_revision: asked.if_revision,
+        deferred,
     })
+}
+
+/// `kind` is a `v1::FileKind`.
+pub fn find(records: &impl Records, kind: i32, reference: &str) -> Result<ServiceFile, Status> {
+    let kind = enum_field("kind", kind)?;
+    records
+        .read(|state| state.resolve_file(kind, reference, Purpose::Change).cloned().map_err(|e| refusal(&e)))
 }
 
 /// Removes a file that no service uses. The caller must have waited for current records.
@@ -97,7 +97,8 @@ pub async fn remove(
     if ctx.replica.read(|state| state.answered(&request, Verb::RemoveFile)) == Some(Reply::Done) {
         return Ok(v1::RemoveFileResponse::default());
     }
-    let ServiceFile { id, name, .. } = find(ctx, enum_field("kind", asked.kind)?, &asked.reference, object)?;
+    let ServiceFile { id, name, .. } = find(&*ctx.replica, asked.kind, &asked.reference)?;
+    object.set(&name, id.as_str());
     match ctx.proposer.propose(permit.map(|_| Command::RemoveFile { file: id }), request).await?.reply {
         Reply::Done => Ok(v1::RemoveFileResponse { id: id.to_string(), name }),
         other => Err(unexpected(&other)),

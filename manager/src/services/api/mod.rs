@@ -2,16 +2,19 @@
 //! kind of object.
 
 mod backup;
+mod check;
 mod cluster;
 mod endpoint;
 mod events;
 mod file;
 mod health;
+mod image;
 mod liveness;
 mod lock;
 mod network;
 mod node;
 mod page;
+mod records;
 mod root;
 mod service;
 mod service_list;
@@ -34,7 +37,7 @@ use swarm_proto::v1::control_server::Control;
 use swarm_proto::v1::*;
 use swarm_proto::{ACCEPT_STALE, STALE};
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 pub use backup::BackupStream;
 pub use cluster::{ca_digest, no_cluster};
@@ -347,6 +350,19 @@ impl Control for ControlService {
     async fn list_tasks(&self, request: Request<ListTasksRequest>) -> Answer<ListTasksResponse> {
         let (permit, freshness) = self.admit_read(Method::ListTasks, request).await?;
         Ok(freshness.mark(freshness.explain_error(task_list::list(&self.ctx, &permit))?))
+    }
+
+    async fn resolve_image(&self, request: Request<ResolveImageRequest>) -> Answer<ImageResolution> {
+        let (_, request) = self.admit(Method::ResolveImage, request).await?.split();
+        image::resolve(&self.ctx, request).await.map(Response::new)
+    }
+
+    async fn check_changes(
+        &self,
+        request: Request<Streaming<PlannedChange>>,
+    ) -> Answer<CheckChangesResponse> {
+        let (_, changes) = self.admit_fresh(Method::CheckChanges, request).await?.split();
+        check::check_changes(&self.ctx, changes).await.map(Response::new)
     }
 
     async fn create_file(&self, request: Request<CreateFileRequest>) -> Answer<CreateFileResponse> {

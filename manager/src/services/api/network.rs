@@ -1,12 +1,13 @@
 //! Creates, lists, shows, removes and prunes networks.
 
+use super::records::Records;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::services::failure::{refusal, unexpected};
 use crate::services::{ManagerContext, request_id};
 use ipnet::IpNet;
 use swarm_identity::random;
-use swarm_model::{HOST_NETWORKS, NetworkSpec, Purpose, check_network_name};
+use swarm_model::{HOST_NETWORKS, HostRoutes, NetworkSpec, Purpose, check_network_name};
 use swarm_proto::{required, v1};
 use swarm_state::{Command, CreateNetwork, Refusal, Reply, Verb, routes_to_avoid};
 use tonic::Status;
@@ -17,24 +18,8 @@ pub async fn create(
 ) -> Result<v1::CreateNetworkResponse, Status> {
     let request = request_id(&permit.request().request_id)?;
     let routes = (ctx.host_routes)();
-    let settings = ctx.replica.read(|state| state.cluster().map(|cluster| cluster.settings.clone()));
-    let command = permit.try_map(|asked| {
-        let is_ingress = asked.is_ingress;
-        let spec: NetworkSpec = required("spec", asked.spec)?.try_into()?;
-        check_network_name(spec.name.as_str()).map_err(|e| Status::invalid_argument(e.to_string()))?;
-        if is_ingress && spec.attachable {
-            // Containers could attach, but would reach nothing. The words are Docker's.
-            return Err(Status::invalid_argument("ingress network cannot be attachable"));
-        }
-        let given: Vec<IpNet> = spec.given_subnets().collect();
-        let avoid = settings.map(|settings| routes_to_avoid(&routes, &given, &settings)).unwrap_or_default();
-        Ok::<_, Status>(Command::CreateNetwork(CreateNetwork {
-            id: random::new_id(),
-            spec,
-            avoid,
-            is_ingress,
-        }))
-    })?;
+    let command =
+        permit.try_map(|asked| create_command(&*ctx.replica, &routes, asked).map(Command::CreateNetwork))?;
     match ctx.proposer.propose(command, request).await?.reply {
         Reply::Network(network) => Ok(v1::CreateNetworkResponse {
             warnings: routes.warnings(network.spec.given_subnets()).collect(),
@@ -42,6 +27,24 @@ pub async fn create(
         }),
         other => Err(unexpected(&other)),
     }
+}
+
+pub fn create_command(
+    records: &impl Records,
+    routes: &HostRoutes,
+    asked: v1::CreateNetworkRequest,
+) -> Result<CreateNetwork, Status> {
+    let is_ingress = asked.is_ingress;
+    let spec: NetworkSpec = required("spec", asked.spec)?.try_into()?;
+    check_network_name(spec.name.as_str()).map_err(|e| Status::invalid_argument(e.to_string()))?;
+    if is_ingress && spec.attachable {
+        // Containers could attach, but would reach nothing. The words are Docker's.
+        return Err(Status::invalid_argument("ingress network cannot be attachable"));
+    }
+    let given: Vec<IpNet> = spec.given_subnets().collect();
+    let settings = records.read(|state| state.cluster().map(|cluster| cluster.settings.clone()));
+    let avoid = settings.map(|settings| routes_to_avoid(routes, &given, &settings)).unwrap_or_default();
+    Ok(CreateNetwork { id: random::new_id(), spec, avoid, is_ingress })
 }
 
 pub fn list(ctx: &ManagerContext) -> v1::ListNetworksResponse {

@@ -115,7 +115,7 @@ async fn check_engine(
     let question = v1::Question { number: 0, deadline_ms: ENGINE_DEADLINE_MS, kind };
     let too_old =
         || Ok(vec![format!("{host} runs an older release and cannot confirm that it has these volumes")]);
-    let v1::FoundVolumes { names, leftovers } = match ask(ctx, target.id, question).await {
+    let v1::FoundVolumes { names, leftovers, .. } = match ask(ctx, target.id, question).await {
         Ok(answer::Kind::FoundVolumes(found)) => found,
         Ok(_) => return Err(Status::internal(format!("{host} responded to another request"))),
         Err(AskFailed::TooOld { .. }) => return too_old(),
