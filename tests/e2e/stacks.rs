@@ -178,7 +178,10 @@ fn deployment_that_another_one_overtakes_fails() {
             deploy("shop", 2, "true")?.ok()?;
             first.join().expect("the deployment does not panic")
         })?;
-        first.refused_naming(&[code::FAILED], &["changed shop_web meanwhile", "environment RELEASE"])?;
+        first.refused_naming(
+            &[code::FAILED],
+            &["changed shop_web during the deploy", "environment RELEASE"],
+        )?;
         deploy("Shop", 2, "true")?.refused_naming(&[code::FAILED], &["there is a stack shop"]).map(drop)
     });
 }
@@ -274,13 +277,20 @@ fn all_nodes_run_the_image_that_a_tag_meant_when_it_was_deployed() {
             ensure!(!deploy("")?.contains('~'), "the same image counts as a change");
             build.store(2, Relaxed);
             ensure!(!deploy("--resolve-image changed")?.contains('~'), "the registry was asked");
-            let said = deploy("")?;
-            ensure!(said.contains("image 127.0.0.1:5000/web:1 has other contents"), "{said}");
+            // A remote client gets the same result without an engine of its own.
+            h1.ctl("user create --role admin --output /run/ci ci")?.ok()?;
+            let remote = format!("-H tcp://{}:2377 --identity /run/ci", h1.ip);
+            let said = h1.ctl(&format!("{remote} stack deploy -c {} shop", file.display()))?.ok()?;
+            ensure!(said.contains("image 127.0.0.1:5000/web:1 has a new digest"), "{said}");
             h1.ctl("service update --image 127.0.0.1:5000/web:2 -e A=1 shop_web")?.ok()?;
             let updated = image()?;
             ensure!(updated == format!("127.0.0.1:5000/web:2@sha256:{:064x}", 2), "{updated}");
             let back = deploy("--dry-run")?;
             ensure!(back.contains("web:2 → 1") || back.contains("image 2 → 1"), "{back}");
+            h1.ctl(&format!("{remote} service update --image 127.0.0.1:1/web:3 shop_web"))?.refused_naming(
+                &[code::FAILED],
+                &["cannot resolve image 127.0.0.1:1/web:3", "--no-resolve-image"],
+            )?;
             Ok(())
         })
     });

@@ -91,6 +91,9 @@ pub struct UpdateArgs {
     /// Give the nodes the registry login for the new image from ~/.docker/config.json
     #[arg(long, requires = "image")]
     pub with_registry_auth: bool,
+    /// Do not ask the registry for the new image's digest
+    #[arg(long, requires = "image")]
+    pub no_resolve_image: bool,
     /// Do not wait
     #[arg(short, long)]
     pub detach: bool,

@@ -39,7 +39,7 @@ pub struct FileArgs {
 pub struct DeployArgs {
     #[command(flatten)]
     pub files: FileArgs,
-    /// Only show what would change
+    /// Validate and print the plan, but change nothing
     #[arg(long)]
     pub dry_run: bool,
     /// Remove services that are no longer in the files
@@ -48,7 +48,7 @@ pub struct DeployArgs {
     /// Do not wait until the services run, except for those that others depend on
     #[arg(short, long)]
     pub detach: bool,
-    /// When to ask the registries which images the tags mean
+    /// When to resolve image tags to digests
     #[arg(long, value_enum, ignore_case = true, default_value = "always")]
     pub resolve_image: ResolveImage,
     /// Give the nodes the registry logins of ~/.docker/config.json

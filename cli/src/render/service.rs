@@ -1,6 +1,6 @@
 //! The printed form of services, their tasks, stacks, secrets and configs.
 
-use super::time::{duration, rfc3339};
+use super::time::{age, rfc3339};
 use super::words::short;
 use super::{Row, View};
 use serde::Serialize;
@@ -194,7 +194,7 @@ impl Row for TaskRow {
             self.name.clone(),
             self.node.clone(),
             self.state.clone(),
-            duration(self.age_ms),
+            age(self.age_ms),
             self.trouble(),
         ]
     }

@@ -14,6 +14,12 @@ pub fn duration(ms: u64) -> String {
     part(hours, "h") + &part(minutes, "m") + &seconds
 }
 
+/// An age in whole seconds, or in whole minutes from one hour on.
+pub fn age(ms: u64) -> String {
+    let unit = if ms < 3_600_000 { 1000 } else { 60_000 };
+    duration(ms - ms % unit)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 //! A fake daemon, which gives fixed answers or the same error to every request. It records the requests.
 
-use crate::data;
+use crate::{data, service_data};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -162,7 +162,7 @@ impl Daemon {
     pub fn command(&self, line: &str) -> tokio::process::Command {
         let mut command = swarmctl();
         command.env("SWARM_HOST", format!("unix://{}", self.socket().display()));
-        command.args(words(line));
+        command.args(words(line)).current_dir(self.dir.path());
         command
     }
 
@@ -175,6 +175,17 @@ impl Daemon {
         let mut state = self.state.lock().unwrap();
         state.asked.push(format!("{request:?}"));
         state.refusal.clone().map_or(Ok(()), Err)
+    }
+
+    /// All services if `reference` is empty, or else the one with that name or ID.
+    fn services(&self, reference: &str) -> Result<Vec<v1::Service>, Status> {
+        let mut services = self.cluster().services;
+        services.retain(|service| [service.id.as_str(), service.name.as_str(), ""].contains(&reference));
+        if services.is_empty() && !reference.is_empty() {
+            not_found("service", reference)
+        } else {
+            Ok(services)
+        }
     }
 
     fn is_outside(&self) -> bool {
@@ -390,6 +401,14 @@ answers! {
             }
             Ok(Response::new(ReceiverStream::new(stream)))
         }
+        async fn check_changes(
+            &self,
+            request: Request<Streaming<v1::PlannedChange>>,
+        ) -> Result<Response<v1::CheckChangesResponse>, Status> {
+            let changes: Vec<_> = request.into_inner().collect::<Result<_, _>>().await?;
+            let results = changes.iter().map(service_data::check).collect();
+            Ok(Response::new(control_answer(self, v1::CheckChangesResponse { results, warnings: Vec::new() })?))
+        }
         type WatchEventsStream = ReceiverStream<Result<v1::WatchEventsResponse, Status>>;
         async fn watch_events(
             &self,
@@ -491,12 +510,19 @@ answers! {
         |daemon, _| control_answer(daemon, v1::CreateServiceResponse::default());
     update_service(UpdateServiceRequest) -> UpdateServiceResponse =
         |daemon, _| control_answer(daemon, v1::UpdateServiceResponse::default());
-    remove_service(RemoveServiceRequest) -> RemoveServiceResponse =
-        |daemon, _| control_answer(daemon, v1::RemoveServiceResponse::default());
+    remove_service(RemoveServiceRequest) -> RemoveServiceResponse = |daemon, request| {
+        let v1::Service { id, name, .. } = daemon.services(&request.reference)?.remove(0);
+        control_answer(daemon, v1::RemoveServiceResponse { id, name })
+    };
     list_services(ListServicesRequest) -> ListServicesResponse =
-        |daemon, _| control_answer(daemon, v1::ListServicesResponse { services: daemon.cluster().services, ..Default::default() });
-    list_tasks(ListTasksRequest) -> ListTasksResponse =
-        |daemon, _| control_answer(daemon, v1::ListTasksResponse { tasks: daemon.cluster().tasks, ..Default::default() });
+        |daemon, request| control_answer(daemon, v1::ListServicesResponse { services: daemon.services(&request.reference)?, ..Default::default() });
+    list_tasks(ListTasksRequest) -> ListTasksResponse = |daemon, request| {
+        let (services, mut tasks) = (daemon.services(&request.service)?, daemon.cluster().tasks);
+        tasks.retain(|task| request.service.is_empty() || task.service == services[0].id);
+        control_answer(daemon, v1::ListTasksResponse { tasks, ..Default::default() })
+    };
+    resolve_image(ResolveImageRequest) -> ImageResolution =
+        |daemon, request| control_answer(daemon, service_data::resolve(&request.image));
     create_file(CreateFileRequest) -> CreateFileResponse =
         |daemon, _| control_answer(daemon, v1::CreateFileResponse::default());
     update_file(UpdateFileRequest) -> UpdateFileResponse =

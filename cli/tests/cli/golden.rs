@@ -3,7 +3,7 @@
 //! `UPDATE_GOLDEN=1 cargo test -p swarmctl` writes the transcripts again. Read the difference before you commit it.
 
 use crate::daemon::{Daemon, Outcome, finish, swarmctl, words};
-use crate::data;
+use crate::{data, service_data};
 use std::path::PathBuf;
 
 async fn transcript(daemon: &Daemon, lines: &[&str]) -> String {
@@ -235,6 +235,79 @@ async fn sandbox() {
     compare("sandbox", &transcript(&Daemon::manager(), &lines).await);
 }
 
+fn manager_with_services() -> Daemon {
+    let daemon = Daemon::manager();
+    let add_engines = |cluster: &mut data::Cluster| {
+        cluster.nodes.iter_mut().for_each(|node| node.engine = Some(Default::default()))
+    };
+    daemon.change(add_engines, None);
+    daemon.change(service_data::add_services, None);
+    daemon
+}
+
+#[tokio::test]
+async fn service() {
+    let lines = [
+        "service ls",
+        "service ls -q",
+        "service ls --format json",
+        "service ps shop_web report",
+        "service ps nope",
+        "service scale shop_web=2 shop_db=1",
+        "service scale -d shop_web=3",
+        "service scale shop_web=many",
+        "service scale shop_web=1 shop_web=2",
+        "service scale report=1",
+        "service update shop_web",
+        "service update --image shop/web:1.5 -e STAGE=live shop_web",
+        "service update -d --image private.example/web:1 shop_web",
+        "service update -d --image private.example/web:1 --no-resolve-image shop_web",
+        "service update --env-rm A=1 shop_web",
+        "service rollback -d shop_web",
+        "service rm shop_web nope",
+    ];
+    let mut text = transcript(&manager_with_services(), &lines).await;
+    text += "# on a worker\n";
+    text += &transcript(&Daemon::worker(), &["service ls"]).await;
+    compare("service", &text);
+}
+
+#[tokio::test]
+async fn stack() {
+    let daemon = manager_with_services();
+    for (name, text) in [
+        ("compose.yml", service_data::STACK_FILE),
+        ("key", "secret"),
+        (
+            "new.yml",
+            "services:\n  api: {image: private.example/api, secrets: [key]}\nsecrets: {key: {file: ./key}}\n",
+        ),
+        ("port.yml", "services:\n  api:\n    image: api\n    ports: ['2377:80']\n"),
+        ("typo.yml", "services:\n  api:\n    image: api\n    replicas: 2\n"),
+        ("mode.yml", "services:\n  db:\n    deploy: {mode: global}\nnetworks: {n: {name: gone}}\n"),
+    ] {
+        std::fs::write(daemon.dir.path().join(name), text).unwrap();
+    }
+    let lines = [
+        "stack ls",
+        "stack ps shop",
+        "stack ps nope",
+        "stack config -c port.yml shop",
+        "stack config -c typo.yml",
+        "stack deploy --dry-run shop",
+        "stack deploy --dry-run --resolve-image changed shop",
+        "stack deploy -d --resolve-image never shop",
+        "stack deploy --dry-run -c new.yml shop",
+        "stack deploy -d --prune --resolve-image never -c new.yml blog",
+        "stack deploy -c port.yml shop",
+        "stack deploy -c compose.yml -c mode.yml shop",
+        "stack deploy -c missing.yml shop",
+        "stack deploy Shop",
+        "stack rm blog nope",
+    ];
+    compare("stack", &transcript(&daemon, &lines).await);
+}
+
 #[tokio::test]
 async fn help() {
     let verbs = [
@@ -270,6 +343,10 @@ async fn help() {
         "ps",
         "rm",
         "exec",
+        "service",
+        "service update",
+        "stack",
+        "stack deploy",
     ];
     let mut text = String::new();
     for verb in verbs {

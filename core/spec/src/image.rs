@@ -33,6 +33,11 @@ pub fn canonical(image: &str) -> String {
     }
 }
 
+/// True if both references name the same repository and tag, whatever their digests.
+pub fn has_same_tag(one: &str, other: &str) -> bool {
+    canonical(without_digest(one)) == canonical(without_digest(other))
+}
+
 /// True for a well-formed reference, and for an image ID.
 pub fn is_valid(image: &str) -> bool {
     let (path, tag) = split_tag(image);

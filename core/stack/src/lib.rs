@@ -18,6 +18,7 @@ mod load;
 mod merge;
 mod mounts;
 mod objects;
+pub mod plan;
 mod ports;
 mod problem;
 mod scope;

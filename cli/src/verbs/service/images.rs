@@ -1,105 +1,151 @@
-//! Asks the registries which image a tag means at present, so that all nodes run the same one, also later.
+//! Resolves image tags to digests, so that all nodes run the same image, also later.
 
-use crate::client::Client;
+use super::docker_socket;
+use crate::client::{Client, within};
 use crate::error::CliError;
 use crate::stdio::say;
-use crate::verbs::service::docker_socket;
-use http::{Request, header};
-use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
-use swarm_engine::transport::{DockerError, Transport};
-use swarm_spec::image::{is_valid, with_tag};
-use swarm_spec::{Platform, TaskTemplate};
+use swarm_engine::registry::resolve_image;
+use swarm_engine::transport::Transport;
+use swarm_proto::v1;
+use swarm_spec::{Platform, Registry, TaskTemplate, image};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tonic::Code;
 
-/// How long a registry may take to answer before it is skipped.
-const WITHIN: Duration = Duration::from_secs(10);
+/// Longer than a manager waits for a registry.
+const DEADLINE: Duration = Duration::from_secs(45);
+const MAX_PARALLEL_LOOKUPS: usize = 8;
 
-/// Digests and platforms of images in their registries, by the images' names as people write them.
-#[derive(Default)]
-pub struct Images(BTreeMap<String, Found>);
-
-struct Found {
-    digest: String,
-    platforms: Vec<Platform>,
+/// An image to look up.
+#[derive(Clone, Default)]
+pub struct Lookup {
+    /// As in `X-Registry-Auth`. `None` without `--with-registry-auth`, and empty if Docker's client has no login for the registry.
+    pub login: Option<String>,
+    /// The ID of a service that exists. Its stored login is used if there is no other.
+    pub service: String,
+    /// A service runs a digest of this tag, and would keep it if the lookup fails.
+    pub is_pinned: bool,
 }
+
+/// The resolved images, by their names as people write them.
+#[derive(Default)]
+pub struct Images(BTreeMap<String, v1::ImageResolution>);
 
 impl Images {
-    /// Looks up the images that have no digest yet. `wanted` maps each image to its login, as in `X-Registry-Auth`.
-    /// An image that no registry knows is no error: the nodes may have it.
-    pub async fn look_up(client: &Client, wanted: BTreeMap<String, String>) -> Result<Self, CliError> {
-        let Some(transport) = docker_socket(client).await? else { return Ok(Self::default()) };
-        let mut asked = JoinSet::new();
-        for (image, login) in wanted.into_iter().filter(|(image, _)| !image.contains('@')) {
-            let transport = transport.clone();
-            asked.spawn(async move { (ask(&transport, &image, &login).await, image) });
+    /// Looks up the images that have no digest. Prints a warning for those that nodes may have anyway, and fails for the others.
+    /// `skip_flag` is the flag that turns the lookup off.
+    pub async fn look_up(
+        client: &Client,
+        wanted: BTreeMap<String, Lookup>,
+        skip_flag: &str,
+    ) -> Result<Self, CliError> {
+        let (mut lookups, permits) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_PARALLEL_LOOKUPS)));
+        // The manager rejects an invalid reference later, with its service.
+        let is_tag = |image: &str| image::digest(image).is_none() && image::is_valid(image);
+        for (image, lookup) in wanted.into_iter().filter(|(image, _)| is_tag(image.trim())) {
+            let (client, permits) = (client.clone(), Arc::clone(&permits));
+            lookups.spawn(async move {
+                let _permit = permits.acquire().await;
+                let resolution = resolve(&client, image.trim(), &lookup).await;
+                (image, (lookup, resolution))
+            });
         }
-        let (mut found, mut unknown) = (BTreeMap::new(), BTreeMap::new());
-        for (answer, image) in asked.join_all().await {
-            match answer {
-                Ok(known) => drop(found.insert(image, known)),
-                Err(reason) => drop(unknown.insert(image, reason)),
+        let mut resolved = BTreeMap::new();
+        for (image, (lookup, resolution)) in BTreeMap::from_iter(lookups.join_all().await) {
+            let resolution = resolution?;
+            if !resolution.digest.is_empty() {
+                resolved.insert(image, resolution);
+                continue;
             }
-        }
-        if let Some(reason) = unknown.values().next() {
-            let images: Vec<&str> = unknown.keys().map(String::as_str).collect();
+            let problem = format!("cannot resolve image {image} to a digest: {}", resolution.error);
+            let login_help = resolution.needs_login.then(|| login_help(&image, &lookup));
+            if must_resolve(&image, &lookup, client.manager().is_some()) {
+                let skip = format!("use {skip_flag} to continue without the registry");
+                return Err(CliError::Failed(problem).with_help(login_help.unwrap_or(skip)));
+            }
             say(&format!(
-                "note: no registry was found for {}, so each node runs the image that it has under this name ({reason})",
-                images.join(", ")
+                "warning: {problem}; each node runs the image that it has under this name, or tries to pull it"
             ));
+            login_help.inspect(|help| say(&format!("help: {help}")));
         }
-        Ok(Self(found))
+        Ok(Self(resolved))
     }
 
-    /// Pins the image to its digest, and adds the platforms on which it runs. Does nothing if the image was not found.
+    /// Pins the image to its digest, and adds its platforms unless the spec has some. Does nothing if the image was not resolved.
     pub fn pin(&self, task: &mut TaskTemplate) {
         let Some(found) = self.0.get(&task.container.image) else { return };
-        task.container.image = format!("{}@{}", with_tag(&task.container.image), found.digest);
-        if !found.platforms.is_empty() {
-            task.placement.platforms.clone_from(&found.platforms);
+        task.container.image = format!("{}@{}", image::with_tag(&task.container.image), found.digest);
+        if task.placement.platforms.is_empty() {
+            task.placement.platforms = found.platforms.iter().map(platform).collect();
         }
     }
 }
 
-async fn ask(transport: &Transport, image: &str, login: &str) -> Result<Found, String> {
-    // The engine resolves `..` in the path, so `a.example/../b.example/app` would take the login to another registry.
-    if !is_valid(image.trim()) {
-        return Err("it is not a valid image reference".into());
+/// True if continuing could report success without shipping the image that the user means. Otherwise the image may have been built or
+/// loaded on the nodes. A remote client has not done that for an image that names a registry or an account.
+fn must_resolve(image: &str, lookup: &Lookup, is_remote: bool) -> bool {
+    lookup.is_pinned || (is_remote && image.contains('/'))
+}
+
+fn login_help(image: &str, lookup: &Lookup) -> String {
+    let registry = Registry::of_image(image);
+    match lookup.login.as_deref() {
+        None => {
+            format!("if the image is private, run `docker login {registry}` and add --with-registry-auth")
+        }
+        Some("") => {
+            format!("--with-registry-auth found no login for {registry}: run `docker login {registry}`")
+        }
+        Some(_) => format!(
+            "{registry} rejected the login that --with-registry-auth sent: run `docker login {registry}` again"
+        ),
     }
-    let mut request =
-        Request::get(format!("/distribution/{}/json", image.trim())).header(header::HOST, "docker");
-    if !login.is_empty() {
-        request = request.header("X-Registry-Auth", login);
+}
+
+async fn resolve(client: &Client, image: &str, lookup: &Lookup) -> Result<v1::ImageResolution, CliError> {
+    let registry_login = lookup.login.clone().unwrap_or_default();
+    let request =
+        v1::ResolveImageRequest { image: image.into(), registry_login, service: lookup.service.clone() };
+    let response = async {
+        match client.control().resolve_image(request.clone()).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            other => other.map(|response| Some(response.into_inner())),
+        }
+    };
+    if let Some(resolution) = within(DEADLINE, response).await? {
+        return Ok(resolution);
     }
-    let request = request.body(Default::default()).map_err(|e| e.to_string())?;
-    let answer = timeout(WITHIN, transport.exchange(request)).await;
-    let answer = answer.map_err(|_| "the registry does not answer".to_owned())?.map_err(|e| e.to_string())?;
-    if !answer.status().is_success() {
-        return Err(match DockerError::refused(answer.status(), answer.body()) {
-            DockerError::Refused { message, .. } => message,
-            other => other.to_string(),
-        });
-    }
-    let found: Value = serde_json::from_slice(answer.body()).map_err(|e| e.to_string())?;
-    let digest = found.pointer("/Descriptor/digest").and_then(Value::as_str);
-    let platforms = found.get("Platforms").and_then(Value::as_array).into_iter().flatten().map(platform);
-    Ok(Found {
-        digest: digest.ok_or("the registry names no digest")?.to_owned(),
-        platforms: platforms.collect(),
+    Ok(match docker_socket(client).await? {
+        Some(socket) => resolve_on_this_host(&socket, &request).await,
+        None => unresolved("the manager runs an older release, which cannot look it up".into(), false),
     })
 }
 
-/// The platform as services describe it. The architecture `arm` is left out, because nodes name it more exactly than images do.
-fn platform(found: &Value) -> Platform {
-    let part = |key: &str| found.get(key).and_then(Value::as_str).unwrap_or_default();
-    let architecture = Some(part("architecture")).filter(|one| *one != "arm").unwrap_or_default();
-    Platform {
-        architecture: architecture.into(),
-        os: part("os").into(),
-        ..Platform::showing(&["Architecture", "OS"])
+/// For a daemon of an older release.
+async fn resolve_on_this_host(socket: &Transport, request: &v1::ResolveImageRequest) -> v1::ImageResolution {
+    let login = Some(request.registry_login.as_str()).filter(|login| !login.is_empty());
+    match resolve_image(socket, &request.image, login).await {
+        Ok(found) => {
+            let platforms = found.platforms.into_iter();
+            let platforms =
+                platforms.map(|one| v1::ImagePlatform { os: one.os, architecture: one.architecture });
+            v1::ImageResolution { digest: found.digest, platforms: platforms.collect(), ..Default::default() }
+        }
+        Err(error) => unresolved(error.to_string(), error.needs_registry_login()),
     }
+}
+
+fn unresolved(error: String, needs_login: bool) -> v1::ImageResolution {
+    v1::ImageResolution { error, needs_login, ..Default::default() }
+}
+
+/// The platform as services describe it. The architecture `arm` is left out, because nodes name it more exactly than images do.
+fn platform(found: &v1::ImagePlatform) -> Platform {
+    let architecture = Some(found.architecture.clone()).filter(|one| one != "arm").unwrap_or_default();
+    Platform { architecture, os: found.os.clone(), ..Platform::showing(&["Architecture", "OS"]) }
 }
 
 #[cfg(test)]
@@ -107,17 +153,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn image_is_named_by_its_digest_and_keeps_its_tag() {
-        let platforms = vec![Platform { os: "linux".into(), ..Platform::default() }];
-        let found = Found { digest: "sha256:ab".into(), platforms: platforms.clone() };
+    fn pinned_image_keeps_its_tag_and_the_platform_of_the_file() {
+        let platforms = vec![v1::ImagePlatform { os: "linux".into(), architecture: "amd64".into() }];
+        let found = v1::ImageResolution { digest: "sha256:ab".into(), platforms, ..Default::default() };
         let images = Images(BTreeMap::from([("registry:5000/web".to_owned(), found)]));
-        let pinned = |image: &str| {
+        let pinned = |image: &str, given: &[&str]| {
             let mut task = TaskTemplate::default();
             task.container.image = image.into();
+            let platform = |name: &&str| Platform { architecture: (*name).into(), ..Platform::default() };
+            task.placement.platforms = given.iter().map(platform).collect();
             images.pin(&mut task);
-            (task.container.image, task.placement.platforms)
+            let architectures: Vec<_> =
+                task.placement.platforms.into_iter().map(|one| one.architecture).collect();
+            format!("{} {}", task.container.image, architectures.join(","))
         };
-        assert_eq!(pinned("registry:5000/web"), ("registry:5000/web:latest@sha256:ab".into(), platforms));
-        assert_eq!(pinned("other"), ("other".into(), Vec::new()), "no registry knows it");
+        assert_eq!(pinned("registry:5000/web", &[]), "registry:5000/web:latest@sha256:ab amd64");
+        assert_eq!(pinned("registry:5000/web", &["arm64"]), "registry:5000/web:latest@sha256:ab arm64");
+        assert_eq!(pinned("other", &[]), "other ");
+    }
+
+    #[test]
+    fn lookup_may_fail_only_for_an_image_that_nodes_could_have() {
+        for (image, is_pinned, is_remote, expected) in [
+            ("app:dev", false, false, false),
+            ("app:dev", false, true, false),
+            ("app:dev", true, false, true),
+            ("registry.example/app", false, false, false),
+            ("registry.example/app", false, true, true),
+            ("team/app", false, true, true),
+        ] {
+            let lookup = Lookup { is_pinned, ..Lookup::default() };
+            assert_eq!(must_resolve(image, &lookup, is_remote), expected, "{image} {is_pinned} {is_remote}");
+        }
     }
 }

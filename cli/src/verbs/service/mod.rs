@@ -8,6 +8,7 @@ mod ls;
 pub mod ps;
 mod rm;
 mod scale;
+pub mod stopping;
 mod update;
 pub mod wait;
 

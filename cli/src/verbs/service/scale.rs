@@ -31,10 +31,11 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
         updates.push(update);
         services.push(service);
     }
+    let watch = Watch::new(&client, &services).await?;
     for update in updates {
         print_warnings(&call(client.control().update_service(update)).await?.warnings);
     }
-    wait(&client, &services, args.detach).await
+    wait(watch, &services, args.detach).await
 }
 
 /// Sets the number of containers, or of a job's completions. The error text is printed after "service NAME".
@@ -51,8 +52,9 @@ pub async fn rollback(target: &Target, args: ServiceArgs) -> Result<(), CliError
     let client = Client::connect(target).await?;
     let service = find(&client, &args.service).await?;
     let update = v1::UpdateServiceRequest { rollback: true, ..request(&service)? };
+    let watch = Watch::new(&client, [&service]).await?.for_rollback();
     call(client.control().update_service(update)).await?;
-    wait_for(Watch::new(&client, [&service]).for_rollback(), &[service], args.detach).await
+    wait(watch, &[service], args.detach).await
 }
 
 pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliError> {
@@ -69,12 +71,8 @@ pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliEr
     found.into_iter().next().ok_or_else(|| CliError::NotFound(format!("there is no service {reference}")))
 }
 
-/// Waits until the services are good, unless `detach` is set. `services` are in their state from before this command.
-pub async fn wait(client: &Client, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
-    wait_for(Watch::new(client, services), services, detach).await
-}
-
-async fn wait_for(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
+/// Waits until the services have converged, unless `detach` is set.
+pub async fn wait(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
     let mut are_good = true;
     for service in services.iter().filter(|_| !detach) {
         are_good &= matches!(watch.until(&service.name, false).await?, Outcome::Good);

@@ -1,16 +1,17 @@
 //! `service update`: changes what scripts change most often. Files describe the rest, and Docker's own client can change everything.
 
-use super::images::Images;
+use super::images::{Images, Lookup};
 use super::logins::Logins;
 use super::scale::{find, request, set_replicas, wait};
 use super::spec_of;
+use super::wait::Watch;
 use crate::args::service::UpdateArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::print_warnings;
 use std::collections::BTreeMap;
 use swarm_proto::v1;
-use swarm_spec::ServiceSpec;
+use swarm_spec::{ServiceSpec, image};
 
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     let has_changes = args.image.is_some() || args.replicas.is_some() || args.force;
@@ -24,20 +25,29 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let service = find(&client, &args.service).await?;
     let mut spec = spec_of(&service)?;
-    let mut registry_login = String::new();
+    let running = spec.task.container.image.clone();
     change(&mut spec, &args)
         .map_err(|reason| CliError::Failed(format!("service {} {reason}", service.name)))?;
+    let mut login = None;
     if let Some(image) = &args.image {
-        if args.with_registry_auth {
-            registry_login = Logins::read()?.of(image)?;
+        login = args.with_registry_auth.then(|| Logins::read()?.of(image)).transpose()?;
+        // They came with the old image's digest.
+        if image::digest(&running).is_some() {
+            spec.task.placement.platforms.clear();
         }
-        let wanted = BTreeMap::from([(image.clone(), registry_login.clone())]);
-        Images::look_up(&client, wanted).await?.pin(&mut spec.task);
+        if !args.no_resolve_image {
+            let is_pinned = image::digest(&running).is_some() && image::has_same_tag(&running, image);
+            let lookup = Lookup { login: login.clone(), service: service.id.clone(), is_pinned };
+            let wanted = BTreeMap::from([(image.clone(), lookup)]);
+            Images::look_up(&client, wanted, "--no-resolve-image").await?.pin(&mut spec.task);
+        }
     }
     let (document, if_revision) = (spec.to_json().to_string(), Some(service.revision));
+    let registry_login = login.unwrap_or_default();
     let update = v1::UpdateServiceRequest { document, registry_login, if_revision, ..request(&service)? };
+    let watch = Watch::new(&client, [&service]).await?;
     print_warnings(&call(client.control().update_service(update)).await?.warnings);
-    wait(&client, &[service], args.detach).await
+    wait(watch, &[service], args.detach).await
 }
 
 /// The error text is printed after "service NAME".
@@ -89,6 +99,7 @@ mod tests {
             env_rm: vec!["C".into()],
             force: true,
             with_registry_auth: false,
+            no_resolve_image: false,
             detach: false,
             service: "web".into(),
         };

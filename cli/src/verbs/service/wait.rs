@@ -1,7 +1,7 @@
 //! Waits until services are good, and prints their progress. The cluster defines "good": a container is good once it has run, and been
 //! healthy, for the time that the service asks for.
 
-use super::ps::hosts;
+use super::stopping::{Nodes, grace_period, is_active, unconfirmed, warn_unconfirmed};
 use crate::client::Client;
 use crate::error::CliError;
 use crate::stdio::{print, say};
@@ -35,24 +35,75 @@ pub struct Watch<'c> {
     said: BTreeMap<String, String>,
     /// The services that have failed, so that this is said once.
     failed: BTreeSet<String>,
-    /// The last update of each service before this command. Its result is ignored.
-    before: BTreeMap<String, v1::ServiceUpdate>,
+    nodes: Nodes,
+    /// By the name of the service.
+    before: BTreeMap<String, Before>,
     /// The cause that is assumed for a rollback if the manager is too old to send one.
     rollback_cause: RolloutCause,
 }
 
+/// A service before this command, so that an earlier failure is not reported as a new one.
+#[derive(Default)]
+struct Before {
+    update: Option<v1::ServiceUpdate>,
+    wanted: u32,
+    /// The state and the number of failures of each task, by its ID. Empty for a stable service.
+    tasks: BTreeMap<String, (TaskState, u32)>,
+}
+
+impl Before {
+    /// True if the task has not failed since the command began.
+    fn is_unchanged(&self, task: &v1::Task) -> bool {
+        task.status
+            .as_ref()
+            .is_some_and(|status| self.tasks.get(&task.id) == Some(&(status.state(), status.failures)))
+    }
+
+    /// Ignores the result of an earlier rollout, and the failures of a task that is waiting for its next attempt.
+    fn forget(&self, service: &mut v1::Service, tasks: &mut [v1::Task]) {
+        service.update.take_if(|update| Some(&*update) == self.update.as_ref());
+        for task in tasks.iter_mut().filter(|task| is_active(task) && self.is_unchanged(task)) {
+            task.status.iter_mut().for_each(|status| status.failures = 0);
+        }
+    }
+
+    /// True if the service's latest failure is permanent, and happened before the command.
+    fn had_failed(&self, service: &v1::Service, tasks: &[v1::Task]) -> bool {
+        let has_failed = |status: &v1::TaskStatus| status.state() == TaskState::Failed || status.failures > 0;
+        let failed = tasks
+            .iter()
+            .filter(|task| task.version == service.version && task.status.as_ref().is_some_and(has_failed));
+        service.update.is_none()
+            && failed.max_by_key(|task| task.revision).is_some_and(|task| self.is_unchanged(task))
+    }
+}
+
 impl<'c> Watch<'c> {
-    /// `services` are in their state from before this command.
-    pub fn new<'s>(client: &'c Client, services: impl IntoIterator<Item = &'s v1::Service>) -> Self {
-        let last = |service: &v1::Service| Some((service.name.clone(), service.update.clone()?));
-        let before = services.into_iter().filter_map(last).collect();
-        Self {
+    /// Call this before the command changes `services`.
+    pub async fn new<'s>(
+        client: &'c Client,
+        services: impl IntoIterator<Item = &'s v1::Service>,
+    ) -> Result<Self, CliError> {
+        let mut before = BTreeMap::new();
+        for service in services {
+            let is_stable = service.is_good && service.given_up.is_none_or(|slots| slots == 0);
+            let tasks = if is_stable { Vec::new() } else { client.tasks(&service.id).await? };
+            let state =
+                |task: v1::Task| task.status.map(|status| (task.id, (status.state(), status.failures)));
+            let tasks = tasks.into_iter().filter_map(state).collect();
+            before.insert(
+                service.name.clone(),
+                Before { update: service.update.clone(), wanted: service.wanted, tasks },
+            );
+        }
+        Ok(Self {
             client,
             said: BTreeMap::new(),
             failed: BTreeSet::new(),
+            nodes: Nodes::read(client).await?,
             before,
             rollback_cause: RolloutCause::TaskFailed,
-        }
+        })
     }
 
     /// For a command that has asked for a rollback.
@@ -65,60 +116,68 @@ impl<'c> Watch<'c> {
         if self.failed.contains(name) {
             return Ok(Outcome::Failed);
         }
-        let hosts = hosts(self.client).await?;
         let mut last_progress = Instant::now();
         loop {
             let found = self.client.services(name).await?;
             let Some(mut service) = found.into_iter().next() else {
-                return Err(CliError::NotFound(format!("service {name} has been removed meanwhile")));
+                return Err(CliError::NotFound(format!("service {name} was removed during the wait")));
             };
-            // The result of an update from before this command is ignored.
-            if service.update.as_ref() == self.before.get(name) {
-                service.update = None;
-            }
-            let lacks_cause = |update: &&mut v1::ServiceUpdate| {
-                update.cause() == RolloutCause::Unspecified
-                    && update.rollout_phase() == RolloutPhase::RolledBack
-            };
-            service
-                .update
-                .iter_mut()
-                .filter(lacks_cause)
-                .for_each(|update| update.set_cause(self.rollback_cause));
-            let tasks = self.client.tasks(&service.id).await?;
-            let host = |id: &str| hosts.get(id).cloned().unwrap_or_default();
-            let status = match standing(&service, &tasks, &host) {
-                // As with `--detach`. So a stack can be stored completely before scheduling resumes.
-                Standing::Waits(_) if service.is_scheduling_paused => Standing::Good(
-                    "stored; takes effect after `swarmctl update --scheduling resume`".to_owned(),
-                ),
-                status => status,
-            };
-            match status {
+            let mut tasks = self.client.tasks(&service.id).await?;
+            self.nodes.refresh(self.client).await?;
+            let failure = match self.status(&mut service, &mut tasks) {
                 Standing::Good(text) => {
-                    self.print_if_changed(name, text)?;
+                    if self.print_if_changed(name, text)? {
+                        warn_unconfirmed(&self.nodes, &on_down_nodes(&tasks, &self.nodes));
+                    }
                     return Ok(Outcome::Good);
                 }
-                Standing::Failed(reason) => {
-                    say(&format!("error: {name}: {reason}"));
-                    self.failed.insert(name.to_owned());
-                    return Ok(Outcome::Failed);
-                }
+                Standing::Failed(reason) => Some(reason),
                 Standing::Waits(_) if only_until_started && has_started(&service, &tasks) => {
                     return Ok(Outcome::Good);
                 }
                 Standing::Waits(text) => {
                     if self.print_if_changed(name, text.clone())? {
                         last_progress = Instant::now();
-                    } else if last_progress.elapsed() > STALL_TIMEOUT {
-                        let minutes = STALL_TIMEOUT.as_secs() / 60;
-                        say(&format!("error: {name}: nothing has changed for {minutes} min: {text}"));
-                        self.failed.insert(name.to_owned());
-                        return Ok(Outcome::Failed);
                     }
+                    let timeout = STALL_TIMEOUT + grace_period(&service);
+                    (last_progress.elapsed() > timeout)
+                        .then(|| format!("no progress for {} min: {text}", timeout.as_secs() / 60))
                 }
+            };
+            if let Some(reason) = failure {
+                say(&format!("error: {name}: {reason}"));
+                self.failed.insert(name.to_owned());
+                return Ok(Outcome::Failed);
             }
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn status(&self, service: &mut v1::Service, tasks: &mut [v1::Task]) -> Standing {
+        let new_service = Before::default();
+        let before = self.before.get(&service.name).unwrap_or(&new_service);
+        before.forget(service, tasks);
+        let lacks_cause = |update: &&mut v1::ServiceUpdate| {
+            update.cause() == RolloutCause::Unspecified && update.rollout_phase() == RolloutPhase::RolledBack
+        };
+        service
+            .update
+            .iter_mut()
+            .filter(lacks_cause)
+            .for_each(|update| update.set_cause(self.rollback_cause));
+        let status = match standing(service, tasks, &|id| self.nodes.hostname(id)) {
+            Standing::Good(text) => after_stopping(text, service, tasks, before, &self.nodes),
+            Standing::Failed(reason) if before.had_failed(service, tasks) => {
+                Standing::Failed(format!("failed before this command, and was not retried: {reason}"))
+            }
+            status => status,
+        };
+        match status {
+            // As with `--detach`. So a stack can be stored completely before scheduling resumes.
+            Standing::Waits(_) if service.is_scheduling_paused => {
+                Standing::Good("stored; takes effect after `swarmctl update --scheduling resume`".to_owned())
+            }
+            status => status,
         }
     }
 
@@ -131,6 +190,37 @@ impl<'c> Watch<'c> {
         self.said.insert(name.to_owned(), text);
         Ok(true)
     }
+}
+
+/// The status of a service that has all its tasks. It has converged when the containers that it no longer needs have exited.
+fn after_stopping(
+    text: String,
+    service: &v1::Service,
+    tasks: &[v1::Task],
+    before: &Before,
+    nodes: &Nodes,
+) -> Standing {
+    let active = || tasks.iter().filter(|task| is_active(task) && nodes.can_report(&task.node));
+    // Right after scaling down, the scheduler has not yet chosen the tasks to stop. Global services have no slot numbers.
+    let slots: BTreeSet<u32> =
+        active().filter(|task| task.wanted && task.slot > 0).map(|task| task.slot).collect();
+    let stopping =
+        active().filter(|task| !task.wanted).count() + slots.len().saturating_sub(service.wanted as usize);
+    if stopping > 0 {
+        return Standing::Waits(format!("{text}, {stopping} stopping"));
+    }
+    let lost: Vec<&v1::Task> =
+        tasks.iter().filter(|task| is_active(task) && !nodes.can_report(&task.node)).collect();
+    // Operators scale to 0 in order to work on a volume.
+    match service.wanted == 0 && before.wanted > 0 && !lost.is_empty() {
+        true => Standing::Failed(unconfirmed(nodes, &lost)),
+        false => Standing::Good(text),
+    }
+}
+
+/// The tasks that have to stop, but whose nodes cannot confirm it.
+fn on_down_nodes<'t>(tasks: &'t [v1::Task], nodes: &Nodes) -> Vec<&'t v1::Task> {
+    tasks.iter().filter(|task| !task.wanted && is_active(task) && !nodes.can_report(&task.node)).collect()
 }
 
 /// Containers of an earlier version do not count: during an update, they run all the time.
@@ -261,6 +351,49 @@ mod tests {
         let old = v1::Task { version: 4, ..task(TaskState::Running, 0) };
         assert!(!has_started(&service(), &[old.clone(), task(TaskState::Starting, 0)]));
         assert!(has_started(&service(), &[old, task(TaskState::Running, 0)]));
+    }
+
+    fn nodes(state: v1::NodeState) -> Nodes {
+        let status = Some(v1::NodeStatus { state: state.into(), ..Default::default() });
+        let engine = Some(v1::Engine::default());
+        Nodes::new(vec![v1::Node {
+            id: "n".into(),
+            hostname: "h1".into(),
+            status,
+            engine,
+            ..Default::default()
+        }])
+    }
+
+    #[test]
+    fn scaling_to_zero_ends_only_when_the_container_has_exited() {
+        let (service, before) =
+            (v1::Service { wanted: 0, ..service() }, Before { wanted: 1, ..Before::default() });
+        let status = |wanted, state, node| {
+            let task = v1::Task { slot: 1, wanted, ..task(state, 0) };
+            after_stopping("0 of 0".into(), &service, &[task], &before, &nodes(node))
+        };
+        let stopping = Standing::Waits("0 of 0, 1 stopping".into());
+        assert_eq!(status(true, TaskState::Running, v1::NodeState::Ready), stopping);
+        assert_eq!(status(false, TaskState::Running, v1::NodeState::Ready), stopping);
+        assert_eq!(status(false, TaskState::Shutdown, v1::NodeState::Ready), Standing::Good("0 of 0".into()));
+        let lost = status(false, TaskState::Running, v1::NodeState::Down);
+        assert!(
+            matches!(&lost, Standing::Failed(text) if text.starts_with("1 container on h1 may still")),
+            "{lost:?}"
+        );
+    }
+
+    #[test]
+    fn failures_before_the_command_count_only_with_a_new_one() {
+        let before =
+            Before { tasks: [(String::new(), (TaskState::Starting, 9))].into(), ..Before::default() };
+        for (failures, has_failed) in [(9, false), (10, true)] {
+            let (mut service, mut tasks) = (service(), [task(TaskState::Starting, failures)]);
+            before.forget(&mut service, &mut tasks);
+            assert_eq!(matches!(of(&service, &tasks), Standing::Failed(_)), has_failed);
+            assert!(!before.had_failed(&service, &tasks));
+        }
     }
 
     #[test]

@@ -4,14 +4,15 @@ use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::render::service::{NAMESPACE, labels};
 use std::collections::BTreeMap;
-use swarm_proto::v1::{self, FileKind};
+use swarm_model::FileKind;
+use swarm_proto::v1;
 
 #[derive(Default)]
 pub struct Cluster {
     /// By name.
     pub networks: BTreeMap<String, v1::Network>,
-    /// By kind (a `v1::FileKind` as its number) and name.
-    pub files: BTreeMap<(i32, String), v1::ServiceFile>,
+    /// By kind and name.
+    pub files: BTreeMap<(FileKind, String), v1::ServiceFile>,
     /// By name.
     pub services: BTreeMap<String, v1::Service>,
 }
@@ -23,9 +24,10 @@ impl Cluster {
             |network: &v1::Network| network.spec.as_ref().map(|spec| spec.name.clone()).unwrap_or_default();
         let mut files = BTreeMap::new();
         for kind in [FileKind::Secret, FileKind::Config] {
-            let request = v1::ListFilesRequest { kind: kind.into(), reference: String::new() };
+            let request =
+                v1::ListFilesRequest { kind: v1::FileKind::from(kind).into(), reference: String::new() };
             let listed = call(client.control().list_files(request)).await?.files;
-            files.extend(listed.into_iter().map(|file| ((kind.into(), file.name.clone()), file)));
+            files.extend(listed.into_iter().map(|file| ((kind, file.name.clone()), file)));
         }
         let services = client.services("").await?;
         Ok(Self {

@@ -2,7 +2,6 @@
 
 mod cluster;
 mod deploy;
-mod difference;
 mod export;
 mod ls;
 mod ps;

@@ -1,0 +1,129 @@
+//! Finds the containers that still have to exit, and waits for those of removed services.
+
+use crate::client::{Client, call};
+use crate::error::CliError;
+use crate::render::words::some_of;
+use crate::stdio::say;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use swarm_proto::v1::{self, NodeState, TaskState};
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The list of nodes can be long, so it is read less often than tasks are.
+const NODES_MAX_AGE: Duration = Duration::from_secs(2);
+/// How often to say which containers are left.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// How long containers may take to exit, on top of their `stop_grace_period`.
+const STOP_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The nodes by their IDs.
+pub struct Nodes {
+    by_id: BTreeMap<String, v1::Node>,
+    read_at: Instant,
+}
+
+impl Nodes {
+    pub async fn read(client: &Client) -> Result<Self, CliError> {
+        Ok(Self::new(call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes))
+    }
+
+    pub fn new(nodes: Vec<v1::Node>) -> Self {
+        Self {
+            by_id: nodes.into_iter().map(|node| (node.id.clone(), node)).collect(),
+            read_at: Instant::now(),
+        }
+    }
+
+    pub async fn refresh(&mut self, client: &Client) -> Result<(), CliError> {
+        if self.read_at.elapsed() > NODES_MAX_AGE {
+            *self = Self::read(client).await?;
+        }
+        Ok(())
+    }
+
+    pub fn hostname(&self, id: &str) -> String {
+        self.by_id.get(id).map_or(id, |node| &node.hostname).to_owned()
+    }
+
+    /// False if the node will not report that a container has exited, until the node or its engine is back.
+    pub fn can_report(&self, id: &str) -> bool {
+        self.by_id.get(id).is_some_and(|node| {
+            let state = node.status.as_ref().map(v1::NodeStatus::state);
+            matches!(state, Some(NodeState::Ready | NodeState::Unknown))
+                && node.engine.as_ref().is_some_and(|engine| !engine.is_away)
+        })
+    }
+
+    /// As in `3 containers on h1, h2`.
+    pub fn describe(&self, tasks: &[&v1::Task]) -> String {
+        let names: BTreeSet<String> = tasks.iter().map(|task| self.hostname(&task.node)).collect();
+        let plural = if tasks.len() == 1 { "" } else { "s" };
+        format!("{} container{plural} on {}", tasks.len(), some_of(&Vec::from_iter(names)))
+    }
+}
+
+/// True if the task has a container, or may get one.
+pub fn is_active(task: &v1::Task) -> bool {
+    let state = task.status.as_ref().map(v1::TaskStatus::state);
+    matches!(state, Some(TaskState::Starting | TaskState::Running))
+}
+
+pub fn grace_period(service: &v1::Service) -> Duration {
+    let nanos = super::spec_of(service).ok().and_then(|spec| spec.task.container.stop_grace_period);
+    Duration::from_nanos(nanos.unwrap_or_default())
+}
+
+/// What to do about containers on nodes that are down.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DownNodes {
+    Wait,
+    Warn,
+}
+
+/// Waits until the containers of removed services have exited.
+pub async fn wait_until_removed(
+    client: &Client,
+    services: &[&v1::Service],
+    down: DownNodes,
+) -> Result<(), CliError> {
+    let ids: BTreeSet<&str> = services.iter().map(|service| service.id.as_str()).collect();
+    let timeout =
+        STOP_TIMEOUT + services.iter().map(|service| grace_period(service)).max().unwrap_or_default();
+    let (begun, mut next_report) = (Instant::now(), Duration::ZERO);
+    let mut nodes = Nodes::read(client).await?;
+    loop {
+        let tasks = client.tasks("").await?;
+        nodes.refresh(client).await?;
+        let own = tasks.iter().filter(|task| ids.contains(task.service.as_str()));
+        let (left, unknown): (Vec<_>, Vec<_>) =
+            own.partition(|task| down == DownNodes::Wait || nodes.can_report(&task.node));
+        if left.is_empty() {
+            warn_unconfirmed(&nodes, &unknown);
+            return Ok(());
+        }
+        let left = nodes.describe(&left);
+        if begun.elapsed() > timeout {
+            let error =
+                CliError::Unavailable(format!("{left} did not exit within {} min", timeout.as_secs() / 60));
+            return Err(error.with_help(
+                "containers exit when their node and its Docker engine are back; then run this command again",
+            ));
+        }
+        if begun.elapsed() >= next_report {
+            next_report += REPORT_INTERVAL;
+            say(&format!("waiting for {left} to exit"));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub fn warn_unconfirmed(nodes: &Nodes, tasks: &[&v1::Task]) {
+    if !tasks.is_empty() {
+        say(&format!("warning: {}", unconfirmed(nodes, tasks)));
+    }
+}
+
+pub fn unconfirmed(nodes: &Nodes, tasks: &[&v1::Task]) -> String {
+    format!("{} may still be running, because the node or its Docker engine is down", nodes.describe(tasks))
+}

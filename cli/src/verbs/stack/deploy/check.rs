@@ -1,0 +1,89 @@
+//! Has a manager try changes on a copy of its state.
+
+use super::requests::Requests;
+use crate::client::{Client, request_id, within};
+use crate::error::{CliError, exit};
+use crate::stdio::say;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use swarm_proto::v1;
+use swarm_stack::plan::{Action, Plan, Step};
+use swarm_stack::{Problem, Stack};
+use tonic::Code;
+
+/// Longer than a manager gives a check.
+const DEADLINE: Duration = Duration::from_secs(120);
+
+/// Returns one result for each change, or `None` if the manager is too old to check.
+pub async fn check_changes(
+    client: &Client,
+    changes: Vec<v1::PlannedChange>,
+) -> Result<Option<v1::CheckChangesResponse>, CliError> {
+    if changes.is_empty() {
+        return Ok(Some(v1::CheckChangesResponse::default()));
+    }
+    let response = async {
+        match client.control().check_changes(tokio_stream::iter(changes)).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            other => other.map(|response| Some(response.into_inner())),
+        }
+    };
+    within(DEADLINE, response).await
+}
+
+/// Prints the manager's errors and warnings with their positions in the files. Returns the warnings as the manager wrote them.
+pub async fn validate(
+    client: &Client,
+    plan: &Plan,
+    mut requests: Requests<'_>,
+    sources: &[String],
+) -> Result<BTreeSet<String>, CliError> {
+    let (mut steps, mut changes) = (Vec::new(), Vec::new());
+    for step in &plan.steps {
+        let Some(request) = requests.of(step)? else { continue };
+        let change = v1::PlannedChange { request: Some(request), file_id: request_id()? };
+        requests.note_created(step, &change.file_id);
+        steps.push(step);
+        changes.push(change);
+    }
+    let Some(response) = check_changes(client, changes).await? else {
+        say("warning: the manager runs an older release, which cannot validate the changes in advance");
+        return Ok(BTreeSet::new());
+    };
+    let results = || steps.iter().copied().zip(&response.results);
+    let mut rejected: Vec<_> = results().filter(|(_, result)| result.code != i32::from(Code::Ok)).collect();
+    // Services would only repeat that a rejected network, secret or config is missing.
+    if rejected.iter().any(|(step, _)| !is_service(step)) {
+        rejected.retain(|(step, _)| !is_service(step));
+    }
+    if !rejected.is_empty() {
+        rejected
+            .iter()
+            .for_each(|(step, result)| say(&format!("error: {}", locate(sources, step, &result.error))));
+        say("note: nothing was changed");
+        return Err(CliError::Reported(exit::FAILED));
+    }
+    response.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    let mut warnings: BTreeSet<String> = response.warnings.iter().cloned().collect();
+    for (step, result) in results() {
+        result
+            .warnings
+            .iter()
+            .for_each(|warning| say(&format!("warning: {}", locate(sources, step, warning))));
+        warnings.extend(result.warnings.iter().cloned());
+    }
+    Ok(warnings)
+}
+
+fn is_service(step: &Step) -> bool {
+    !matches!(step.action, Action::CreateNetwork(_) | Action::CreateFile { .. } | Action::UpdateFile { .. })
+}
+
+/// As in `compose.yml:3:3: service shop_web: TEXT`.
+fn locate(sources: &[String], step: &Step, text: &str) -> String {
+    let text = format!("{}: {text}", step.object());
+    match step.at {
+        Some(at) => Stack::show(sources, &Problem::new(at, text)),
+        None => text,
+    }
+}

@@ -1,0 +1,195 @@
+//! Collects what a plan needs to know about the cluster.
+
+use super::ServiceLogins;
+use super::check::check_changes;
+use super::requests::update_file;
+use crate::client::{Client, call};
+use crate::error::CliError;
+use crate::verbs::service::spec_of;
+use crate::verbs::stack::cluster::Cluster;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::FileKind;
+use swarm_proto::v1::{self, NodeState, RolloutPhase, answer, planned_change::Request, question};
+use swarm_spec::Driver;
+use swarm_stack::Stack;
+use swarm_stack::plan::{
+    Change, Comparison, Deployed, DeployedFile, DeployedService, DeployedVolume, spec_changes,
+};
+use tokio::task::JoinSet;
+
+/// In larger clusters, the plan also sees changed volume options in the specs of services.
+const MAX_NODES_ASKED_FOR_VOLUMES: usize = 64;
+
+pub async fn read(
+    client: &Client,
+    cluster: &Cluster,
+    stack: &Stack,
+    logins: &ServiceLogins,
+) -> Result<Deployed, CliError> {
+    let settings = call(client.control().get_cluster(v1::GetClusterRequest {})).await?.cluster;
+    let network = |(name, network): (&String, &v1::Network)| {
+        Some((name.clone(), network.spec.clone()?.try_into().ok()?))
+    };
+    let mut deployed = Deployed {
+        feature_level: settings.unwrap_or_default().feature_level,
+        networks: cluster.networks.iter().filter_map(network).collect(),
+        files: cluster.files.iter().map(|(key, listed)| (key.clone(), file(listed))).collect(),
+        services: services(cluster)?,
+        volumes: find_volumes(client, stack).await?,
+    };
+    compare_files(client, cluster, stack, &mut deployed).await?;
+    compare_logins(client, cluster, logins, &mut deployed).await?;
+    Ok(deployed)
+}
+
+/// Fails if another command has changed a service during the deploy. The version that converged is then not the one in the files.
+pub async fn check_unchanged(client: &Client, stack: &Stack) -> Result<(), CliError> {
+    let services = services(&Cluster::read(client).await?)?;
+    for service in &stack.services {
+        let name = &service.name;
+        let removed = || CliError::NotFound(format!("service {name} was removed during the deploy"));
+        let changes = spec_changes(&services.get(name).ok_or_else(removed)?.spec, &service.spec);
+        if !changes.is_empty() {
+            let error = CliError::Failed(format!("another command changed {name} during the deploy"));
+            return Err(error.with_help(format!("deploying again would change: {}", Change::list(&changes))));
+        }
+    }
+    Ok(())
+}
+
+fn file(listed: &v1::ServiceFile) -> DeployedFile {
+    let document: Value = serde_json::from_str(&listed.document).unwrap_or_default();
+    DeployedFile {
+        id: listed.id.clone(),
+        labels: crate::render::service::labels(&listed.document),
+        is_template: document.pointer("/Templating/Name").and_then(Value::as_str) == Some("golang"),
+        data: Comparison::Same,
+    }
+}
+
+fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliError> {
+    let network_names: BTreeMap<&str, &String> =
+        cluster.networks.iter().map(|(name, network)| (network.id.as_str(), name)).collect();
+    let convert = |(name, service): (&String, &v1::Service)| {
+        let mut spec = spec_of(service)?;
+        for attachment in spec.networks_mut() {
+            if let Some(name) = network_names.get(attachment.target.as_str()) {
+                attachment.target.clone_from(name);
+            }
+        }
+        let phase = service.update.as_ref().map(v1::ServiceUpdate::rollout_phase);
+        let deployed = DeployedService {
+            id: service.id.clone(),
+            spec,
+            registry_login: Comparison::Same,
+            outdated_files: service.outdated_files.iter().cloned().collect(),
+            is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
+            has_given_up: service.given_up.is_some_and(|slots| slots > 0),
+        };
+        Ok((name.clone(), deployed))
+    };
+    cluster.services.iter().map(convert).collect()
+}
+
+async fn compare_files(
+    client: &Client,
+    cluster: &Cluster,
+    stack: &Stack,
+    deployed: &mut Deployed,
+) -> Result<(), CliError> {
+    let mut secrets = Vec::new();
+    for file in &stack.files {
+        let key = (file.kind, file.name.clone());
+        let (Some(contents), Some(listed)) = (&file.contents, cluster.files.get(&key)) else { continue };
+        // The plan rejects data of the wrong size.
+        if file.kind == FileKind::Secret && file.kind.check_size(&file.name, &contents.data).is_ok() {
+            secrets
+                .push((key, Request::UpdateFile(update_file(file.kind, &listed.id, &file.name, contents))));
+        } else if listed.data != contents.data {
+            deployed.files.entry(key).and_modify(|known| known.data = Comparison::Different);
+        }
+    }
+    for (key, comparison) in compare(client, secrets).await? {
+        deployed.files.entry(key).and_modify(|known| known.data = comparison);
+    }
+    Ok(())
+}
+
+async fn compare_logins(
+    client: &Client,
+    cluster: &Cluster,
+    logins: &ServiceLogins,
+    deployed: &mut Deployed,
+) -> Result<(), CliError> {
+    let with_login = |(name, login): (&String, &String)| {
+        let service = cluster.services.get(name).filter(|_| !login.is_empty())?;
+        let request = v1::UpdateServiceRequest {
+            reference: service.id.clone(),
+            document: service.document.clone(),
+            registry_login: login.clone(),
+            knows_host_ip: true,
+            ..Default::default()
+        };
+        Some((name.clone(), Request::UpdateService(request)))
+    };
+    for (name, comparison) in compare(client, logins.iter().filter_map(with_login).collect()).await? {
+        deployed.services.entry(name).and_modify(|known| known.registry_login = comparison);
+    }
+    Ok(())
+}
+
+/// Asks a manager which of the requests carry other data than it has stored.
+async fn compare<K>(client: &Client, requests: Vec<(K, Request)>) -> Result<Vec<(K, Comparison)>, CliError> {
+    let change = |(key, request)| (key, v1::PlannedChange { request: Some(request), ..Default::default() });
+    let (keys, changes): (Vec<K>, Vec<_>) = requests.into_iter().map(change).unzip();
+    let Some(response) = check_changes(client, changes).await? else {
+        return Ok(keys.into_iter().map(|key| (key, Comparison::Unknown)).collect());
+    };
+    // A rejected value differs from the stored one. Validation of the plan reports the reason.
+    let comparison = |result: v1::ChangeResult| match result.has_new_data || !result.error.is_empty() {
+        true => Comparison::Different,
+        false => Comparison::Same,
+    };
+    Ok(keys.into_iter().zip(response.results.into_iter().map(comparison)).collect())
+}
+
+/// Asks nodes for the volumes to which the stack gives a driver or options. This only serves a warning, so a node may fail to respond.
+async fn find_volumes(client: &Client, stack: &Stack) -> Result<Vec<DeployedVolume>, CliError> {
+    let mounts = stack.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+    let with_driver = mounts.filter(|mount| mount.volume.driver != Driver::default());
+    // A name with a template differs for each task.
+    let names: BTreeSet<&String> = with_driver
+        .map(|mount| &mount.source)
+        .filter(|name| !name.is_empty() && !name.contains('{'))
+        .collect();
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let kind =
+        Some(question::Kind::FindVolumes(v1::FindVolumes { names: names.into_iter().cloned().collect() }));
+    let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
+    let can_respond = |node: &v1::Node| {
+        node.engine.is_some() && node.status.as_ref().is_some_and(|status| status.state() == NodeState::Ready)
+    };
+    let mut responses = JoinSet::new();
+    for node in nodes.into_iter().filter(can_respond).take(MAX_NODES_ASKED_FOR_VOLUMES) {
+        let question = Some(v1::Question { kind: kind.clone(), ..Default::default() });
+        let (mut control, request) = (client.control(), v1::AskNodeRequest { reference: node.id, question });
+        responses.spawn(async move { (node.hostname, call(control.ask_node(request)).await.ok()) });
+    }
+    let mut volumes = Vec::new();
+    for (hostname, response) in responses.join_all().await {
+        let Some(answer::Kind::FoundVolumes(found)) = response.and_then(|response| response.answer?.kind)
+        else {
+            continue;
+        };
+        volumes.extend(found.volumes.into_iter().map(|volume| DeployedVolume {
+            name: volume.name,
+            hostname: hostname.clone(),
+            driver: Driver { name: volume.driver, options: volume.options, ..Driver::default() },
+        }));
+    }
+    volumes.sort_by(|one, other| one.hostname.cmp(&other.hostname));
+    Ok(volumes)
+}

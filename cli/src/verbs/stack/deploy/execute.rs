@@ -1,0 +1,151 @@
+//! Executes the steps of a plan in order, and waits for the services.
+
+use super::requests::Requests;
+use crate::client::{Client, call};
+use crate::error::{CliError, exit};
+use crate::stdio::{print_error, say};
+use crate::verbs::service::stopping::{DownNodes, wait_until_removed};
+use crate::verbs::service::wait::{Outcome, Watch};
+use crate::verbs::stack::cluster::Cluster;
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_proto::v1::{self, planned_change::Request};
+use swarm_stack::plan::{Action, Plan, Step, Until};
+
+pub struct Execution<'e> {
+    client: &'e Client,
+    cluster: &'e Cluster,
+    plan: &'e Plan,
+    requests: Requests<'e>,
+    watch: Watch<'e>,
+    /// The manager's warnings that validation has printed already.
+    printed: BTreeSet<String>,
+    /// The services whose steps were skipped, each with the service that failed first.
+    skipped: BTreeMap<&'e str, &'e str>,
+    /// Removed services whose containers may still be running.
+    stopping: Vec<&'e v1::Service>,
+}
+
+impl<'e> Execution<'e> {
+    pub async fn new(
+        client: &'e Client,
+        cluster: &'e Cluster,
+        plan: &'e Plan,
+        requests: Requests<'e>,
+        printed: BTreeSet<String>,
+    ) -> Result<Self, CliError> {
+        let before = services(plan).into_iter().filter_map(|name| cluster.services.get(name));
+        let watch = Watch::new(client, before).await?;
+        Ok(Self {
+            client,
+            cluster,
+            plan,
+            requests,
+            watch,
+            printed,
+            skipped: BTreeMap::new(),
+            stopping: Vec::new(),
+        })
+    }
+
+    /// With `detach`, waits only where a later step depends on it.
+    pub async fn run(mut self, detach: bool) -> Result<(), CliError> {
+        for step in &self.plan.steps {
+            match self.failed_dependency(step).await? {
+                Some(failed) => self.skip(step, failed),
+                None => self.execute(step).await?,
+            }
+        }
+        let mut has_failed = !self.skipped.is_empty();
+        if !detach {
+            self.wait_for_removals().await?;
+            for name in services(self.plan).into_iter().filter(|name| !self.skipped.contains_key(name)) {
+                has_failed |= matches!(self.watch.until(name, false).await?, Outcome::Failed);
+            }
+        }
+        // Each failure was printed when it happened.
+        if has_failed { Err(CliError::Reported(exit::FAILED)) } else { Ok(()) }
+    }
+
+    /// Waits for the step's dependencies, and returns the first service that has failed.
+    async fn failed_dependency(&mut self, step: &'e Step) -> Result<Option<&'e str>, CliError> {
+        let mut involved = step.after.iter().map(|wait| &wait.service).chain([&step.name]);
+        if let Some(failed) = involved.find_map(|name| self.skipped.get(name.as_str())) {
+            return Ok(Some(failed));
+        }
+        for wait in &step.after {
+            if matches!(self.watch.until(&wait.service, wait.until == Until::Started).await?, Outcome::Failed)
+            {
+                return Ok(Some(&wait.service));
+            }
+        }
+        Ok(None)
+    }
+
+    fn skip(&mut self, step: &'e Step, failed: &'e str) {
+        if self.skipped.insert(&step.name, failed).is_none() && step.action != Action::KeepService {
+            say(&format!("{} was not changed, because {failed} has failed", step.name));
+        }
+    }
+
+    async fn execute(&mut self, step: &Step) -> Result<(), CliError> {
+        let Some(request) = self.requests.of(step)? else { return Ok(()) };
+        if matches!(request, Request::CreateService(_) | Request::UpdateService(_)) {
+            self.wait_for_removals().await?;
+        }
+        let warnings = self.send(step, request).await.map_err(|error| {
+            print_error(&error);
+            say(&format!(
+                "note: the deploy stopped at {}; running the same command again continues it",
+                step.object()
+            ));
+            CliError::Reported(error.exit_code())
+        })?;
+        for warning in warnings.iter().filter(|warning| !self.printed.contains(*warning)) {
+            say(&format!("warning: {}: {warning}", step.object()));
+        }
+        Ok(())
+    }
+
+    /// Returns the manager's warnings.
+    async fn send(&mut self, step: &Step, request: Request) -> Result<Vec<String>, CliError> {
+        let mut control = self.client.control();
+        match request {
+            Request::CreateNetwork(request) => {
+                return Ok(call(control.create_network(request)).await?.warnings);
+            }
+            Request::CreateService(request) => {
+                return Ok(call(control.create_service(request)).await?.warnings);
+            }
+            Request::UpdateService(request) => {
+                return Ok(call(control.update_service(request)).await?.warnings);
+            }
+            Request::CreateFile(request) => {
+                self.requests.note_created(step, &call(control.create_file(request)).await?.id)
+            }
+            Request::UpdateFile(request) => drop(call(control.update_file(request)).await?),
+            Request::RemoveService(request) => {
+                call(control.remove_service(request)).await?;
+                self.stopping.extend(self.cluster.services.get(&step.name));
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    async fn wait_for_removals(&mut self) -> Result<(), CliError> {
+        let services = std::mem::take(&mut self.stopping);
+        if services.is_empty() {
+            Ok(())
+        } else {
+            wait_until_removed(self.client, &services, DownNodes::Warn).await
+        }
+    }
+}
+
+/// The services that exist after the deploy, in the order of their steps.
+fn services(plan: &Plan) -> Vec<&str> {
+    let stays = |step: &&Step| {
+        matches!(step.action, Action::CreateService(_) | Action::UpdateService { .. } | Action::KeepService)
+    };
+    let mut seen = BTreeSet::new();
+    plan.steps.iter().filter(stays).map(|step| step.name.as_str()).filter(|name| seen.insert(*name)).collect()
+}

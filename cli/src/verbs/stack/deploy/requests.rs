@@ -1,0 +1,116 @@
+//! Turns the steps of a plan into requests. Validation and execution both send these.
+
+use super::ServiceLogins;
+use crate::client::request_id;
+use crate::error::CliError;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use swarm_model::FileKind;
+use swarm_proto::v1::{self, planned_change::Request};
+use swarm_spec::ServiceSpec;
+use swarm_stack::Contents;
+use swarm_stack::plan::{Action, Change, Comparison, Deployed, Step};
+
+pub struct Requests<'d> {
+    /// The IDs of secrets and configs by kind and name, including those that earlier steps have created.
+    file_ids: BTreeMap<(FileKind, String), String>,
+    logins: &'d ServiceLogins,
+}
+
+impl<'d> Requests<'d> {
+    pub fn new(deployed: &Deployed, logins: &'d ServiceLogins) -> Self {
+        let file_ids = deployed.files.iter().map(|(key, file)| (key.clone(), file.id.clone())).collect();
+        Self { file_ids, logins }
+    }
+
+    /// Records the ID of the secret or config that the step has created.
+    pub fn note_created(&mut self, step: &Step, id: &str) {
+        if let Action::CreateFile { kind, .. } = step.action {
+            self.file_ids.insert((kind, step.name.clone()), id.to_owned());
+        }
+    }
+
+    /// `None` if the step changes nothing.
+    pub fn of(&self, step: &Step) -> Result<Option<Request>, CliError> {
+        let request_id = request_id()?;
+        let login = || self.logins.get(&step.name).cloned().unwrap_or_default();
+        Ok(Some(match &step.action {
+            Action::CreateNetwork(spec) => Request::CreateNetwork(v1::CreateNetworkRequest {
+                spec: Some((&**spec).into()),
+                request_id,
+                is_ingress: false,
+            }),
+            Action::CreateFile { kind, contents } => Request::CreateFile(v1::CreateFileRequest {
+                kind: v1::FileKind::from(*kind).into(),
+                document: file_document(&step.name, contents),
+                data: contents.data.clone(),
+                request_id,
+            }),
+            Action::UpdateFile { kind, id, contents, data, deferred } => {
+                let mut request = update_file(*kind, id, &step.name, contents);
+                if *data == Comparison::Same {
+                    request.data.clear();
+                }
+                Request::UpdateFile(v1::UpdateFileRequest {
+                    deferred_services: deferred.clone(),
+                    request_id,
+                    ..request
+                })
+            }
+            Action::RemoveService { id, .. } => {
+                Request::RemoveService(v1::RemoveServiceRequest { reference: id.clone(), request_id })
+            }
+            Action::CreateService(spec) => Request::CreateService(v1::CreateServiceRequest {
+                document: self.service_document(spec),
+                registry_login: login(),
+                request_id,
+            }),
+            Action::UpdateService { id, spec, changes, is_redeploy } => {
+                // Such an update keeps the old image, which may be of another registry.
+                let only_releases_ports = matches!(changes.as_slice(), [Change::ReleasedPorts(_)]);
+                Request::UpdateService(v1::UpdateServiceRequest {
+                    reference: id.clone(),
+                    document: self.service_document(spec),
+                    registry_login: if only_releases_ports { String::new() } else { login() },
+                    is_redeploy: *is_redeploy,
+                    knows_host_ip: true,
+                    request_id,
+                    // The revision also changes with the progress of a rollout. A concurrent change is detected after the deploy.
+                    if_revision: None,
+                    rollback: false,
+                })
+            }
+            Action::KeepService => return Ok(None),
+        }))
+    }
+
+    fn service_document(&self, spec: &ServiceSpec) -> String {
+        let mut spec = spec.clone();
+        let id = |kind, name: &str| self.file_ids.get(&(kind, name.to_owned())).cloned().unwrap_or_default();
+        let container = &mut spec.task.container;
+        container.secrets.iter_mut().for_each(|secret| secret.id = id(FileKind::Secret, &secret.name));
+        container.configs.iter_mut().for_each(|config| config.id = id(FileKind::Config, &config.name));
+        spec.to_json().to_string()
+    }
+}
+
+/// The request has no request ID.
+pub fn update_file(kind: FileKind, id: &str, name: &str, contents: &Contents) -> v1::UpdateFileRequest {
+    v1::UpdateFileRequest {
+        kind: v1::FileKind::from(kind).into(),
+        reference: id.to_owned(),
+        document: file_document(name, contents),
+        data: contents.data.clone(),
+        ..Default::default()
+    }
+}
+
+fn file_document(name: &str, contents: &Contents) -> String {
+    let mut document = json!({ "Name": name, "Labels": contents.labels });
+    if contents.is_template
+        && let Value::Object(fields) = &mut document
+    {
+        fields.insert("Templating".into(), json!({ "Name": "golang" }));
+    }
+    document.to_string()
+}

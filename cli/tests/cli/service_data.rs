@@ -1,0 +1,98 @@
+//! The services of the fake daemon, and its responses about them.
+
+use crate::data;
+use serde_json::json;
+use std::time::{SystemTime, UNIX_EPOCH};
+use swarm_proto::v1::{self, TaskState, planned_change::Request};
+
+/// What `add_services` describes, except for the image of `web`.
+pub const STACK_FILE: &str = "services:
+  db: {image: 'postgres:17', networks: [n]}
+  web: {image: 'shop/web:1.5', networks: [n], depends_on: [db], deploy: {replicas: 2}}
+networks: {n: {external: true, name: my_net}}
+";
+
+pub fn add_services(cluster: &mut data::Cluster) {
+    let (db, web) =
+        (service(1, "shop", "db", "postgres:17", 1), service(2, "shop", "web", "shop/web:1.4", 2));
+    let job = json!({ "Name": "report", "Mode": { "ReplicatedJob": {} }, "TaskTemplate": { "ContainerSpec": { "Image": "report" } } });
+    let job = v1::Service {
+        name: "report".into(),
+        document: job.to_string(),
+        running: 0,
+        is_good: false,
+        given_up: Some(1),
+        ..service(3, "", "", "", 1)
+    };
+    let mut failed = task(4, &job, 1, TaskState::Failed);
+    failed.status.iter_mut().for_each(|status| status.message = "task: non-zero exit (3)".into());
+    let running = [(1, &db, 1), (2, &web, 1), (3, &web, 2)];
+    cluster.tasks = running.map(|(n, service, slot)| task(n, service, slot, TaskState::Running)).into();
+    cluster.tasks.push(failed);
+    cluster.services = vec![db, web, job, service(4, "blog", "app", "blog:2", 0)];
+    cluster.cluster.cluster.iter_mut().for_each(|cluster| cluster.feature_level = swarm_model::FEATURE_LEVEL);
+}
+
+fn service(n: u8, stack: &str, key: &str, image: &str, replicas: u32) -> v1::Service {
+    let (name, labels) = (format!("{stack}_{key}"), json!({ "com.docker.stack.namespace": stack }));
+    let task = json!({
+        "ContainerSpec": { "Image": image, "Labels": labels },
+        "Networks": [{ "Target": data::network().id, "Aliases": [key] }],
+    });
+    let document = json!({ "Name": name, "Labels": labels, "Mode": { "Replicated": { "Replicas": replicas } }, "TaskTemplate": task });
+    v1::Service {
+        id: format!("{n}service00000000000000000"),
+        name,
+        document: document.to_string(),
+        version: 1,
+        wanted: replicas,
+        running: replicas,
+        is_good: true,
+        ..Default::default()
+    }
+}
+
+fn task(n: u8, service: &v1::Service, slot: u32, state: TaskState) -> v1::Task {
+    // The output has the age of a task, so its time follows the clock.
+    let now_ms = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
+    let status = v1::TaskStatus {
+        state: state.into(),
+        since_ms: now_ms - 5 * 3_600_000 - 600_000,
+        ..Default::default()
+    };
+    v1::Task {
+        id: format!("{n}task00000000000000000000"),
+        service: service.id.clone(),
+        service_name: service.name.clone(),
+        version: 1,
+        slot,
+        node: data::OWN.into(),
+        wanted: true,
+        status: Some(status),
+        ..Default::default()
+    }
+}
+
+/// Rejects a service that publishes port 2377.
+pub fn check(change: &v1::PlannedChange) -> v1::ChangeResult {
+    match &change.request {
+        Some(Request::CreateService(request)) if request.document.contains("2377") => v1::ChangeResult {
+            code: tonic::Code::FailedPrecondition.into(),
+            error: "port 2377/tcp is reserved for managers".into(),
+            ..Default::default()
+        },
+        _ => v1::ChangeResult::default(),
+    }
+}
+
+/// The registry `private.example` needs a login, and all other images exist.
+pub fn resolve(image: &str) -> v1::ImageResolution {
+    match image.starts_with("private.example/") {
+        true => v1::ImageResolution {
+            error: "no basic auth credentials".into(),
+            needs_login: true,
+            ..Default::default()
+        },
+        false => v1::ImageResolution { digest: format!("sha256:{:064x}", 1), ..Default::default() },
+    }
+}

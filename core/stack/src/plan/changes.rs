@@ -1,0 +1,131 @@
+//! Compares two specs of a service.
+
+use crate::IMAGE;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::mem::take;
+use swarm_model::FileKind;
+use swarm_spec::{Mode, ServiceSpec, image};
+
+/// A reason to update a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Change {
+    Image {
+        from: String,
+        to: String,
+    },
+    Replicas {
+        from: u32,
+        to: u32,
+    },
+    /// Only the names of the variables, because their values may be secret.
+    Environment(Vec<String>),
+    /// Any other part of the spec, named as in a stack file.
+    Setting(&'static str),
+    FileData(FileKind, String),
+    RegistryLogin,
+    ReleasedPorts(Vec<u16>),
+    RetryRollout,
+    RetryTasks,
+}
+
+/// What a deploy of `wanted` would change. Both specs must name their networks.
+pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change> {
+    let mut now = comparable(with_existing_values(wanted.clone(), deployed));
+    let mut before = comparable(deployed.clone());
+    let mut changes = Vec::new();
+    let (from, to) = (take(&mut before.task.container.image), take(&mut now.task.container.image));
+    if image::canonical(&from) != image::canonical(&to) {
+        changes.push(Change::Image { from, to });
+        // They follow from the image.
+        before.task.placement.platforms.clone_from(&now.task.placement.platforms);
+    }
+    if let (Some(from), Some(to)) = (take_replicas(&mut before.mode), take_replicas(&mut now.mode)) {
+        changes.extend((from != to).then_some(Change::Replicas { from, to }));
+    }
+    let variables =
+        changed_variables(&take(&mut before.task.container.env), &take(&mut now.task.container.env));
+    changes.extend((!variables.is_empty()).then_some(Change::Environment(variables)));
+    changes.extend(changed_settings(before, now).map(Change::Setting));
+    changes
+}
+
+/// Adds the values that a file cannot have, so that no container is replaced without need. A tag that was not resolved again keeps its
+/// digest, and the platforms that came with it.
+pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> ServiceSpec {
+    let (task, existing) = (&mut spec.task, &existing.task);
+    task.force_update = existing.force_update;
+    let (wanted, running) = (&task.container.image, &existing.container.image);
+    if image::digest(wanted).is_none()
+        && image::digest(running).is_some()
+        && image::has_same_tag(wanted, running)
+    {
+        task.container.image.clone_from(running);
+        if task.placement.platforms.is_empty() {
+            task.placement.platforms.clone_from(&existing.placement.platforms);
+        }
+    }
+    spec
+}
+
+fn take_replicas(mode: &mut Mode) -> Option<u32> {
+    mode.replicated.as_mut()?.replicas.take()
+}
+
+fn changed_settings(mut before: ServiceSpec, mut now: ServiceSpec) -> impl Iterator<Item = &'static str> {
+    // Each comparison empties its part, so a parent that follows its fields stands for all its other fields.
+    fn differs<T: Default + PartialEq>(before: &mut T, now: &mut T) -> bool {
+        take(before) != take(now)
+    }
+    let (old, new) = (&mut before.task.container, &mut now.task.container);
+    let settings = [
+        ("command", differs(&mut old.args, &mut new.args)),
+        ("entrypoint", differs(&mut old.command, &mut new.command)),
+        ("volumes", differs(&mut old.mounts, &mut new.mounts)),
+        ("secrets", differs(&mut old.secrets, &mut new.secrets)),
+        ("configs", differs(&mut old.configs, &mut new.configs)),
+        ("healthcheck", differs(&mut old.healthcheck, &mut new.healthcheck)),
+        ("labels", differs(&mut old.labels, &mut new.labels)),
+        ("hostname", differs(&mut old.hostname, &mut new.hostname)),
+        ("user", differs(&mut old.user, &mut new.user)),
+        ("working_dir", differs(&mut old.dir, &mut new.dir)),
+        ("stop_grace_period", differs(&mut old.stop_grace_period, &mut new.stop_grace_period)),
+        ("other container settings", differs(old, new)),
+        ("networks", differs(&mut before.task.networks, &mut now.task.networks)),
+        ("resources", differs(&mut before.task.resources, &mut now.task.resources)),
+        ("platform", differs(&mut before.task.placement.platforms, &mut now.task.placement.platforms)),
+        ("placement", differs(&mut before.task.placement, &mut now.task.placement)),
+        ("restart_policy", differs(&mut before.task.restart_policy, &mut now.task.restart_policy)),
+        ("logging", differs(&mut before.task.log_driver, &mut now.task.log_driver)),
+        ("other task settings", differs(&mut before.task, &mut now.task)),
+        ("ports", differs(&mut before.endpoint.ports, &mut now.endpoint.ports)),
+        ("endpoint_mode", differs(&mut before.endpoint, &mut now.endpoint)),
+        ("update_config", differs(&mut before.update, &mut now.update)),
+        ("rollback_config", differs(&mut before.rollback, &mut now.rollback)),
+        ("deploy.labels", differs(&mut before.labels, &mut now.labels)),
+        ("mode", differs(&mut before.mode, &mut now.mode)),
+        ("other service settings", before != now),
+    ];
+    settings.into_iter().filter_map(|(name, differs)| differs.then_some(name))
+}
+
+fn changed_variables(before: &[String], now: &[String]) -> Vec<String> {
+    fn by_name(lines: &[String]) -> BTreeMap<&str, &String> {
+        lines.iter().map(|line| (line.split('=').next().unwrap_or_default(), line)).collect()
+    }
+    let (before, now) = (by_name(before), by_name(now));
+    let names: BTreeSet<&str> = before.keys().chain(now.keys()).copied().collect();
+    names.into_iter().filter(|name| before.get(name) != now.get(name)).map(String::from).collect()
+}
+
+/// The spec with its defaults, and without the values that only repeat others.
+fn comparable(spec: ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.with_defaults();
+    spec.name.clear();
+    spec.labels.remove(IMAGE);
+    let container = &mut spec.task.container;
+    container.secrets.iter_mut().for_each(|secret| secret.id.clear());
+    container.configs.iter_mut().for_each(|config| config.id.clear());
+    spec
+}

@@ -1,0 +1,83 @@
+//! Finds the reasons why a stack cannot be deployed to this cluster, as far as no manager is needed to see them.
+
+use super::Deployed;
+use super::services::{mode_change, mode_name};
+use crate::{Problem, Stack, StackFile, StackNetwork, StackService};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use swarm_model::BOUND_PORTS_LEVEL;
+use swarm_spec::{check_spec_size, is_built_in_network};
+
+pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
+    if let Some(problem) = similar_stack(name, stack, deployed) {
+        return [problem].into();
+    }
+    let networks = stack.networks.iter().filter_map(|one| Some((one.at, network_conflict(one, deployed)?)));
+    let files = stack.files.iter().filter_map(|one| Some((one.at, file_conflict(one, deployed)?)));
+    let services =
+        stack.services.iter().filter_map(|one| Some((one.at, service_conflict(name, one, deployed)?)));
+    networks.chain(files).chain(services).map(|(at, text)| Problem::new(at, text)).collect()
+}
+
+/// Names of services and networks ignore case, so the objects of both stacks would collide.
+fn similar_stack(name: &str, stack: &Stack, deployed: &Deployed) -> Option<Problem> {
+    let mut stacks = deployed.services.values().filter_map(|service| service.stack());
+    let other = stacks.find(|other| *other != name && other.eq_ignore_ascii_case(name))?;
+    let text = format!("there is a stack {other}: use that spelling to update it, or choose another name");
+    Some(Problem::new(stack.services.first()?.at, text))
+}
+
+fn network_conflict(network: &StackNetwork, deployed: &Deployed) -> Option<String> {
+    let name = &network.name;
+    let is_missing =
+        network.spec.is_none() && !is_built_in_network(name) && !deployed.networks.contains_key(name);
+    is_missing.then(|| {
+        format!("external network {name} does not exist: create it with `swarmctl network create --attachable=false {name}`")
+    })
+}
+
+fn file_conflict(file: &StackFile, deployed: &Deployed) -> Option<String> {
+    let (kind, name) = (file.kind, &file.name);
+    if let Some(Err(reason)) = file.contents.as_ref().map(|contents| kind.check_size(name, &contents.data)) {
+        return Some(reason);
+    }
+    match (&file.contents, deployed.files.get(&(kind, name.clone()))) {
+        (None, None) => Some(format!(
+            "external {kind} {name} does not exist: create it with `swarmctl {kind} create {name} FILE`"
+        )),
+        // In an update, no data would mean unchanged data.
+        (Some(contents), _) if contents.data.is_empty() => Some(format!("{kind} {name} is empty")),
+        (Some(contents), Some(known)) if contents.is_template != known.is_template => {
+            Some(format!("{kind} {name} exists, and its template_driver cannot change: give it another name"))
+        }
+        _ => None,
+    }
+}
+
+fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) -> Option<String> {
+    let (name, level) = (&service.name, deployed.feature_level);
+    // A manager would reject the request as a whole, without naming the service.
+    if let Err(reason) = check_spec_size(service.spec.to_json().to_string().as_bytes()) {
+        return Some(format!("service {name}: {reason}"));
+    }
+    // An older manager accepts the address as an unknown field, and opens the port on all addresses.
+    if level < BOUND_PORTS_LEVEL && service.spec.endpoint.ports.iter().any(|port| port.bound_ip().is_some()) {
+        return Some(format!(
+            "service {name} binds a port to one address, which needs feature level {BOUND_PORTS_LEVEL}, and the cluster is at {level}: \
+             upgrade all managers first"
+        ));
+    }
+    let known = deployed.services.get(name)?;
+    if let Some(other) = known.stack().filter(|other| *other != stack) {
+        return Some(format!("service {name} belongs to stack {other}: rename it in one of the stacks"));
+    }
+    // A service that becomes a job, or was one, is recreated. Doing that to one that keeps serving would be an unannounced outage.
+    let (from, to) =
+        mode_change(&known.spec, &service.spec).filter(|(from, to)| !from.is_job() && !to.is_job())?;
+    Some(format!(
+        "service {name} cannot change its mode from {} to {} while it exists: remove it first with `swarmctl service rm {name}`",
+        mode_name(from),
+        mode_name(to)
+    ))
+}

@@ -1,0 +1,79 @@
+//! The cluster's objects before a deploy.
+
+use crate::NAMESPACE;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{FileKind, NetworkSpec, SLOTS_LEVEL};
+use swarm_spec::{Driver, ServiceSpec};
+
+/// All maps are by name.
+#[derive(Debug, Clone, Default)]
+pub struct Deployed {
+    pub feature_level: u32,
+    pub networks: BTreeMap<String, NetworkSpec>,
+    pub files: BTreeMap<(FileKind, String), DeployedFile>,
+    pub services: BTreeMap<String, DeployedService>,
+    /// The stack's volumes in the engines that were asked.
+    pub volumes: Vec<DeployedVolume>,
+}
+
+/// A secret or config.
+#[derive(Debug, Clone, Default)]
+pub struct DeployedFile {
+    pub id: String,
+    pub labels: BTreeMap<String, String>,
+    pub is_template: bool,
+    pub data: Comparison,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct DeployedService {
+    pub id: String,
+    /// Names its networks instead of giving their IDs, as a spec from a file does.
+    pub spec: ServiceSpec,
+    pub registry_login: Comparison,
+    /// The IDs of its secrets and configs that have newer data than it uses.
+    pub outdated_files: BTreeSet<String>,
+    pub is_rollout_paused: bool,
+    /// A task has failed, and the restart policy allows no further attempt.
+    pub has_given_up: bool,
+}
+
+#[derive(Debug, Clone)]
+pub struct DeployedVolume {
+    pub name: String,
+    pub hostname: String,
+    pub driver: Driver,
+}
+
+/// How a stored value compares with the one that the deploy would send. Clients cannot read secrets and logins, so a manager compares them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Comparison {
+    #[default]
+    Same,
+    Different,
+    /// The manager is too old to compare them.
+    Unknown,
+}
+
+impl Deployed {
+    /// Otherwise new data of a secret or config updates its services at once, and failed tasks cannot be retried.
+    pub(super) fn can_redeploy(&self) -> bool {
+        self.feature_level >= SLOTS_LEVEL
+    }
+}
+
+impl DeployedService {
+    pub(super) fn uses(&self, kind: FileKind, id: &str) -> bool {
+        let container = &self.spec.task.container;
+        match kind {
+            FileKind::Secret => container.secrets.iter().any(|secret| secret.id == id),
+            FileKind::Config => container.configs.iter().any(|config| config.id == id),
+        }
+    }
+
+    pub(super) fn stack(&self) -> Option<&str> {
+        self.spec.labels.get(NAMESPACE).map(String::as_str)
+    }
+}

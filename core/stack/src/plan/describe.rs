@@ -1,0 +1,92 @@
+//! The text of a plan: `+` creates an object, `~` updates it, and `-` removes it.
+
+use super::{Action, Change, Comparison, Plan, Removal, Step};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt;
+use swarm_spec::image;
+
+impl Plan {
+    /// One line for each step that changes something, in the order of execution, and then one for each orphan.
+    pub fn lines(&self) -> Vec<String> {
+        let orphan = |name| format!("- service {name} (no longer in the file; --prune removes it)");
+        self.steps.iter().filter_map(Step::line).chain(self.orphans.iter().map(orphan)).collect()
+    }
+}
+
+impl Step {
+    /// The kind and name of the object, as in `secret shop_key`.
+    pub fn object(&self) -> String {
+        let kind = match &self.action {
+            Action::CreateNetwork(_) => "network",
+            Action::CreateFile { kind, .. } | Action::UpdateFile { kind, .. } => kind.as_str(),
+            Action::RemoveService { .. }
+            | Action::CreateService(_)
+            | Action::UpdateService { .. }
+            | Action::KeepService => "service",
+        };
+        format!("{kind} {}", self.name)
+    }
+
+    fn line(&self) -> Option<String> {
+        let object = self.object();
+        Some(match &self.action {
+            Action::CreateNetwork(_) | Action::CreateFile { .. } | Action::CreateService(_) => {
+                format!("+ {object}")
+            }
+            Action::UpdateFile { data: Comparison::Same, .. } => format!("~ {object}: labels"),
+            Action::UpdateFile { data: Comparison::Different, .. } => format!("~ {object}: data"),
+            Action::UpdateFile { data: Comparison::Unknown, .. } => {
+                format!("~ {object}: data, if it differs")
+            }
+            Action::RemoveService { reason: Removal::Pruned, .. } => {
+                format!("- {object} (no longer in the file)")
+            }
+            Action::RemoveService { reason: Removal::ModeChanged { from, to }, .. } => {
+                format!("- {object} (mode {from} → {to})")
+            }
+            Action::UpdateService { changes, .. } => format!("~ {object}: {}", Change::list(changes)),
+            Action::KeepService => return None,
+        })
+    }
+}
+
+impl Change {
+    /// As in `image 1.4 → 1.5, environment STAGE`.
+    pub fn list(changes: &[Self]) -> String {
+        join(changes, ", ")
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Image { from, to } => write!(f, "image {}", image_change(from, to)),
+            Self::Replicas { from, to } => write!(f, "replicas {from} → {to}"),
+            Self::Environment(names) => write!(f, "environment {}", names.join(" ")),
+            Self::Setting(name) => f.write_str(name),
+            Self::FileData(kind, name) => write!(f, "{kind} {name}"),
+            Self::RegistryLogin => f.write_str("registry login"),
+            Self::ReleasedPorts(ports) => write!(f, "release port {} for another service", join(ports, " ")),
+            Self::RetryRollout => f.write_str("retry the paused update"),
+            Self::RetryTasks => f.write_str("retry failed tasks"),
+        }
+    }
+}
+
+fn join(items: &[impl ToString], separator: &str) -> String {
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+}
+
+fn image_change(from: &str, to: &str) -> String {
+    let (old, new) = (image::with_tag(from), image::with_tag(to));
+    match (old.rsplit_once(':'), new.rsplit_once(':')) {
+        _ if image::has_same_tag(from, to) && image::digest(from).is_none() => {
+            format!("{new} is pinned to its digest")
+        }
+        _ if image::has_same_tag(from, to) => format!("{new} has a new digest"),
+        (Some((name, old)), Some((same, new))) if name == same => format!("{old} → {new}"),
+        _ => format!("{old} → {new}"),
+    }
+}

@@ -1,0 +1,151 @@
+//! Computes the steps that make the cluster match a stack.
+//!
+//! `stack deploy` has a manager validate these steps, prints them, and executes them in order. It decides nothing else, so the output
+//! and the changes cannot disagree. A plan depends only on the stack and the cluster's present state, so the plan after an
+//! interrupted deploy is the remainder of the first one.
+
+mod changes;
+mod conflicts;
+mod deployed;
+mod describe;
+mod order;
+mod services;
+mod warnings;
+
+pub use changes::{Change, spec_changes};
+pub use deployed::{Comparison, Deployed, DeployedFile, DeployedService, DeployedVolume};
+
+use crate::{At, Contents, Problem, Stack, StackFile};
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{FileKind, NetworkSpec};
+use swarm_spec::ServiceSpec;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Plan {
+    pub steps: Vec<Step>,
+    /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
+    pub orphans: Vec<String>,
+    /// Settings that the steps cannot apply.
+    pub warnings: Vec<Problem>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Step {
+    /// The object's name in the cluster.
+    pub name: String,
+    /// `None` if the object is not in the files.
+    pub at: Option<At>,
+    /// The step is skipped if one of these services fails.
+    pub after: Vec<Wait>,
+    pub action: Action,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wait {
+    pub service: String,
+    pub until: Until,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Until {
+    /// A task of its current version runs.
+    Started,
+    /// Its rollout has succeeded or its job has completed, and its old tasks have exited.
+    Converged,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Action {
+    CreateNetwork(Box<NetworkSpec>),
+    CreateFile {
+        kind: FileKind,
+        contents: Contents,
+    },
+    UpdateFile {
+        kind: FileKind,
+        id: String,
+        contents: Contents,
+        data: Comparison,
+        /// The IDs of services that get the new data in their own step, instead of now.
+        deferred: Vec<String>,
+    },
+    /// Later steps wait until its containers have exited, because they may reuse its ports and volumes.
+    RemoveService {
+        id: String,
+        reason: Removal,
+    },
+    CreateService(Box<ServiceSpec>),
+    UpdateService {
+        id: String,
+        spec: Box<ServiceSpec>,
+        changes: Vec<Change>,
+        /// Also takes the current data of secrets and configs, and retries failed tasks.
+        is_redeploy: bool,
+    },
+    /// The service already matches the files. Services that depend on it still wait for its own dependencies.
+    KeepService,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    Pruned,
+    /// The next step creates it again, because the mode of a service cannot change.
+    ModeChanged {
+        from: &'static str,
+        to: &'static str,
+    },
+}
+
+/// With `prune`, services that are no longer in the files are removed. The errors are the conflicts between the stack and the cluster.
+pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Result<Plan, Vec<Problem>> {
+    let conflicts = conflicts::find(name, stack, deployed);
+    if !conflicts.is_empty() {
+        return Err(conflicts);
+    }
+    let new_networks = stack.networks.iter().filter(|network| !deployed.networks.contains_key(&network.name));
+    let networks = new_networks.filter_map(|network| {
+        Some(Step::new(&network.name, Some(network.at), Action::CreateNetwork(network.spec.clone()?.into())))
+    });
+    let files = stack.files.iter().filter_map(|file| file_step(file, stack, deployed));
+    let mut steps: Vec<Step> = networks.chain(files).collect();
+    let mut orphans = Vec::new();
+    for (name, service) in services::orphans(name, stack, deployed) {
+        match prune {
+            true => steps.push(Step::new(
+                name,
+                None,
+                Action::RemoveService { id: service.id.clone(), reason: Removal::Pruned },
+            )),
+            false => orphans.push(name.clone()),
+        }
+    }
+    steps.extend(services::steps(stack, deployed));
+    Ok(Plan { steps, orphans, warnings: warnings::find(name, stack, deployed) })
+}
+
+fn file_step(file: &StackFile, stack: &Stack, deployed: &Deployed) -> Option<Step> {
+    let (kind, contents) = (file.kind, file.contents.clone()?);
+    let action = match deployed.files.get(&(kind, file.name.clone())) {
+        None => Action::CreateFile { kind, contents },
+        Some(known) if known.data == Comparison::Same && known.labels == contents.labels => return None,
+        Some(known) => {
+            // This includes services that stop using the file, which must not be updated for it either.
+            let users = stack.services.iter().filter_map(|service| deployed.services.get(&service.name));
+            let users = users.filter(|service| deployed.can_redeploy() && service.uses(kind, &known.id));
+            let deferred = users.map(|service| service.id.clone()).collect();
+            Action::UpdateFile { kind, id: known.id.clone(), contents, data: known.data, deferred }
+        }
+    };
+    Some(Step::new(&file.name, Some(file.at), action))
+}
+
+impl Step {
+    fn new(name: &str, at: Option<At>, action: Action) -> Self {
+        Self { name: name.into(), at, after: Vec::new(), action }
+    }
+}
+
+#[cfg(test)]
+mod tests;

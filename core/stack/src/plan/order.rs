@@ -1,0 +1,155 @@
+//! Orders the services of a deploy: each one comes after its `depends_on`, and after the services whose published ports it takes over.
+//!
+//! If that is impossible, as when two services swap ports, the holder of a port first releases it in an update of its own.
+
+use super::{Deployed, DeployedService, Until, Wait};
+use crate::{Condition, Stack, StackService};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use swarm_spec::{Port, PortProtocol, ServiceSpec};
+
+/// A published port's number, and whether it is UDP.
+pub type FixedPort = (u16, bool);
+
+pub enum Turn<'s> {
+    Deploy {
+        service: &'s StackService,
+        after: Vec<Wait>,
+    },
+    ReleasePorts {
+        service: &'s StackService,
+        known: &'s DeployedService,
+        ports: BTreeSet<FixedPort>,
+        after: Vec<Wait>,
+    },
+}
+
+/// `None` if the cluster chooses the number.
+pub fn fixed_port(port: &Port) -> Option<FixedPort> {
+    (port.published != 0).then_some((port.published, port.protocol == PortProtocol::Udp))
+}
+
+fn fixed_ports(spec: &ServiceSpec) -> BTreeSet<FixedPort> {
+    spec.endpoint.ports.iter().filter_map(fixed_port).collect()
+}
+
+/// A service and its place in the order. Other services are given by their index.
+struct Node<'s> {
+    service: &'s StackService,
+    known: Option<&'s DeployedService>,
+    dependencies: Vec<Wait>,
+    /// The services whose ports it takes over.
+    holders: BTreeSet<usize>,
+    /// The ports that other services take over, and these services.
+    given_ports: BTreeSet<FixedPort>,
+    takers: BTreeSet<usize>,
+    dependents: Vec<usize>,
+    /// How many of its dependencies and holders have not had their turn.
+    blockers: usize,
+}
+
+pub fn turns<'s>(stack: &'s Stack, deployed: &'s Deployed) -> Vec<Turn<'s>> {
+    // Services without dependencies go first, so that they do not wait for the others.
+    let mut services: Vec<&StackService> = stack.services.iter().collect();
+    services.sort_by_key(|service| !service.depends_on.is_empty());
+    let mut nodes = graph(&services, deployed);
+    let mut remaining: BTreeSet<usize> = nodes.keys().copied().collect();
+    let mut ready: BTreeSet<usize> =
+        nodes.iter().filter(|(_, node)| node.blockers == 0).map(|(n, _)| *n).collect();
+    let mut turns = Vec::new();
+    while let Some(&first) = remaining.first() {
+        let unblocked = match ready.pop_first() {
+            Some(index) => {
+                remaining.remove(&index);
+                deploy(index, &mut nodes, &services, &mut turns)
+            }
+            // The dependencies of the first service come before it, so only ports block it.
+            None => release_for(first, &mut nodes, &mut turns),
+        };
+        for index in unblocked {
+            let Some(node) = nodes.get_mut(&index) else { continue };
+            node.blockers = node.blockers.saturating_sub(1);
+            ready.extend((node.blockers == 0).then_some(index));
+        }
+    }
+    turns
+}
+
+/// Returns the services that lose a blocker.
+fn deploy<'s>(
+    index: usize,
+    nodes: &mut BTreeMap<usize, Node<'s>>,
+    services: &[&StackService],
+    turns: &mut Vec<Turn<'s>>,
+) -> Vec<usize> {
+    let Some(node) = nodes.remove(&index) else { return Vec::new() };
+    let holders = node.holders.iter().filter_map(|holder| services.get(*holder));
+    let holders = holders.map(|holder| Wait { service: holder.name.clone(), until: Until::Converged });
+    turns.push(Turn::Deploy {
+        service: node.service,
+        after: node.dependencies.into_iter().chain(holders).collect(),
+    });
+    node.dependents.into_iter().chain(node.takers).collect()
+}
+
+/// Returns the services that lose a blocker.
+fn release_for<'s>(
+    taker: usize,
+    nodes: &mut BTreeMap<usize, Node<'s>>,
+    turns: &mut Vec<Turn<'s>>,
+) -> Vec<usize> {
+    let Some(taker) = nodes.get(&taker) else { return Vec::new() };
+    // The ports stay open if the taker will not be deployed.
+    let (holders, after) = (taker.holders.clone(), taker.dependencies.clone());
+    let mut unblocked = Vec::new();
+    for holder in holders {
+        let Some(node) = nodes.get_mut(&holder).filter(|node| !node.takers.is_empty()) else { continue };
+        let Some(known) = node.known else { continue };
+        let (service, ports) = (node.service, node.given_ports.clone());
+        turns.push(Turn::ReleasePorts { service, known, ports, after: after.clone() });
+        unblocked.extend(core::mem::take(&mut node.takers));
+    }
+    unblocked
+}
+
+fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<usize, Node<'s>> {
+    let mut nodes: BTreeMap<usize, Node<'_>> = BTreeMap::new();
+    let mut dropped_by: BTreeMap<FixedPort, Vec<usize>> = BTreeMap::new();
+    let mut added: Vec<(usize, FixedPort)> = Vec::new();
+    let mut by_key: BTreeMap<&str, usize> = BTreeMap::new();
+    for (index, service) in services.iter().copied().enumerate() {
+        let known = deployed.services.get(&service.name);
+        let (had, wanted) =
+            (known.map(|known| fixed_ports(&known.spec)).unwrap_or_default(), fixed_ports(&service.spec));
+        had.difference(&wanted).for_each(|port| dropped_by.entry(*port).or_default().push(index));
+        added.extend(wanted.difference(&had).map(|port| (index, *port)));
+        let mut dependencies = Vec::new();
+        for dependency in &service.depends_on {
+            let Some(other) = by_key.get(dependency.service.as_str()).and_then(|other| nodes.get_mut(other))
+            else {
+                continue;
+            };
+            other.dependents.push(index);
+            let until =
+                if dependency.condition == Condition::Started { Until::Started } else { Until::Converged };
+            dependencies.push(Wait { service: other.service.name.clone(), until });
+        }
+        let (holders, given_ports, takers, dependents) = Default::default();
+        let blockers = dependencies.len();
+        nodes.insert(
+            index,
+            Node { service, known, dependencies, holders, given_ports, takers, dependents, blockers },
+        );
+        by_key.insert(&service.key, index);
+    }
+    for (taker, port) in added {
+        for &holder in dropped_by.get(&port).into_iter().flatten() {
+            nodes.entry(holder).and_modify(|node| {
+                node.given_ports.insert(port);
+                node.takers.insert(taker);
+            });
+            nodes.entry(taker).and_modify(|node| node.blockers += usize::from(node.holders.insert(holder)));
+        }
+    }
+    nodes
+}

@@ -1,0 +1,104 @@
+//! Plans the steps for services: at most one update for each, unless it has to release a port early.
+
+use super::changes::{Change, spec_changes, with_existing_values};
+use super::order::{Turn, fixed_port, turns};
+use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
+use crate::{Stack, StackService};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use swarm_model::ServiceMode;
+use swarm_spec::ServiceSpec;
+
+/// The services of the stack that are not in the files. Those of inactive profiles are in the files.
+pub fn orphans<'d>(
+    name: &str,
+    stack: &Stack,
+    deployed: &'d Deployed,
+) -> Vec<(&'d String, &'d DeployedService)> {
+    let in_files: BTreeSet<&String> = stack.services.iter().map(|service| &service.name).collect();
+    let own = deployed.services.iter().filter(|(_, service)| service.stack() == Some(name));
+    own.filter(|(name, _)| !in_files.contains(name)).collect()
+}
+
+pub fn steps(stack: &Stack, deployed: &Deployed) -> Vec<Step> {
+    let mut steps = Vec::new();
+    // The specs of the services that have released ports.
+    let mut released: BTreeMap<&str, ServiceSpec> = BTreeMap::new();
+    for turn in turns(stack, deployed) {
+        match turn {
+            Turn::ReleasePorts { service, known, ports, after } => {
+                let mut spec = known.spec.clone();
+                spec.endpoint.ports.retain(|port| fixed_port(port).is_none_or(|port| !ports.contains(&port)));
+                released.insert(&service.name, spec.clone());
+                let changes = vec![Change::ReleasedPorts(ports.iter().map(|(number, _)| *number).collect())];
+                let (id, spec) = (known.id.clone(), spec.into());
+                steps.push(step(
+                    service,
+                    after,
+                    Action::UpdateService { id, spec, changes, is_redeploy: false },
+                ));
+            }
+            Turn::Deploy { service, after } => {
+                let create = || Action::CreateService(service.spec.clone().into());
+                let Some(known) = deployed.services.get(&service.name) else {
+                    steps.push(step(service, after, create()));
+                    continue;
+                };
+                if let Some((from, to)) = mode_change(&known.spec, &service.spec) {
+                    let reason = Removal::ModeChanged { from: mode_name(from), to: mode_name(to) };
+                    steps.push(step(service, after, Action::RemoveService { id: known.id.clone(), reason }));
+                    steps.push(step(service, Vec::new(), create()));
+                } else {
+                    let before = released.get(service.name.as_str()).unwrap_or(&known.spec);
+                    steps.push(step(service, after, update(service, known, before, deployed)));
+                }
+            }
+        }
+    }
+    steps
+}
+
+fn step(service: &StackService, after: Vec<Wait>, action: Action) -> Step {
+    Step { after, ..Step::new(&service.name, Some(service.at), action) }
+}
+
+fn update(
+    service: &StackService,
+    known: &DeployedService,
+    before: &ServiceSpec,
+    deployed: &Deployed,
+) -> Action {
+    let mut changes = spec_changes(before, &service.spec);
+    for (kind, name) in service.files().filter(|_| deployed.can_redeploy()).collect::<BTreeSet<_>>() {
+        let file = deployed.files.get(&(kind, name.clone())).filter(|file| known.uses(kind, &file.id));
+        if file.is_some_and(|file| file.data != Comparison::Same || known.outdated_files.contains(&file.id)) {
+            changes.push(Change::FileData(kind, name.clone()));
+        }
+    }
+    changes.extend((known.registry_login != Comparison::Same).then_some(Change::RegistryLogin));
+    if changes.is_empty() && known.is_rollout_paused {
+        changes.push(Change::RetryRollout);
+    } else if changes.is_empty() && known.has_given_up && deployed.can_redeploy() {
+        changes.push(Change::RetryTasks);
+    }
+    if changes.is_empty() {
+        return Action::KeepService;
+    }
+    let spec = with_existing_values(service.spec.clone(), before).into();
+    Action::UpdateService { id: known.id.clone(), spec, changes, is_redeploy: deployed.can_redeploy() }
+}
+
+pub fn mode_change(before: &ServiceSpec, now: &ServiceSpec) -> Option<(ServiceMode, ServiceMode)> {
+    Some((before.mode.resolve()?, now.mode.resolve()?)).filter(|(before, now)| before.is_other_kind(*now))
+}
+
+pub fn mode_name(mode: ServiceMode) -> &'static str {
+    match mode {
+        ServiceMode::Replicated { .. } => "replicated",
+        ServiceMode::Global => "global",
+        ServiceMode::ReplicatedJob { .. } => "replicated-job",
+        ServiceMode::GlobalJob => "global-job",
+    }
+}

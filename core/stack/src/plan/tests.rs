@@ -1,0 +1,244 @@
+use super::*;
+use crate::tests::one;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::ToString;
+use proptest::prelude::*;
+use swarm_model::FEATURE_LEVEL;
+use swarm_spec::Driver;
+
+/// Does to `deployed` what the managers do for the step.
+fn execute(deployed: &mut Deployed, step: &Step) {
+    let id = step.name.clone();
+    match step.action.clone() {
+        Action::CreateNetwork(spec) => drop(deployed.networks.insert(id, *spec)),
+        Action::CreateFile { kind, contents } | Action::UpdateFile { kind, contents, .. } => {
+            let file = DeployedFile { id: id.clone(), labels: contents.labels, ..DeployedFile::default() };
+            deployed.files.insert((kind, id), file);
+        }
+        Action::RemoveService { .. } => drop(deployed.services.remove(&id)),
+        Action::CreateService(spec) | Action::UpdateService { spec, .. } => {
+            let mut spec = spec.with_required_fields();
+            spec.task.container.secrets.iter_mut().for_each(|secret| secret.id.clone_from(&secret.name));
+            deployed.services.insert(id.clone(), DeployedService { id, spec, ..DeployedService::default() });
+        }
+        Action::KeepService => {}
+    }
+}
+
+fn cluster_with(text: &str) -> Deployed {
+    let mut deployed = Deployed { feature_level: FEATURE_LEVEL, ..Deployed::default() };
+    plan_for(text, &deployed).steps.iter().for_each(|step| execute(&mut deployed, step));
+    deployed
+}
+
+fn plan_for(text: &str, deployed: &Deployed) -> Plan {
+    plan("shop", &one(text), deployed, false).unwrap()
+}
+
+fn service<'d>(deployed: &'d mut Deployed, name: &str) -> &'d mut DeployedService {
+    deployed.services.get_mut(name).unwrap()
+}
+
+fn texts(problems: &[Problem]) -> Vec<String> {
+    problems.iter().map(|problem| format!("{}: {}", problem.at.line, problem.text)).collect()
+}
+
+fn waits(step: &Step) -> Vec<(&str, Until)> {
+    step.after.iter().map(|wait| (wait.service.as_str(), wait.until)).collect()
+}
+
+#[test]
+fn changes_are_named_as_in_the_file() {
+    let old = "services: {web: {image: 'shop/web:1.4', deploy: {replicas: 2}, environment: [A=1, B=2]}, cache: {image: c}}";
+    let new = "services: {web: {image: 'shop/web:1.5', deploy: {replicas: 3}, environment: [A=1, B=3, C=4], \
+               command: run, networks: [back]}}\nnetworks: {back: }";
+    let mut deployed = cluster_with(old);
+    service(&mut deployed, "shop_web").spec.task.force_update = 3;
+    assert_eq!(plan_for(old, &deployed).lines(), [""; 0]);
+    let update = "~ service shop_web: image 1.4 → 1.5, replicas 2 → 3, environment B C, command, networks";
+    let orphan = "- service shop_cache (no longer in the file; --prune removes it)";
+    assert_eq!(plan_for(new, &deployed).lines(), ["+ network shop_back", update, orphan]);
+    let pruned = plan("shop", &one(new), &deployed, true).unwrap().lines();
+    assert_eq!(pruned, ["+ network shop_back", "- service shop_cache (no longer in the file)", update]);
+}
+
+#[test]
+fn tag_keeps_its_digest_unless_it_was_resolved_again() {
+    let file = |image: &str, user: &str| format!("services: {{web: {{image: '{image}', user: {user}}}}}");
+    let deployed = cluster_with(&file("web:1@sha256:aa", "a"));
+    let image_after = |text: &str| match &plan_for(text, &deployed).steps[0].action {
+        Action::UpdateService { spec, .. } => spec.task.container.image.clone(),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(image_after(&file("web:1", "b")), "web:1@sha256:aa");
+    assert_eq!(image_after(&file("web:2", "a")), "web:2");
+    let lines = plan_for(&file("web:1@sha256:bb", "a"), &deployed).lines();
+    assert_eq!(lines, ["~ service shop_web: image web:1 has a new digest"]);
+}
+
+fn with_migration(release: u8) -> String {
+    format!(
+        "services:\n  migrate: {{image: 'm:{release}', secrets: [pw], depends_on: {{db: {{condition: service_healthy}}}}}}\n  \
+         db: {{image: 'db:{release}'}}\nsecrets: {{pw: {{file: ./s1}}}}"
+    )
+}
+
+#[test]
+fn new_secret_and_new_spec_are_one_update_after_the_dependencies() {
+    let mut deployed = cluster_with(&with_migration(1));
+    deployed.files.values_mut().for_each(|file| file.data = Comparison::Different);
+    let plan = plan_for(&with_migration(2), &deployed);
+    let migrate = "~ service shop_migrate: image 1 → 2, secret shop_pw";
+    assert_eq!(plan.lines(), ["~ secret shop_pw: data", "~ service shop_db: image 1 → 2", migrate]);
+    assert!(
+        matches!(&plan.steps[0].action, Action::UpdateFile { deferred, .. } if *deferred == ["shop_migrate"])
+    );
+    assert_eq!(waits(&plan.steps[2]), [("shop_db", Until::Converged)]);
+
+    deployed.feature_level = 9;
+    for step in plan_for(&with_migration(2), &deployed).steps {
+        match step.action {
+            Action::UpdateFile { deferred, .. } => assert!(deferred.is_empty(), "level 9 cannot defer"),
+            other => assert!(matches!(other, Action::UpdateService { is_redeploy: false, .. })),
+        }
+    }
+}
+
+#[test]
+fn same_file_finishes_or_retries_what_an_earlier_deploy_left() {
+    let line = |change: fn(&mut DeployedService)| {
+        let mut deployed = cluster_with(&with_migration(1));
+        change(service(&mut deployed, "shop_migrate"));
+        plan_for(&with_migration(1), &deployed).lines().concat().replace("~ service shop_migrate: ", "")
+    };
+    assert_eq!(line(|known| known.outdated_files = ["shop_pw".into()].into()), "secret shop_pw");
+    assert_eq!(line(|known| known.has_given_up = true), "retry failed tasks");
+    assert_eq!(line(|known| known.is_rollout_paused = true), "retry the paused update");
+    assert_eq!(line(|known| known.registry_login = Comparison::Different), "registry login");
+}
+
+#[test]
+fn only_a_change_to_or_from_a_job_recreates_a_service() {
+    let file = |mode: &str| format!("services:\n  a: {{image: a, deploy: {{mode: {mode}}}}}");
+    let deployed = cluster_with(&file("global"));
+    let lines = plan_for(&file("global-job"), &deployed).lines();
+    assert_eq!(lines, ["- service shop_a (mode global → global-job)", "+ service shop_a"]);
+    let conflicts = texts(&plan("shop", &one(&file("replicated")), &deployed, false).unwrap_err());
+    assert!(
+        conflicts[0].starts_with("2: service shop_a cannot change its mode from global to replicated"),
+        "{conflicts:?}"
+    );
+}
+
+#[test]
+fn moved_port_is_given_up_before_it_is_taken() {
+    let file = |a: &str, b: &str| {
+        format!("services: {{a: {{image: a, ports: [{a}]}}, b: {{image: b, ports: [{b}]}}}}")
+    };
+    let moved = plan_for(&file("'80:80'", ""), &cluster_with(&file("", "'80:80'")));
+    assert_eq!(moved.lines(), ["~ service shop_b: ports", "~ service shop_a: ports"]);
+    assert_eq!(waits(&moved.steps[1]), [("shop_b", Until::Converged)]);
+    let swapped = plan_for(&file("'80:80'", "'81:80'"), &cluster_with(&file("'81:80'", "'80:80'")));
+    let release = "~ service shop_b: release port 80 for another service";
+    assert_eq!(swapped.lines(), [release, "~ service shop_a: ports", "~ service shop_b: ports"]);
+}
+
+#[test]
+fn conflicts_with_the_cluster_are_reported_together() {
+    let mut deployed = cluster_with("services: {a_b: {image: a}}");
+    service(&mut deployed, "shop_a_b").spec.labels.insert(crate::NAMESPACE.into(), "shop_a".into());
+    let text = "services:\n  a_b: {image: a, networks: [n], secrets: [s, big]}\n  c: {image: c, networks: [h]}\n\
+                networks: {n: {external: true}, h: {external: true, name: host}}\n\
+                secrets: {s: {external: true}, big: {file: ./s1}}";
+    let mut stack = one(text);
+    stack
+        .files
+        .iter_mut()
+        .filter_map(|file| file.contents.as_mut())
+        .for_each(|big| big.data.resize(1 << 20, 0));
+    let conflicts = texts(&plan("shop", &stack, &deployed, false).unwrap_err());
+    let causes: BTreeSet<&str> =
+        conflicts.iter().filter_map(|text| text.rsplit_once(": ")).map(|(cause, _)| cause).collect();
+    let expected = [
+        "2: service shop_a_b belongs to stack shop_a",
+        "4: external network n does not exist",
+        "5: external secret s does not exist",
+        "5: secret shop_big is too large",
+    ];
+    assert_eq!(causes, expected.into());
+}
+
+#[test]
+fn settings_that_an_existing_volume_or_network_keeps_get_a_warning() {
+    let file = |device: &str, internal: bool| {
+        format!(
+            "services: {{a: {{image: a, volumes: ['d:/d']}}}}\nnetworks: {{default: {{internal: {internal}}}}}\n\
+             volumes: {{d: {{driver_opts: {{device: {device}}}}}}}"
+        )
+    };
+    let mut deployed = cluster_with(&file("/old", false));
+    assert_eq!(plan_for(&file("/old", false), &deployed).warnings, []);
+    let warnings = texts(&plan_for(&file("/new", true), &deployed).warnings);
+    assert!(
+        warnings[0].starts_with("2: network shop_default exists with other settings (internal)"),
+        "{warnings:?}"
+    );
+    assert!(warnings[1].starts_with("1: volume shop_d keeps its old driver and driver_opts"), "{warnings:?}");
+
+    // After `stack rm`, only the engine knows the old options.
+    deployed.services.clear();
+    let driver = Driver {
+        name: "local".into(),
+        options: [("device".into(), "/old".into())].into(),
+        ..Driver::default()
+    };
+    deployed.volumes.push(DeployedVolume { name: "shop_d".into(), hostname: "h2".into(), driver });
+    assert_eq!(plan_for(&file("/old", false), &deployed).warnings, []);
+    assert!(plan_for(&file("/new", false), &deployed).warnings[0].text.contains("driver_opts on h2:"));
+}
+
+/// `owners[n]` is the service that publishes port 8000 + n. A service depends on an earlier one if that one's bit is set in its mask.
+fn file_with_ports(owners: &[usize], masks: &[u8]) -> String {
+    let service = |(index, mask): (usize, &u8)| {
+        let ports = owners.iter().enumerate().filter(|(_, owner)| **owner == index);
+        let ports: Vec<String> = ports.map(|(n, _)| format!("'800{n}:8{n}'")).collect();
+        let earlier: Vec<String> =
+            (0..index).filter(|other| mask >> other & 1 == 1).map(|other| format!("s{other}")).collect();
+        format!(
+            "  s{index}: {{image: a, ports: [{}], depends_on: [{}]}}\n",
+            ports.join(", "),
+            earlier.join(", ")
+        )
+    };
+    format!("services:\n{}", masks.iter().enumerate().map(service).collect::<String>())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(41), ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_port_has_two_holders_and_any_interrupted_plan_can_be_finished(
+        old in prop::array::uniform6(0..6usize),
+        new in prop::array::uniform6(0..6usize),
+        masks in prop::array::uniform5(any::<u8>()),
+        interrupted_after in 0..8usize,
+    ) {
+        let (mut deployed, text) = (cluster_with(&file_with_ports(&old, &masks)), file_with_ports(&new, &masks));
+        for limit in [interrupted_after, usize::MAX] {
+            let mut done = BTreeSet::new();
+            for step in plan_for(&text, &deployed).steps.iter().take(limit) {
+                prop_assert!(step.after.iter().all(|wait| done.contains(&wait.service)), "{step:?} waits for a later step");
+                execute(&mut deployed, step);
+                done.insert(step.name.to_string());
+                let mut holders = BTreeMap::new();
+                for (name, service) in &deployed.services {
+                    for port in &service.spec.endpoint.ports {
+                        prop_assert_eq!(holders.insert(port.published, name), None, "port {}", port.published);
+                    }
+                }
+            }
+        }
+        prop_assert_eq!(plan_for(&text, &deployed).lines(), [""; 0]);
+    }
+}

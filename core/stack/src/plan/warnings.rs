@@ -1,0 +1,103 @@
+//! Finds the settings of a stack that a deploy cannot apply, and its effects on other stacks.
+
+use super::{Comparison, Deployed};
+use crate::{NAMESPACE, Problem, Stack, StackFile, StackNetwork, StackService};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_spec::{Driver, Mount, MountType};
+
+pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
+    let networks = stack.networks.iter().filter_map(|one| Some((one.at, changed_network(one, deployed)?)));
+    let files = stack.files.iter().filter_map(|one| Some((one.at, shared_file(name, one, deployed)?)));
+    // One warning for each volume, at its first service.
+    let mut volumes = BTreeMap::new();
+    for service in &stack.services {
+        for mount in named_volumes(&service.spec.task.container.mounts) {
+            if let Some(text) = changed_volume(mount, service, deployed) {
+                volumes.entry(&mount.source).or_insert((service.at, text));
+            }
+        }
+    }
+    networks.chain(files).chain(volumes.into_values()).map(|(at, text)| Problem::new(at, text)).collect()
+}
+
+fn changed_network(network: &StackNetwork, deployed: &Deployed) -> Option<String> {
+    let (wanted, known) = (network.spec.as_ref()?, deployed.networks.get(&network.name)?);
+    let has_label =
+        |(key, value): (&String, &String)| key == NAMESPACE || known.labels.get(key) == Some(value);
+    let settings = [
+        ("attachable", wanted.attachable != known.attachable),
+        ("internal", wanted.internal != known.internal),
+        ("enable_ipv6", wanted.ipv6 != known.ipv6),
+        (
+            "driver_opts",
+            (wanted.encrypted, wanted.mtu, wanted.vni) != (known.encrypted, known.mtu, known.vni),
+        ),
+        ("ipam", !wanted.ipam.is_empty() && wanted.ipam != known.ipam),
+        ("labels", !wanted.labels.iter().all(has_label)),
+    ];
+    let changed: Vec<&str> =
+        settings.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect();
+    (!changed.is_empty()).then(|| {
+        format!(
+            "network {} exists with other settings ({}) and keeps them: remove the stack first, or give the network another name",
+            network.name,
+            changed.join(", ")
+        )
+    })
+}
+
+fn shared_file(stack: &str, file: &StackFile, deployed: &Deployed) -> Option<String> {
+    let (kind, name) = (file.kind, &file.name);
+    let known =
+        deployed.files.get(&(kind, name.clone())).filter(|known| known.data == Comparison::Different)?;
+    let others = deployed
+        .services
+        .iter()
+        .filter(|(_, user)| user.stack() != Some(stack) && user.uses(kind, &known.id));
+    let others: Vec<&str> = others.map(|(name, _)| name.as_str()).collect();
+    (!others.is_empty()).then(|| {
+        format!(
+            "the new data of {kind} {name} also updates services outside this stack: {}",
+            others.join(", ")
+        )
+    })
+}
+
+fn named_volumes(mounts: &[Mount]) -> impl Iterator<Item = &Mount> {
+    mounts.iter().filter(|mount| mount.kind == Some(MountType::Volume) && !mount.source.is_empty())
+}
+
+/// An engine applies a driver and its options only when it creates the volume.
+fn changed_volume(mount: &Mount, service: &StackService, deployed: &Deployed) -> Option<String> {
+    let (name, wanted) = (&mount.source, &mount.volume.driver);
+    // A mount without a driver is an external volume, or takes whatever exists.
+    let copies =
+        deployed.volumes.iter().filter(|volume| volume.name == *name && *wanted != Driver::default());
+    let hosts: Vec<&str> = copies
+        .filter(|copy| !is_same_driver(&copy.driver, wanted))
+        .map(|copy| copy.hostname.as_str())
+        .collect();
+    let place = if hosts.is_empty() {
+        let mounts = &deployed.services.get(&service.name)?.spec.task.container.mounts;
+        named_volumes(mounts)
+            .find(|old| old.source == *name && !is_same_driver(&old.volume.driver, wanted))?;
+        "nodes that already have it".into()
+    } else {
+        hosts.join(", ")
+    };
+    Some(format!(
+        "volume {name} keeps its old driver and driver_opts on {place}: give it another name, or remove it there with `docker volume rm`"
+    ))
+}
+
+fn is_same_driver(one: &Driver, other: &Driver) -> bool {
+    fn key(driver: &Driver) -> (&str, &BTreeMap<String, String>) {
+        // Engines add the tag to a plugin's name.
+        let name = driver.name.strip_suffix(":latest").unwrap_or(&driver.name);
+        (if name.is_empty() { "local" } else { name }, &driver.options)
+    }
+    key(one) == key(other)
+}
