@@ -6,10 +6,12 @@
 mod admission;
 mod path_frame;
 mod replicated;
+mod stack_file;
 
 pub use admission::{csr, token};
 pub use path_frame::path_frame;
 pub use replicated::{entries, snapshot};
+pub use stack_file::stack_file;
 pub use swarm_kernel::fuzz::netlink_reply;
 pub use swarm_raft::fuzz::log_record;
 pub use swarm_worker::fuzz::{
@@ -33,7 +35,7 @@ pub fn state_file(bytes: &[u8]) {
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets. Their corpora and their programs in `run/` have the same names.
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 12] = [
     ("token", token),
     ("csr", csr),
     ("dns_query", dns_query),
@@ -45,4 +47,5 @@ pub const TARGETS: [Target; 11] = [
     ("gossip_frame", gossip_frame),
     ("machine_frame", machine_frame),
     ("path_frame", path_frame),
+    ("stack_file", stack_file),
 ];

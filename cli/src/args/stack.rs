@@ -26,13 +26,27 @@ pub enum StackCommand {
 
 #[derive(Debug, Args)]
 pub struct FileArgs {
-    /// A Compose file; - reads standard input. Later files change what earlier ones say (may be repeated) [default: compose.yml, compose.yaml,
-    /// docker-compose.yml or docker-compose.yaml]
+    /// A Compose file; - reads standard input. Later files override earlier ones (may be repeated) [default: the files in COMPOSE_FILE, or
+    /// compose.yaml, compose.yml, docker-compose.yml or docker-compose.yaml with its override file]
     #[arg(short = 'c', long = "compose-file", visible_alias = "file", value_name = "FILE", value_parser = path())]
     pub files: Vec<PathBuf>,
-    /// A file with variables, instead of .env beside the first file
-    #[arg(long, value_name = "FILE", value_parser = path())]
-    pub env_file: Option<PathBuf>,
+    /// A file with variables, instead of .env beside the first file (may be repeated)
+    #[arg(long = "env-file", value_name = "FILE", value_parser = path())]
+    pub env_files: Vec<PathBuf>,
+    /// How to read the env_file of a service [default: x-env-file-format in the file, or docker with a note for each line that differs]
+    #[arg(long, value_name = "FORMAT", value_enum, ignore_case = true)]
+    pub env_file_format: Option<EnvFileFormat>,
+    /// Include the services with this profile; * includes all (may be repeated) [default: the profiles in COMPOSE_PROFILES]
+    #[arg(long = "profile", value_name = "PROFILE", value_parser = trimmed::<String>)]
+    pub profiles: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum EnvFileFormat {
+    /// As docker stack deploy does: everything after = is the value
+    Docker,
+    /// As Docker Compose does: with quotes, comments and variables
+    Compose,
 }
 
 #[derive(Debug, Args)]

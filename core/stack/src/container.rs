@@ -1,14 +1,13 @@
 //! Builds Docker's `ContainerSpec` from the fields of a service.
 
 use crate::fields::Fields;
-use crate::inputs::{decode, optional_text};
+use crate::inputs::optional_text;
 use crate::objects::with_namespace;
 use crate::scope::Scope;
-use crate::variables::read_plain_env;
 use crate::yaml::{Node, Value};
 use crate::{mounts, values};
 use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -75,38 +74,7 @@ fn command(key: &'static str, fields: &Fields<'_>) -> Vec<String> {
 }
 
 fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
-    let mut all: BTreeMap<String, Option<String>> = BTreeMap::new();
-    let from_files = fields.take("env_file").map(|node| match &node.value {
-        Value::List(items) => items.as_slice(),
-        _ => core::slice::from_ref(node),
-    });
-    for node in from_files.unwrap_or_default() {
-        let (path, is_required) = match &node.value {
-            Value::Map(_) => {
-                let one = Fields::new(node, "env_file", fields.findings);
-                let found = (one.text("path"), one.flag("required").unwrap_or(true));
-                one.accept("format");
-                one.finish();
-                found
-            }
-            _ => (optional_text(Some(node), fields.findings), true),
-        };
-        let Some(path) = path else { continue };
-        match (scope.inputs.read)(&path).and_then(|data| decode(&data)) {
-            Ok(text) => {
-                let pairs = read_plain_env(&text, scope.inputs.variables);
-                let pair = |line: String| {
-                    line.split_once('=').map(|(key, value)| (key.to_owned(), Some(value.to_owned())))
-                };
-                all.extend(pairs.into_iter().filter_map(pair));
-            }
-            Err(error) if is_required => {
-                fields.findings.error(node.at, format!("cannot read {path}: {error}"))
-            }
-            Err(_) => {}
-        }
-    }
-    all.extend(fields.pairs("environment"));
+    let all = fields.pairs("environment");
     // A key without a value gets the value of the caller's variable of that name, if there is one.
     let to_line =
         |(key, value): (String, Option<String>)| match value.or_else(|| (scope.inputs.variables)(&key)) {

@@ -3,7 +3,6 @@
 use crate::fields::{Findings, text};
 use crate::variables::Lookup;
 use crate::yaml::{MAX_FILE_BYTES, Node};
-use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 use alloc::string::ToString;
@@ -22,30 +21,58 @@ pub struct Inputs<'i> {
     /// Later files change what earlier ones say.
     pub files: Vec<Source>,
     pub variables: Lookup<'i>,
-    /// Reads a file that the stack names, relative to the folder of the first one. The error says why it cannot be read.
+    /// Reads a file that the stack names, relative to the directory of the first one. The error says why it cannot be read.
     /// A file can be endless, so this stops one byte after [`MAX_FILE_BYTES`].
     pub read: &'i dyn Fn(&str) -> Result<Vec<u8>, String>,
-    /// True if there is such a file.
+    /// True if there is such a file or directory. With a final `/`, only a directory counts.
     pub exists: &'i dyn Fn(&str) -> bool,
     /// Makes such a path absolute.
     pub absolute: &'i dyn Fn(&str) -> String,
 }
 
+/// The choices of the command line.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// If empty, the variable `COMPOSE_PROFILES` names the active profiles.
+    pub profiles: Vec<String>,
+    /// If `None`, the key `x-env-file-format` decides.
+    pub env_file_format: Option<EnvFileFormat>,
+}
+
+/// How the `env_file` of a service is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EnvFileFormat {
+    /// As by `docker stack deploy`: everything after `=` is the value.
+    Docker,
+    /// As `.env`: with quotes, comments and variables.
+    Compose,
+}
+
 /// Files are UTF-8, or UTF-16 with a byte order mark.
 pub fn decode(data: &[u8]) -> Result<String, String> {
+    match decode_lossy(data)? {
+        (text, true) => Ok(text),
+        (text, false) => {
+            let line = text.lines().take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER)).count();
+            Err(format!("line {} is not valid UTF-8", line + 1))
+        }
+    }
+}
+
+/// Like `decode`, but replaces invalid UTF-8 with U+FFFD. The flag is true if nothing was replaced.
+pub(crate) fn decode_lossy(data: &[u8]) -> Result<(String, bool), String> {
     if data.len() > MAX_FILE_BYTES {
         return Err(format!("it exceeds the limit of {MAX_FILE_BYTES} bytes"));
     }
     let wide = |data: &[u8], unit: fn([u8; 2]) -> u16| {
         let units = data.chunks_exact(2).filter_map(|pair| Some(unit(pair.try_into().ok()?)));
-        char::decode_utf16(units)
-            .collect::<Result<String, _>>()
-            .map_err(|_| "it is not valid UTF-16".to_string())
+        let text = char::decode_utf16(units).collect::<Result<String, _>>();
+        text.map(|text| (text, true)).map_err(|_| "it is not valid UTF-16".to_string())
     };
     match data {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => core::str::from_utf8(data).map(ToOwned::to_owned).map_err(|e| format!("it is not UTF-8: {e}")),
+        _ => Ok((String::from_utf8_lossy(data).into_owned(), core::str::from_utf8(data).is_ok())),
     }
 }
 

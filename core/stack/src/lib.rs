@@ -11,9 +11,11 @@ extern crate alloc;
 
 mod container;
 mod deploy;
+mod dotenv;
 mod export;
 mod fields;
 mod inputs;
+mod keyed;
 mod load;
 mod merge;
 mod mounts;
@@ -28,14 +30,14 @@ mod values;
 mod variables;
 mod yaml;
 
+pub use dotenv::{EnvProblem, read_env};
 pub use export::{Exported, Running, export};
-pub use inputs::{Inputs, Source, decode};
-pub use load::read_stack;
+pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};
+pub use load::{read_stack, read_stack_with};
 pub use problem::{At, Problem};
 pub use stack::{
     Condition, Contents, Dependency, IMAGE, NAMESPACE, Stack, StackFile, StackNetwork, StackService,
 };
-pub use variables::read_env;
 pub use yaml::MAX_FILE_BYTES;
 
 #[cfg(test)]

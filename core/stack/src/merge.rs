@@ -1,95 +1,216 @@
-//! Merges a later file into an earlier one, and a service into the one that it extends.
+//! Merges a later file into an earlier one, and a service into the one that it extends, by Compose's rules.
 
+use crate::keyed::keyed;
 use crate::yaml::{Entry, MergeTag, Node, Value};
 use alloc::borrow::ToOwned;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::string::String;
-use alloc::vec::Vec;
 
-/// Lists that a later file replaces, because their order has a meaning.
-const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
-/// Keys with pairs, which may be written as a list of `KEY=VALUE`.
-const PAIRS: [&str; 5] = ["environment", "labels", "sysctls", "args", "extra_hosts"];
-/// Keys with names, which may be written as a list.
-const NAMES: [&str; 2] = ["networks", "depends_on"];
-/// In these lists, a later entry replaces an earlier one with the same path in the container.
-const PATHS: [&str; 3] = ["volumes", "devices", "tmpfs"];
-
-/// Merges two values of the same `key`. `after` takes precedence.
-pub fn merge(key: &str, before: Node, after: Node) -> Node {
-    if after.merge_tag == MergeTag::Override || REPLACED.contains(&key) {
+/// Merges two values at the same `path` from the top of the file. `after` takes precedence. Its tags stay in the result, because they
+/// also apply to earlier files; [`apply_tags`] removes them.
+pub fn merge(path: &[&str], before: Node, after: Node) -> Node {
+    if after.merge_tag != MergeTag::None || before.value == Value::Null {
         return after;
     }
-    let before = Node { value: as_map(key, before.value), ..before };
-    let after = Node { value: as_map(key, after.value), ..after };
-    let value = match (before.value, after.value) {
-        (before, Value::Null) => before,
-        (Value::Map(before), Value::Map(after)) => Value::Map(merge_entries(before, after)),
-        (Value::List(before), Value::List(after)) => Value::List(merge_lists(key, before, after)),
-        (_, after) => after,
-    };
-    Node { value, ..after }
-}
-
-fn merge_entries(mut entries: Vec<Entry>, after: Vec<Entry>) -> Vec<Entry> {
-    for entry in after {
-        let at = entries.iter().position(|one| one.key == entry.key);
-        match (at, entry.node.merge_tag) {
-            (Some(at), MergeTag::Reset) => drop(entries.remove(at)),
-            (None, MergeTag::Reset) => {}
-            (Some(at), _) => {
-                let before = entries.remove(at);
-                let node = merge(&entry.key, before.node, entry.node);
-                entries.insert(at, Entry { node, ..entry });
-            }
-            (None, _) => entries.push(entry),
+    match path {
+        ["services", _, "command" | "entrypoint"]
+        | ["services", _, "healthcheck", "test"]
+        | ["services", _, "ulimits" | "environment" | "annotations" | "sysctls", _]
+        | ["services", _, "deploy", "labels", _]
+        | [_, _, "labels", _] => after,
+        _ if after.value == Value::Null => before,
+        ["services", _, "environment" | "annotations" | "sysctls"]
+        | ["services", _, "deploy", "labels"]
+        | [_, _, "labels"] => merge_as_maps(path, before, after, pair),
+        ["services", _, "networks"] => {
+            merge_as_maps(path, before, after, |name, item| Entry::new(name, item.at, Value::Null))
         }
-    }
-    entries
-}
-
-fn merge_lists(key: &str, mut items: Vec<Node>, after: Vec<Node>) -> Vec<Node> {
-    for item in after {
-        let is_same = |other: &Node| match PATHS.contains(&key) {
-            true => path_of(other).is_some() && path_of(other) == path_of(&item),
-            false => other.value == item.value,
-        };
-        match items.iter_mut().find(|other| is_same(other)) {
-            Some(same) => *same = item,
-            None => items.push(item),
+        ["services", _, "depends_on"] => merge_as_maps(path, before, after, dependency),
+        ["services", _, "dns" | "dns_opt" | "dns_search" | "env_file" | "label_file" | "tmpfs"] => {
+            merge_lists(path, before, after)
         }
-    }
-    items
-}
-
-/// Where a mount or device is in the container.
-fn path_of(item: &Node) -> Option<String> {
-    match &item.value {
-        Value::Text(text) => text.split(':').nth(1).or(Some(text)).map(ToOwned::to_owned),
-        Value::Map(_) => match &item.get("target")?.value {
-            Value::Text(target) => Some(target.clone()),
-            _ => None,
+        ["services", _, "extra_hosts"] => merge_hosts(path, before, after),
+        // The options of one logging driver mean nothing to another.
+        ["services", _, "logging"]
+            if text(&before, "driver").zip(text(&after, "driver")).is_some_and(|(old, new)| old != new) =>
+        {
+            after
+        }
+        ["networks", _, "ipam", "config"] => merge_subnets(before, after),
+        _ => match (&before.value, &after.value) {
+            (Value::List(_), Value::List(_)) => merge_lists(path, before, after),
+            _ => merge_maps(path, before, after),
         },
-        Value::Null | Value::List(_) => None,
     }
 }
 
-/// Writes a list as the mapping that it stands for, so that both forms can be merged.
-fn as_map(key: &str, value: Value) -> Value {
-    let is_pairs = PAIRS.contains(&key);
-    match value {
-        Value::List(items) if is_pairs || NAMES.contains(&key) => {
-            let entry = |item: Node| {
-                let Value::Text(text) = &item.value else { return None };
-                let (name, value) = match text.split_once('=').filter(|_| is_pairs) {
-                    Some((name, value)) => (name, Value::Text(value.to_owned())),
-                    None => (text.as_str(), Value::Null),
-                };
-                Some(Entry { key: name.to_owned(), at: item.at, node: Node::new(item.at, value) })
-            };
-            Value::Map(items.into_iter().filter_map(entry).collect())
+/// Removes the keys with `!reset`, and all tags.
+pub fn apply_tags(node: &mut Node) {
+    node.merge_tag = MergeTag::None;
+    match &mut node.value {
+        Value::Map(entries) => {
+            entries.retain(|entry| entry.node.merge_tag != MergeTag::Reset);
+            entries.iter_mut().for_each(|entry| apply_tags(&mut entry.node));
         }
-        other => other,
+        Value::List(items) => items.iter_mut().for_each(apply_tags),
+        Value::Null | Value::Text(_) => {}
     }
+}
+
+/// Rewrites a list of `KEY=VALUE` as a mapping. Returns false if the node is neither.
+pub fn pairs_to_map(node: &mut Node) -> bool {
+    list_to_map(node, pair)
+}
+
+/// A text that is equal for equal values, whatever their positions and the order of their keys.
+pub fn fingerprint(node: &Node) -> String {
+    match &node.value {
+        Value::Null => "{}".into(),
+        Value::Text(text) => format!("{}:{text}", text.len()),
+        Value::List(items) => format!("[{}]", items.iter().map(fingerprint).collect::<String>()),
+        Value::Map(entries) => {
+            let one = |Entry { key, node, .. }: &Entry| format!("{}:{key}{}", key.len(), fingerprint(node));
+            format!("{{{}}}", String::from_iter(entries.iter().map(one).collect::<BTreeSet<_>>()))
+        }
+    }
+}
+
+fn text<'n>(node: &'n Node, key: &str) -> Option<&'n str> {
+    node.get(key)?.as_text()
+}
+
+fn merge_maps(path: &[&str], before: Node, mut after: Node) -> Node {
+    let (Value::Map(earlier), Value::Map(later)) = (before.value, &mut after.value) else { return after };
+    let mut earlier = keyed(earlier, |entry| entry.key.clone());
+    for entry in later.drain(..) {
+        earlier.add(entry.key.clone(), entry, |before, Entry { key, at, node }| Entry {
+            node: merge(&[path, &[&key]].concat(), before.node, node),
+            key,
+            at,
+        });
+    }
+    *later = earlier.into_vec();
+    after
+}
+
+type ToEntry = fn(&str, &Node) -> Entry;
+
+/// For keys that take a mapping or a list. A value that is neither is returned, so that it is reported when it is read.
+fn merge_as_maps(path: &[&str], mut before: Node, mut after: Node, entry: ToEntry) -> Node {
+    match (list_to_map(&mut before, entry), list_to_map(&mut after, entry)) {
+        (false, true) => before,
+        _ => merge_maps(path, before, after),
+    }
+}
+
+fn list_to_map(node: &mut Node, entry: ToEntry) -> bool {
+    if let Value::List(items) = &node.value
+        && let Some(entries) = items.iter().map(|item| Some(entry(item.as_text()?, item))).collect()
+    {
+        node.value = Value::Map(keyed(entries, |entry: &Entry| entry.key.clone()).into_vec());
+    }
+    matches!(node.value, Value::Map(_))
+}
+
+fn pair(text: &str, item: &Node) -> Entry {
+    match text.split_once('=') {
+        Some((key, value)) => Entry::new(key, item.at, Value::Text(value.to_owned())),
+        None => Entry::new(text, item.at, Value::Null),
+    }
+}
+
+fn dependency(name: &str, item: &Node) -> Entry {
+    let field = |(key, value): (&str, &str)| Entry::new(key, item.at, Value::Text(value.to_owned()));
+    Entry::new(
+        name,
+        item.at,
+        Value::Map([("condition", "service_started"), ("required", "true")].map(field).into()),
+    )
+}
+
+/// Appends the later items. An item replaces an earlier one with the same identity.
+fn merge_lists(path: &[&str], before: Node, after: Node) -> Node {
+    let at = after.at;
+    let into_items = |node: Node| match node.value {
+        Value::List(items) => items,
+        _ => [node].into(),
+    };
+    let items = [before, after].into_iter().flat_map(into_items).collect();
+    let items = keyed(items, |item| identity(path, item).unwrap_or_else(|| fingerprint(item)));
+    Node::new(at, Value::List(items.into_vec()))
+}
+
+/// What makes an item the same as another one. `None` if only an equal item is the same.
+fn identity(path: &[&str], item: &Node) -> Option<String> {
+    let ["services", _, key] = path else { return None };
+    let short = item.as_text();
+    match *key {
+        "volumes" | "devices" => {
+            let target = short.map(|short| short.split(':').nth(1).unwrap_or(short));
+            Some(target.or_else(|| text(item, "target"))?.trim_end_matches('/').to_owned())
+        }
+        "tmpfs" => short?.split(':').next().map(ToOwned::to_owned),
+        "secrets" | "configs" => {
+            let target = short.or_else(|| text(item, "target")).or_else(|| text(item, "source"))?;
+            let directory = if *key == "secrets" { "/run/secrets/" } else { "/" };
+            Some(target.strip_prefix(directory).unwrap_or(target).to_owned())
+        }
+        "env_file" => short.or_else(|| text(item, "path")).map(ToOwned::to_owned),
+        "extra_hosts" => short?.split_once(['=', ':']).map(|(name, address)| format!("{name}={address}")),
+        "ports" => Some(port_identity(item)),
+        _ => None,
+    }
+}
+
+fn port_identity(item: &Node) -> String {
+    let [target, published, address, protocol] = match item.as_text() {
+        Some(short) => {
+            let (numbers, protocol) =
+                short.rsplit_once('/').map_or((short, None), |(rest, protocol)| (rest, Some(protocol)));
+            let mut parts = numbers.rsplitn(3, ':');
+            [parts.next(), parts.next(), parts.next(), protocol]
+        }
+        None => ["target", "published", "host_ip", "protocol"].map(|key| text(item, key)),
+    };
+    let address = address.unwrap_or("0.0.0.0").trim_matches(['[', ']']);
+    let protocol = protocol.unwrap_or("tcp").to_ascii_lowercase();
+    format!("{address}:{}:{}/{protocol}", published.unwrap_or_default(), target.unwrap_or_default())
+}
+
+/// A host can have several addresses, so later ones are added, unless the host has a tag.
+fn merge_hosts(path: &[&str], before: Node, mut after: Node) -> Node {
+    let tagged = after.entries_mut().iter().filter(|entry| entry.node.merge_tag != MergeTag::None);
+    let replaced: BTreeSet<String> = tagged.map(|entry| entry.key.clone()).collect();
+    let mut before = hosts_as_list(before);
+    if let Value::List(items) = &mut before.value {
+        let host = |item: &Node| Some(item.as_text()?.split_once(['=', ':'])?.0.to_owned());
+        items.retain(|item| host(item).is_none_or(|host| !replaced.contains(&host)));
+    }
+    merge_lists(path, before, hosts_as_list(after))
+}
+
+fn hosts_as_list(node: Node) -> Node {
+    let Value::Map(entries) = &node.value else { return node };
+    let line = |host: &str, address: &Node| match address.as_text() {
+        Some(text) => Node::new(address.at, Value::Text(format!("{host}={text}"))),
+        None => address.clone(),
+    };
+    let lines =
+        entries.iter().flat_map(|entry| entry.node.items().iter().map(|address| line(&entry.key, address)));
+    Node::new(node.at, Value::List(lines.collect()))
+}
+
+/// The later list says which subnets there are. Each keeps its earlier settings.
+fn merge_subnets(before: Node, mut after: Node) -> Node {
+    let subnet = |item: &Node| text(item, "subnet").map(ToOwned::to_owned);
+    let mut earlier: BTreeMap<_, _> = before.items().iter().map(|item| (subnet(item), item)).collect();
+    for item in after.items_mut() {
+        if let Some(same) = earlier.remove(&subnet(item)) {
+            *item = merge_maps(&[], same.clone(), item.clone());
+        }
+    }
+    after
 }
 
 #[cfg(test)]
@@ -97,30 +218,60 @@ mod tests {
     use super::*;
     use crate::yaml::read;
 
+    /// The expected values are those of `docker compose config`.
     #[test]
-    fn later_files_add_and_replace() {
-        let one = "web: {image: a, command: [x, y], environment: [A=1, B=2], ports: ['80:80'], \
-                   volumes: ['data:/data', './a:/a'], networks: [front], labels: {a: 1}}";
-        let two = "web: {image: b, command: z, environment: {B: 3}, ports: ['80:80', '81:81'], \
-                   volumes: ['./b:/data:ro'], networks: {back: {aliases: [db]}}, labels: !reset null}";
-        let merged = merge("services", read(0, one).unwrap(), read(1, two).unwrap());
-        let web = merged.get("web").unwrap();
-        let text = |node: Option<&Node>| match &node.unwrap().value {
-            Value::Text(text) => text.clone(),
-            other => panic!("{other:?}"),
-        };
-        assert_eq!((text(web.get("image")), text(web.get("command"))), ("b".to_owned(), "z".to_owned()));
-        let environment = web.get("environment").unwrap();
-        assert_eq!(
-            (text(environment.get("A")), text(environment.get("B"))),
-            ("1".to_owned(), "3".to_owned())
-        );
-        let items = |key: &str| match &web.get(key).unwrap().value {
-            Value::List(items) => items.iter().map(|item| text(Some(item))).collect::<Vec<_>>(),
-            other => panic!("{other:?}"),
-        };
-        assert_eq!(items("ports"), ["80:80", "81:81"]);
-        assert_eq!(items("volumes"), ["./b:/data:ro", "./a:/a"]);
-        assert!(web.get("networks").unwrap().get("front").is_some() && web.get("labels").is_none());
+    fn keys_of_a_service_are_merged_as_by_compose() {
+        for (before, after, expected) in [
+            ("image: a, user: u", "image: b, user: ~", "image: b, user: u"),
+            ("command: [x, y], entrypoint: e", "command: [z], entrypoint: ~", "command: [z], entrypoint: ~"),
+            (
+                "healthcheck: {test: [CMD, a], retries: 2}",
+                "healthcheck: {test: [CMD, b]}",
+                "healthcheck: {test: [CMD, b], retries: 2}",
+            ),
+            (
+                "environment: [A=1, B=2, test=3]",
+                "environment: {A: , B: 4}",
+                "environment: {A: , B: 4, test: 3}",
+            ),
+            ("labels: {a: 1, b: 2}", "labels: {a: !reset ~}", "labels: {b: 2}"),
+            ("ports: [1], dns: a", "ports: !override [2], dns: !reset []", "ports: [2]"),
+            ("user: u", "labels: {a: !reset ~}", "user: u, labels: {}"),
+            (
+                "ports: ['80:80', '53:53']",
+                "ports: [{target: 80, published: 80, mode: host}, '53:53/udp']",
+                "ports: [{target: 80, published: 80, mode: host}, '53:53', '53:53/udp']",
+            ),
+            (
+                "volumes: ['a:/a', /b]",
+                "volumes: [{source: c, target: /a}, 'd:/b:ro']",
+                "volumes: [{source: c, target: /a}, 'd:/b:ro']",
+            ),
+            (
+                "secrets: [a, b]",
+                "secrets: [{source: c, target: /run/secrets/a}]",
+                "secrets: [{source: c, target: /run/secrets/a}, b]",
+            ),
+            ("env_file: a, dns: x", "env_file: b, dns: [x, y]", "env_file: [a, b], dns: [x, y]"),
+            ("extra_hosts: ['a:1', 'b:2']", "extra_hosts: {a: 1, b: 3}", "extra_hosts: [a=1, 'b:2', b=3]"),
+            ("networks: {a: {aliases: [x]}}", "networks: [a, b]", "networks: {a: {aliases: [x]}, b: }"),
+            (
+                "depends_on: {a: {condition: service_healthy}}",
+                "depends_on: [a]",
+                "depends_on: {a: {condition: service_started, required: true}}",
+            ),
+            ("logging: {driver: a, options: {x: 1}}", "logging: {driver: b}", "logging: {driver: b}"),
+            (
+                "logging: {driver: a, options: {x: 1}}",
+                "logging: {options: {y: 2}}",
+                "logging: {driver: a, options: {x: 1, y: 2}}",
+            ),
+            ("environment: [{A: 1}]", "environment: [B=2]", "environment: [{A: 1}]"),
+        ] {
+            let file = |keys: &str| read(0, &format!("services: {{test: {{{keys}}}}}")).unwrap().remove(0);
+            let mut merged = merge(&[], file(before), file(after));
+            apply_tags(&mut merged);
+            assert_eq!(fingerprint(&merged), fingerprint(&file(expected)), "{before} + {after}");
+        }
     }
 }

@@ -62,6 +62,8 @@ pub struct Stack {
     pub files: Vec<StackFile>,
     /// Each service comes after those that it depends on.
     pub services: Vec<StackService>,
+    /// The full names of the services that are left out because none of their profiles is active.
+    pub inactive_services: Vec<String>,
     /// Keys that have no effect, and variables without a value.
     pub notes: Vec<Problem>,
     /// The names of the files, for the positions.

@@ -74,7 +74,7 @@ services:
     command: sh -c 'sleep 100 && echo "a b"'
     entrypoint: ["env"]
     environment: {A: "1", B: , C: x y}
-    env_file: [e.env]
+    env_file: [{path: e.env, format: raw}]
     hostname: "{{.Node.Hostname}}"
     user: "1000"
     working_dir: /tmp
@@ -348,8 +348,6 @@ fn included_files_keep_their_folder_and_their_variables() {
 #[test]
 fn includes_that_cannot_work_are_named() {
     assert!(errors("include: [circle.yml]").contains("included by itself"));
-    let other = errors("include: [./db/compose.yml]\nservices: {db: {image: other}}");
-    assert_eq!(other, "compose.yml:2:12: an included file has other services with the name db");
     assert!(
         errors("include: [none.yml]\nservices: {a: {image: a}}")
             .contains("compose.yml:1:11: cannot read ./none.yml")
@@ -382,7 +380,7 @@ fn schedule_of_a_job_is_named_as_without_effect() {
 #[test]
 fn errors_quote_no_value_of_a_variable_or_of_the_environment() {
     for (service, secret, expected) in [
-        ("environment: {A: 'a$-s3cret'}", "content: a", "names no variable"),
+        ("environment: {A: 'a${-s3cret}'}", "content: a", "names no variable"),
         ("init: true", "content: 'a${s3cret'", "no closing brace"),
         ("init: true", "environment: $PW", "variable ${PW} is not set"),
         ("init: true", "file: $PW", "cannot read ${PW}"),

@@ -25,7 +25,7 @@ pub async fn run(target: &Target, args: CniConfigArgs) -> Result<(), CliError> {
         Host::Socket(socket) if socket != Path::new(SOCKET) => Some(socket.as_path()),
         Host::Socket(_) | Host::Manager(_) => None,
     };
-    let text = format!("{:#}\n", list(&name, socket, args.bandwidth));
+    let text = swarm_model::escape_json(&format!("{:#}\n", list(&name, socket, args.bandwidth)));
     let Some(path) = args.output else { return print(&text) };
     let mut file = NewFile::create(&path, args.force)?;
     file.write(text.as_bytes())?;

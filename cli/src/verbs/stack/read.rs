@@ -1,39 +1,48 @@
-//! Reads the files of a stack, and the variables for them.
+//! Finds and reads the files of a stack, and the variables for them.
 
-use crate::args::stack::{FileArgs, StackConfigArgs};
+use crate::args::stack::{EnvFileFormat, FileArgs, StackConfigArgs};
 use crate::error::CliError;
 use crate::stdio::{print, say};
 use crate::verbs::input::{is_stdin, read_argument, read_file};
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf, absolute};
-use swarm_stack::{Inputs, MAX_FILE_BYTES, Source, Stack, decode, read_env, read_stack};
+use swarm_model::escape_json;
+use swarm_stack::{
+    EnvProblem, Inputs, MAX_FILE_BYTES, Options, Source, Stack, decode, read_env, read_stack_with,
+};
 
-const USUAL_NAMES: [&str; 4] = ["compose.yml", "compose.yaml", "docker-compose.yml", "docker-compose.yaml"];
+/// Both in Compose's order of preference.
+const DEFAULT_NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDE_NAMES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+
+type Variables = BTreeMap<String, String>;
 
 /// Reports each problem with its position in the files, and prints notes about settings that have no effect.
 pub fn read(args: &FileArgs, stack: &str) -> Result<Stack, CliError> {
-    let paths = match args.files.as_slice() {
-        [] => vec![usual_file()?],
-        given => given.to_vec(),
-    };
-    let first = paths.first().filter(|path| !is_stdin(path)).and_then(|path| path.parent());
-    let folder = first.filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned();
-    let environment = environment(args.env_file.as_deref(), &folder)?;
-    let variables = |name: &str| environment.get(name).cloned();
-    let files = paths.iter().map(|path| source(path)).collect::<Result<Vec<_>, _>>()?;
+    let (paths, variables) = paths_and_variables(args)?;
+    let resolve = |path: &str| directory_of(&paths).join(expand_home(path));
     let inputs = Inputs {
         stack,
-        files,
-        variables: &variables,
-        read: &|path| read_file(&folder.join(expand_home(path)), MAX_FILE_BYTES).map_err(|e| e.to_string()),
-        exists: &|path| folder.join(expand_home(path)).exists(),
+        files: paths.iter().map(|path| source(path)).collect::<Result<_, _>>()?,
+        variables: &|name| variables.get(name).cloned(),
+        read: &|path| read_file(&resolve(path), MAX_FILE_BYTES).map_err(|e| e.to_string()),
+        // A file that cannot be examined is not missing: reading it reports the cause.
+        exists: &|path| {
+            resolve(path).metadata().err().is_none_or(|e| e.kind() == ErrorKind::PermissionDenied)
+        },
         absolute: &|path| {
-            let path = folder.join(expand_home(path));
+            let path = resolve(path);
             absolute(&path).unwrap_or(path).display().to_string()
         },
     };
-    let stack = read_stack(&inputs).map_err(|(sources, problems)| {
+    let stack = read_stack_with(&inputs, &options(args)).map_err(|(sources, problems)| {
         let shown: Vec<String> = problems.iter().map(|problem| Stack::show(&sources, problem)).collect();
         if let Some((last, others)) = shown.split_last() {
             others.iter().for_each(|problem| say(&format!("error: {problem}")));
@@ -45,13 +54,101 @@ pub fn read(args: &FileArgs, stack: &str) -> Result<Stack, CliError> {
     Ok(stack)
 }
 
-fn usual_file() -> Result<PathBuf, CliError> {
-    let found = USUAL_NAMES.iter().map(PathBuf::from).find(|path| path.exists());
-    found.ok_or_else(|| {
-        CliError::Usage(
-            "there is no compose.yml in this folder: name the files of the stack with -c FILE".into(),
-        )
-    })
+fn options(args: &FileArgs) -> Options {
+    let env_file_format = args.env_file_format.map(|format| match format {
+        EnvFileFormat::Docker => swarm_stack::EnvFileFormat::Docker,
+        EnvFileFormat::Compose => swarm_stack::EnvFileFormat::Compose,
+    });
+    Options { profiles: args.profiles.clone(), env_file_format }
+}
+
+/// The variables of the process take precedence over those of env files. An env file can name the stack's files.
+fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, Variables), CliError> {
+    let mut variables: Variables = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect();
+    let named = match args.env_files.as_slice() {
+        [] => split_paths(variables.get("COMPOSE_ENV_FILES"), ","),
+        given => given.to_vec(),
+    };
+    let is_disabled = variables
+        .get("COMPOSE_DISABLE_ENV_FILE")
+        .is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
+    let uses_default = named.is_empty() && !is_disabled;
+    // A directory with this name is a virtual environment of Python.
+    let default_in = |directory: &Path| {
+        Some(directory.join(".env")).filter(|path| uses_default && path.exists() && !path.is_dir())
+    };
+    add_env_files(&named, &mut variables)?;
+    let first_directory = directory_of(&args.files);
+    add_env_files(default_in(first_directory).as_slice(), &mut variables)?;
+    let paths = if args.files.is_empty() { default_paths(&variables)? } else { args.files.clone() };
+    if directory_of(&paths) != first_directory {
+        add_env_files(default_in(directory_of(&paths)).as_slice(), &mut variables)?;
+    }
+    Ok((paths, variables))
+}
+
+/// Adds the variables that are not set yet. Among the files, a later one takes precedence.
+fn add_env_files(paths: &[PathBuf], variables: &mut Variables) -> Result<(), CliError> {
+    let mut all = Variables::new();
+    for path in paths {
+        let shown = path.strip_prefix(".").unwrap_or(path).display();
+        let show = |EnvProblem { line, text }| format!("{shown}:{line}: {text}");
+        let data = read_file(path, MAX_FILE_BYTES)
+            .map_err(|e| CliError::Failed(format!("cannot read {shown}: {e}")))?;
+        let notes = read_env(&data, &|name| variables.get(name).cloned(), &mut all);
+        for note in notes.map_err(|error| CliError::Failed(show(error)))? {
+            say(&format!("note: {}", show(note)));
+        }
+    }
+    all.append(variables);
+    *variables = all;
+    Ok(())
+}
+
+/// The files to read if the command line names none.
+fn default_paths(variables: &Variables) -> Result<Vec<PathBuf>, CliError> {
+    let separator = variables.get("COMPOSE_PATH_SEPARATOR").filter(|separator| !separator.is_empty());
+    let named = split_paths(variables.get("COMPOSE_FILE"), separator.map_or(":", String::as_str));
+    if !named.is_empty() {
+        let names: Vec<_> = named.iter().map(|path| path.to_string_lossy()).collect();
+        say(&format!("note: reading {}, as COMPOSE_FILE says", names.join(", ")));
+        return Ok(named);
+    }
+    let Some(main) = first_existing(&DEFAULT_NAMES) else {
+        return Err(CliError::Usage(
+            "there is no compose.yml in this directory: name the files of the stack with -c FILE".into(),
+        ));
+    };
+    let overrides = first_existing(&OVERRIDE_NAMES);
+    if let Some(name) = overrides {
+        say(&format!("note: {name} is merged into {main}; use -c {main} to leave it out"));
+    }
+    Ok([main].into_iter().chain(overrides).map(PathBuf::from).collect())
+}
+
+fn first_existing(names: &[&'static str]) -> Option<&'static str> {
+    let found: Vec<&str> = names.iter().copied().filter(|name| Path::new(name).exists()).collect();
+    let (first, others) = found.split_first()?;
+    if !others.is_empty() {
+        say(&format!("note: reading {first} and not {}; choose with -c FILE", others.join(" or ")));
+    }
+    Some(first)
+}
+
+fn split_paths(list: Option<&String>, separator: &str) -> Vec<PathBuf> {
+    list.iter()
+        .flat_map(|list| list.split(separator))
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from)
+        .collect()
+}
+
+/// The directory of the first file, where the relative paths in all files begin.
+fn directory_of(paths: &[PathBuf]) -> &Path {
+    let parent = paths.first().and_then(|path| path.parent());
+    parent.filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn source(path: &Path) -> Result<Source, CliError> {
@@ -60,25 +157,6 @@ fn source(path: &Path) -> Result<Source, CliError> {
     let data = read_argument(path, MAX_FILE_BYTES);
     let text = decode(&data.map_err(|e| failed(e.to_string()))?).map_err(failed)?;
     Ok(Source { name, text })
-}
-
-/// The variables of the process and of the env file (`.env` by default). Those of the process take precedence.
-fn environment(file: Option<&Path>, folder: &Path) -> Result<BTreeMap<String, String>, CliError> {
-    let own: BTreeMap<String, String> = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect();
-    let path = file.map_or_else(|| folder.join(".env"), Path::to_owned);
-    let shown = path.display();
-    let data = match read_file(&path, MAX_FILE_BYTES) {
-        Ok(data) => data,
-        Err(e) if file.is_none() && e.kind() == std::io::ErrorKind::NotFound => return Ok(own),
-        Err(e) => return Err(CliError::Failed(format!("cannot read {shown}: {e}"))),
-    };
-    let text = decode(&data).map_err(|error| CliError::Failed(format!("cannot read {shown}: {error}")))?;
-    let read = read_env(&text, &|name| own.get(name).cloned());
-    let mut all = read.map_err(|(line, error)| CliError::Failed(format!("{shown}:{line}: {error}")))?;
-    all.extend(own);
-    Ok(all)
 }
 
 fn expand_home(path: &str) -> PathBuf {
@@ -102,5 +180,5 @@ pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
         "Files": files.collect::<Vec<_>>(),
     });
     let text = serde_json::to_string_pretty(&shown).map_err(|e| CliError::Failed(e.to_string()))?;
-    print(&format!("{text}\n"))
+    print(&format!("{}\n", escape_json(&text)))
 }

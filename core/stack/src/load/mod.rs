@@ -1,89 +1,112 @@
 //! Parses and merges the files of a stack, and builds the stack from them.
+//!
+//! The steps are Compose's. Each YAML document gets its variables, its included files and the services that it extends, and is then merged
+//! into the earlier ones. Profiles and env files apply to the result.
 
-mod other_files;
+mod env_files;
+mod env_formats;
+mod extends;
+mod include;
+mod interpolate;
+mod order;
+mod paths;
+mod profiles;
+#[cfg(test)]
+mod tests;
 
 use crate::fields::{Fields, Findings};
-use crate::inputs::{Inputs, Source};
-use crate::merge::merge;
+use crate::inputs::{Inputs, Options, Source, decode};
+use crate::merge::{apply_tags, merge};
 use crate::objects::{read_files, read_networks, read_volumes};
 use crate::scope::Scope;
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::substitutions::Substitutions;
 use crate::variables::{Expander, Lookup};
-use crate::yaml::{self, Entry, Node, Value};
+use crate::yaml::{self, Entry, Node, Size, Value};
 use crate::{At, Problem};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::cell::RefCell;
-use other_files::join;
+use core::cell::{Cell, RefCell};
+use extends::BaseFiles;
 
-/// The first word of a note about a variable that is not set. `read_stack` recognises these notes by it.
-const UNSET: &str = "variable";
+/// For all files together. A file or service counts each time that it is included or extended, and an env file for each service.
+const MAX_STACK_VALUES: usize = 1_000_000;
+const MAX_STACK_BYTES: usize = 64 << 20;
 
 /// The state while a stack's files are read.
-pub(crate) struct Loader<'i> {
-    pub inputs: &'i Inputs<'i>,
-    pub findings: Findings,
+struct Loader<'i> {
+    inputs: &'i Inputs<'i>,
+    options: &'i Options,
+    findings: Findings,
+    /// The notes about variables that are not set.
+    unset: RefCell<BTreeSet<Problem>>,
     sources: RefCell<Vec<String>>,
     expander: RefCell<Expander>,
     substitutions: RefCell<Substitutions>,
+    size: Cell<Size>,
+}
+
+/// What the stack's own files have in common, or those of one entry of `include`.
+struct Project<'p> {
+    /// Where its relative paths begin, relative to the stack's directory.
+    directory: &'p str,
+    variables: Lookup<'p>,
+    /// The paths of the included files that lead to it, and its own.
+    chain: &'p [String],
 }
 
 /// Reads a stack from its files. The error has the names of the files, and every problem that was found.
 pub fn read_stack(inputs: &Inputs<'_>) -> Result<Stack, (Vec<String>, Vec<Problem>)> {
+    read_stack_with(inputs, &Options::default())
+}
+
+pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, (Vec<String>, Vec<Problem>)> {
+    let variables = |name: &str| {
+        (inputs.variables)(name).or_else(|| (name == "COMPOSE_PROJECT_NAME").then(|| inputs.stack.into()))
+    };
     let loader = Loader {
-        inputs,
+        inputs: &Inputs { variables: &variables, files: inputs.files.clone(), ..*inputs },
+        options,
         findings: Findings::default(),
+        unset: RefCell::default(),
         sources: RefCell::default(),
         expander: RefCell::default(),
         substitutions: RefCell::default(),
+        size: Cell::default(),
     };
-    let stack = loader.load();
-    loader.hide_values();
-    let Loader { findings, sources, .. } = loader;
-    let (mut errors, sources) = (findings.errors.into_inner(), sources.into_inner());
-    errors.sort();
-    errors.dedup();
+    let stack = loader.load().filter(|_| !loader.has_errors());
+    let sources = loader.sources.take();
     match stack {
-        Some(stack) if errors.is_empty() => {
-            let mut notes = findings.notes.into_inner();
-            notes.sort();
-            notes.dedup();
-            Ok(Stack { notes, sources, ..stack })
-        }
-        _ => {
-            // A variable without a value is often the cause.
-            let notes = findings.notes.into_inner();
-            errors.extend(notes.into_iter().filter(|note| note.text.starts_with(UNSET)));
-            errors.sort();
-            errors.dedup();
-            Err((sources, errors))
-        }
+        Some(stack) => Ok(Stack { notes: loader.report(loader.findings.notes.take()), sources, ..stack }),
+        None => Err((sources, loader.report(loader.findings.errors.take()))),
     }
 }
 
 impl Loader<'_> {
     fn load(&self) -> Option<Stack> {
-        let parse = |source| {
-            let variables = self.inputs.variables;
-            Some(self.with_included(self.parse(source, variables)?, "", variables, &[join("", &source.name)]))
-        };
-        let mut files = self.inputs.files.iter().filter_map(parse);
-        let first = files.next()?;
-        let root = files.fold(first, |before, after| merge("", before, after));
-        let findings = &self.findings;
-        let top = Fields::new(&root, "the file", findings);
-        for key in ["version", "name"] {
-            top.accept(key);
-        }
-        let services =
-            top.take("services").map(|node| self.extended(node, self.inputs.variables)).unwrap_or_default();
-        if services.is_empty() {
-            findings.error(root.at, "the file has no services");
+        let variables = self.inputs.variables;
+        let documents =
+            self.inputs.files.iter().flat_map(|source| self.parse(source, "", variables)).collect();
+        let root = self.merged(documents, &Project { directory: "", variables, chain: &[] });
+        // What a missing part of the files would have defined would be reported as undefined.
+        if self.has_errors() {
             return None;
+        }
+        let mut root = root.unwrap_or(Node::new(At { file: 0, line: 1, column: 1 }, Value::Null));
+        let mut services = self.take_services(&mut root)?;
+        let inactive_services = self.remove_inactive(&mut services)?;
+        self.read_env_files(&root, &mut services)?;
+        Some(Stack { inactive_services, ..self.build(&root, &services)? })
+    }
+
+    fn build(&self, root: &Node, services: &[Entry]) -> Option<Stack> {
+        let findings = &self.findings;
+        let top = Fields::new(root, "the file", findings);
+        for key in ["version", "name", "services", "include"] {
+            top.accept(key);
         }
         let networks = read_networks(&top, self.inputs.stack);
         let volumes = read_volumes(&top, self.inputs.stack);
@@ -98,91 +121,128 @@ impl Loader<'_> {
         let networks = networks.into_values().filter(|one| used_networks.contains(&one.name)).collect();
         let files =
             all_files.into_values().filter(|one| used_files.contains(&(one.kind, &one.name))).collect();
-        let services = self.in_order(services)?;
-        Some(Stack { networks, files, services, notes: Vec::new(), sources: Vec::new() })
+        let services = order::by_dependencies(services, findings)?;
+        Some(Stack {
+            networks,
+            files,
+            services,
+            inactive_services: Vec::new(),
+            notes: Vec::new(),
+            sources: Vec::new(),
+        })
     }
 
-    fn hide_values(&self) {
-        let (mut errors, mut notes) = (self.findings.errors.borrow_mut(), self.findings.notes.borrow_mut());
-        for problem in errors.iter_mut().chain(notes.iter_mut().filter(|note| !note.text.starts_with(UNSET)))
-        {
-            self.substitutions.borrow().hide_values(problem, &self.expander.borrow().inserted);
-        }
-    }
-
-    /// How many files were read so far.
-    pub(crate) fn number_of_files(&self) -> usize {
-        self.sources.borrow().len()
-    }
-
-    pub(crate) fn parse(&self, source: &Source, variables: Lookup<'_>) -> Option<Node> {
-        let number = self.sources.borrow().len();
-        self.sources.borrow_mut().push(source.name.clone());
-        match yaml::read(number, &source.text) {
-            Ok(root) => Some(self.expanded(root, variables)),
-            Err(problem) => {
-                self.findings.errors.borrow_mut().push(problem);
-                None
-            }
-        }
-    }
-
-    /// Replaces the variables in all values. Keys stay as they are.
-    fn expanded(&self, node: Node, variables: Lookup<'_>) -> Node {
-        let value = self.recording(node.at, || match node.value {
-            Value::Text(text) => Value::Text(self.expand(node.at, &text, variables)),
-            Value::List(items) => {
-                Value::List(items.into_iter().map(|item| self.expanded(item, variables)).collect())
-            }
-            Value::Map(entries) => {
-                let expanded = |Entry { key, at, node }| Entry {
-                    key,
-                    at,
-                    node: self.recording(at, || self.expanded(node, variables)),
-                };
-                Value::Map(entries.into_iter().map(expanded).collect())
-            }
-            Value::Null => Value::Null,
-        });
-        Node { value, ..node }
-    }
-
-    /// Records the variables that `expand` inserts as those at this position.
-    fn recording<T>(&self, at: At, expand: impl FnOnce() -> T) -> T {
-        let first = self.expander.borrow().inserted.len();
-        let expanded = expand();
-        self.substitutions.borrow_mut().record(at, first..self.expander.borrow().inserted.len());
-        expanded
-    }
-
-    fn expand(&self, at: At, text: &str, variables: Lookup<'_>) -> String {
-        let mut expander = self.expander.borrow_mut();
-        let expanded = expander.expand(text, variables).unwrap_or_else(|error| {
-            self.findings.error(at, error);
-            String::new()
-        });
-        for name in expander.unset.drain(..) {
-            self.findings.note(at, format!("{UNSET} {name} is not set, and counts as empty"));
-        }
-        expanded
-    }
-
-    /// Sorts the services so that each comes after those that it depends on.
-    fn in_order(&self, mut services: Vec<StackService>) -> Option<Vec<StackService>> {
-        let mut ordered: Vec<StackService> = Vec::new();
-        while !services.is_empty() {
-            let is_ready = |service: &StackService| {
-                let waits = |name: &String| services.iter().any(|other| other.key == *name);
-                !service.depends_on.iter().any(|dependency| waits(&dependency.service))
-            };
-            let Some(at) = services.iter().position(is_ready) else {
-                let names: Vec<&str> = services.iter().map(|service| service.key.as_str()).collect();
-                let at = services.first().map(|service| service.at)?;
-                self.findings.error(at, format!("these services depend on each other: {}", names.join(", ")));
+    fn take_services(&self, root: &mut Node) -> Option<Vec<Entry>> {
+        let mut services = match root.remove("services") {
+            None => Vec::new(),
+            Some(Node { value: Value::Map(entries), .. }) => entries,
+            Some(other) => {
+                self.findings.error(other.at, "services needs keys and values");
                 return None;
-            };
-            ordered.push(services.remove(at));
+            }
+        };
+        // Compose has no extensions among the services, but a key that cannot be a service is meant to hold an anchor.
+        let is_extension =
+            |entry: &mut Entry| entry.key.starts_with("x-") && entry.node.get("image").is_none();
+        for Entry { key, at, .. } in services.extract_if(.., is_extension) {
+            self.findings.note(at, format!("{key} is not deployed: it has no image"));
         }
-        Some(ordered)
+        if services.is_empty() {
+            self.findings.error(root.at, "the file has no services");
+            return None;
+        }
+        Some(services)
+    }
+
+    /// Merges the documents of a project. Returns `None` if there are none.
+    fn merged(&self, documents: Vec<Node>, project: &Project<'_>) -> Option<Node> {
+        let mut base_files = BaseFiles::default();
+        let mut merged: Option<Node> = None;
+        for mut document in documents {
+            self.add_included(&mut document, project);
+            self.resolve_extends(&mut document, merged.as_ref(), &mut base_files, project.variables);
+            merged = Some(match merged {
+                Some(earlier) => merge(&[], earlier, document),
+                None => document,
+            });
+        }
+        let mut root = merged?;
+        apply_tags(&mut root);
+        self.resolve_bare_variables(&mut root, project.variables);
+        Some(root)
+    }
+
+    /// Returns the documents of a file, with variables replaced, and paths that were relative to `directory` rebased.
+    fn parse(&self, source: &Source, directory: &str, variables: Lookup<'_>) -> Vec<Node> {
+        let documents = yaml::read(self.add_source(&source.name), &source.text);
+        let prepare = |document: Node| {
+            if !matches!(document.value, Value::Map(_)) {
+                self.findings.error(document.at, "the file needs keys and values");
+                return None;
+            }
+            self.spend(document.at, document.size())?;
+            let mut document = self.expanded(document, variables);
+            paths::rebase(&mut document, directory);
+            Some(document)
+        };
+        let documents = documents.map_err(|problem| self.findings.error(problem.at, problem.text));
+        documents.into_iter().flatten().filter_map(prepare).collect()
+    }
+
+    /// Reads a file that is named at `at`.
+    fn read(&self, at: At, path: &str) -> Option<Vec<u8>> {
+        self.spend(at, Size::default())?;
+        let data = self.readable(at, path, (self.inputs.read)(path))?;
+        self.spend(at, Size { bytes: data.len(), ..Size::default() }).map(|()| data)
+    }
+
+    fn read_source(&self, at: At, path: &str) -> Option<Source> {
+        let text = self.readable(at, path, decode(&self.read(at, path)?))?;
+        Some(Source { name: path.into(), text })
+    }
+
+    fn readable<T>(&self, at: At, path: &str, result: Result<T, String>) -> Option<T> {
+        result.map_err(|error| self.findings.error(at, format!("cannot read {path}: {error}"))).ok()
+    }
+
+    /// Returns the number of the file.
+    fn add_source(&self, name: &str) -> usize {
+        let mut sources = self.sources.borrow_mut();
+        sources.push(name.into());
+        sources.len() - 1
+    }
+
+    /// Counts something toward the limits of the stack. Returns `None` if they are exceeded, and reports that the first time.
+    fn spend(&self, at: At, size: Size) -> Option<()> {
+        let exceeded = |size: Size| {
+            let limits = [(size.values, MAX_STACK_VALUES, "values"), (size.bytes, MAX_STACK_BYTES, "bytes")];
+            limits.into_iter().find(|(used, limit, _)| used > limit)
+        };
+        let before = self.size.get();
+        if exceeded(before).is_some() {
+            return None;
+        }
+        self.size.set(Size {
+            values: before.values + size.values,
+            bytes: before.bytes + size.bytes,
+            ..before
+        });
+        let Some((_, limit, unit)) = exceeded(self.size.get()) else { return Some(()) };
+        self.findings.error(at, format!("the stack expands to more than the limit of {limit} {unit}"));
+        None
+    }
+
+    fn has_errors(&self) -> bool {
+        !self.findings.errors.borrow().is_empty()
+    }
+
+    /// Sorts errors or notes, and hides the values of variables in them. Unset variables are added to both, because they often cause errors.
+    fn report(&self, problems: Vec<Problem>) -> Vec<Problem> {
+        let mut all = self.unset.take();
+        for mut problem in BTreeSet::from_iter(problems) {
+            self.substitutions.borrow().hide_values(&mut problem, &self.expander.borrow().inserted);
+            all.insert(problem);
+        }
+        all.into_iter().collect()
     }
 }

@@ -1,0 +1,309 @@
+//! Reads env files as Compose does. Messages quote no value, because env files hold passwords.
+
+use crate::inputs::decode_lossy;
+use crate::variables::{Expander, Lookup};
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// An error or a note about a line of an env file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EnvProblem {
+    /// From 1.
+    pub line: usize,
+    pub text: String,
+}
+
+/// Adds the variables of an env file to `variables`, and returns notes. In values, `shell` takes precedence over `variables`.
+pub fn read_env(
+    data: &[u8],
+    shell: Lookup<'_>,
+    variables: &mut BTreeMap<String, String>,
+) -> Result<Vec<EnvProblem>, EnvProblem> {
+    let file = EnvFile::parse(data).map_err(|text| EnvProblem { line: 1, text })?;
+    if let Some(error) = file.error {
+        return Err(error);
+    }
+    let (mut expander, mut notes) = (Expander::default(), file.notes);
+    for statement in &file.statements {
+        let value = statement
+            .evaluate(&mut expander, &|name| shell(name).or_else(|| variables.get(name).cloned()))?;
+        notes.extend(statement.unset_notes(&mut expander));
+        variables.extend(value.map(|value| (statement.key.clone(), value)));
+    }
+    Ok(notes)
+}
+
+pub struct EnvFile {
+    pub text: String,
+    /// False if `text` has U+FFFD in place of invalid bytes. They are harmless in comments.
+    is_valid_utf8: bool,
+    /// The statements before `error`.
+    pub statements: Vec<Statement>,
+    pub notes: Vec<EnvProblem>,
+    pub error: Option<EnvProblem>,
+}
+
+pub struct Statement {
+    pub line: usize,
+    pub key: String,
+    pub value: Written,
+}
+
+/// A value without its quotes, escapes and comment.
+pub enum Written {
+    /// A name alone takes the value of the caller's variable.
+    Inherited,
+    Unquoted(String),
+    SingleQuoted(String),
+    DoubleQuoted(String),
+}
+
+impl Statement {
+    pub fn evaluate(
+        &self,
+        expander: &mut Expander,
+        lookup: Lookup<'_>,
+    ) -> Result<Option<String>, EnvProblem> {
+        let value = match &self.value {
+            Written::Inherited => expander.look_up(&self.key, lookup),
+            Written::SingleQuoted(text) => Ok(Some(text.clone())),
+            Written::Unquoted(text) | Written::DoubleQuoted(text) => expander.expand(text, lookup).map(Some),
+        };
+        value.map_err(|text| EnvProblem { line: self.line, text })
+    }
+
+    /// Takes the variables that `evaluate` has found unset.
+    pub fn unset_notes(&self, expander: &mut Expander) -> impl Iterator<Item = EnvProblem> + use<> {
+        let line = self.line;
+        core::mem::take(&mut expander.unset).into_iter().map(move |name| EnvProblem {
+            line,
+            text: format!("variable {name} is not set, and counts as empty; single quotes keep a $ as it is"),
+        })
+    }
+}
+
+impl EnvFile {
+    /// Fails if the file cannot be decoded. A syntax error is kept in the result, because Docker's format may accept that line.
+    pub fn parse(data: &[u8]) -> Result<Self, String> {
+        let (text, is_valid_utf8) = decode_lossy(data)?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+        let text = if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") };
+        let mut file = Self {
+            text: text.clone(),
+            is_valid_utf8,
+            statements: Vec::new(),
+            notes: Vec::new(),
+            error: None,
+        };
+        file.error = file.parse_statements(&mut Cursor { rest: &text, line: 1 }).err();
+        Ok(file)
+    }
+
+    /// Checks a part of the text that is used.
+    pub fn check_encoding(&self, part: &str, line: usize) -> Result<(), EnvProblem> {
+        if self.is_valid_utf8 || !part.contains(char::REPLACEMENT_CHARACTER) {
+            return Ok(());
+        }
+        Err(EnvProblem { line, text: "this line is not valid UTF-8".into() })
+    }
+
+    fn parse_statements(&mut self, cursor: &mut Cursor<'_>) -> Result<(), EnvProblem> {
+        let mut quote_line = 0;
+        while cursor.skip_to_statement() {
+            let line = cursor.line;
+            let follows_quote = line == quote_line;
+            let statement = cursor.statement().map_err(|text| EnvProblem {
+                line,
+                text: if follows_quote { "unexpected text after the closing quote".into() } else { text },
+            })?;
+            self.check_encoding(&statement.key, line)?;
+            match &statement.value {
+                Written::Inherited if follows_quote => {
+                    self.notes.push(EnvProblem {
+                        line,
+                        text: "the text after the closing quote is ignored".into(),
+                    });
+                    continue;
+                }
+                Written::Inherited => {}
+                Written::Unquoted(text) => self.check_encoding(text, line)?,
+                Written::SingleQuoted(text) | Written::DoubleQuoted(text) => {
+                    self.check_encoding(text, line)?;
+                    quote_line = cursor.line;
+                }
+            }
+            self.statements.push(statement);
+        }
+        Ok(())
+    }
+}
+
+struct Cursor<'t> {
+    rest: &'t str,
+    line: usize,
+}
+
+impl<'t> Cursor<'t> {
+    /// Returns the text before the first character that matches, or all of it.
+    fn take_until(&mut self, is_end: impl FnMut(char) -> bool) -> &'t str {
+        let (taken, rest) = self.rest.split_at(self.rest.find(is_end).unwrap_or(self.rest.len()));
+        self.line += taken.matches('\n').count();
+        self.rest = rest;
+        taken
+    }
+
+    fn eat(&mut self, any_of: &[char]) -> bool {
+        self.rest.strip_prefix(any_of).inspect(|rest| self.rest = rest).is_some()
+    }
+
+    /// Skips white space and comments. Returns false at the end.
+    fn skip_to_statement(&mut self) -> bool {
+        loop {
+            self.take_until(|next| !next.is_whitespace());
+            if !self.eat(&['#']) {
+                return !self.rest.is_empty();
+            }
+            self.take_until(|next| next == '\n');
+        }
+    }
+
+    fn statement(&mut self) -> Result<Statement, String> {
+        let line = self.line;
+        let key = self.take_until(|next| matches!(next, '=' | ':' | '\n')).trim_end();
+        let key =
+            key.strip_prefix("export").filter(|key| key.starts_with([' ', '\t'])).unwrap_or(key).trim_start();
+        if key.is_empty() || key.contains(|one: char| one.is_whitespace() || matches!(one, '"' | '\'')) {
+            return Err("expected NAME=VALUE".into());
+        }
+        let value = if self.eat(&['=', ':']) { self.value(key)? } else { Written::Inherited };
+        Ok(Statement { line, key: key.to_owned(), value })
+    }
+
+    fn value(&mut self, key: &str) -> Result<Written, String> {
+        self.take_until(|next| next == '\n' || !next.is_whitespace());
+        let unclosed = || format!("the value of {key} has no closing quote");
+        if self.eat(&['\'']) {
+            Ok(Written::SingleQuoted(self.quoted('\'').ok_or_else(unclosed)?.replace("\\'", "'")))
+        } else if self.eat(&['"']) {
+            Ok(Written::DoubleQuoted(unescaped(self.quoted('"').ok_or_else(unclosed)?)))
+        } else {
+            let line = self.take_until(|next| next == '\n');
+            Ok(Written::Unquoted(
+                line.split_once(" #").map_or(line, |(value, _)| value).trim_end().to_owned(),
+            ))
+        }
+    }
+
+    /// Returns the text before the closing quote. A quote after a backslash does not close it.
+    fn quoted(&mut self, quote: char) -> Option<&'t str> {
+        let mut is_escaped = false;
+        let inside = self.take_until(|next| {
+            let is_end = next == quote && !is_escaped;
+            is_escaped = next == '\\' && !is_escaped;
+            is_end
+        });
+        self.eat(&[quote]).then_some(inside)
+    }
+}
+
+/// Variables are replaced afterward, so `\$` becomes `$$`.
+fn unescaped(text: &str) -> String {
+    const ESCAPES: [(&str, &str); 10] = [
+        ("a", "\x07"),
+        ("b", "\x08"),
+        ("f", "\x0c"),
+        ("n", "\n"),
+        ("r", "\r"),
+        ("t", "\t"),
+        ("v", "\x0b"),
+        ("$", "$$"),
+        ("\"", "\""),
+        ("\\", "\\"),
+    ];
+    let (mut plain, mut rest) = (String::with_capacity(text.len()), text);
+    while let Some((before, after)) = rest.split_once('\\') {
+        plain.push_str(before);
+        if let Some((character, next)) = octal(after) {
+            plain.push(character);
+            rest = next;
+        } else {
+            let known =
+                ESCAPES.iter().find_map(|(name, meaning)| Some((*meaning, after.strip_prefix(name)?)));
+            let (meaning, next) = known.unwrap_or(("\\", after));
+            plain.push_str(meaning);
+            rest = next;
+        }
+    }
+    plain + rest
+}
+
+/// Splits off a zero and three octal digits.
+fn octal(text: &str) -> Option<(char, &str)> {
+    let (digits, rest) = text.strip_prefix('0')?.split_at_checked(3)?;
+    let code = u8::from_str_radix(digits, 8).ok().filter(|_| !digits.starts_with('+'))?;
+    Some((code.into(), rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(data: &[u8]) -> Result<(BTreeMap<String, String>, Vec<EnvProblem>), EnvProblem> {
+        let mut variables = BTreeMap::new();
+        let notes = read_env(data, &|name| (name == "TAG").then(|| "1.5".into()), &mut variables)?;
+        Ok((variables, notes))
+    }
+
+    /// The expected values are those of `docker compose config`.
+    #[test]
+    fn values_are_read_as_by_compose() {
+        for (text, expected) in [
+            (&b"\xef\xbb\xbf# gr\xfcn\r\nA=1 # gr\xfcn\r\n"[..], "1"),
+            (b"\xff\xfeA\0=\0x\0", "x"),
+            (b"export\tA = \"x y\" # why", "x y"),
+            (b"A: http://x?a=b#c", "http://x?a=b#c"),
+            (b"A=\nB=2", ""),
+            (b"B='1' A='$TAG \\n it\\'s'", "$TAG \\n it's"),
+            (br#"A="say \"hi\" \$5 \0101\t\x\\""#, "say \"hi\" $5 A\t\\x\\"),
+            (b"A=\"one\ntwo\"\n", "one\ntwo"),
+            (b"TAG=file\nB=2\nA=$TAG-${B}", "1.5-2"),
+            (b"A=ab$9cd$", "ab$9cd$"),
+        ] {
+            let (variables, notes) = read(text).unwrap();
+            assert_eq!((variables["A"].as_str(), notes), (expected, Vec::new()), "{}", text.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn values_that_are_cut_short_get_a_note() {
+        let (variables, notes) = read(b"A=\"x\ny\"z\nB=pa$sword\n").unwrap();
+        assert_eq!((variables["A"].as_str(), variables["B"].as_str()), ("x\ny", "pa"));
+        assert_eq!(
+            notes[0],
+            EnvProblem { line: 2, text: "the text after the closing quote is ignored".into() }
+        );
+        assert!(notes[1].line == 3 && notes[1].text.starts_with("variable sword is not set"), "{notes:?}");
+    }
+
+    #[test]
+    fn errors_name_the_line_and_quote_no_value() {
+        let doubling = format!("A='0123456789'{}", " A=\"$A$A\"".repeat(60));
+        let nested = format!("A={}{}", "${NO:-".repeat(100), "}".repeat(100));
+        for (text, expected) in [
+            (&b"my key=s3cret"[..], "expected NAME=VALUE"),
+            (b"PW=\"s3cret\nC=2", "no closing quote"),
+            (br#"PW="{"s3cret":1}""#, "after the closing quote"),
+            (b"PW=s3cret\xfc", "not valid UTF-8"),
+            (b"PW=a${s3cret", "no closing brace"),
+            (b"PW=a${s3cret!}", "is not known"),
+            (doubling.as_bytes(), "limit of 16777216 bytes"),
+            (nested.as_bytes(), "limit of 32 levels"),
+        ] {
+            let EnvProblem { line, text } = read(&[b"X=1\n", text].concat()).unwrap_err();
+            assert!(line == 2 && text.contains(expected) && !text.contains("s3cret"), "{line}: {text}");
+        }
+    }
+}

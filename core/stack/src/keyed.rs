@@ -1,0 +1,33 @@
+//! A list in which an item replaces an earlier one with the same key, in logarithmic time.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// Items in the order in which their keys first appeared.
+pub struct Keyed<T> {
+    items: Vec<Option<T>>,
+    indexes: BTreeMap<String, usize>,
+}
+
+/// Of several items with the same key, the last one is kept.
+pub fn keyed<T>(items: Vec<T>, key: impl Fn(&T) -> String) -> Keyed<T> {
+    let mut all = Keyed { items: Vec::new(), indexes: BTreeMap::new() };
+    items.into_iter().for_each(|item| all.add(key(&item), item, |_, later| later));
+    all
+}
+
+impl<T> Keyed<T> {
+    /// `combine` gets the known item and the new one, if the key is known.
+    pub fn add(&mut self, key: String, item: T, combine: impl FnOnce(T, T) -> T) {
+        let index = *self.indexes.entry(key).or_insert(self.items.len());
+        match self.items.get_mut(index) {
+            Some(slot) => *slot = slot.take().map(|known| combine(known, item)),
+            None => self.items.push(Some(item)),
+        }
+    }
+
+    pub fn into_vec(self) -> Vec<T> {
+        self.items.into_iter().flatten().collect()
+    }
+}

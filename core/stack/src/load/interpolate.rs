@@ -1,0 +1,93 @@
+//! Replaces the variables in the values of a file.
+
+use super::Loader;
+use super::paths::objects;
+use crate::merge::pairs_to_map;
+use crate::variables::Lookup;
+use crate::yaml::{Entry, Node, Value};
+use crate::{At, Problem};
+use alloc::format;
+use alloc::string::String;
+
+impl Loader<'_> {
+    /// Replaces the variables in all values. Keys stay as they are.
+    pub(super) fn expanded(&self, node: Node, variables: Lookup<'_>) -> Node {
+        let value = self.recording(node.at, || match node.value {
+            Value::Text(text) => Value::Text(self.expand(node.at, &text, variables)),
+            Value::List(items) => {
+                Value::List(items.into_iter().map(|item| self.expanded(item, variables)).collect())
+            }
+            Value::Map(entries) => {
+                let expanded = |Entry { key, at, node }| Entry {
+                    key,
+                    at,
+                    node: self.recording(at, || self.expanded(node, variables)),
+                };
+                Value::Map(entries.into_iter().map(expanded).collect())
+            }
+            Value::Null => Value::Null,
+        });
+        Node { value, ..node }
+    }
+
+    /// Records the variables that `expand` inserts as those at this position.
+    fn recording<T>(&self, at: At, expand: impl FnOnce() -> T) -> T {
+        let first = self.expander.borrow().inserted.len();
+        let expanded = expand();
+        self.substitutions.borrow_mut().record(at, first..self.expander.borrow().inserted.len());
+        expanded
+    }
+
+    fn expand(&self, at: At, text: &str, variables: Lookup<'_>) -> String {
+        let mut expander = self.expander.borrow_mut();
+        if expander.is_exhausted() {
+            return String::new();
+        }
+        let expanded = expander.expand(text, variables).unwrap_or_else(|error| {
+            self.findings.error(at, error);
+            String::new()
+        });
+        for name in core::mem::take(&mut expander.unset) {
+            self.unset
+                .borrow_mut()
+                .insert(Problem::new(at, format!("variable {name} is not set, and counts as empty")));
+        }
+        expanded
+    }
+
+    /// Gives each name in `environment` that has no value the value of the variable, if it is set.
+    pub(super) fn resolve_bare_variables(&self, root: &mut Node, variables: Lookup<'_>) {
+        for environment in objects(root, "services").filter_map(|service| service.get_mut("environment")) {
+            pairs_to_map(environment);
+            for entry in environment.entries_mut().iter_mut().filter(|entry| entry.node.value == Value::Null)
+            {
+                if let Some(value) = self.look_up(entry.at, entry.key.trim(), variables) {
+                    entry.node.value = Value::Text(value);
+                }
+            }
+        }
+    }
+
+    /// Replaces `environment` by `content` in secrets and configs, for variables that only an included file has.
+    pub(super) fn resolve_contents(&self, root: &mut Node, variables: Lookup<'_>) {
+        for section in ["secrets", "configs"] {
+            for entry in
+                objects(root, section).flat_map(Node::entries_mut).filter(|entry| entry.key == "environment")
+            {
+                if let Some(value) =
+                    entry.node.as_text().and_then(|name| self.look_up(entry.at, name, variables))
+                {
+                    (entry.key, entry.node.value) = ("content".into(), Value::Text(value));
+                }
+            }
+        }
+    }
+
+    fn look_up(&self, at: At, name: &str, variables: Lookup<'_>) -> Option<String> {
+        let mut expander = self.expander.borrow_mut();
+        if expander.is_exhausted() {
+            return None;
+        }
+        expander.look_up(name, variables).map_err(|error| self.findings.error(at, error)).ok()?
+    }
+}

@@ -1,0 +1,55 @@
+//! Sorts services by `depends_on`.
+
+use crate::fields::Findings;
+use crate::stack::StackService;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::vec::Vec;
+
+/// Each service comes after those that it depends on, and otherwise keeps its order. Returns `None` if there is a cycle.
+pub fn by_dependencies(services: Vec<StackService>, findings: &Findings) -> Option<Vec<StackService>> {
+    let indexes: BTreeMap<&str, usize> =
+        services.iter().map(|service| service.key.as_str()).zip(0..).collect();
+    // Each edge is in both sets, so that the edges from and to a service are ranges.
+    let (mut waits_for, mut awaited_by) = (BTreeSet::new(), BTreeSet::new());
+    for (index, service) in services.iter().enumerate() {
+        for &other in service.depends_on.iter().filter_map(|one| indexes.get(one.service.as_str())) {
+            waits_for.insert((index, other));
+            awaited_by.insert((other, index));
+        }
+    }
+    let mut ready: BTreeSet<usize> =
+        (0..services.len()).filter(|index| neighbors(&waits_for, *index).next().is_none()).collect();
+    let mut order = Vec::new();
+    while let Some(index) = ready.pop_first() {
+        order.push(index);
+        for waiting in neighbors(&awaited_by, index) {
+            waits_for.remove(&(waiting, index));
+            if neighbors(&waits_for, waiting).next().is_none() {
+                ready.insert(waiting);
+            }
+        }
+    }
+    if let Some(&(start, _)) = waits_for.first() {
+        let cycle: Vec<&StackService> =
+            cycle(&waits_for, start).into_iter().filter_map(|index| services.get(index)).collect();
+        let names: Vec<&str> = cycle.iter().map(|service| service.key.as_str()).collect();
+        findings
+            .error(cycle.first()?.at, format!("these services depend on each other: {}", names.join(", ")));
+        return None;
+    }
+    let mut services: Vec<_> = services.into_iter().map(Some).collect();
+    order.into_iter().map(|index| services.get_mut(index)?.take()).collect()
+}
+
+fn neighbors(edges: &BTreeSet<(usize, usize)>, index: usize) -> impl Iterator<Item = usize> {
+    edges.range((index, 0)..(index + 1, 0)).map(|(_, other)| *other)
+}
+
+/// Every service that still waits does so for another one that waits, so each path ends in a cycle.
+fn cycle(waits_for: &BTreeSet<(usize, usize)>, start: usize) -> Vec<usize> {
+    let path = || core::iter::successors(Some(start), |index| neighbors(waits_for, *index).next());
+    let mut seen = BTreeSet::new();
+    let repeated = path().find(|index| !seen.insert(*index));
+    path().take(seen.len()).skip_while(|index| Some(*index) != repeated).collect()
+}

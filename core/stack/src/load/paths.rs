@@ -1,0 +1,96 @@
+//! Makes the paths in included and extended files relative to the stack's directory.
+
+use crate::yaml::{Node, Value};
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+pub fn directory_of(path: &str) -> String {
+    match path.rsplit_once('/') {
+        Some(("", _)) => "/".to_owned(),
+        Some((directory, _)) => directory.to_owned(),
+        None => String::new(),
+    }
+}
+
+/// Turns a path relative to `directory` into one relative to the stack's directory. The same file always has the same path.
+pub fn join(directory: &str, path: &str) -> String {
+    let whole = match directory.is_empty() || path.starts_with(['/', '~']) {
+        true => path.to_owned(),
+        false => format!("{directory}/{path}"),
+    };
+    let begin = if whole.starts_with('/') { "/" } else { "" };
+    let mut parts: Vec<&str> = Vec::new();
+    for part in whole.split('/').filter(|part| !part.is_empty() && *part != ".") {
+        match parts.last() {
+            Some(last) if part == ".." && *last != ".." && *last != "~" => drop(parts.pop()),
+            _ => parts.push(part),
+        }
+    }
+    let short = format!("{begin}{}", parts.join("/"));
+    // A mount whose source begins with anything else is a volume.
+    if short.starts_with(['/', '~', '.']) { short } else { format!("./{short}") }
+}
+
+/// Rewrites the paths of a document, which are relative to `directory`.
+pub fn rebase(root: &mut Node, directory: &str) {
+    if directory.is_empty() {
+        return;
+    }
+    let rebase = |node: Option<&mut Node>| {
+        if let Some(Node { value: Value::Text(path), .. }) = node
+            && !path.is_empty()
+        {
+            *path = join(directory, path);
+        }
+    };
+    for service in objects(root, "services") {
+        for key in ["env_file", "label_file"] {
+            for item in items(service, key) {
+                rebase(item.get_mut("path"));
+                rebase(Some(item));
+            }
+        }
+        for mount in items(service, "volumes") {
+            if mount.get("type").and_then(Node::as_text) == Some("bind") {
+                rebase(mount.get_mut("source").filter(|source| !begins_with(source, &['/', '{'])));
+            } else if begins_with(mount, &['.']) {
+                rebase(Some(mount));
+            }
+        }
+        rebase(service.get_mut("extends").and_then(|extends| extends.get_mut("file")));
+    }
+    for section in ["secrets", "configs"] {
+        objects(root, section).for_each(|object| rebase(object.get_mut("file")));
+    }
+    for options in objects(root, "volumes").filter_map(|volume| volume.get_mut("driver_opts")) {
+        let flags = options.get("o").and_then(Node::as_text).unwrap_or_default();
+        if flags.split(',').any(|flag| matches!(flag.trim(), "bind" | "rbind")) {
+            rebase(options.get_mut("device").filter(|device| !begins_with(device, &['/', '{'])));
+        }
+    }
+}
+
+fn begins_with(node: &Node, any_of: &[char]) -> bool {
+    node.as_text().is_some_and(|text| text.starts_with(any_of))
+}
+
+/// The objects in a section of a file, such as its services.
+pub fn objects<'n>(root: &'n mut Node, section: &str) -> impl Iterator<Item = &'n mut Node> + use<'n> {
+    root.get_mut(section).into_iter().flat_map(Node::entries_mut).map(|entry| &mut entry.node)
+}
+
+fn items<'n>(service: &'n mut Node, key: &str) -> &'n mut [Node] {
+    service.get_mut(key).map(Node::items_mut).unwrap_or_default()
+}
+
+#[cfg(test)]
+#[test]
+fn paths_in_another_file_begin_at_its_directory() {
+    let beside = |file| join(&directory_of(file), "data");
+    assert_eq!(
+        ["a.yml", "db/a.yml", "/srv/a.yml", "/a.yml"].map(beside),
+        ["./data", "./db/data", "/srv/data", "/data"]
+    );
+}
