@@ -1,35 +1,28 @@
 //! Builds Docker's `ContainerSpec` from the fields of a service.
 
-use crate::fields::Fields;
-use crate::inputs::optional_text;
+use crate::fields::{self, Fields};
 use crate::objects::with_namespace;
 use crate::scope::Scope;
 use crate::yaml::{Node, Value};
-use crate::{mounts, values};
+use crate::{files, keys, mounts, values};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::FileKind;
 use swarm_spec::{
-    AppArmorMode, ConfigReference, ContainerSpec, Device, DnsConfig, FileTarget, Healthcheck, Mount,
-    Privileges, SeccompMode, SecretReference, Ulimit, capability_name,
+    AppArmorMode, ContainerSpec, DnsConfig, Healthcheck, Privileges, SeccompMode, Ulimit, capability_name,
 };
-
-const DURATION: &str = "a duration, as 10s or 1m30s";
 
 pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> ContainerSpec {
     let text = |key| fields.text(key).unwrap_or_default();
     let flag = |key| fields.flag(key).unwrap_or_default();
-    let secret = |(name, file)| SecretReference { name, file, ..SecretReference::showing(&["SecretID"]) };
-    let config = |(name, file)| ConfigReference { name, file, ..ConfigReference::showing(&["ConfigID"]) };
-    fields.accept("credential_spec");
+    let (command, args) = entrypoint_and_command(fields);
     ContainerSpec {
         image: image.to_owned(),
         labels: with_namespace(fields.labels("labels"), scope.inputs.stack),
-        command: command("entrypoint", fields),
-        args: command("command", fields),
+        command,
+        args,
         env: environment(fields, scope).into_iter().collect(),
         hostname: text("hostname"),
         dir: text("working_dir"),
@@ -40,8 +33,8 @@ pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> Co
         read_only: flag("read_only"),
         privileged: flag("privileged"),
         init: fields.flag("init"),
-        stop_grace_period: fields.read("stop_grace_period", DURATION, values::duration),
-        healthcheck: healthcheck(fields),
+        stop_grace_period: fields.duration("stop_grace_period"),
+        healthcheck: fields.nested("healthcheck", &keys::HEALTHCHECK, healthcheck).unwrap_or_default(),
         hosts: hosts(fields),
         dns: dns(fields),
         sysctls: fields.labels("sysctls"),
@@ -49,28 +42,35 @@ pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> Co
         capability_add: capabilities(&fields.texts("cap_add")),
         capability_drop: capabilities(&fields.texts("cap_drop")),
         groups: fields.texts("group_add"),
-        devices: fields.texts("devices").iter().map(|text| device(text)).collect(),
-        oom_score_adj: fields.read("oom_score_adj", "a number", |text| text.parse().ok()).unwrap_or_default(),
-        mounts: all_mounts(fields, scope),
-        secrets: file_uses(FileKind::Secret, "secrets", fields, scope).into_iter().map(secret).collect(),
-        configs: file_uses(FileKind::Config, "configs", fields, scope).into_iter().map(config).collect(),
+        oom_score_adj: fields.number("oom_score_adj").unwrap_or_default(),
+        mounts: mounts::read(fields, scope),
+        secrets: files::secrets(fields, scope),
+        configs: files::configs(fields, scope),
         privileges: privileges(fields),
         ..ContainerSpec::showing(&["Privileges"])
     }
 }
 
-/// A list of words, or a line that is split as a shell does.
-fn command(key: &'static str, fields: &Fields<'_>) -> Vec<String> {
-    match fields.take(key) {
-        Some(node) if !matches!(node.value, Value::List(_)) => {
-            let line = optional_text(Some(node), fields.findings).unwrap_or_default();
-            values::words(&line).unwrap_or_else(|| {
-                fields.findings.error(node.at, format!("{key} has a quote that is not closed"));
-                Vec::new()
-            })
-        }
-        _ => fields.texts(key),
+fn entrypoint_and_command(fields: &Fields<'_>) -> (Vec<String>, Vec<String>) {
+    let (entrypoint, command) = (words("entrypoint", fields), words("command", fields));
+    if let (None, Some([]), Some(node)) = (&entrypoint, command.as_deref(), fields.peek("command")) {
+        let why = "the engine runs the image's command, unless entrypoint is set too";
+        fields.findings.note(node.at, format!("an empty command has no effect: {why}"));
     }
+    // In a spec, no words mean the image's entrypoint, and one empty word means none.
+    let entrypoint = entrypoint.map(|words| if words.is_empty() { [String::new()].into() } else { words });
+    (entrypoint.unwrap_or_default(), command.unwrap_or_default())
+}
+
+/// A list of words, or a line that is split as a shell does.
+fn words(key: &'static str, fields: &Fields<'_>) -> Option<Vec<String>> {
+    let node = fields.take(key)?;
+    let Value::Text(line) = &node.value else { return Some(fields.texts(key)) };
+    let words = values::words(line);
+    if words.is_none() {
+        fields.findings.error(node.at, format!("{key} has a quote that is not closed"));
+    }
+    words
 }
 
 fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
@@ -85,8 +85,6 @@ fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
 }
 
 fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
-    let Some(node) = fields.take("healthcheck") else { return Healthcheck::default() };
-    let fields = Fields::new(node, "healthcheck", fields.findings);
     let test = match fields.take("test").map(|node| &node.value) {
         Some(Value::Text(line)) => ["CMD-SHELL".to_owned(), line.clone()].into(),
         _ => fields.texts("test"),
@@ -95,37 +93,41 @@ fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
     if test.first().is_some_and(|first| !matches!(first.as_str(), "CMD" | "CMD-SHELL" | "NONE")) {
         fields.findings.error(fields.at, "test begins with CMD, CMD-SHELL or NONE if it is a list");
     }
-    let duration = |key| fields.read(key, DURATION, values::duration).unwrap_or_default();
-    let check = Healthcheck {
+    let duration = |key| fields.duration(key).unwrap_or_default();
+    Healthcheck {
         test,
         interval: duration("interval"),
         timeout: duration("timeout"),
         start_period: duration("start_period"),
         start_interval: duration("start_interval"),
-        retries: fields.read("retries", "a number", |text| text.parse().ok()).unwrap_or_default(),
+        retries: fields.number("retries").unwrap_or_default(),
         ..Healthcheck::default()
-    };
-    fields.finish();
-    check
+    }
 }
 
-/// `NAME:ADDRESS` or `NAME=ADDRESS` in a file is `ADDRESS NAME` in a service.
+/// `NAME:ADDRESS`, `NAME=ADDRESS` or a mapping in a file is `ADDRESS NAME` in a service.
 fn hosts(fields: &Fields<'_>) -> Vec<String> {
     let Some(node) = fields.take("extra_hosts") else { return Vec::new() };
+    let mut lines = Vec::new();
+    let mut add = |at, host: &str| match host.split_once('=').or_else(|| host.split_once(':')) {
+        Some((name, addresses)) if !name.trim().is_empty() && !addresses.trim().is_empty() => {
+            let addresses = addresses.split(',').map(|address| address.trim().trim_matches(['[', ']']));
+            lines.extend(addresses.map(|address| format!("{address} {}", name.trim())));
+        }
+        _ => fields.findings.error(at, "an extra host needs a name and an address, as in db=10.0.0.5"),
+    };
     if let Value::Map(entries) = &node.value {
-        let one = |entry: &crate::yaml::Entry| match &entry.node.value {
-            // After a merge, a list of `NAME:ADDRESS` has become keys without values.
-            Value::Null => address_then_name(&entry.key),
-            _ => Some(format!("{} {}", optional_text(Some(&entry.node), fields.findings)?, entry.key)),
-        };
-        return entries.iter().filter_map(one).collect();
+        for entry in entries {
+            for address in fields::texts(&entry.node, fields.findings) {
+                add(entry.at, &format!("{}={address}", entry.key));
+            }
+        }
+    } else {
+        for item in node.items() {
+            add(item.at, &fields::text(item, fields.findings).unwrap_or_default());
+        }
     }
-    crate::fields::texts(node, fields.findings).iter().filter_map(|host| address_then_name(host)).collect()
-}
-
-fn address_then_name(host: &str) -> Option<String> {
-    let (name, address) = host.split_once('=').or_else(|| host.split_once(':'))?;
-    Some(format!("{} {}", address.trim_matches(['[', ']']), name))
+    lines
 }
 
 fn dns(fields: &Fields<'_>) -> DnsConfig {
@@ -135,24 +137,13 @@ fn dns(fields: &Fields<'_>) -> DnsConfig {
 
 fn ulimits(fields: &Fields<'_>) -> Vec<Ulimit> {
     let Some(node) = fields.take("ulimits") else { return Vec::new() };
-    let Value::Map(entries) = &node.value else {
-        fields.findings.error(node.at, "ulimits needs keys and values");
-        return Vec::new();
-    };
-    let number = |text: &str| text.parse::<i64>().ok();
     let mut limits = Vec::new();
-    for entry in entries {
+    for entry in fields::entries(node, fields.findings) {
         let (soft, hard) = match &entry.node.value {
-            Value::Map(_) => {
-                let one = Fields::new(&entry.node, "ulimits", fields.findings);
-                let found = (one.read("soft", "a number", number), one.read("hard", "a number", number));
-                one.finish();
-                found
-            }
-            _ => {
-                let both = optional_text(Some(&entry.node), fields.findings).and_then(|text| number(&text));
-                (both, both)
-            }
+            Value::Text(both) => (both.parse().ok(), both.parse().ok()),
+            _ => Fields::read_all(&entry.node, &keys::ULIMIT, fields.findings, |limit| {
+                (limit.number("soft"), limit.number("hard"))
+            }),
         };
         match (soft, hard) {
             (Some(soft), Some(hard)) => limits.push(Ulimit {
@@ -173,81 +164,29 @@ fn capabilities(given: &[String]) -> Vec<String> {
     sorted.into_iter().collect()
 }
 
-/// `HOST[:CONTAINER[:PERMISSIONS]]`
-fn device(text: &str) -> Device {
-    let mut parts = text.split(':');
-    let host = parts.next().unwrap_or_default();
-    Device {
-        path_on_host: host.to_owned(),
-        path_in_container: parts.next().unwrap_or(host).to_owned(),
-        cgroup_permissions: parts.next().unwrap_or("rwm").to_owned(),
-        ..Device::default()
-    }
-}
-
-fn all_mounts(fields: &Fields<'_>, scope: &Scope<'_>) -> Vec<Mount> {
-    let read = |item: &Node| mounts::read(item, scope, fields.findings);
-    let mut all: Vec<Mount> = fields.items("volumes").iter().filter_map(read).collect();
-    for path in fields.texts("tmpfs") {
-        all.push(mounts::tmpfs(path.split(':').next().unwrap_or_default(), 0));
-    }
-    if let Some(bytes) = fields.read("shm_size", "a size, as 64M", values::bytes) {
-        all.push(mounts::tmpfs("/dev/shm", bytes));
-    }
-    all
-}
-
-/// The secrets or configs of a service, by their names in the cluster.
-fn file_uses(
-    kind: FileKind,
-    key: &'static str,
-    fields: &Fields<'_>,
-    scope: &Scope<'_>,
-) -> Vec<(String, FileTarget)> {
-    let mut uses = Vec::new();
-    for item in fields.items(key) {
-        let long_form = match &item.value {
-            Value::Map(_) => Some(Fields::new(item, key, fields.findings)),
-            _ => None,
-        };
-        let text = |key| long_form.as_ref().and_then(|form| form.text(key));
-        let source =
-            if long_form.is_some() { text("source") } else { optional_text(Some(item), fields.findings) };
-        let source = source.unwrap_or_default();
-        let (target, uid, gid) = (text("target"), text("uid"), text("gid"));
-        let mode = long_form
-            .as_ref()
-            .and_then(|form| form.read("mode", "a mode, as 0440", |text| u32::from_str_radix(text, 8).ok()));
-        if let Some(form) = long_form {
-            form.finish();
-        }
-        let Some(file) = scope.files.get(&(kind, source.clone())) else {
-            fields.findings.error(item.at, format!("{kind} {source} is not defined: add it under {key}"));
-            continue;
-        };
-        let target = FileTarget {
-            name: target.unwrap_or(source),
-            uid: uid.unwrap_or_else(|| "0".to_owned()),
-            gid: gid.unwrap_or_else(|| "0".to_owned()),
-            mode: Some(mode.unwrap_or(FileTarget::DEFAULT_MODE)),
-            ..FileTarget::default()
-        };
-        uses.push((file.name.clone(), target));
-    }
-    uses.sort_by(|(one, _), (other, _)| one.cmp(other));
-    uses
-}
-
 fn privileges(fields: &Fields<'_>) -> Privileges {
     let mut privileges = Privileges::showing(&["NoNewPrivileges"]);
-    for option in fields.texts("security_opt") {
-        match option.replace('=', ":").as_str() {
-            "no-new-privileges" | "no-new-privileges:true" => privileges.no_new_privileges = true,
-            "seccomp:unconfined" => privileges.seccomp.mode = SeccompMode::Unconfined,
-            "apparmor:unconfined" => privileges.app_armor.mode = AppArmorMode::Disabled,
-            "label:disable" => privileges.selinux.disable = true,
-            "no-new-privileges:false" => {}
-            _ => fields.findings.note(fields.at, format!("security_opt {option} has no effect in services")),
+    for item in fields.take("security_opt").map(Node::items).unwrap_or_default() {
+        let option = fields::text(item, fields.findings).unwrap_or_default();
+        let (name, value) = option.split_once([':', '=']).unwrap_or((&option, "true"));
+        let selinux = &mut privileges.selinux;
+        match (name, value.split_once(':').unwrap_or((value, ""))) {
+            ("no-new-privileges", _) => match fields::flag(value.trim()) {
+                Some(is_set) => privileges.no_new_privileges = is_set,
+                None => fields.findings.error(item.at, "no-new-privileges must be true or false"),
+            },
+            ("seccomp", ("unconfined", "")) => privileges.seccomp.mode = SeccompMode::Unconfined,
+            ("apparmor", ("unconfined", "")) => privileges.app_armor.mode = AppArmorMode::Disabled,
+            ("seccomp" | "apparmor", _) => {
+                let why = "the container gets the engine's default profile";
+                fields.findings.note(item.at, format!("this {name} profile has no effect: {why}"));
+            }
+            ("label", ("disable", "")) => selinux.disable = true,
+            ("label", ("user", user)) => selinux.user = user.to_owned(),
+            ("label", ("role", role)) => selinux.role = role.to_owned(),
+            ("label", ("type", kind)) => selinux.kind = kind.to_owned(),
+            ("label", ("level", level)) => selinux.level = level.to_owned(),
+            _ => keys::SECURITY_OPTIONS.report_option(name, item.at, fields.findings),
         }
     }
     privileges

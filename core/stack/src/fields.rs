@@ -1,5 +1,6 @@
 //! Reads the fields of a mapping. Everything that is wrong is noted with its place, so that people see all of it at once.
 
+use crate::keys::{Row, Section, Support};
 use crate::problem::{At, Problem};
 use crate::yaml::{Entry, Node, Value};
 use alloc::borrow::ToOwned;
@@ -9,12 +10,27 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::RefCell;
 
+/// Names of variables, each with the position of a text that uses it.
+type VariableUses = RefCell<BTreeSet<(At, String)>>;
+
+fn names_at(uses: &VariableUses, at: At) -> Vec<String> {
+    uses.borrow()
+        .range((at, String::new())..)
+        .take_while(|(other, _)| *other == at)
+        .map(|(_, name)| name.clone())
+        .collect()
+}
+
 /// The errors and notes collected while the files are read.
 #[derive(Default)]
 pub struct Findings {
     pub errors: RefCell<Vec<Problem>>,
     /// Keys that have no effect, and why.
     pub notes: RefCell<Vec<Problem>>,
+    /// The variables without a value and without a default.
+    pub unset_variables: VariableUses,
+    /// The variables that are set to the empty text.
+    pub empty_variables: VariableUses,
 }
 
 impl Findings {
@@ -25,87 +41,116 @@ impl Findings {
     pub fn note(&self, at: At, text: impl Into<String>) {
         self.notes.borrow_mut().push(Problem::new(at, text));
     }
+
+    /// For a text that says where data is stored. An empty variable in it would silently select another location.
+    pub fn require_variables(&self, at: At) {
+        for name in names_at(&self.unset_variables, at) {
+            let help = format!("set it, or write ${{{name}:-}} if it may be empty");
+            self.error(at, format!("variable {name} decides where data is stored, but is not set: {help}"));
+        }
+    }
+
+    /// The first variable that is empty or not set in the text at this position.
+    pub fn empty_variable(&self, at: At) -> Option<String> {
+        [&self.unset_variables, &self.empty_variables].into_iter().flat_map(|uses| names_at(uses, at)).next()
+    }
 }
 
-/// A mapping whose keys are taken one after the other. Keys that nobody took are unknown.
+/// A mapping whose keys are taken one after the other. [`Fields::finish`] reports the rest.
 pub struct Fields<'n> {
     pub at: At,
-    what: &'static str,
+    section: &'static Section,
     entries: &'n [Entry],
     taken: RefCell<BTreeSet<&'static str>>,
     pub findings: &'n Findings,
 }
 
-/// Keys that people often put one level too high, listed under the section in which they belong.
-const PLACES: [(&str, &[&str]); 2] = [
-    (
-        "deploy",
-        &[
-            "replicas",
-            "placement",
-            "resources",
-            "update_config",
-            "rollback_config",
-            "restart_policy",
-            "endpoint_mode",
-            "mode",
-        ],
-    ),
-    ("deploy.resources.limits", &["memory", "cpus", "pids"]),
-];
+/// The sections whose keys people often put too high.
+static MISPLACED: [&Section; 2] = [&crate::keys::DEPLOY, &crate::keys::LIMITS];
 
 impl<'n> Fields<'n> {
-    /// `what` names the mapping in messages, as in `services`. A missing value counts as an empty mapping.
-    pub fn new(node: &'n Node, what: &'static str, findings: &'n Findings) -> Self {
-        let entries = match &node.value {
-            Value::Map(entries) => entries.as_slice(),
-            Value::Null => &[],
-            _ => {
-                findings.error(node.at, format!("{what} needs keys and values"));
-                &[]
-            }
-        };
-        Self { at: node.at, what, entries, taken: RefCell::default(), findings }
+    /// A missing value counts as an empty mapping.
+    pub fn new(node: &'n Node, section: &'static Section, findings: &'n Findings) -> Self {
+        Self { at: node.at, section, entries: entries(node, findings), taken: RefCell::default(), findings }
     }
 
     /// Keys without a value count as missing.
     pub fn take(&self, key: &'static str) -> Option<&'n Node> {
-        self.entry(key).map(|entry| &entry.node).filter(|node| node.value != Value::Null)
-    }
-
-    fn entry(&self, key: &'static str) -> Option<&'n Entry> {
+        let support = self.section.row(key).map(|row| row.support);
+        debug_assert_eq!(support, Some(Support::Supported), "the row of {key} in {:?}", self.section.paths);
         self.accept(key);
-        self.entries.iter().find(|entry| entry.key == key)
+        self.peek(key)
     }
 
-    /// Accepts a key without reading it, so that `finish` does not report it as unknown.
+    /// Looks at a value without applying it.
+    pub fn peek(&self, key: &str) -> Option<&'n Node> {
+        let entry = self.entries.iter().find(|entry| entry.key == key)?;
+        Some(&entry.node).filter(|node| node.value != Value::Null)
+    }
+
+    /// Accepts a key that is applied elsewhere, so that `finish` does not report it.
     pub fn accept(&self, key: &'static str) {
         self.taken.borrow_mut().insert(key);
     }
 
-    /// Notes a key that has no effect, with the reason.
+    /// Notes that a supported key has no effect in this case. Does nothing if the key is missing.
     pub fn ignore(&self, key: &'static str, why: &str) {
-        if let Some(entry) = self.entry(key) {
+        self.accept(key);
+        if let Some(entry) = self.entries.iter().find(|entry| entry.key == key && !is_empty(&entry.node)) {
             self.findings.note(entry.at, format!("{key} has no effect: {why}"));
         }
     }
 
-    /// Notes all keys that were not taken. Those that begin with `x-` are for other programs.
+    /// Reads the mapping under `key`, and finishes it.
+    pub fn nested<T>(
+        &self,
+        key: &'static str,
+        section: &'static Section,
+        read: impl FnOnce(&Self) -> T,
+    ) -> Option<T> {
+        Some(Self::read_all(self.take(key)?, section, self.findings, read))
+    }
+
+    /// Reads a mapping, and finishes it.
+    pub fn read_all<T>(
+        node: &'n Node,
+        section: &'static Section,
+        findings: &'n Findings,
+        read: impl FnOnce(&Self) -> T,
+    ) -> T {
+        let fields = Self::new(node, section, findings);
+        let value = read(&fields);
+        fields.finish();
+        value
+    }
+
+    /// Reports the keys that were not taken, as their rows say. Those that begin with `x-` are for other programs.
     pub fn finish(self) {
         let taken = self.taken.borrow();
-        for entry in self.entries.iter().filter(|entry| !taken.contains(entry.key.as_str())) {
-            if entry.key.starts_with("x-") {
+        let is_left = |entry: &&Entry| !taken.contains(entry.key.as_str()) && !entry.key.starts_with("x-");
+        for Entry { key, at, node } in self.entries.iter().filter(is_left) {
+            let Some(&Row { support, text, .. }) = self.section.row(key) else {
+                self.findings.error(*at, format!("unknown key {key}{}", self.hint(key)));
                 continue;
-            }
-            let is_listed = |(_, keys): &&(&str, &[&str])| keys.contains(&entry.key.as_str());
-            let place = PLACES.iter().find(is_listed).filter(|(place, _)| *place != self.what);
-            let hint = match place {
-                Some((place, _)) => format!("; it belongs under {place}"),
-                None => nearest(&entry.key, &taken)
-                    .map(|near| format!("; did you mean {near}?"))
-                    .unwrap_or_default(),
             };
-            self.findings.error(entry.at, format!("unknown key {}{hint}", entry.key));
+            let is_one_of = |words: &[&str]| node.as_text().is_some_and(|value| words.contains(&value));
+            match support {
+                _ if is_empty(node) => {}
+                Support::Implied => {}
+                Support::Ignored { unless } if is_one_of(unless) => {}
+                Support::Ignored { .. } => self.findings.note(*at, format!("{key} has no effect: {text}")),
+                Support::Supported => self.findings.note(*at, format!("{key} has no effect here")),
+                Support::Rejected => self.findings.error(*at, format!("{key} is not supported: {text}")),
+            }
+        }
+    }
+
+    fn hint(&self, unknown: &str) -> String {
+        let is_below = |path: &&&str| self.section.paths.iter().any(|own| path.starts_with(own));
+        let homes = MISPLACED.iter().filter(|section| section.row(unknown).is_some());
+        match homes.flat_map(|section| section.paths).find(is_below) {
+            Some(path) => format!("; it belongs under {}", path.trim_start_matches("services.*.")),
+            None => did_you_mean(unknown, self.section.keys()),
         }
     }
 
@@ -126,6 +171,19 @@ impl<'n> Fields<'n> {
             self.findings.error(node.at, format!("{key} cannot be {text:?}: expected {expected}"));
         }
         value
+    }
+
+    pub fn number<T: core::str::FromStr>(&self, key: &'static str) -> Option<T> {
+        self.read(key, "a number", |text| text.parse().ok())
+    }
+
+    /// In nanoseconds.
+    pub fn duration(&self, key: &'static str) -> Option<u64> {
+        self.read(key, "a duration, as 10s or 1m30s", crate::values::duration)
+    }
+
+    pub fn bytes(&self, key: &'static str) -> Option<u64> {
+        self.read(key, "a size, as 64M", crate::values::bytes)
     }
 
     /// One of the words that `expected` lists. An empty value counts as missing.
@@ -161,8 +219,28 @@ impl<'n> Fields<'n> {
     }
 }
 
-/// The most similar known key, if it differs in at most two letters. Keys of up to three letters get no suggestion.
-fn nearest<'k>(key: &str, known: &BTreeSet<&'k str>) -> Option<&'k str> {
+fn is_empty(node: &Node) -> bool {
+    match &node.value {
+        Value::Null => true,
+        Value::Text(text) => text.is_empty(),
+        Value::List(items) => items.is_empty(),
+        Value::Map(entries) => entries.is_empty(),
+    }
+}
+
+pub fn entries<'n>(node: &'n Node, findings: &Findings) -> &'n [Entry] {
+    match &node.value {
+        Value::Map(entries) => entries,
+        Value::Null => &[],
+        _ => {
+            findings.error(node.at, "expected keys and values");
+            &[]
+        }
+    }
+}
+
+/// The end of a message that names the most similar key, if it differs in at most two letters. Keys of up to three letters get none.
+fn did_you_mean<'k>(key: &str, known: impl Iterator<Item = &'k str>) -> String {
     // Counts the letters of the longer key that lie between the common prefix and the common suffix.
     let differs = |other: &str| {
         let prefix = key.bytes().zip(other.bytes()).take_while(|(one, other)| one == other).count();
@@ -171,11 +249,9 @@ fn nearest<'k>(key: &str, known: &BTreeSet<&'k str>) -> Option<&'k str> {
         let suffix = ends.take(rest).take_while(|(one, other)| one == other).count();
         key.len().max(other.len()).saturating_sub(prefix + suffix)
     };
-    known
-        .iter()
-        .copied()
-        .filter(|other| key.len() > 3 && differs(other) <= 2)
-        .min_by_key(|other| differs(other))
+    let nearest =
+        known.filter(|other| key.len() > 3 && differs(other) <= 2).min_by_key(|other| differs(other));
+    nearest.map(|near| format!("; did you mean {near}?")).unwrap_or_default()
 }
 
 pub fn flag(text: &str) -> Option<bool> {

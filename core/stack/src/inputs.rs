@@ -1,8 +1,7 @@
 //! The files and variables from which a stack is read.
 
-use crate::fields::{Findings, text};
 use crate::variables::Lookup;
-use crate::yaml::{MAX_FILE_BYTES, Node};
+use crate::yaml::MAX_FILE_BYTES;
 use alloc::format;
 use alloc::string::String;
 use alloc::string::ToString;
@@ -74,9 +73,4 @@ pub(crate) fn decode_lossy(data: &[u8]) -> Result<(String, bool), String> {
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
         _ => Ok((String::from_utf8_lossy(data).into_owned(), core::str::from_utf8(data).is_ok())),
     }
-}
-
-/// A text that may be missing.
-pub(crate) fn optional_text(node: Option<&Node>, findings: &Findings) -> Option<String> {
-    text(node?, findings)
 }

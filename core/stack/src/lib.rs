@@ -11,21 +11,30 @@ extern crate alloc;
 
 mod container;
 mod deploy;
+mod devices;
 mod dotenv;
 mod export;
 mod fields;
+mod files;
 mod inputs;
 mod keyed;
+mod keys;
 mod load;
 mod merge;
+mod mode;
 mod mounts;
+mod networks;
 mod objects;
 mod ports;
 mod problem;
+mod relations;
+mod resources;
 mod scope;
+mod sections;
 mod service;
 mod stack;
 mod substitutions;
+mod tmpfs;
 mod values;
 mod variables;
 mod yaml;
@@ -40,5 +49,7 @@ pub use stack::{
 };
 pub use yaml::MAX_FILE_BYTES;
 
+#[cfg(test)]
+mod key_tests;
 #[cfg(test)]
 mod tests;

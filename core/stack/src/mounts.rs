@@ -1,119 +1,200 @@
 //! Volumes and mounts, in the short and the long form.
 
-use crate::fields::{Fields, Findings};
+use crate::fields::{self, Fields, Findings};
 use crate::scope::Scope;
-use crate::values;
 use crate::yaml::{Node, Value};
+use crate::{At, keys, mode, tmpfs};
 use alloc::borrow::ToOwned;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
-use swarm_spec::{Mount, MountType, VolumeOptions};
+use alloc::vec::Vec;
+use swarm_spec::{BindOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 
-pub fn read(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> {
-    let mount = match &item.value {
-        Value::Text(text) => short(text),
-        Value::Map(_) => long(item, findings)?,
-        Value::Null | Value::List(_) => Mount::default(),
-    };
-    // A placeholder in braces may expand to the beginning of the path.
-    if !mount.target.starts_with(['/', '{']) {
-        findings.error(item.at, "a volume needs an absolute path in the container, as in data:/var/lib/data");
-        return None;
+const SHM: &str = "/dev/shm";
+const PROPAGATIONS: [&str; 6] = ["shared", "rshared", "slave", "rslave", "private", "rprivate"];
+
+/// The mounts that `volumes`, `tmpfs` and `shm_size` describe.
+pub fn read(service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Mount> {
+    let findings = service.findings;
+    let volumes =
+        service.items("volumes").iter().filter_map(|item| Some((item.at, volume(item, scope, findings)?)));
+    let in_memory = service.take("tmpfs").map(Node::items).unwrap_or_default().iter();
+    let in_memory = in_memory
+        .filter_map(|item| Some((item.at, tmpfs::read(&fields::text(item, findings)?, item.at, findings))));
+    let listed = volumes.chain(in_memory).inspect(|(at, mount)| {
+        // A placeholder in braces may expand to the beginning of the path.
+        if !mount.target.starts_with(['/', '{']) {
+            findings.error(*at, "a mount needs an absolute path in the container, as in data:/var/lib/data");
+        }
+    });
+    let mut mounts = last_for_each_target(listed, |mount| &mount.target, findings);
+    if mounts.iter().any(|mount| mount.target.trim_end_matches('/') == SHM) {
+        service.ignore("shm_size", "another mount is at /dev/shm");
+    } else if let Some(size_bytes) = service.bytes("shm_size") {
+        mounts.push(Mount {
+            tmpfs: TmpfsOptions { size_bytes, ..TmpfsOptions::default() },
+            ..tmpfs::at_path(SHM)
+        });
     }
-    resolve(mount, scope).map_err(|error| findings.error(item.at, error)).ok()
+    mounts
+}
+
+/// Of several items for one path in the container, the last one counts, as in Compose.
+pub fn last_for_each_target<T: PartialEq>(
+    items: impl Iterator<Item = (At, T)>,
+    target: impl Fn(&T) -> &str,
+    findings: &Findings,
+) -> Vec<T> {
+    let (mut kept, mut indices) = (Vec::<(At, T)>::new(), BTreeMap::new());
+    for (at, item) in items {
+        let index = *indices.entry(target(&item).trim_end_matches('/').to_owned()).or_insert(kept.len());
+        let Some(earlier) = kept.get_mut(index) else {
+            kept.push((at, item));
+            continue;
+        };
+        if earlier.1 != item {
+            findings.note(
+                earlier.0,
+                format!("this entry has no effect: the one in line {} has the same target", at.line),
+            );
+        }
+        *earlier = (at, item);
+    }
+    kept.into_iter().map(|(_, item)| item).collect()
+}
+
+fn volume(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> {
+    let mount = match &item.value {
+        Value::Map(_) => Fields::read_all(item, &keys::MOUNT, findings, long),
+        _ => {
+            findings.require_variables(item.at);
+            short(&fields::text(item, findings)?, item.at, findings)
+        }
+    };
+    mount
+        .and_then(|mount| resolve(mount, scope, findings))
+        .map_err(|error| findings.error(item.at, error))
+        .ok()
+}
+
+fn empty_source(at: At, findings: &Findings) -> String {
+    match findings.empty_variable(at) {
+        Some(name) => format!("the source of this mount is empty: give variable {name} a value"),
+        None => "the source of this mount is empty: name a volume or a path on the host".to_owned(),
+    }
 }
 
 /// `[SOURCE:]TARGET[:OPTIONS]`
-fn short(text: &str) -> Mount {
-    let mut parts = text.splitn(3, ':');
-    let (first, second, options) = (parts.next(), parts.next(), parts.next().unwrap_or_default());
-    let (source, target) = match (first, second) {
-        (Some(source), Some(target)) => (source, target),
-        (only, _) => ("", only.unwrap_or_default()),
+fn short(text: &str, at: At, findings: &Findings) -> Result<Mount, String> {
+    let (source, target, options) = match text.splitn(4, ':').collect::<Vec<_>>().as_slice() {
+        ["", _, ..] => return Err(empty_source(at, findings)),
+        &[target] => ("", target, ""),
+        &[source, target] => (source, target, ""),
+        &[source, target, options] => (source, target, options),
+        _ => return Err("this mount has too many colons: expected SOURCE:TARGET[:OPTIONS]".to_owned()),
     };
-    let kind = Some(if source.starts_with(['/', '.', '~']) { MountType::Bind } else { MountType::Volume });
+    let is_bind = source.starts_with(['/', '.', '~']);
+    let kind = Some(if is_bind { MountType::Bind } else { MountType::Volume });
     let mut mount = Mount { kind, source: source.to_owned(), target: target.to_owned(), ..Mount::default() };
-    for option in options.split(',') {
+    mount.bind.create_mountpoint = is_bind;
+    for option in options.split(',').map(str::trim).filter(|option| !option.is_empty()) {
         match option {
-            "ro" => mount.read_only = true,
-            "nocopy" => mount.volume.no_copy = true,
-            "shared" | "rshared" | "slave" | "rslave" | "private" | "rprivate" => {
-                mount.bind.propagation = option.to_owned();
-            }
-            // Other options are ignored: `rw` is the default, and services have no labels for SELinux.
-            _ => {}
-        }
-    }
-    mount
-}
-
-fn long(item: &Node, findings: &Findings) -> Option<Mount> {
-    let fields = Fields::new(item, "volumes", findings);
-    let kind = fields.text("type").unwrap_or_else(|| "volume".to_owned());
-    let mut mount = Mount {
-        kind: kind.parse().ok(),
-        source: fields.text("source").unwrap_or_default(),
-        target: fields.text("target").unwrap_or_default(),
-        read_only: fields.flag("read_only").unwrap_or_default(),
-        ..Mount::default()
-    };
-    fields.accept("consistency");
-    if let Some(bind) = fields.take("bind") {
-        let bind = Fields::new(bind, "bind", findings);
-        mount.bind.propagation = bind.text("propagation").unwrap_or_default();
-        bind.accept("create_host_path");
-        bind.accept("selinux");
-        bind.finish();
-    }
-    if let Some(volume) = fields.take("volume") {
-        let volume = Fields::new(volume, "volume", findings);
-        mount.volume.no_copy = volume.flag("nocopy").unwrap_or_default();
-        mount.volume.subpath = volume.text("subpath").unwrap_or_default();
-        volume.finish();
-    }
-    if let Some(tmpfs) = fields.take("tmpfs") {
-        let tmpfs = Fields::new(tmpfs, "tmpfs", findings);
-        mount.tmpfs.size_bytes = tmpfs.read("size", "a size, as 64M", values::bytes).unwrap_or_default();
-        tmpfs.accept("mode");
-        tmpfs.finish();
-    }
-    fields.finish();
-    if !matches!(mount.kind, Some(MountType::Volume | MountType::Bind | MountType::Tmpfs)) {
-        findings
-            .error(item.at, format!("a mount of type {kind} is not supported: use volume, bind or tmpfs"));
-        return None;
-    }
-    Some(mount)
-}
-
-/// Replaces the source by the volume's name or an absolute path, and keeps only the options for the mount's type.
-fn resolve(given: Mount, scope: &Scope<'_>) -> Result<Mount, String> {
-    let mut mount =
-        Mount { kind: given.kind, target: given.target, read_only: given.read_only, ..Mount::default() };
-    match (given.kind, given.source.as_str()) {
-        (Some(MountType::Tmpfs), _) => mount.tmpfs = given.tmpfs,
-        (Some(MountType::Bind), "") => {
-            return Err("a bind mount needs source: the path on the host".to_owned());
-        }
-        (Some(MountType::Bind), path) => {
-            (mount.source, mount.bind) = ((scope.inputs.absolute)(path), given.bind)
-        }
-        (_, "") => {}
-        (_, key) => {
-            let undefined = || format!("volume {key} is not defined: add it under volumes, as `{key}:`");
-            let volume = scope.volumes.get(key).ok_or_else(undefined)?;
-            let VolumeOptions { no_copy, subpath, .. } = given.volume;
-            mount.source.clone_from(&volume.name);
-            mount.volume = VolumeOptions { no_copy, subpath, ..volume.options.clone() };
-            mount.show(&["VolumeOptions"]);
+            "ro" | "rw" => mount.read_only = option == "ro",
+            "nocopy" if !is_bind => mount.volume.no_copy = true,
+            _ if is_bind && PROPAGATIONS.contains(&option) => mount.bind.propagation = option.to_owned(),
+            _ => keys::MOUNT_OPTIONS.report_option(option, at, findings),
         }
     }
     Ok(mount)
 }
 
-/// `size_bytes`: 0 for the engine's default.
-pub fn tmpfs(target: &str, size_bytes: u64) -> Mount {
-    let mut mount = Mount { kind: Some(MountType::Tmpfs), target: target.to_owned(), ..Mount::default() };
-    mount.tmpfs.size_bytes = size_bytes;
-    mount
+fn long(fields: &Fields<'_>) -> Result<Mount, String> {
+    ["source", "target"]
+        .into_iter()
+        .filter_map(|key| fields.peek(key))
+        .for_each(|node| fields.findings.require_variables(node.at));
+    let kind = fields.text("type").unwrap_or_else(|| "volume".to_owned());
+    let mut mount = Mount {
+        kind: kind.parse().ok(),
+        target: fields.text("target").unwrap_or_default(),
+        read_only: fields.flag("read_only").unwrap_or_default(),
+        ..Mount::default()
+    };
+    match mount.kind {
+        Some(MountType::Bind) => {
+            mount.bind = fields.nested("bind", &keys::BIND, bind_options).unwrap_or_default()
+        }
+        Some(MountType::Volume) => {
+            mount.volume = fields.nested("volume", &keys::VOLUME_MOUNT, volume_options).unwrap_or_default()
+        }
+        Some(MountType::Tmpfs) => {
+            mount.tmpfs = fields.nested("tmpfs", &keys::TMPFS, tmpfs_options).unwrap_or_default();
+            return Ok(mount);
+        }
+        _ => return Err(format!("a mount of type {kind} is not supported: use volume, bind or tmpfs")),
+    }
+    if let Some(source) = fields.peek("source").filter(|source| source.as_text() == Some("")) {
+        return Err(empty_source(source.at, fields.findings));
+    }
+    Ok(Mount { source: fields.text("source").unwrap_or_default(), ..mount })
+}
+
+fn bind_options(fields: &Fields<'_>) -> BindOptions {
+    let one_of = |key, words: &[&str]| {
+        fields
+            .read(key, &words.join(", "), |text| {
+                (text.is_empty() || words.contains(&text)).then(|| text.to_owned())
+            })
+            .unwrap_or_default()
+    };
+    let recursive = one_of("recursive", &["enabled", "disabled", "writable", "readonly"]);
+    BindOptions {
+        propagation: one_of("propagation", &PROPAGATIONS),
+        // `docker compose config` writes the short syntax as `bind: {}`.
+        create_mountpoint: fields.flag("create_host_path").unwrap_or(true),
+        non_recursive: recursive == "disabled",
+        read_only_non_recursive: recursive == "writable",
+        read_only_force_recursive: recursive == "readonly",
+        ..BindOptions::default()
+    }
+}
+
+fn volume_options(fields: &Fields<'_>) -> VolumeOptions {
+    fields.peek("subpath").into_iter().for_each(|node| fields.findings.require_variables(node.at));
+    VolumeOptions {
+        no_copy: fields.flag("nocopy").unwrap_or_default(),
+        subpath: fields.text("subpath").unwrap_or_default(),
+        labels: fields.labels("labels"),
+        ..VolumeOptions::default()
+    }
+}
+
+fn tmpfs_options(fields: &Fields<'_>) -> TmpfsOptions {
+    TmpfsOptions {
+        size_bytes: fields.bytes("size").unwrap_or_default(),
+        mode: mode::of_tmpfs(fields).unwrap_or_default(),
+        ..TmpfsOptions::default()
+    }
+}
+
+/// Replaces the source by the volume's name or an absolute path.
+fn resolve(mut mount: Mount, scope: &Scope<'_>, findings: &Findings) -> Result<Mount, String> {
+    match (mount.kind, mount.source.as_str()) {
+        (Some(MountType::Bind), "") => {
+            return Err("a bind mount needs source: the path on the host".to_owned());
+        }
+        (Some(MountType::Bind), path) => mount.source = (scope.inputs.absolute)(path),
+        (_, "") => {}
+        (_, key) => {
+            let undefined = || format!("volume {key} is not defined: add it under volumes, as `{key}:`");
+            let volume = scope.volumes.get(key).ok_or_else(undefined)?;
+            volume.locations.iter().for_each(|at| findings.require_variables(*at));
+            mount.source.clone_from(&volume.name);
+            mount.volume.labels.extend(volume.options.labels.clone());
+            mount.volume.driver.clone_from(&volume.options.driver);
+            mount.show(&["VolumeOptions"]);
+        }
+    }
+    Ok(mount)
 }

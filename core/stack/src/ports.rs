@@ -2,28 +2,83 @@
 
 use crate::fields::{Fields, Findings};
 use crate::yaml::{Node, Value};
+use crate::{At, keys};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::ops::RangeInclusive;
-use swarm_model::PublishMode;
+use swarm_model::{MAX_PORTS, PublishMode};
 use swarm_spec::{Port, PortProtocol};
 
 /// The ports in the order in which Docker's client sends them.
 pub fn read(items: &[Node], findings: &Findings) -> Vec<Port> {
-    let mut ports: Vec<Port> = items.iter().flat_map(|item| read_item(item, findings)).collect();
+    let identity = |port: &Port, ip| {
+        (port.published, port.target, port.protocol.as_str(), port.mode.map(PublishMode::as_str), ip)
+    };
+    let (mut ports, mut seen) = (Vec::new(), BTreeSet::new());
+    for item in items {
+        let entry = read_entry(item, findings);
+        for port in entry.iter().flat_map(Entry::ports) {
+            if seen.insert(identity(&port, port.host_ip)) {
+                ports.push(port);
+            }
+            // Each port may have an IPv6 twin, which is removed below.
+            if ports.len() > 2 * MAX_PORTS {
+                return too_many(item.at, findings);
+            }
+        }
+    }
+    // A port without an address is open on IPv6 too, so `[::]:80:80` beside `0.0.0.0:80:80` adds nothing.
+    let has_twin = |port: &Port| {
+        [PublishMode::Ingress, PublishMode::Host]
+            .into_iter()
+            .any(|mode| seen.contains(&identity(&Port { mode: Some(mode), ..port.clone() }, None)))
+    };
+    ports.retain(|port| !(port.host_ip.is_some_and(|ip| ip.is_unspecified()) && has_twin(port)));
+    if let Some(last) = items.last().filter(|_| ports.len() > MAX_PORTS) {
+        return too_many(last.at, findings);
+    }
     ports.sort_by_key(|port| port.published);
     ports
 }
 
-fn ingress_port(protocol: PortProtocol, published: u16, target: u16) -> Port {
-    Port { protocol, published, target, mode: Some(PublishMode::Ingress), ..Port::showing(&["Protocol"]) }
+fn too_many(at: At, findings: &Findings) -> Vec<Port> {
+    findings.error(
+        at,
+        format!("a service can publish at most {MAX_PORTS} ports: use network_mode: host for more"),
+    );
+    Vec::new()
 }
 
-/// An address belongs to one host, so a port that is bound to one is published only on the nodes of the service's tasks.
-fn bind(port: Port, host_ip: Option<IpAddr>) -> Port {
-    let host_ip = Port { host_ip, ..Port::default() }.bound_ip();
-    Port { host_ip, mode: host_ip.map(|_| PublishMode::Host).or(port.mode), ..port }
+/// One item of `ports`.
+#[derive(Debug, PartialEq)]
+struct Entry {
+    targets: RangeInclusive<u16>,
+    /// `None` if the cluster chooses.
+    published: Option<RangeInclusive<u16>>,
+    protocol: PortProtocol,
+    mode: Option<PublishMode>,
+    host_ip: Option<IpAddr>,
+}
+
+impl Entry {
+    fn ports(&self) -> impl Iterator<Item = Port> {
+        let published = self.published.clone().into_iter().flatten().chain(core::iter::repeat(0));
+        self.targets.clone().zip(published).map(|(target, published)| {
+            let port = Port {
+                protocol: self.protocol,
+                published,
+                target,
+                host_ip: self.host_ip,
+                ..Port::showing(&["Protocol"])
+            };
+            // An address belongs to one host, so a port that is bound to one is published only on the nodes of the service's tasks.
+            let host_ip = port.bound_ip();
+            let mode = host_ip.map(|_| PublishMode::Host).or(self.mode).or(Some(PublishMode::Ingress));
+            Port { host_ip, mode, ..port }
+        })
+    }
 }
 
 /// An IPv6 address may be in brackets. The inner `None` is for an empty text.
@@ -32,73 +87,65 @@ fn address(text: &str) -> Option<Option<IpAddr>> {
     if text.is_empty() { Some(None) } else { text.parse().ok().map(Some) }
 }
 
-fn read_item(item: &Node, findings: &Findings) -> Vec<Port> {
-    match &item.value {
-        Value::Map(_) => {
-            let fields = Fields::new(item, "ports", findings);
-            let number = "a port from 1 to 65535";
-            let target =
-                fields.read("target", number, |text| text.parse().ok().filter(|port: &u16| *port > 0));
-            let published = fields.read("published", "a port", |text| text.parse().ok());
-            let protocol = fields.keyword("protocol", "tcp or udp").unwrap_or_default();
-            let mut port = ingress_port(protocol, published.unwrap_or_default(), target.unwrap_or_default());
-            let mode = fields.keyword("mode", "ingress or host");
-            port.mode = mode.or(port.mode);
-            let port = bind(port, fields.read("host_ip", "an IP address", address).flatten());
-            // Not an error, because `docker compose config` writes this mode for every port.
-            if mode == Some(PublishMode::Ingress) && port.host_ip.is_some() {
-                findings.note(
-                    item.at,
-                    "mode: ingress has no effect: a port with host_ip is open only on nodes that run a task",
-                );
-            }
-            fields.accept("name");
-            fields.accept("app_protocol");
-            fields.finish();
-            if target.is_none() {
-                findings.error(item.at, "a port needs target: the port in the container");
-            }
-            [port].into()
-        }
-        Value::Text(text) => match short(text) {
-            Some(ports) => ports,
-            None => {
-                findings.error(
-                    item.at,
-                    format!("port {text:?} cannot be used: expected [IP:]HOST:CONTAINER, as 8080:80"),
-                );
-                Vec::new()
-            }
-        },
+fn read_entry(item: &Node, findings: &Findings) -> Option<Entry> {
+    let entry = match &item.value {
+        Value::Map(_) => Fields::read_all(item, &keys::PORT, findings, long)?,
+        Value::Text(text) => short(text).or_else(|| {
+            findings.error(
+                item.at,
+                format!("port {text:?} cannot be used: expected [IP:]HOST:CONTAINER, as 8080:80"),
+            );
+            None
+        })?,
         Value::Null | Value::List(_) => {
             findings.error(item.at, "expected a port, as 8080:80");
-            Vec::new()
+            return None;
         }
+    };
+    if entry.published.as_ref().is_some_and(|published| published.len() > entry.targets.len()) {
+        findings.note(item.at, "only the first port of this range is published");
     }
+    Some(entry)
+}
+
+fn long(fields: &Fields<'_>) -> Option<Entry> {
+    let target =
+        fields.read("target", "a port from 1 to 65535", |text| text.parse().ok().filter(|port| *port > 0));
+    let published = fields.read("published", "a port", published).flatten();
+    let protocol = fields.read("protocol", "tcp or udp", protocol).unwrap_or_default();
+    let mode = fields.keyword("mode", "ingress or host");
+    let host_ip = fields.read("host_ip", "an IP address", address).flatten();
+    // Not an error, because `docker compose config` writes this mode for every port.
+    if mode == Some(PublishMode::Ingress) && (Port { host_ip, ..Port::default() }).bound_ip().is_some() {
+        let why = "a port with host_ip is open only on nodes that run a task";
+        fields.findings.note(fields.at, format!("mode: ingress has no effect: {why}"));
+    }
+    if fields.peek("target").is_none() {
+        fields.findings.error(fields.at, "a port needs target: the port in the container");
+    }
+    Some(Entry { targets: target?..=target?, published, protocol, mode, host_ip })
 }
 
 /// `[[ADDRESS:]HOST:]CONTAINER[/PROTOCOL]`, also with ranges.
-fn short(text: &str) -> Option<Vec<Port>> {
-    let (numbers, protocol) = text.trim().rsplit_once('/').unwrap_or((text.trim(), "tcp"));
-    let (before, target) =
-        numbers.rsplit_once(':').map_or((None, numbers), |(before, target)| (Some(before), target));
-    let (host_ip, published) = match before.map(|before| before.rsplit_once(':')) {
-        Some(Some((ip, published))) => (address(ip)?, published),
-        Some(None) => (None, before?),
-        None => (None, ""),
-    };
-    let target = range(target)?;
-    let published = if published.is_empty() { None } else { Some(range(published)?) };
-    // Both ranges must have the same length.
-    let span = usize::from(target.end() - target.start());
-    if published.as_ref().is_some_and(|published| usize::from(published.end() - published.start()) != span) {
+fn short(text: &str) -> Option<Entry> {
+    let (numbers, suffix) = text.trim().rsplit_once('/').unwrap_or((text.trim(), ""));
+    let (before, targets) = numbers.rsplit_once(':').unwrap_or(("", numbers));
+    let (host_ip, host_ports) = before.rsplit_once(':').unwrap_or(("", before));
+    let (targets, published) = (range(targets)?, published(host_ports)?);
+    // A range for one target offers a choice. Otherwise both ranges must have the same length.
+    if targets.len() > 1 && published.as_ref().is_some_and(|published| published.len() != targets.len()) {
         return None;
     }
-    let first = published.map(|published| *published.start());
-    let protocol = if protocol.is_empty() { PortProtocol::default() } else { protocol.parse().ok()? };
-    let port =
-        |(nth, target)| ingress_port(protocol, first.map_or(0, |first| first.saturating_add(nth)), target);
-    Some((0..=u16::MAX).zip(target).map(port).map(|port| bind(port, host_ip)).collect())
+    Some(Entry { targets, published, protocol: protocol(suffix)?, mode: None, host_ip: address(host_ip)? })
+}
+
+fn protocol(text: &str) -> Option<PortProtocol> {
+    if text.is_empty() { Some(PortProtocol::default()) } else { text.to_ascii_lowercase().parse().ok() }
+}
+
+/// The inner `None` leaves the choice to the cluster.
+fn published(text: &str) -> Option<Option<RangeInclusive<u16>>> {
+    if matches!(text, "" | "0") { Some(None) } else { range(text).map(Some) }
 }
 
 fn range(text: &str) -> Option<RangeInclusive<u16>> {
@@ -111,6 +158,10 @@ fn range(text: &str) -> Option<RangeInclusive<u16>> {
 mod tests {
     use super::*;
 
+    fn short(text: &str) -> Option<Vec<Port>> {
+        Some(super::short(text)?.ports().collect())
+    }
+
     #[test]
     fn short_forms_name_ports_of_the_host_and_the_container() {
         let ports = |text| {
@@ -122,7 +173,11 @@ mod tests {
         assert_eq!(ports("127.0.0.1:8080:80/udp"), Some([(8080, 80)].into()));
         assert_eq!(ports("[::1]:8080:80"), Some([(8080, 80)].into()));
         assert_eq!(ports("3000-3001:4000-4001"), Some([(3000, 4000), (3001, 4001)].into()));
-        for wrong in ["", "x", "0", "80:", "70000", "1-2:3", "3-1", "localhost:80:80", "127.0.0:80:80"] {
+        assert_eq!(ports("8000-9000:80"), Some([(8000, 80)].into()));
+        assert_eq!(ports("0:80/TCP"), Some([(0, 80)].into()));
+        for wrong in
+            ["", "x", "0", "80:", "70000", "1-3:4-5", "1:4-5", "3-1", "localhost:80:80", "127.0.0:80:80"]
+        {
             assert_eq!(ports(wrong), None, "{wrong}");
         }
         assert_eq!(short("53/udp").unwrap()[0].protocol, PortProtocol::Udp);

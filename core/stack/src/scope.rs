@@ -1,16 +1,17 @@
 //! The objects of a stack that its services can refer to.
 
+use crate::files::DeclaredFile;
 use crate::inputs::Inputs;
 use crate::objects::Volume;
-use crate::stack::{StackFile, StackNetwork};
+use crate::stack::StackNetwork;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use swarm_model::FileKind;
 
-/// The objects that a service can refer to.
+/// The objects by their keys in the file.
 pub struct Scope<'s> {
     pub inputs: &'s Inputs<'s>,
-    pub networks: &'s BTreeMap<String, StackNetwork>,
-    pub volumes: &'s BTreeMap<String, Volume>,
-    pub files: &'s BTreeMap<(FileKind, String), StackFile>,
+    pub networks: BTreeMap<String, StackNetwork>,
+    pub volumes: BTreeMap<String, Volume>,
+    pub files: BTreeMap<(FileKind, String), DeclaredFile>,
 }

@@ -26,20 +26,15 @@ impl StackService {
     pub(crate) fn networks(&self) -> impl Iterator<Item = &String> {
         self.spec.task.networks.iter().map(|attachment| &attachment.target)
     }
-
-    /// The names of its secrets and configs in the cluster.
-    pub(crate) fn files(&self) -> impl Iterator<Item = (FileKind, &String)> {
-        let container = &self.spec.task.container;
-        let secrets = container.secrets.iter().map(|secret| (FileKind::Secret, &secret.name));
-        secrets.chain(container.configs.iter().map(|config| (FileKind::Config, &config.name)))
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dependency {
-    /// As in the file.
+    /// The key of a service of the stack.
     pub service: String,
     pub condition: Condition,
+    /// False for `required: false`: the service is deployed even if this one fails.
+    pub is_required: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

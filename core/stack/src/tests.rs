@@ -19,6 +19,7 @@ pub fn load(files: &[(&str, &str)]) -> Result<Stack, String> {
         variables: &|name| match name {
             "TAG" => Some("1.5".to_owned()),
             "PW" => Some("s3cret\"x".to_owned()),
+            "EMPTY" => Some(String::new()),
             "B" => Some("host".to_owned()),
             _ => None,
         },
@@ -57,11 +58,11 @@ pub fn one(text: &str) -> Stack {
     load(&[("compose.yml", text)]).unwrap()
 }
 
-fn errors(text: &str) -> String {
+pub fn errors(text: &str) -> String {
     load(&[("compose.yml", text)]).unwrap_err()
 }
 
-fn notes(stack: &Stack) -> String {
+pub fn notes(stack: &Stack) -> String {
     stack.notes.iter().map(|note| Stack::show(&stack.sources, note)).collect::<Vec<_>>().join("\n")
 }
 
@@ -121,6 +122,8 @@ secrets: {s1: {file: ./s1, labels: {k: "1"}}}
 #[test]
 fn service_is_described_as_by_dockers_client() {
     let stack = one(FULL);
+    // Docker's client does not send this. It replaces no container.
+    let create = json!({ "CreateMountpoint": true });
     let volume = json!({ "Labels": { "com.docker.stack.namespace": "shop", "v": "1" } });
     let volume_once = json!({ "Labels": { "com.docker.stack.namespace": "shop", "v": "1" }, "NoCopy": true });
     let expected = json!({
@@ -152,13 +155,13 @@ fn service_is_described_as_by_dockers_client() {
                 "Labels": { "com.docker.stack.namespace": "shop", "l": "1" },
                 "Mounts": [
                     { "ReadOnly": true, "Source": "shop_data", "Target": "/data", "Type": "volume", "VolumeOptions": volume },
-                    { "Source": "/srv/x", "Target": "/x", "Type": "bind" },
-                    { "Source": "/srv/rel", "Target": "/rel", "Type": "bind" },
+                    { "Source": "/srv/x", "Target": "/x", "Type": "bind", "BindOptions": create },
+                    { "Source": "/srv/rel", "Target": "/rel", "Type": "bind", "BindOptions": create },
                     { "Target": "/t", "TmpfsOptions": { "SizeBytes": 1_000_000 }, "Type": "tmpfs" },
                     { "Target": "/anon", "Type": "volume" },
                     { "Source": "shop_data", "Target": "/d2", "Type": "volume", "VolumeOptions": volume_once },
                     {
-                        "BindOptions": { "Propagation": "rshared" }, "ReadOnly": true, "Source": "/srv/y", "Target": "/y",
+                        "BindOptions": { "CreateMountpoint": true, "Propagation": "rshared" }, "ReadOnly": true, "Source": "/srv/y", "Target": "/y",
                         "Type": "bind"
                     }
                 ],
@@ -234,11 +237,10 @@ fn old_file_in_two_parts_says_what_it_does_not_use() {
         let stack = load(&[("compose.yml", compose), ("production.yml", production)]).unwrap();
         let notes = notes(&stack);
         let lines: Vec<&str> = notes.lines().collect();
-        assert_eq!(lines.len(), 3, "{notes}");
+        assert_eq!(lines.len(), 2, "{notes}");
         assert!(lines[0].starts_with("compose.yml:7:5: build has no effect: "), "{notes}");
-        assert!(lines[1].starts_with("compose.yml:9:5: container_name"), "{notes}");
-        assert!(lines[2].starts_with("compose.yml:11:5: links"), "{notes}");
-        let [web, cache] = stack.services.as_slice() else { panic!("{:?}", stack.services) };
+        assert!(lines[1].starts_with("compose.yml:10:5: expose has no effect: "), "{notes}");
+        let [cache, web] = stack.services.as_slice() else { panic!("{:?}", stack.services) };
         assert_eq!(web.spec.to_json()["Mode"]["Replicated"]["Replicas"], 2);
         assert_eq!(web.networks().collect::<Vec<_>>(), ["company_net"]);
         assert!(stack.networks.iter().all(|network| network.spec.is_none()));
@@ -278,7 +280,7 @@ fn what_is_wrong_is_named_with_file_line_and_column() {
         ("services: {a: {extends: b}, b: {extends: a}}", "extend each other in a circle"),
         ("services: {}", "the file has no services"),
         (
-            "secrets: {s: {file: nothing}}\nservices: {web: {image: a}}",
+            "secrets: {s: {file: nothing}}\nservices: {web: {image: a, secrets: [s]}}",
             "compose.yml:1:11: cannot read nothing: there is no file nothing",
         ),
     ] {
@@ -389,8 +391,9 @@ fn errors_quote_no_value_of_a_variable_or_of_the_environment() {
         ("network_mode: $PW", "content: a", "network_mode ${PW}"),
         ("user: '${NO:?not $PW}'", "content: a", "variable NO is not set"),
     ] {
-        let found =
-            errors(&format!("services: {{web: {{image: a, {service}}}}}\nsecrets: {{s: {{{secret}}}}}"));
+        let found = errors(&format!(
+            "services: {{web: {{image: a, secrets: [s], {service}}}}}\nsecrets: {{s: {{{secret}}}}}"
+        ));
         assert!(found.contains(expected) && !found.contains("s3cret"), "{found}");
     }
 }
@@ -399,8 +402,14 @@ fn errors_quote_no_value_of_a_variable_or_of_the_environment() {
 fn oversized_input_is_rejected_with_its_limit() {
     let aliases = format!("x-a: &a {}\nx-b: [{}]", "x".repeat(500_000), "*a, ".repeat(40));
     for (rest, expected) in [
-        ("secrets: {s: {file: endless}}", "secret shop_s is too large: it must be less than 512000 bytes"),
-        ("configs: {c: {file: endless}}", "config shop_c is too large: it must be less than 1024000 bytes"),
+        (
+            "  db: {image: a, secrets: [s]}\nsecrets: {s: {file: endless}}",
+            "secret shop_s is too large: it must be less than 512000 bytes",
+        ),
+        (
+            "  db: {image: a, configs: [c]}\nconfigs: {c: {file: endless}}",
+            "config shop_c is too large: it must be less than 1024000 bytes",
+        ),
         ("  db: {image: a, env_file: endless}", "cannot read endless: it exceeds the limit of 1048576 bytes"),
         (&aliases, "aliases expand to more than the limit of 16777216 bytes"),
     ] {

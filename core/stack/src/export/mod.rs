@@ -154,12 +154,7 @@ impl<'r> Names<'r> {
     fn key(&mut self, section: Section, name: &str) -> String {
         let own = name.strip_prefix(self.stack).and_then(|rest| rest.strip_prefix('_'));
         let key = own.filter(|key| !key.is_empty()).unwrap_or(name);
-        let key = match key.strip_prefix("x-").filter(|_| section == Section::Services) {
-            // The key of an extension field would hide the service.
-            Some(rest) => format!("x_{rest}"),
-            None => key.to_owned(),
-        };
-        self.keys.entry(section).or_default().choose(name, &key)
+        self.keys.entry(section).or_default().choose(name, key)
     }
 
     fn file(&mut self, kind: FileKind, name: &str) -> String {
@@ -223,7 +218,7 @@ impl<'r> Names<'r> {
             }
             let aliases = one.aliases.iter().filter(|alias| *alias != service).cloned();
             let mut attachment = Keys::default();
-            attachment.put("aliases", aliases.collect());
+            attachment.put("aliases", aliases.collect()).put("driver_opts", json!(one.driver_opts));
             let key = self.key(Section::Networks, name);
             let network = self.network(name, found);
             self.networks.put(&key, network);

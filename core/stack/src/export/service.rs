@@ -4,11 +4,13 @@ use super::{Names, without_own};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
 use swarm_model::{Discovery, FailureAction, FileKind, PublishMode, ServiceMode, UpdateOrder};
 use swarm_spec::{
-    Amounts, AppArmorMode, ContainerSpec, Device, FileTarget, Healthcheck, Mount, MountType, Placement, Port,
-    Privileges, RestartCondition, RestartPolicy, SeccompMode, ServiceSpec, UpdateConfig, image,
+    Amounts, AppArmorMode, BindOptions, ContainerSpec, Device, DeviceRequest, FileTarget, Healthcheck, Mount,
+    MountType, Placement, Port, Privileges, RestartCondition, RestartPolicy, SeccompMode, ServiceSpec,
+    UpdateConfig, image,
 };
 
 const NS_PER_S: u64 = 1_000_000_000;
@@ -49,7 +51,22 @@ fn nonzero<T: Default + PartialEq>(number: T) -> Option<T> {
 pub fn describe(key: &str, spec: &ServiceSpec, names: &mut Names<'_>) -> Json {
     let (container, log) = (&spec.task.container, &spec.task.log_driver);
     let mut service = container_keys(container);
-    service.put("volumes", container.mounts.iter().map(|one| mount(one, names)).collect());
+    // Only the short syntax has the options of a tmpfs, and a mode that all clients read alike.
+    let needs_short_syntax = |one: &&Mount| {
+        one.kind == Some(MountType::Tmpfs) && (one.tmpfs.mode > 0 || !one.tmpfs.options.is_empty())
+    };
+    let (in_memory, volumes): (Vec<_>, Vec<_>) = container.mounts.iter().partition(needs_short_syntax);
+    service.put("tmpfs", in_memory.into_iter().map(short_tmpfs).collect());
+    service.put(
+        "volumes",
+        volumes.into_iter().map(|one| short_bind(one).unwrap_or_else(|| mount(one, names))).collect(),
+    );
+    let resources = &spec.task.resources;
+    let with_memory = |swap| {
+        if swap < 0 { swap } else { i64::saturating_add_unsigned(swap, resources.limits.memory_bytes) }
+    };
+    service.put("memswap_limit", resources.swap_bytes.map(with_memory).into());
+    service.put("mem_swappiness", resources.memory_swappiness.into());
     let secrets = container.secrets.iter();
     service.put(
         "secrets",
@@ -146,7 +163,52 @@ fn security(privileges: &Privileges) -> Json {
         (privileges.app_armor.mode == AppArmorMode::Disabled, "apparmor:unconfined"),
         (privileges.selinux.disable, "label:disable"),
     ];
-    options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, option)| option).collect()
+    let selinux = &privileges.selinux;
+    let labels = [
+        ("user", &selinux.user),
+        ("role", &selinux.role),
+        ("type", &selinux.kind),
+        ("level", &selinux.level),
+    ];
+    let labels = labels
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("label:{name}:{value}"));
+    options
+        .into_iter()
+        .filter(|(is_set, _)| *is_set)
+        .map(|(_, option)| option.to_owned())
+        .chain(labels)
+        .collect()
+}
+
+fn short_tmpfs(Mount { target, read_only, tmpfs, .. }: &Mount) -> String {
+    let mut options: Vec<String> = tmpfs.options.iter().map(|option| option.join("=")).collect();
+    options.extend(read_only.then(|| "ro".to_owned()));
+    options.extend(nonzero(tmpfs.size_bytes).map(|size| format!("size={size}")));
+    options.extend(nonzero(tmpfs.mode).map(|mode| format!("mode={mode:o}")));
+    format!("{target}:{}", options.join(","))
+}
+
+/// A bind mount that creates its source, in the short syntax if it fits. Docker's client rejects `create_host_path`.
+fn short_bind(Mount { kind, source, target, read_only, bind, .. }: &Mount) -> Option<Json> {
+    let has_plain_paths = source.starts_with('/') && !source.contains(':') && !target.contains(':');
+    let fits = *kind == Some(MountType::Bind)
+        && bind.create_mountpoint
+        && has_plain_paths
+        && recursive(bind).is_none();
+    let access = if *read_only { "ro" } else { "rw" };
+    let separator = if bind.propagation.is_empty() { "" } else { "," };
+    fits.then(|| format!("{source}:{target}:{access}{separator}{}", bind.propagation).into())
+}
+
+fn recursive(bind: &BindOptions) -> Option<&'static str> {
+    let words = [
+        (bind.non_recursive, "disabled"),
+        (bind.read_only_non_recursive, "writable"),
+        (bind.read_only_force_recursive, "readonly"),
+    ];
+    words.into_iter().find_map(|(is_set, word)| is_set.then_some(word))
 }
 
 fn mount(mount: &Mount, names: &mut Names<'_>) -> Json {
@@ -158,7 +220,14 @@ fn mount(mount: &Mount, names: &mut Names<'_>) -> Json {
         ("source", source.into()),
         ("target", json!(mount.target)),
         ("read_only", mount.read_only.into()),
-        ("bind", keys([("propagation", json!(mount.bind.propagation))])),
+        (
+            "bind",
+            keys([
+                ("propagation", json!(mount.bind.propagation)),
+                ("recursive", recursive(&mount.bind).into()),
+                ("create_host_path", mount.bind.create_mountpoint.into()),
+            ]),
+        ),
         ("volume", keys([("nocopy", mount.volume.no_copy.into()), ("subpath", json!(mount.volume.subpath))])),
         ("tmpfs", keys([("size", nonzero(mount.tmpfs.size_bytes).into())])),
     ])
@@ -210,8 +279,8 @@ fn deploy(spec: &ServiceSpec) -> Json {
         (
             "resources",
             keys([
-                ("limits", amounts(&resources.limits)),
-                ("reservations", amounts(&resources.reservations)),
+                ("limits", amounts(&resources.limits, &[])),
+                ("reservations", amounts(&resources.reservations, &spec.task.container.device_requests)),
             ]),
         ),
     ])
@@ -248,7 +317,17 @@ fn placement(placement: &Placement) -> Json {
     ])
 }
 
-fn amounts(given: &Amounts) -> Json {
+fn device_request(request: &DeviceRequest) -> Json {
+    keys([
+        ("driver", json!(request.driver)),
+        ("count", nonzero(request.count).into()),
+        ("device_ids", json!(request.device_ids)),
+        ("capabilities", json!(request.capabilities.first())),
+        ("options", json!(request.options)),
+    ])
+}
+
+fn amounts(given: &Amounts, devices: &[DeviceRequest]) -> Json {
     let discrete = given.generic.iter().flat_map(|one| &one.discrete);
     let generic =
         discrete.map(|one| json!({ "discrete_resource_spec": { "kind": one.kind, "value": one.value } }));
@@ -257,6 +336,7 @@ fn amounts(given: &Amounts) -> Json {
         ("memory", nonzero(given.memory_bytes).map(|bytes| bytes.to_string()).into()),
         ("pids", nonzero(given.pids).into()),
         ("generic_resources", generic.collect()),
+        ("devices", devices.iter().map(device_request).collect()),
     ])
 }
 

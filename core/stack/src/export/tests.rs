@@ -121,17 +121,17 @@ fn services_with_the_same_key_are_all_exported() {
     let again = load(&[("shop.yml", &exported[0].text)]).unwrap();
     assert_eq!(
         again.services.iter().map(|one| one.key.as_str()).collect::<Vec<_>>(),
-        ["web", "web-2", "x_ray"]
+        ["web", "web-2", "x-ray"]
     );
 }
 
 #[test]
 fn fields_that_a_stack_file_cannot_express_are_named() {
-    let container = json!({ "Env": ["A=1", "TAG"], "Privileges": { "SELinuxContext": { "Type": "t" } } });
+    let container = json!({ "Env": ["A=1", "TAG"], "Privileges": { "Seccomp": { "Mode": "custom" } } });
     let exported =
         export(&Running { services: [service("shop_web", "shop", &container)].into(), ..Running::default() });
     let expected = "service shop_web differs in what a stack file cannot express: TaskTemplate.ContainerSpec.Env, \
-                    TaskTemplate.ContainerSpec.Privileges.SELinuxContext.Type";
+                    TaskTemplate.ContainerSpec.Privileges.Seccomp.Mode";
     assert_eq!(exported[0].notes, [expected]);
     assert!(!exported[0].text.contains("TAG"), "it would get the value of the deploying user's variable");
 }

@@ -97,7 +97,11 @@ fn normalize_container(container: &mut ContainerSpec) {
         *capabilities =
             Vec::from_iter(capabilities.iter().map(|one| capability_name(one)).collect::<BTreeSet<_>>());
     }
-    container.mounts.iter_mut().for_each(|mount| remove_own(&mut mount.volume.labels));
+    container.mounts.sort_by(|one, other| one.target.cmp(&other.target));
+    for mount in &mut container.mounts {
+        remove_own(&mut mount.volume.labels);
+        mount.bind.create_mountpoint = false;
+    }
     container.secrets.sort_by(|one, other| one.name.cmp(&other.name));
     container.configs.sort_by(|one, other| one.name.cmp(&other.name));
     let secrets = container.secrets.iter_mut().map(|one| (&mut one.id, &mut one.file));

@@ -9,6 +9,7 @@ use crate::At;
 use crate::dotenv::EnvFile;
 use crate::fields::{Fields, text};
 use crate::inputs::EnvFileFormat;
+use crate::keys;
 use crate::merge::{merge, pairs_to_map};
 use crate::variables::Expander;
 use crate::yaml::{Entry, Node, Size, Value};
@@ -74,7 +75,7 @@ impl Loader<'_> {
 
     fn default_format(&self, root: &Node) -> Format {
         let in_file =
-            Fields::new(root, "the file", &self.findings).read(FORMAT_KEY, "compose or docker", |text| {
+            Fields::new(root, &keys::FILE, &self.findings).read(FORMAT_KEY, "compose or docker", |text| {
                 match text {
                     "compose" => Some(EnvFileFormat::Compose),
                     "docker" => Some(EnvFileFormat::Docker),
@@ -93,7 +94,7 @@ impl Loader<'_> {
         if !matches!(item.value, Value::Map(_)) {
             return Some((text(item, &self.findings)?, format));
         }
-        let fields = Fields::new(item, "env_file", &self.findings);
+        let fields = Fields::new(item, &keys::ENV_FILE, &self.findings);
         let (path, is_required) = (fields.text("path"), fields.flag("required").unwrap_or(true));
         let format =
             fields.read("format", "raw", |text| (text == "raw").then_some(Format::Raw)).unwrap_or(format);

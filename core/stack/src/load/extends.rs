@@ -4,6 +4,7 @@ use super::Loader;
 use super::paths::{directory_of, join};
 use crate::At;
 use crate::fields::Fields;
+use crate::keys;
 use crate::merge::{apply_tags, merge};
 use crate::variables::Lookup;
 use crate::yaml::{Node, Value};
@@ -115,7 +116,7 @@ impl Loader<'_> {
         let (name, path) = match extends.as_text() {
             Some(name) => (Some(name.into()), None),
             None => {
-                let fields = Fields::new(extends, "extends", &self.findings);
+                let fields = Fields::new(extends, &keys::EXTENDS, &self.findings);
                 let found = (fields.text("service"), fields.text("file"));
                 fields.finish();
                 found

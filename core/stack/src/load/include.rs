@@ -7,6 +7,7 @@ use crate::At;
 use crate::dotenv::{EnvProblem, read_env};
 use crate::fields::{Fields, texts};
 use crate::keyed::{Keyed, keyed};
+use crate::keys;
 use crate::merge::{fingerprint, merge};
 use crate::variables::Lookup;
 use crate::yaml::{Entry, Node, Size, Value};
@@ -57,7 +58,7 @@ impl Loader<'_> {
     fn read_include(&self, item: &Node, directory: &str) -> Option<Include> {
         let (paths, project_directory, env_files) = match &item.value {
             Value::Map(_) => {
-                let fields = Fields::new(item, "include", &self.findings);
+                let fields = Fields::new(item, &keys::INCLUDE, &self.findings);
                 let found =
                     (fields.texts("path"), fields.text("project_directory"), fields.texts("env_file"));
                 fields.finish();
@@ -164,10 +165,9 @@ impl Loader<'_> {
 
     /// Reports the top-level keys of an included file that are not added to the stack.
     fn check_rest(&self, included: &Node) {
-        let fields = Fields::new(included, "the file", &self.findings);
-        SECTIONS.into_iter().chain(["version", "name"]).for_each(|key| fields.accept(key));
+        let fields = Fields::new(included, &keys::FILE, &self.findings);
+        SECTIONS.into_iter().for_each(|key| fields.accept(key));
         fields.ignore(FORMAT_KEY, "set it in the stack's own file");
-        fields.ignore("models", "models are not supported");
         fields.finish();
     }
 }

@@ -2,11 +2,10 @@
 
 use super::Loader;
 use super::paths::objects;
+use crate::At;
 use crate::merge::pairs_to_map;
 use crate::variables::Lookup;
 use crate::yaml::{Entry, Node, Value};
-use crate::{At, Problem};
-use alloc::format;
 use alloc::string::String;
 
 impl Loader<'_> {
@@ -43,14 +42,16 @@ impl Loader<'_> {
         if expander.is_exhausted() {
             return String::new();
         }
+        let first = expander.inserted.len();
         let expanded = expander.expand(text, variables).unwrap_or_else(|error| {
             self.findings.error(at, error);
             String::new()
         });
+        for (name, _) in expander.inserted.iter().skip(first).filter(|(_, value)| value.is_empty()) {
+            self.findings.empty_variables.borrow_mut().insert((at, name.clone()));
+        }
         for name in core::mem::take(&mut expander.unset) {
-            self.unset
-                .borrow_mut()
-                .insert(Problem::new(at, format!("variable {name} is not set, and counts as empty")));
+            self.findings.unset_variables.borrow_mut().insert((at, name));
         }
         expanded
     }

@@ -14,13 +14,11 @@ mod profiles;
 #[cfg(test)]
 mod tests;
 
-use crate::fields::{Fields, Findings};
+use crate::fields::Findings;
 use crate::inputs::{Inputs, Options, Source, decode};
 use crate::merge::{apply_tags, merge};
-use crate::objects::{read_files, read_networks, read_volumes};
-use crate::scope::Scope;
-use crate::service::read_service;
-use crate::stack::{Stack, StackService};
+use crate::sections::read_sections;
+use crate::stack::Stack;
 use crate::substitutions::Substitutions;
 use crate::variables::{Expander, Lookup};
 use crate::yaml::{self, Entry, Node, Size, Value};
@@ -41,8 +39,6 @@ struct Loader<'i> {
     inputs: &'i Inputs<'i>,
     options: &'i Options,
     findings: Findings,
-    /// The notes about variables that are not set.
-    unset: RefCell<BTreeSet<Problem>>,
     sources: RefCell<Vec<String>>,
     expander: RefCell<Expander>,
     substitutions: RefCell<Substitutions>,
@@ -71,7 +67,6 @@ pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, 
         inputs: &Inputs { variables: &variables, files: inputs.files.clone(), ..*inputs },
         options,
         findings: Findings::default(),
-        unset: RefCell::default(),
         sources: RefCell::default(),
         expander: RefCell::default(),
         substitutions: RefCell::default(),
@@ -99,37 +94,9 @@ impl Loader<'_> {
         let mut services = self.take_services(&mut root)?;
         let inactive_services = self.remove_inactive(&mut services)?;
         self.read_env_files(&root, &mut services)?;
-        Some(Stack { inactive_services, ..self.build(&root, &services)? })
-    }
-
-    fn build(&self, root: &Node, services: &[Entry]) -> Option<Stack> {
-        let findings = &self.findings;
-        let top = Fields::new(root, "the file", findings);
-        for key in ["version", "name", "services", "include"] {
-            top.accept(key);
-        }
-        let networks = read_networks(&top, self.inputs.stack);
-        let volumes = read_volumes(&top, self.inputs.stack);
-        let all_files = read_files(&top, self.inputs);
-        top.finish();
-        let scope = Scope { inputs: self.inputs, networks: &networks, volumes: &volumes, files: &all_files };
-        let read = |entry: &Entry| read_service(&entry.key, entry.at, &entry.node, &scope, findings);
-        let services: Vec<StackService> = services.iter().filter_map(read).collect();
-        let used_networks: BTreeSet<&String> = services.iter().flat_map(StackService::networks).collect();
-        let used_files: BTreeSet<(swarm_model::FileKind, &String)> =
-            services.iter().flat_map(StackService::files).collect();
-        let networks = networks.into_values().filter(|one| used_networks.contains(&one.name)).collect();
-        let files =
-            all_files.into_values().filter(|one| used_files.contains(&(one.kind, &one.name))).collect();
-        let services = order::by_dependencies(services, findings)?;
-        Some(Stack {
-            networks,
-            files,
-            services,
-            inactive_services: Vec::new(),
-            notes: Vec::new(),
-            sources: Vec::new(),
-        })
+        let stack = read_sections(&root, &services, self.inputs, &self.findings);
+        let services = order::by_dependencies(stack.services, &self.findings)?;
+        Some(Stack { services, inactive_services, ..stack })
     }
 
     fn take_services(&self, root: &mut Node) -> Option<Vec<Entry>> {
@@ -238,7 +205,9 @@ impl Loader<'_> {
 
     /// Sorts errors or notes, and hides the values of variables in them. Unset variables are added to both, because they often cause errors.
     fn report(&self, problems: Vec<Problem>) -> Vec<Problem> {
-        let mut all = self.unset.take();
+        let unset = |(at, name)| Problem::new(at, format!("variable {name} is not set, and counts as empty"));
+        let mut all: BTreeSet<Problem> =
+            self.findings.unset_variables.take().into_iter().map(unset).collect();
         for mut problem in BTreeSet::from_iter(problems) {
             self.substitutions.borrow().hide_values(&mut problem, &self.expander.borrow().inserted);
             all.insert(problem);

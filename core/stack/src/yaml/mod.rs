@@ -16,6 +16,8 @@ pub struct Node {
     pub value: Value,
     /// How this value is merged with that of an earlier file.
     pub merge_tag: MergeTag,
+    /// It was written as digits without quotes. A file mode depends on that.
+    pub is_integer: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +46,7 @@ pub enum MergeTag {
 
 impl Node {
     pub fn new(at: At, value: Value) -> Self {
-        Self { at, value, merge_tag: MergeTag::None }
+        Self { at, value, merge_tag: MergeTag::None, is_integer: false }
     }
 
     pub fn get(&self, key: &str) -> Option<&Node> {

@@ -1,0 +1,92 @@
+//! The table of all keys of the Compose specification, and what a stack does with each.
+//!
+//! The readers take the keys that they apply. Whatever they leave is reported as its row says, so no key is dropped silently.
+//! `docs/compose-support.md` is generated from this table.
+
+mod deploy;
+mod service;
+mod service_parts;
+mod top_level;
+
+pub use deploy::*;
+pub use service::*;
+pub use service_parts::*;
+pub use top_level::*;
+
+use crate::At;
+use crate::fields::Findings;
+use alloc::format;
+
+/// The keys of one kind of mapping, or the options of one short syntax.
+pub struct Section {
+    /// Where it occurs. `*` stands for a name that the user chooses. Lists add nothing to a path.
+    pub paths: &'static [&'static str],
+    pub rows: &'static [Row],
+}
+
+pub struct Row {
+    pub keys: &'static [&'static str],
+    pub support: Support,
+    /// A remark for the manual. If the key is ignored or rejected: what follows from that, also for the message.
+    pub text: &'static str,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Support {
+    Supported,
+    /// It asks for what always holds.
+    Implied,
+    /// With a note, unless its value is one of these, which ask for what happens anyway. This covers the keys below it too.
+    Ignored {
+        unless: &'static [&'static str],
+    },
+    Rejected,
+}
+
+type Words = &'static [&'static str];
+
+const fn supported(keys: Words, text: &'static str) -> Row {
+    Row { keys, support: Support::Supported, text }
+}
+
+const fn implied(keys: Words, text: &'static str) -> Row {
+    Row { keys, support: Support::Implied, text }
+}
+
+const fn ignored(keys: Words, text: &'static str) -> Row {
+    ignored_unless(keys, &[], text)
+}
+
+const fn ignored_unless(keys: Words, unless: Words, text: &'static str) -> Row {
+    Row { keys, support: Support::Ignored { unless }, text }
+}
+
+const fn rejected(keys: Words, text: &'static str) -> Row {
+    Row { keys, support: Support::Rejected, text }
+}
+
+impl Section {
+    pub fn row(&self, key: &str) -> Option<&'static Row> {
+        self.rows.iter().find(|row| row.keys.contains(&key))
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &'static str> {
+        self.rows.iter().flat_map(|row| row.keys).copied()
+    }
+
+    /// Reports an option of a short syntax that the reader did not apply. Compose accepts any option, so an unknown one is no error.
+    pub fn report_option(&self, option: &str, at: At, findings: &Findings) {
+        let why = match self.row(option) {
+            Some(Row { support: Support::Implied, .. }) => return,
+            Some(Row { support: Support::Supported, .. }) => "it does not apply here",
+            Some(row) => row.text,
+            None => "services have no such option",
+        };
+        findings.note(at, format!("the option {option} has no effect: {why}"));
+    }
+}
+
+#[cfg(test)]
+mod manual;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,131 @@
+//! The keys below those of a service, and the options of their short syntax. `deploy` has its own file.
+
+use super::{Section, ignored, ignored_unless, implied, supported};
+
+const NO_RELABELING: &str = "files are not relabeled for SELinux; label them on the node";
+const CONSISTENT: &str = "mounts on Linux are always consistent";
+
+pub static DEPENDENCY: Section = Section {
+    paths: &["services.*.depends_on.*"],
+    rows: &[
+        supported(&["condition"], "`service_completed_successfully` makes the other service a job"),
+        supported(&["required"], ""),
+        ignored_unless(&["restart"], &["false"], "the service keeps running when its dependency is updated"),
+    ],
+};
+
+pub static DEVICE: Section =
+    Section { paths: &["services.*.devices"], rows: &[supported(&["permissions", "source", "target"], "")] };
+
+pub static ENV_FILE: Section =
+    Section { paths: &["services.*.env_file"], rows: &[supported(&["format", "path", "required"], "")] };
+
+pub static EXTENDS: Section =
+    Section { paths: &["services.*.extends"], rows: &[supported(&["file", "service"], "")] };
+
+pub static HEALTHCHECK: Section = Section {
+    paths: &["services.*.healthcheck"],
+    rows: &[supported(
+        &["disable", "interval", "retries", "start_interval", "start_period", "test", "timeout"],
+        "",
+    )],
+};
+
+pub static LOGGING: Section =
+    Section { paths: &["services.*.logging"], rows: &[supported(&["driver", "options"], "")] };
+
+pub static ATTACHMENT: Section = Section {
+    paths: &["services.*.networks.*"],
+    rows: &[
+        supported(&["aliases"], ""),
+        supported(&["driver_opts"], "only `com.docker.network.endpoint.sysctls`"),
+        ignored(
+            &["gw_priority", "priority"],
+            "the node chooses the default route and the order of interfaces",
+        ),
+        ignored(&["interface_name"], "the engine names the interface"),
+        ignored(
+            &["ipv4_address", "ipv6_address", "link_local_ips", "mac_address"],
+            "the cluster chooses the addresses of tasks; use the service's name",
+        ),
+    ],
+};
+
+pub static PORT: Section = Section {
+    paths: &["services.*.ports"],
+    rows: &[
+        supported(&["host_ip", "mode", "protocol", "target"], "see [Ports](stack-files.md#ports)"),
+        supported(&["published"], "of a range for one target, the first port is used"),
+        ignored(&["app_protocol", "name"], "it only describes the port, and is not stored"),
+    ],
+};
+
+pub static FILE_USE: Section = Section {
+    paths: &["services.*.secrets", "services.*.configs"],
+    rows: &[
+        supported(&["gid", "source", "target", "uid"], ""),
+        supported(
+            &["mode"],
+            "`0440`, `0o440` and `\"440\"` are octal, `288` is decimal; `440` is rejected as ambiguous",
+        ),
+    ],
+};
+
+pub static ULIMIT: Section =
+    Section { paths: &["services.*.ulimits.*"], rows: &[supported(&["hard", "soft"], "")] };
+
+pub static MOUNT: Section = Section {
+    paths: &["services.*.volumes"],
+    rows: &[
+        supported(&["bind", "read_only", "tmpfs", "volume"], ""),
+        supported(&["source", "target"], "a variable that is not set is an error, as in the short syntax"),
+        supported(&["type"], "`bind`, `volume` or `tmpfs`; other types are rejected"),
+        ignored_unless(&["consistency"], &["consistent", "default"], CONSISTENT),
+        ignored(&["image"], "it is only for mounts of type image"),
+    ],
+};
+
+pub static BIND: Section = Section {
+    paths: &["services.*.volumes.bind"],
+    rows: &[
+        supported(
+            &["create_host_path"],
+            "on the task's node; the default in the short syntax, and if `bind` is given",
+        ),
+        supported(&["propagation", "recursive"], ""),
+        ignored(&["selinux"], NO_RELABELING),
+    ],
+};
+
+pub static TMPFS: Section =
+    Section { paths: &["services.*.volumes.tmpfs"], rows: &[supported(&["mode", "size"], "")] };
+
+pub static VOLUME_MOUNT: Section = Section {
+    paths: &["services.*.volumes.volume"],
+    rows: &[supported(&["labels", "nocopy", "subpath"], "")],
+};
+
+/// As in `./data:/data:ro,z`.
+pub static MOUNT_OPTIONS: Section = Section {
+    paths: &["services.*.volumes"],
+    rows: &[
+        supported(&["nocopy", "private", "ro", "rprivate", "rshared", "rslave", "rw", "shared", "slave"], ""),
+        implied(&["consistent"], CONSISTENT),
+        ignored(&["cached", "delegated"], CONSISTENT),
+        ignored(&["z", "Z"], NO_RELABELING),
+    ],
+};
+
+/// As in `seccomp=unconfined`.
+pub static SECURITY_OPTIONS: Section = Section {
+    paths: &["services.*.security_opt"],
+    rows: &[
+        supported(
+            &["apparmor", "seccomp"],
+            "only `unconfined`; instead of a profile, the engine's default applies",
+        ),
+        supported(&["label", "no-new-privileges"], ""),
+        ignored(&["systempaths"], "system paths stay masked"),
+        ignored(&["writable-cgroups"], "cgroups stay read-only"),
+    ],
+};

@@ -1,0 +1,81 @@
+//! The keys of a file, and those of its networks, volumes, secrets and configs.
+
+use super::{Section, ignored, ignored_unless, implied, rejected, supported};
+
+pub static FILE: Section = Section {
+    paths: &[""],
+    rows: &[
+        supported(&["include"], ""),
+        supported(
+            &["services", "networks"],
+            "a dot in a name becomes `_` in the cluster; a service keeps its key as an alias",
+        ),
+        supported(
+            &["configs", "secrets", "volumes"],
+            "like networks, they are created only if a service uses them",
+        ),
+        supported(
+            &["x-env-file-format"],
+            "`docker` or `compose`: how `env_file` is read; not a key of the specification",
+        ),
+        implied(&["version"], "all versions are read alike"),
+        ignored(&["models"], "nodes have no model runner"),
+        ignored(&["name"], "the command line names the stack"),
+    ],
+};
+
+pub static INCLUDE: Section =
+    Section { paths: &["include"], rows: &[supported(&["env_file", "path", "project_directory"], "")] };
+
+pub static NETWORK: Section = Section {
+    paths: &["networks.*"],
+    rows: &[
+        supported(&["attachable", "enable_ipv6", "internal", "ipam", "labels", "name"], ""),
+        supported(
+            &["driver_opts"],
+            "the options of `swarmctl network create`; those of other drivers get a note",
+        ),
+        supported(&["external"], "also the networks `host`, `bridge` and `none` of each node"),
+        ignored_unless(
+            &["driver"],
+            &["overlay", "default"],
+            "the network is an overlay network that spans all nodes",
+        ),
+        ignored_unless(&["enable_ipv4"], &["true"], "every network has IPv4 addresses"),
+    ],
+};
+
+pub static IPAM: Section = Section {
+    paths: &["networks.*.ipam"],
+    rows: &[
+        supported(&["config"], ""),
+        ignored_unless(&["driver", "options"], &["default"], "the managers allocate the addresses"),
+    ],
+};
+
+pub static SUBNET: Section = Section {
+    paths: &["networks.*.ipam.config"],
+    rows: &[supported(&["aux_addresses", "gateway", "ip_range", "subnet"], "")],
+};
+
+pub static VOLUME: Section = Section {
+    paths: &["volumes.*"],
+    rows: &[
+        supported(&["driver", "external", "labels"], ""),
+        supported(&["driver_opts", "name"], "a variable that is not set is an error in `name` and `device`"),
+    ],
+};
+
+pub static SECRET_OR_CONFIG: Section = Section {
+    paths: &["secrets.*", "configs.*"],
+    rows: &[
+        supported(&["content", "environment", "external", "file", "labels", "name"], ""),
+        supported(&["template_driver"], "only `golang`"),
+        rejected(&["driver", "driver_opts"], "the cluster stores secrets itself; use file or environment"),
+    ],
+};
+
+pub static EXTERNAL: Section = Section {
+    paths: &["networks.*.external", "volumes.*.external", "secrets.*.external", "configs.*.external"],
+    rows: &[supported(&["name"], "")],
+};

@@ -1,0 +1,194 @@
+//! The networks of a stack, and how its services are attached to them.
+
+use crate::fields::{self, Fields};
+use crate::objects::{declared, ignore_for_external, name_of, with_namespace, without_dots};
+use crate::scope::Scope;
+use crate::stack::StackNetwork;
+use crate::yaml::{Node, Value};
+use crate::{At, keys};
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use swarm_model::{DnsName, Driver, IpamConfig, NetworkSpec, SpecError};
+use swarm_spec::{NetworkAttachment, is_built_in_network};
+
+/// The network of services that name none.
+const DEFAULT: &str = "default";
+const INTERFACE_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
+
+/// Returns the networks by their keys in the file. `default` is always there.
+pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNetwork> {
+    let mut networks = BTreeMap::new();
+    // The names as written, by the names in the cluster.
+    let mut written = BTreeMap::new();
+    let mut add = |key: &str, at, node: &Node| {
+        let fields = Fields::new(node, &keys::NETWORK, top.findings);
+        let (given, is_external) = name_of(&fields, key, stack);
+        let name = without_dots(given.clone(), at, top.findings);
+        if let Some(other) = written.insert(name.clone(), given.clone()).filter(|other| *other != given) {
+            top.findings
+                .error(at, format!("networks {other} and {given} would both be named {name}: rename one"));
+        }
+        let spec = match name.parse() {
+            _ if is_external => {
+                ignore_for_external(&fields, &keys::NETWORK);
+                None
+            }
+            Ok(name) => Some(network_spec(&fields, name, stack)),
+            Err(error) => {
+                top.findings.error(at, format!("network {key}: {error}"));
+                None
+            }
+        };
+        fields.finish();
+        networks.insert(key.to_owned(), StackNetwork { at, name, spec });
+    };
+    let entries = declared(top, "networks");
+    entries.iter().for_each(|entry| add(&entry.key, entry.at, &entry.node));
+    if entries.iter().all(|entry| entry.key != DEFAULT) {
+        add(DEFAULT, top.at, &Node::new(top.at, Value::Null));
+    }
+    networks
+}
+
+fn network_spec(fields: &Fields<'_>, name: DnsName, stack: &str) -> NetworkSpec {
+    let subnets = |ipam: &Fields<'_>| {
+        let read = |node| Fields::read_all(node, &keys::SUBNET, ipam.findings, subnet);
+        ipam.items("config").iter().map(read).collect()
+    };
+    let mut spec = NetworkSpec {
+        attachable: fields.flag("attachable").unwrap_or_default(),
+        internal: fields.flag("internal").unwrap_or_default(),
+        ipv6: fields.flag("enable_ipv6").unwrap_or_default(),
+        labels: with_namespace(fields.labels("labels"), stack),
+        ipam: fields.nested("ipam", &keys::IPAM, subnets).unwrap_or_default(),
+        ..NetworkSpec::new(name, Driver::Overlay)
+    };
+    set_options(fields, &mut spec);
+    if let Err(error) = spec.check() {
+        fields.findings.error(fields.at, error.to_string());
+    }
+    spec
+}
+
+/// An unknown option is an error unless it is meant for another driver, because it could be a misspelled `encrypted`.
+fn set_options(fields: &Fields<'_>, spec: &mut NetworkSpec) {
+    let has_other_driver =
+        !matches!(fields.peek("driver").and_then(Node::as_text), None | Some("" | "overlay" | "default"));
+    let at = fields.peek("driver_opts").map_or(fields.at, |node| node.at);
+    for (option, value) in fields.labels("driver_opts") {
+        match spec.set_option(&option, &value) {
+            Ok(()) => {}
+            Err(SpecError::UnknownOption { option })
+                if has_other_driver || option.starts_with("com.docker.") =>
+            {
+                fields
+                    .findings
+                    .note(at, format!("the option {option} has no effect: overlay networks do not have it"));
+            }
+            Err(error) => fields.findings.error(at, error.to_string()),
+        }
+    }
+}
+
+fn subnet(fields: &Fields<'_>) -> IpamConfig {
+    let aux_address = |(name, address): (String, String)| {
+        let address = address.parse().ok();
+        if address.is_none() {
+            fields.findings.error(fields.at, format!("{name} in aux_addresses needs an IP address"));
+        }
+        Some((name, address?))
+    };
+    IpamConfig {
+        subnet: fields.read("subnet", "a subnet, as 10.1.0.0/24", |text| text.parse().ok()),
+        gateway: fields.read("gateway", "an address", |text| text.parse().ok()),
+        ip_range: fields.read("ip_range", "a subnet", |text| text.parse().ok()),
+        aux_addresses: fields.labels("aux_addresses").into_iter().filter_map(aux_address).collect(),
+    }
+}
+
+/// The networks of a service, by their names in the cluster. `key` is its alias on each.
+pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<NetworkAttachment> {
+    let findings = service.findings;
+    if let Some(mode) = service.text("network_mode").filter(|mode| !mode.is_empty()) {
+        if !is_built_in_network(&mode) {
+            let at = service.peek("network_mode").map_or(service.at, |node| node.at);
+            findings.error(
+                at,
+                format!("network_mode {mode} is not supported: use host, bridge, none or networks"),
+            );
+        }
+        service.ignore("networks", "network_mode takes precedence");
+        return [NetworkAttachment { target: mode, ..NetworkAttachment::default() }].into();
+    }
+    let mut found = BTreeMap::new();
+    for (at, mut attachment) in listed(service) {
+        let name = &attachment.target;
+        let Some(network) = scope.networks.get(name) else {
+            findings.error(at, format!("network {name} is not defined: add it under networks, as `{name}:`"));
+            continue;
+        };
+        attachment.target.clone_from(&network.name);
+        if !is_built_in_network(&network.name) {
+            attachment.aliases.push(key.to_owned());
+        } else if !core::mem::take(&mut attachment.aliases).is_empty() {
+            findings.note(
+                at,
+                format!("aliases has no effect: the network {} has no service discovery", network.name),
+            );
+        }
+        // Two keys can name one network.
+        if let Some(earlier) = found.insert(&network.name, attachment) {
+            found.entry(&network.name).and_modify(|later| {
+                later.aliases.extend(earlier.aliases.into_iter().filter(|alias| alias != key));
+                later.driver_opts.extend(earlier.driver_opts);
+            });
+        }
+    }
+    found.into_values().collect()
+}
+
+/// The entries of `networks`. Their targets are still keys of the file.
+fn listed(service: &Fields<'_>) -> Vec<(At, NetworkAttachment)> {
+    let plain = |target| NetworkAttachment { target, ..NetworkAttachment::default() };
+    let mut listed = Vec::new();
+    match service.take("networks") {
+        Some(Node { value: Value::Map(entries), .. }) => listed.extend(entries.iter().map(|entry| {
+            let options = Fields::read_all(&entry.node, &keys::ATTACHMENT, service.findings, attachment);
+            (entry.at, NetworkAttachment { target: entry.key.clone(), ..options })
+        })),
+        Some(node) => listed.extend(
+            node.items()
+                .iter()
+                .filter_map(|item| Some((item.at, plain(fields::text(item, service.findings)?)))),
+        ),
+        None => {}
+    }
+    if listed.is_empty() {
+        listed.push((service.at, plain(DEFAULT.to_owned())));
+    }
+    listed
+}
+
+fn attachment(fields: &Fields<'_>) -> NetworkAttachment {
+    let mut driver_opts = fields.labels("driver_opts");
+    for option in driver_opts.keys().filter(|option| *option != INTERFACE_SYSCTLS) {
+        fields.findings.note(
+            fields.at,
+            format!("the option {option} has no effect: only {INTERFACE_SYSCTLS} is supported"),
+        );
+    }
+    driver_opts.retain(|option, _| option == INTERFACE_SYSCTLS);
+    NetworkAttachment { aliases: fields.texts("aliases"), driver_opts, ..NetworkAttachment::default() }
+}
+
+/// Adds a name to a service on one of its networks. Returns false if that network has no names.
+pub fn add_alias(attachment: &mut NetworkAttachment, alias: &str) -> bool {
+    let has_names = !is_built_in_network(&attachment.target);
+    if has_names && !attachment.aliases.iter().any(|known| known.eq_ignore_ascii_case(alias)) {
+        attachment.aliases.push(alias.to_owned());
+    }
+    has_names
+}

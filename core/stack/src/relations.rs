@@ -1,0 +1,218 @@
+//! What services say about each other: `depends_on` and `links`.
+
+use crate::fields::{self, Fields, Findings};
+use crate::networks::add_alias;
+use crate::stack::{Condition, Dependency, StackService};
+use crate::yaml::{Entry, Node, Value};
+use crate::{At, keys};
+use alloc::borrow::ToOwned;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use swarm_model::{Alias, ServiceMode};
+use swarm_spec::{RestartCondition, RestartPolicy, UpdateConfig};
+
+/// What `resolve` needs to know of one service. The services that it names may not exist.
+pub struct Relations {
+    depends_on: Vec<(At, Dependency)>,
+    links: Vec<Link>,
+    /// It matters if the service becomes a job.
+    has_restart_policy: bool,
+}
+
+/// `SERVICE[:ALIAS]`
+struct Link {
+    at: At,
+    service: String,
+    alias: String,
+}
+
+impl Relations {
+    pub fn read(service: &Fields<'_>) -> Self {
+        let findings = service.findings;
+        let named = |item: &Node| Some((item.at, fields::text(item, findings)?));
+        let long = |entry: &Entry| {
+            let read = |fields: &Fields<'_>| dependency(&entry.key, fields);
+            (entry.at, Fields::read_all(&entry.node, &keys::DEPENDENCY, findings, read))
+        };
+        let depends_on = match service.take("depends_on") {
+            Some(Node { value: Value::Map(entries), .. }) => entries.iter().map(long).collect(),
+            Some(node) => {
+                node.items().iter().filter_map(named).map(|(at, name)| (at, started(name))).collect()
+            }
+            None => Vec::new(),
+        };
+        let link = |(at, text): (At, String)| {
+            let (service, alias) = text.split_once(':').unwrap_or((&text, &text));
+            Link { at, service: service.to_owned(), alias: alias.to_owned() }
+        };
+        let links = service.take("links").map(Node::items).unwrap_or_default();
+        let has_restart_policy =
+            service.peek("restart").and_then(Node::as_text).is_some_and(|text| !text.is_empty())
+                || service.peek("deploy").is_some_and(|deploy| deploy.get("restart_policy").is_some());
+        Self { depends_on, links: links.iter().filter_map(named).map(link).collect(), has_restart_policy }
+    }
+}
+
+fn started(service: String) -> Dependency {
+    Dependency { service, condition: Condition::Started, is_required: true }
+}
+
+fn dependency(service: &str, fields: &Fields<'_>) -> Dependency {
+    let expected = "service_started, service_healthy or service_completed_successfully";
+    let condition = fields.read("condition", expected, |text| match text {
+        "service_started" => Some(Condition::Started),
+        "service_healthy" => Some(Condition::Healthy),
+        "service_completed_successfully" => Some(Condition::Completed),
+        _ => None,
+    });
+    Dependency {
+        service: service.to_owned(),
+        condition: condition.unwrap_or(Condition::Started),
+        is_required: fields.flag("required").unwrap_or(true),
+    }
+}
+
+/// The positions of the services in their list, by key.
+type Indices = BTreeMap<String, usize>;
+
+/// Gives the services their dependencies and the aliases of links, and makes jobs of those that must complete.
+pub fn resolve(drafts: Vec<(StackService, Relations)>, findings: &Findings) -> Vec<StackService> {
+    let (mut services, relations): (Vec<_>, Vec<_>) = drafts.into_iter().unzip();
+    let indices: Indices = services.iter().map(|service| service.key.clone()).zip(0..).collect();
+    let in_order = orderable(&relations, &indices);
+    let mut must_complete = BTreeSet::new();
+    let has_restart_policy: Vec<bool> = relations.iter().map(|one| one.has_restart_policy).collect();
+    for (index, Relations { depends_on, links, .. }) in relations.into_iter().enumerate() {
+        let mut found = existing(depends_on, &indices, findings);
+        let mut known: BTreeSet<String> = found.iter().map(|one| one.service.clone()).collect();
+        for link in links {
+            let Some(&linked) = indices.get(&link.service) else {
+                findings.note(
+                    link.at,
+                    format!("this link has no effect: the stack has no service {}", link.service),
+                );
+                continue;
+            };
+            add_link_alias(&link, index, linked, &mut services, findings);
+            if !in_order.contains(&linked) {
+                findings.note(link.at, "this link does not delay the start: the links form a cycle");
+            } else if known.insert(link.service.clone()) {
+                found.push(started(link.service));
+            }
+        }
+        must_complete.extend(
+            found.iter().filter(|one| one.condition == Condition::Completed).map(|one| one.service.clone()),
+        );
+        if let Some(service) = services.get_mut(index) {
+            service.depends_on = found;
+        }
+    }
+    for (service, has_restart_policy) in services.iter_mut().zip(has_restart_policy) {
+        if must_complete.contains(&service.key) {
+            make_job(service, has_restart_policy, findings);
+        }
+    }
+    services
+}
+
+/// `docker stack deploy` ignores plain dependencies, so working files have stale ones. It accepts no conditions.
+fn existing(listed: Vec<(At, Dependency)>, indices: &Indices, findings: &Findings) -> Vec<Dependency> {
+    let exists = |(at, dependency): (At, Dependency)| {
+        if indices.contains_key(&dependency.service) {
+            return Some(dependency);
+        }
+        let missing = format!("the stack has no service {}", dependency.service);
+        if dependency.is_required && dependency.condition != Condition::Started {
+            findings.error(at, format!("this condition can never hold: {missing}"));
+        } else {
+            findings.note(at, format!("this dependency has no effect: {missing}"));
+        }
+        None
+    };
+    listed.into_iter().filter_map(exists).collect()
+}
+
+/// The services that lead to no cycle if links count as dependencies. Files for Docker Swarm may link in both directions.
+fn orderable(relations: &[Relations], indices: &Indices) -> BTreeSet<usize> {
+    let (mut waits_for, mut dependents) =
+        (vec![0_usize; relations.len()], BTreeMap::<usize, Vec<usize>>::new());
+    for (index, (one, count)) in relations.iter().zip(&mut waits_for).enumerate() {
+        let names = one
+            .depends_on
+            .iter()
+            .map(|(_, one)| &one.service)
+            .chain(one.links.iter().map(|link| &link.service));
+        for other in names.filter_map(|name| indices.get(name)) {
+            dependents.entry(*other).or_default().push(index);
+            *count += 1;
+        }
+    }
+    let mut ready: Vec<usize> =
+        (0..relations.len()).filter(|index| waits_for.get(*index) == Some(&0)).collect();
+    let mut done = BTreeSet::new();
+    while let Some(index) = ready.pop() {
+        done.insert(index);
+        for dependent in dependents.remove(&index).unwrap_or_default() {
+            let Some(count) = waits_for.get_mut(dependent) else { continue };
+            *count -= 1;
+            ready.extend((*count == 0).then_some(dependent));
+        }
+    }
+    done
+}
+
+fn add_link_alias(link: &Link, from: usize, to: usize, services: &mut [StackService], findings: &Findings) {
+    let Link { at, service, alias } = link;
+    if alias.parse::<Alias>().is_err() {
+        return findings.note(*at, format!("the name {alias} will not resolve: it is no valid host name"));
+    }
+    let networks: BTreeSet<String> =
+        services.get(from).into_iter().flat_map(StackService::networks).cloned().collect();
+    let attachments = services.get_mut(to).into_iter().flat_map(|linked| &mut linked.spec.task.networks);
+    let mut is_added = false;
+    for attachment in attachments.filter(|attachment| networks.contains(&attachment.target)) {
+        is_added |= add_alias(attachment, alias);
+    }
+    if !is_added {
+        findings.note(
+            *at,
+            format!(
+                "the name {alias} will not resolve: {service} shares no cluster network with this service"
+            ),
+        );
+    }
+}
+
+/// Only a job completes. The cluster would restart any other service when it exits.
+fn make_job(service: &mut StackService, has_restart_policy: bool, findings: &Findings) {
+    let StackService { at, key, spec, .. } = service;
+    spec.mode = match spec.mode.resolve() {
+        Some(ServiceMode::Replicated { replicas }) => {
+            ServiceMode::ReplicatedJob { concurrent: replicas, completions: replicas }
+        }
+        Some(ServiceMode::Global) => ServiceMode::GlobalJob,
+        _ => return,
+    }
+    .into();
+    if !has_restart_policy {
+        // Compose's default: a failure is reported instead of being retried without end.
+        spec.task.restart_policy =
+            RestartPolicy { condition: RestartCondition::None, ..RestartPolicy::default() };
+    }
+    let (mode, retries) = (spec.mode.name(), spec.task.restart_policy.condition != RestartCondition::None);
+    let restarts = if retries { "restarts only after a failure" } else { "does not restart" };
+    findings.note(
+        *at,
+        format!(
+            "service {key} runs as a {mode} and {restarts}, because another service waits for it to complete"
+        ),
+    );
+    for (name, config) in [("update_config", &mut spec.update), ("rollback_config", &mut spec.rollback)] {
+        if core::mem::take(config) != UpdateConfig::default() {
+            findings.note(*at, format!("{name} has no effect: a job has no rolling updates"));
+        }
+    }
+}
