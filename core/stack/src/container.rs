@@ -3,7 +3,7 @@
 use crate::fields::{self, Fields};
 use crate::objects::with_namespace;
 use crate::scope::Scope;
-use crate::yaml::{Node, Value};
+use crate::yaml::{Entry, Node, Value};
 use crate::{files, keys, mounts, values};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
@@ -66,15 +66,31 @@ fn entrypoint_and_command(fields: &Fields<'_>) -> (Vec<String>, Vec<String>) {
 fn words(key: &'static str, fields: &Fields<'_>) -> Option<Vec<String>> {
     let node = fields.take(key)?;
     let Value::Text(line) = &node.value else { return Some(fields.texts(key)) };
-    let words = values::words(line);
-    if words.is_none() {
+    let Some(split) = values::words(line) else {
         fields.findings.error(node.at, format!("{key} has a quote that is not closed"));
+        return None;
+    };
+    if split.has_shell_syntax {
+        let help = "the program gets operators such as && or > as arguments; use sh -c '…'";
+        fields.findings.note(node.at, format!("no shell runs this {key}: {help}"));
     }
-    words
+    if split.has_unportable_escape {
+        let help = "write a list of words to get the same in Compose";
+        fields.findings.note(node.at, format!("backslashes in this {key} are read as by a shell: {help}"));
+    }
+    Some(split.words)
 }
 
 fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
     let all = fields.pairs("environment");
+    if let Some(Node { value: Value::Map(entries), .. }) = fields.peek("environment") {
+        for Entry { key, node, .. } in entries.iter().filter(|entry| entry.node.is_literal) {
+            if node.as_text().is_some_and(values::is_respelled_by_compose) {
+                let why = "Compose would convert it from a number or boolean; quote it";
+                fields.findings.note(node.at, format!("{key} is taken as written, but {why}"));
+            }
+        }
+    }
     // A key without a value gets the value of the caller's variable of that name, if there is one.
     let to_line =
         |(key, value): (String, Option<String>)| match value.or_else(|| (scope.inputs.variables)(&key)) {

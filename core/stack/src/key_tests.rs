@@ -140,6 +140,46 @@ fn empty_entrypoint_removes_that_of_the_image() {
 }
 
 #[test]
+fn text_that_compose_reads_differently_gets_a_note() {
+    check(
+        "/TaskTemplate/ContainerSpec/Args",
+        "",
+        &[
+            ("command: a && b", json!(["a", "&&", "b"]), "no shell runs this command"),
+            (r"command: sh -c 'a && b\.'", json!(["sh", "-c", r"a && b\."]), ""),
+            (r#"command: grep "a\.b""#, json!(["grep", r"a\.b"]), "backslashes"),
+        ],
+    );
+    check(
+        "/TaskTemplate/ContainerSpec/Env",
+        "",
+        &[
+            ("environment: {UMASK: 022}", json!(["UMASK=022"]), "UMASK is taken as written"),
+            ("environment: {V: 3.10}", json!(["V=3.10"]), "V is taken as written"),
+            (
+                "environment: {A: '022', B: 0, C: 1.5, D: true}",
+                json!(["A=022", "B=0", "C=1.5", "D=true"]),
+                "",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn network_mode_may_name_an_existing_network() {
+    let stack = one(&file("network_mode: proxy", ""));
+    assert_eq!(
+        field(&stack, "a", "/TaskTemplate/Networks"),
+        json!([{ "Target": "proxy", "Aliases": ["a"] }])
+    );
+    assert_eq!(
+        Vec::from_iter(stack.networks.iter().map(|one| (one.name.as_str(), one.spec.is_none()))),
+        [("proxy", true)]
+    );
+    assert!(errors(&file("network_mode: 'service:b'", "")).contains("cannot share a network namespace"));
+}
+
+#[test]
 fn extra_hosts_lose_their_brackets() {
     check(
         "/TaskTemplate/ContainerSpec/Hosts",

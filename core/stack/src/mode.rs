@@ -24,7 +24,7 @@ pub fn octal(text: &str) -> Option<u32> {
 fn read(fields: &Fields<'_>, is_plausible: fn(u32) -> bool) -> Option<u32> {
     let node = fields.take("mode")?;
     let digits = fields.text("mode")?;
-    if !node.is_integer || digits.starts_with('0') {
+    if !node.is_literal || digits.starts_with('0') {
         return fields.read("mode", "a mode, as 0440", octal);
     }
     let mode =

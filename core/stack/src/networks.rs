@@ -1,9 +1,9 @@
 //! The networks of a stack, and how its services are attached to them.
 
-use crate::fields::{self, Fields};
+use crate::fields::{self, Fields, Findings};
 use crate::objects::{declared, ignore_for_external, name_of, with_namespace, without_dots};
 use crate::scope::Scope;
-use crate::stack::StackNetwork;
+use crate::stack::{StackNetwork, StackService};
 use crate::yaml::{Node, Value};
 use crate::{At, keys};
 use alloc::borrow::ToOwned;
@@ -11,7 +11,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Driver, IpamConfig, NetworkSpec, SpecError};
+use swarm_model::{Alias, DnsName, Driver, IpamConfig, NetworkSpec, SpecError};
 use swarm_spec::{NetworkAttachment, is_built_in_network};
 
 /// The network of services that name none.
@@ -113,15 +113,9 @@ fn subnet(fields: &Fields<'_>) -> IpamConfig {
 pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<NetworkAttachment> {
     let findings = service.findings;
     if let Some(mode) = service.text("network_mode").filter(|mode| !mode.is_empty()) {
-        if !is_built_in_network(&mode) {
-            let at = service.peek("network_mode").map_or(service.at, |node| node.at);
-            findings.error(
-                at,
-                format!("network_mode {mode} is not supported: use host, bridge, none or networks"),
-            );
-        }
         service.ignore("networks", "network_mode takes precedence");
-        return [NetworkAttachment { target: mode, ..NetworkAttachment::default() }].into();
+        let at = service.peek("network_mode").map_or(service.at, |node| node.at);
+        return [by_mode(key, mode, at, findings)].into();
     }
     let mut found = BTreeMap::new();
     for (at, mut attachment) in listed(service) {
@@ -148,6 +142,32 @@ pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Ne
         }
     }
     found.into_values().collect()
+}
+
+/// A mode other than the built-in ones is the name of a network in the cluster.
+fn by_mode(key: &str, mode: String, at: At, findings: &Findings) -> NetworkAttachment {
+    if mode.parse::<Alias>().is_err() {
+        let help = "tasks cannot share a network namespace; use host, bridge, none or a network";
+        findings.error(at, format!("network_mode {mode} is not supported: {help}"));
+    }
+    let target = if mode == "default" { "bridge".to_owned() } else { without_dots(mode, at, findings) };
+    let mut attachment = NetworkAttachment { target, ..NetworkAttachment::default() };
+    add_alias(&mut attachment, key);
+    attachment
+}
+
+/// The networks that services use. Every node has the built-in ones, and the cluster does not list them.
+pub fn used_networks(
+    declared: BTreeMap<String, StackNetwork>,
+    services: &[StackService],
+) -> Vec<StackNetwork> {
+    let uses = services.iter().flat_map(|service| service.networks().map(|name| (name, service.at)));
+    let mut uses: BTreeMap<&String, At> = uses.filter(|(name, _)| !is_built_in_network(name)).collect();
+    let mut used: Vec<_> =
+        declared.into_values().filter(|network| uses.remove(&network.name).is_some()).collect();
+    // Only `network_mode` names the rest.
+    used.extend(uses.into_iter().map(|(name, at)| StackNetwork { at, name: name.clone(), spec: None }));
+    used
 }
 
 /// The entries of `networks`. Their targets are still keys of the file.

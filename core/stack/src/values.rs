@@ -70,8 +70,18 @@ fn times(number: &str, unit: u64) -> Option<u64> {
     whole.checked_mul(unit)?.checked_add(fraction)
 }
 
+/// A command line, split into words.
+pub struct Words {
+    pub words: Vec<String>,
+    /// It has an operator or a substitution outside quotes, which only a shell would apply.
+    pub has_shell_syntax: bool,
+    /// It has a backslash that Compose would remove or turn into a control character.
+    pub has_unportable_escape: bool,
+}
+
 /// Splits a command into words as a shell does. `None` if a quote is not closed.
-pub fn words(text: &str) -> Option<Vec<String>> {
+pub fn words(text: &str) -> Option<Words> {
+    let (mut has_shell_syntax, mut has_unportable_escape) = (false, false);
     let (mut words, mut word, mut is_word, mut quote) = (Vec::new(), String::new(), false, None);
     let mut rest = text.chars().peekable();
     while let Some(character) = rest.next() {
@@ -82,7 +92,9 @@ pub fn words(text: &str) -> Option<Vec<String>> {
                 // Between double quotes a backslash has a meaning only before these.
                 if quote.is_some() && !matches!(next, '"' | '\\' | '$' | '`') {
                     word.push('\\');
+                    has_unportable_escape = true;
                 }
+                has_unportable_escape |= matches!(next, 'n' | 't');
                 word.push(next);
                 is_word = true;
             }
@@ -94,6 +106,8 @@ pub fn words(text: &str) -> Option<Vec<String>> {
                 is_word = false;
             }
             _ => {
+                has_shell_syntax |= quote.is_none()
+                    && (";&|<>`".contains(character) || (character == '$' && rest.peek() == Some(&'(')));
                 word.push(character);
                 is_word = true;
             }
@@ -102,7 +116,23 @@ pub fn words(text: &str) -> Option<Vec<String>> {
     if is_word {
         words.push(word);
     }
-    quote.is_none().then_some(words)
+    quote.is_none().then_some(Words { words, has_shell_syntax, has_unportable_escape })
+}
+
+/// True for an unquoted YAML scalar that Compose would parse and then spell differently, such as `022`, `3.10` or `True`.
+pub fn is_respelled_by_compose(text: &str) -> bool {
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let has_leading_zero = |digits: &str| digits.len() > 1 && digits.starts_with('0');
+    let is_respelled_number = match text.split_once('.') {
+        Some((whole, fraction)) => {
+            is_digits(whole) && is_digits(fraction) && (fraction.ends_with('0') || has_leading_zero(whole))
+        }
+        None => is_digits(text) && has_leading_zero(text),
+    };
+    let has_radix = [("0x", 16), ("0o", 8)].into_iter().any(|(prefix, radix)| {
+        text.strip_prefix(prefix).is_some_and(|digits| u64::from_str_radix(digits, radix).is_ok())
+    });
+    is_respelled_number || has_radix || matches!(text, "True" | "TRUE" | "False" | "FALSE")
 }
 
 #[cfg(test)]
@@ -135,7 +165,7 @@ mod tests {
 
     #[test]
     fn commands_are_split_as_in_a_shell() {
-        let split = |text| words(text).map(|words| words.join("|"));
+        let split = |text| words(text).map(|split| split.words.join("|"));
         assert_eq!(
             split(r#"sh -c 'a "b"  c' "d \"e\" \n" f\ g ''"#).as_deref(),
             Some(r#"sh|-c|a "b"  c|d "e" \n|f g|"#)

@@ -145,3 +145,13 @@ fn exported_port_keeps_its_address() {
         assert_eq!((&port["HostIP"], &port["PublishMode"]), (&json!(ip), &json!("host")));
     }
 }
+
+#[test]
+fn options_of_mounts_devices_and_memory_read_back_unchanged() {
+    let text = "services: {db: {image: a, entrypoint: [], volumes: ['/a:/a:ro,rshared'], tmpfs: '/t:uid=5,mode=770,size=1m', \
+                gpus: [{device_ids: ['1']}], mem_limit: 64m, memswap_limit: 96m, security_opt: ['label=type:t']}}";
+    let spec = one(text).services.remove(0).spec;
+    let exported = export(&Running { services: [spec.clone()].into(), ..Running::default() }).remove(0);
+    assert_eq!(one(&exported.text).services[0].spec, spec);
+    assert!(!exported.text.contains("create_host_path"), "Docker's client rejects this key");
+}

@@ -54,7 +54,10 @@ pub static SERVICE: Section = Section {
             ],
             "",
         ),
-        supported(&["command", "entrypoint"], "an empty `entrypoint` removes that of the image"),
+        supported(
+            &["command", "entrypoint"],
+            "a line is split into words, but no shell runs it; an empty `entrypoint` removes that of the image",
+        ),
         supported(
             &["container_name"],
             "an alias on the service's networks; the cluster names the containers",
@@ -69,7 +72,10 @@ pub static SERVICE: Section = Section {
         ),
         supported(&["mem_reservation"], "the scheduler reserves this memory on the node"),
         supported(&["memswap_limit"], "needs a memory limit"),
-        supported(&["network_mode"], "`host`, `bridge` or `none`; `service:` and `container:` are rejected"),
+        supported(
+            &["network_mode"],
+            "`host`, `bridge`, `none` or the name of an existing network; `service:` and `container:` are rejected",
+        ),
         supported(&["platform"], "tasks run only on nodes of this platform, without emulation"),
         supported(
             &["restart"],

@@ -16,8 +16,8 @@ pub struct Node {
     pub value: Value,
     /// How this value is merged with that of an earlier file.
     pub merge_tag: MergeTag,
-    /// It was written as digits without quotes. A file mode depends on that.
-    pub is_integer: bool,
+    /// It was written without quotes and variables, so other readers may take it for a number or boolean.
+    pub is_literal: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub enum MergeTag {
 
 impl Node {
     pub fn new(at: At, value: Value) -> Self {
-        Self { at, value, merge_tag: MergeTag::None, is_integer: false }
+        Self { at, value, merge_tag: MergeTag::None, is_literal: false }
     }
 
     pub fn get(&self, key: &str) -> Option<&Node> {

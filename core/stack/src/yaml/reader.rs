@@ -117,8 +117,8 @@ impl<'t> Reader<'t> {
             Some("override") => MergeTag::Override,
             _ => MergeTag::None,
         };
-        let is_integer = !is_text
-            && matches!(&event, Event::Scalar { value, style: ScalarStyle::Plain { .. }, .. } if value.bytes().all(|byte| byte.is_ascii_digit()));
+        let is_literal = !is_text
+            && matches!(&event, Event::Scalar { value, style: ScalarStyle::Plain { .. }, .. } if !value.contains('$'));
         let value = match event {
             Event::Alias { anchor_id, .. } => return self.alias(anchor_id, at, depth),
             Event::Scalar { value, style, .. } => {
@@ -131,7 +131,7 @@ impl<'t> Reader<'t> {
             _ => return Err(Problem::new(at, "a value is missing")),
         };
         let value = if merge_tag == MergeTag::Reset { Value::Null } else { value };
-        let node = Node { at, value, merge_tag, is_integer };
+        let node = Node { at, value, merge_tag, is_literal };
         if let Some(anchor) = anchor {
             let size = node.size();
             count_copy(&mut self.copied, size, at)?;
