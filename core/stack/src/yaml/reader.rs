@@ -71,7 +71,7 @@ impl<'t> Reader<'t> {
     fn syntax_error(&self, error: &ScanError) -> Problem {
         let at = self.at(error.marker());
         // The parser looks ahead, so it can reach its own, higher limit first.
-        if matches!(error.kind(), ErrorKind::RecursionLimitExceeded { .. }) {
+        if matches!(error.kind(), ErrorKind::RecursionLimitExceeded) {
             return too_deep(at);
         }
         self.indent_error(at.line)
@@ -165,7 +165,12 @@ impl<'t> Reader<'t> {
         loop {
             let (key, is_plain, at) = match self.next()? {
                 (Event::MappingEnd { .. }, _) => break,
-                (Event::Scalar { value, style, .. }, at) => {
+                (Event::Scalar { value, style, anchor_id, .. }, at) => {
+                    // The parser numbers anchors from 1.
+                    if anchor_id > 0 {
+                        let key = Node::new(at, Value::Text(value.as_ref().into()));
+                        self.anchors.insert(anchor_id, (key.clone(), key.size()));
+                    }
                     (value.into_owned(), matches!(style, ScalarStyle::Plain { .. }), at)
                 }
                 (_, at) => {

@@ -1,11 +1,14 @@
 //! Merges a later file into an earlier one, and a service into the one that it extends, by Compose's rules.
 
+mod lists;
+
 use crate::keyed::keyed;
 use crate::yaml::{Entry, MergeTag, Node, Value};
 use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use lists::{merge_hosts, merge_lists, merge_ports, merge_subnets};
 
 /// Merges two values at the same `path` from the top of the file. `after` takes precedence. Its tags stay in the result, because they
 /// also apply to earlier files; [`apply_tags`] removes them.
@@ -30,6 +33,7 @@ pub fn merge(path: &[&str], before: Node, after: Node) -> Node {
         ["services", _, "dns" | "dns_opt" | "dns_search" | "env_file" | "label_file" | "tmpfs"] => {
             merge_lists(path, before, after)
         }
+        ["services", _, "ports"] => merge_ports(path, before, after),
         ["services", _, "extra_hosts"] => merge_hosts(path, before, after),
         // The options of one logging driver mean nothing to another.
         ["services", _, "logging"]
@@ -129,90 +133,6 @@ fn dependency(name: &str, item: &Node) -> Entry {
     )
 }
 
-/// Appends the later items. An item replaces an earlier one with the same identity.
-fn merge_lists(path: &[&str], before: Node, after: Node) -> Node {
-    let at = after.at;
-    let into_items = |node: Node| match node.value {
-        Value::List(items) => items,
-        _ => [node].into(),
-    };
-    let items = [before, after].into_iter().flat_map(into_items).collect();
-    let items = keyed(items, |item| identity(path, item).unwrap_or_else(|| fingerprint(item)));
-    Node::new(at, Value::List(items.into_vec()))
-}
-
-/// What makes an item the same as another one. `None` if only an equal item is the same.
-fn identity(path: &[&str], item: &Node) -> Option<String> {
-    let ["services", _, key] = path else { return None };
-    let short = item.as_text();
-    match *key {
-        "volumes" | "devices" => {
-            let target = short.map(|short| short.split(':').nth(1).unwrap_or(short));
-            Some(target.or_else(|| text(item, "target"))?.trim_end_matches('/').to_owned())
-        }
-        "tmpfs" => short?.split(':').next().map(ToOwned::to_owned),
-        "secrets" | "configs" => {
-            let target = short.or_else(|| text(item, "target")).or_else(|| text(item, "source"))?;
-            let directory = if *key == "secrets" { "/run/secrets/" } else { "/" };
-            Some(target.strip_prefix(directory).unwrap_or(target).to_owned())
-        }
-        "env_file" => short.or_else(|| text(item, "path")).map(ToOwned::to_owned),
-        "extra_hosts" => short?.split_once(['=', ':']).map(|(name, address)| format!("{name}={address}")),
-        "ports" => Some(port_identity(item)),
-        _ => None,
-    }
-}
-
-fn port_identity(item: &Node) -> String {
-    let [target, published, address, protocol] = match item.as_text() {
-        Some(short) => {
-            let (numbers, protocol) =
-                short.rsplit_once('/').map_or((short, None), |(rest, protocol)| (rest, Some(protocol)));
-            let mut parts = numbers.rsplitn(3, ':');
-            [parts.next(), parts.next(), parts.next(), protocol]
-        }
-        None => ["target", "published", "host_ip", "protocol"].map(|key| text(item, key)),
-    };
-    let address = address.unwrap_or("0.0.0.0").trim_matches(['[', ']']);
-    let protocol = protocol.unwrap_or("tcp").to_ascii_lowercase();
-    format!("{address}:{}:{}/{protocol}", published.unwrap_or_default(), target.unwrap_or_default())
-}
-
-/// A host can have several addresses, so later ones are added, unless the host has a tag.
-fn merge_hosts(path: &[&str], before: Node, mut after: Node) -> Node {
-    let tagged = after.entries_mut().iter().filter(|entry| entry.node.merge_tag != MergeTag::None);
-    let replaced: BTreeSet<String> = tagged.map(|entry| entry.key.clone()).collect();
-    let mut before = hosts_as_list(before);
-    if let Value::List(items) = &mut before.value {
-        let host = |item: &Node| Some(item.as_text()?.split_once(['=', ':'])?.0.to_owned());
-        items.retain(|item| host(item).is_none_or(|host| !replaced.contains(&host)));
-    }
-    merge_lists(path, before, hosts_as_list(after))
-}
-
-fn hosts_as_list(node: Node) -> Node {
-    let Value::Map(entries) = &node.value else { return node };
-    let line = |host: &str, address: &Node| match address.as_text() {
-        Some(text) => Node::new(address.at, Value::Text(format!("{host}={text}"))),
-        None => address.clone(),
-    };
-    let lines =
-        entries.iter().flat_map(|entry| entry.node.items().iter().map(|address| line(&entry.key, address)));
-    Node::new(node.at, Value::List(lines.collect()))
-}
-
-/// The later list says which subnets there are. Each keeps its earlier settings.
-fn merge_subnets(before: Node, mut after: Node) -> Node {
-    let subnet = |item: &Node| text(item, "subnet").map(ToOwned::to_owned);
-    let mut earlier: BTreeMap<_, _> = before.items().iter().map(|item| (subnet(item), item)).collect();
-    for item in after.items_mut() {
-        if let Some(same) = earlier.remove(&subnet(item)) {
-            *item = merge_maps(&[], same.clone(), item.clone());
-        }
-    }
-    after
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -266,6 +186,7 @@ mod tests {
                 "logging: {options: {y: 2}}",
                 "logging: {driver: a, options: {x: 1, y: 2}}",
             ),
+            ("ports: [{target: 91, published: 81}]", "ports: ['80-81:90-91']", "ports: ['81:91', '80:90']"),
             ("environment: [{A: 1}]", "environment: [B=2]", "environment: [{A: 1}]"),
         ] {
             let file = |keys: &str| read(0, &format!("services: {{test: {{{keys}}}}}")).unwrap().remove(0);

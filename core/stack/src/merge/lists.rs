@@ -1,0 +1,132 @@
+//! Merges lists, and decides which of their items are the same.
+
+use super::{fingerprint, merge_maps, text};
+use crate::keyed::keyed;
+use crate::yaml::{MergeTag, Node, Value};
+use alloc::borrow::ToOwned;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// For one list. Further ranges are compared as a whole, so that a few bytes cannot fill the memory.
+const MAX_SPLIT_PORTS: usize = 256;
+
+/// Appends the later items. An item replaces an earlier one with the same identity.
+pub fn merge_lists(path: &[&str], before: Node, after: Node) -> Node {
+    let at = after.at;
+    let into_items = |node: Node| match node.value {
+        Value::List(items) => items,
+        _ => [node].into(),
+    };
+    let items = [before, after].into_iter().flat_map(into_items).collect();
+    let items = keyed(items, |item| identity(path, item).unwrap_or_else(|| fingerprint(item)));
+    Node::new(at, Value::List(items.into_vec()))
+}
+
+/// What makes an item the same as another one. `None` if only an equal item is the same.
+fn identity(path: &[&str], item: &Node) -> Option<String> {
+    let ["services", _, key] = path else { return None };
+    let short = item.as_text();
+    match *key {
+        "volumes" | "devices" => {
+            let target = short.map(|short| short.split(':').nth(1).unwrap_or(short));
+            Some(target.or_else(|| text(item, "target"))?.trim_end_matches('/').to_owned())
+        }
+        "tmpfs" => short?.split(':').next().map(ToOwned::to_owned),
+        "secrets" | "configs" => {
+            let target = short.or_else(|| text(item, "target")).or_else(|| text(item, "source"))?;
+            let directory = if *key == "secrets" { "/run/secrets/" } else { "/" };
+            Some(target.strip_prefix(directory).unwrap_or(target).to_owned())
+        }
+        "env_file" => short.or_else(|| text(item, "path")).map(ToOwned::to_owned),
+        "extra_hosts" => short?.split_once(['=', ':']).map(|(name, address)| format!("{name}={address}")),
+        "ports" => Some(port_identity(item)),
+        _ => None,
+    }
+}
+
+/// A later port also replaces one that is part of a range, and the other way around.
+pub fn merge_ports(path: &[&str], mut before: Node, mut after: Node) -> Node {
+    if !matches!(after.value, Value::List(_)) {
+        return after;
+    }
+    for list in [&mut before, &mut after] {
+        let mut room = MAX_SPLIT_PORTS;
+        let split = |item: &Node| {
+            let ports = split_range(item, room).unwrap_or_else(|| [item.clone()].into());
+            room = room.saturating_sub(ports.len());
+            ports
+        };
+        list.value = Value::List(list.items().iter().flat_map(split).collect());
+    }
+    merge_lists(path, before, after)
+}
+
+/// Returns the ports of a range such as `80-81:90-91`, unless there are more than `room`.
+fn split_range(item: &Node, room: usize) -> Option<Vec<Node>> {
+    let [target, published, address, protocol] = short_port(item.as_text()?);
+    let range = |text: &str| {
+        let (first, last) = text.split_once('-')?;
+        Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
+    };
+    let (target, published) = (range(target?)?, range(published?)?);
+    let address = address.map(|address| format!("{address}:")).unwrap_or_default();
+    let protocol = protocol.map(|protocol| format!("/{protocol}")).unwrap_or_default();
+    let port = |(published, target)| {
+        Node::new(item.at, Value::Text(format!("{address}{published}:{target}{protocol}")))
+    };
+    (target.len() == published.len() && (1..=room).contains(&target.len()))
+        .then(|| published.zip(target).map(port).collect())
+}
+
+/// The target, published port, address and protocol.
+fn short_port(text: &str) -> [Option<&str>; 4] {
+    let (numbers, protocol) =
+        text.rsplit_once('/').map_or((text, None), |(rest, protocol)| (rest, Some(protocol)));
+    let mut parts = numbers.rsplitn(3, ':');
+    [parts.next(), parts.next(), parts.next(), protocol]
+}
+
+fn port_identity(item: &Node) -> String {
+    let long = || ["target", "published", "host_ip", "protocol"].map(|key| text(item, key));
+    let [target, published, address, protocol] = item.as_text().map_or_else(long, short_port);
+    let address = address.unwrap_or("0.0.0.0").trim_matches(['[', ']']);
+    let protocol = protocol.unwrap_or("tcp").to_ascii_lowercase();
+    format!("{address}:{}:{}/{protocol}", published.unwrap_or_default(), target.unwrap_or_default())
+}
+
+/// A host can have several addresses, so later ones are added, unless the host has a tag.
+pub fn merge_hosts(path: &[&str], before: Node, mut after: Node) -> Node {
+    let tagged = after.entries_mut().iter().filter(|entry| entry.node.merge_tag != MergeTag::None);
+    let replaced: BTreeSet<String> = tagged.map(|entry| entry.key.clone()).collect();
+    let mut before = hosts_as_list(before);
+    if let Value::List(items) = &mut before.value {
+        let host = |item: &Node| Some(item.as_text()?.split_once(['=', ':'])?.0.to_owned());
+        items.retain(|item| host(item).is_none_or(|host| !replaced.contains(&host)));
+    }
+    merge_lists(path, before, hosts_as_list(after))
+}
+
+fn hosts_as_list(node: Node) -> Node {
+    let Value::Map(entries) = &node.value else { return node };
+    let line = |host: &str, address: &Node| match address.as_text() {
+        Some(text) => Node::new(address.at, Value::Text(format!("{host}={text}"))),
+        None => address.clone(),
+    };
+    let lines =
+        entries.iter().flat_map(|entry| entry.node.items().iter().map(|address| line(&entry.key, address)));
+    Node::new(node.at, Value::List(lines.collect()))
+}
+
+/// The later list says which subnets there are. Each keeps its earlier settings.
+pub fn merge_subnets(before: Node, mut after: Node) -> Node {
+    let subnet = |item: &Node| text(item, "subnet").map(ToOwned::to_owned);
+    let mut earlier: BTreeMap<_, _> = before.items().iter().map(|item| (subnet(item), item)).collect();
+    for item in after.items_mut() {
+        if let Some(same) = earlier.remove(&subnet(item)) {
+            *item = merge_maps(&[], same.clone(), item.clone());
+        }
+    }
+    after
+}
