@@ -14,6 +14,8 @@ use swarm_spec::{
     AppArmorMode, ContainerSpec, DnsConfig, Healthcheck, Privileges, SeccompMode, Ulimit, capability_name,
 };
 
+const MAX_HOST_NAME: usize = 253;
+
 pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> ContainerSpec {
     let text = |key| fields.text(key).unwrap_or_default();
     let flag = |key| fields.flag(key).unwrap_or_default();
@@ -86,7 +88,7 @@ fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
     if let Some(Node { value: Value::Map(entries), .. }) = fields.peek("environment") {
         for Entry { key, node, .. } in entries.iter().filter(|entry| entry.node.is_literal) {
             if node.as_text().is_some_and(values::is_respelled_by_compose) {
-                let why = "Compose would convert it from a number or boolean; quote it";
+                let why = "Compose would convert it from a number, date or boolean; quote it";
                 fields.findings.note(node.at, format!("{key} is taken as written, but {why}"));
             }
         }
@@ -125,22 +127,22 @@ fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
 fn hosts(fields: &Fields<'_>) -> Vec<String> {
     let Some(node) = fields.take("extra_hosts") else { return Vec::new() };
     let mut lines = Vec::new();
-    let mut add = |at, host: &str| match host.split_once('=').or_else(|| host.split_once(':')) {
-        Some((name, addresses)) if !name.trim().is_empty() && !addresses.trim().is_empty() => {
-            let addresses = addresses.split(',').map(|address| address.trim().trim_matches(['[', ']']));
-            lines.extend(addresses.map(|address| format!("{address} {}", name.trim())));
+    let mut add = |at, name: &str, addresses: &str| {
+        if !(1..=MAX_HOST_NAME).contains(&name.len()) || addresses.trim().is_empty() {
+            return fields.findings.error(at, "an extra host needs a name and an address, as in db=10.0.0.5");
         }
-        _ => fields.findings.error(at, "an extra host needs a name and an address, as in db=10.0.0.5"),
+        let addresses = addresses.split(',').map(|address| address.trim().trim_matches(['[', ']']));
+        lines.extend(addresses.map(|address| format!("{address} {name}")));
     };
     if let Value::Map(entries) = &node.value {
         for entry in entries {
-            for address in fields::texts(&entry.node, fields.findings) {
-                add(entry.at, &format!("{}={address}", entry.key));
-            }
+            add(entry.at, &entry.key, &fields::texts(&entry.node, fields.findings).join(","));
         }
     } else {
         for item in node.items() {
-            add(item.at, &fields::text(item, fields.findings).unwrap_or_default());
+            let host = fields::text(item, fields.findings).unwrap_or_default();
+            let (name, addresses) = host.split_once('=').or_else(|| host.split_once(':')).unwrap_or_default();
+            add(item.at, name.trim(), addresses);
         }
     }
     lines

@@ -1,5 +1,6 @@
 //! The secrets and configs of a stack, and where its services mount them.
 
+use crate::budget::Budget;
 use crate::fields::{self, Fields, Findings};
 use crate::inputs::Inputs;
 use crate::mounts::last_for_each_target;
@@ -85,6 +86,7 @@ fn definition(fields: &Fields<'_>, at: At, stack: &str) -> Option<Definition> {
 pub fn load_used(
     files: BTreeMap<(FileKind, String), DeclaredFile>,
     inputs: &Inputs<'_>,
+    budget: &Budget,
     findings: &Findings,
 ) -> Vec<StackFile> {
     let mut used = Vec::new();
@@ -101,7 +103,12 @@ pub fn load_used(
             Ok::<_, String>(Contents { data, labels, is_template })
         };
         match definition.map(load).transpose() {
-            Ok(contents) => used.push(StackFile { at, kind, name, contents }),
+            Ok(contents) => {
+                if budget.spend(at, contents.iter().map(|one| one.data.len()), findings).is_none() {
+                    break;
+                }
+                used.push(StackFile { at, kind, name, contents });
+            }
             Err(error) => findings.error(at, error),
         }
     }
@@ -142,6 +149,7 @@ fn uses(kind: FileKind, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<(String,
             findings.error(item.at, format!("{kind} {source} is not defined: add it under {section}"));
             return None;
         };
+        scope.budget.spend(item.at, [file.name.len()], findings)?;
         file.is_used.set(true);
         Some((item.at, (file.name.clone(), target)))
     };

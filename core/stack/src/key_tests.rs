@@ -155,6 +155,7 @@ fn text_that_compose_reads_differently_gets_a_note() {
         "",
         &[
             ("environment: {UMASK: 022}", json!(["UMASK=022"]), "UMASK is taken as written"),
+            ("environment: {D: 2001-01-31}", json!(["D=2001-01-31"]), "D is taken as written"),
             ("environment: {V: 3.10}", json!(["V=3.10"]), "V is taken as written"),
             (
                 "environment: {A: '022', B: 0, C: 1.5, D: true}",
@@ -405,5 +406,27 @@ fn value_that_would_mean_something_else_is_rejected() {
     ] {
         let found = errors(&file(keys, rest));
         assert!(found.contains(expected), "{keys} {rest}: {found}");
+    }
+}
+
+#[test]
+fn many_references_to_a_large_object_are_rejected() {
+    let large = "x".repeat(500_000);
+    let list = |item: &dyn Fn(usize) -> String| (0..200).map(item).collect::<Vec<_>>().join(", ");
+    for (keys, rest) in [
+        (
+            format!("volumes: [{}]", list(&|n| format!("'v:/{n}'"))),
+            format!("volumes: {{v: {{labels: [{large}]}}}}"),
+        ),
+        (
+            format!("secrets: [{}]", list(&|_| "s".into())),
+            format!("secrets: {{s: {{external: true, name: {large}}}}}"),
+        ),
+        (
+            format!("links: [{}]", list(&|_| "b".into())),
+            format!("  b: {{image: b}}\nnetworks: {{default: {{external: true, name: {large}}}}}"),
+        ),
+    ] {
+        assert!(errors(&file(&keys, &rest)).contains("more than the limit of 67108864 bytes"), "{keys}");
     }
 }

@@ -9,6 +9,7 @@
 
 extern crate alloc;
 
+mod budget;
 mod container;
 mod deploy;
 mod devices;

@@ -1,6 +1,7 @@
 //! Volumes and mounts, in the short and the long form.
 
 use crate::fields::{self, Fields, Findings};
+use crate::objects::Volume;
 use crate::scope::Scope;
 use crate::yaml::{Node, Value};
 use crate::{At, keys, mode, tmpfs};
@@ -72,10 +73,8 @@ fn volume(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> 
             short(&fields::text(item, findings)?, item.at, findings)
         }
     };
-    mount
-        .and_then(|mount| resolve(mount, scope, findings))
-        .map_err(|error| findings.error(item.at, error))
-        .ok()
+    let mount = mount.map_err(|error| findings.error(item.at, error)).ok()?;
+    resolve(mount, item.at, scope, findings)
 }
 
 fn empty_source(at: At, findings: &Findings) -> String {
@@ -179,22 +178,24 @@ fn tmpfs_options(fields: &Fields<'_>) -> TmpfsOptions {
 }
 
 /// Replaces the source by the volume's name or an absolute path.
-fn resolve(mut mount: Mount, scope: &Scope<'_>, findings: &Findings) -> Result<Mount, String> {
+fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> {
     match (mount.kind, mount.source.as_str()) {
-        (Some(MountType::Bind), "") => {
-            return Err("a bind mount needs source: the path on the host".to_owned());
-        }
+        (Some(MountType::Bind), "") => findings.error(at, "a bind mount needs source: the path on the host"),
         (Some(MountType::Bind), path) => mount.source = (scope.inputs.absolute)(path),
         (_, "") => {}
         (_, key) => {
-            let undefined = || format!("volume {key} is not defined: add it under volumes, as `{key}:`");
-            let volume = scope.volumes.get(key).ok_or_else(undefined)?;
-            volume.locations.iter().for_each(|at| findings.require_variables(*at));
-            mount.source.clone_from(&volume.name);
-            mount.volume.labels.extend(volume.options.labels.clone());
-            mount.volume.driver.clone_from(&volume.options.driver);
+            let Some(Volume { name, options, locations }) = scope.volumes.get(key) else {
+                findings.error(at, format!("volume {key} is not defined: add it under volumes, as `{key}:`"));
+                return None;
+            };
+            let pairs = options.labels.iter().chain(&options.driver.options).flat_map(<[_; 2]>::from);
+            scope.budget.spend(at, pairs.chain([name, &options.driver.name]).map(String::len), findings)?;
+            locations.iter().for_each(|at| findings.require_variables(*at));
+            mount.source.clone_from(name);
+            mount.volume.labels.extend(options.labels.clone());
+            mount.volume.driver.clone_from(&options.driver);
             mount.show(&["VolumeOptions"]);
         }
     }
-    Ok(mount)
+    Some(mount)
 }

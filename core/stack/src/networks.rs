@@ -7,7 +7,7 @@ use crate::stack::{StackNetwork, StackService};
 use crate::yaml::{Node, Value};
 use crate::{At, keys};
 use alloc::borrow::ToOwned;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -124,7 +124,9 @@ pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Ne
             findings.error(at, format!("network {name} is not defined: add it under networks, as `{name}:`"));
             continue;
         };
-        attachment.target.clone_from(&network.name);
+        if scope.budget.spend(at, [network.name.len(), key.len()], findings).is_none() {
+            break;
+        }
         if !is_built_in_network(&network.name) {
             attachment.aliases.push(key.to_owned());
         } else if !core::mem::take(&mut attachment.aliases).is_empty() {
@@ -134,14 +136,15 @@ pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Ne
             );
         }
         // Two keys can name one network.
-        if let Some(earlier) = found.insert(&network.name, attachment) {
-            found.entry(&network.name).and_modify(|later| {
-                later.aliases.extend(earlier.aliases.into_iter().filter(|alias| alias != key));
-                later.driver_opts.extend(earlier.driver_opts);
-            });
-        }
+        let merged = found.entry(&network.name).or_insert_with(|| plain(network.name.clone()));
+        merged.aliases.extend(attachment.aliases);
+        merged.driver_opts.extend(attachment.driver_opts);
     }
     found.into_values().collect()
+}
+
+fn plain(target: String) -> NetworkAttachment {
+    NetworkAttachment { target, ..NetworkAttachment::default() }
 }
 
 /// A mode other than the built-in ones is the name of a network in the cluster.
@@ -151,7 +154,7 @@ fn by_mode(key: &str, mode: String, at: At, findings: &Findings) -> NetworkAttac
         findings.error(at, format!("network_mode {mode} is not supported: {help}"));
     }
     let target = if mode == "default" { "bridge".to_owned() } else { without_dots(mode, at, findings) };
-    let mut attachment = NetworkAttachment { target, ..NetworkAttachment::default() };
+    let mut attachment = plain(target);
     add_alias(&mut attachment, key);
     attachment
 }
@@ -172,7 +175,6 @@ pub fn used_networks(
 
 /// The entries of `networks`. Their targets are still keys of the file.
 fn listed(service: &Fields<'_>) -> Vec<(At, NetworkAttachment)> {
-    let plain = |target| NetworkAttachment { target, ..NetworkAttachment::default() };
     let mut listed = Vec::new();
     match service.take("networks") {
         Some(Node { value: Value::Map(entries), .. }) => listed.extend(entries.iter().map(|entry| {
@@ -207,8 +209,13 @@ fn attachment(fields: &Fields<'_>) -> NetworkAttachment {
 /// Adds a name to a service on one of its networks. Returns false if that network has no names.
 pub fn add_alias(attachment: &mut NetworkAttachment, alias: &str) -> bool {
     let has_names = !is_built_in_network(&attachment.target);
-    if has_names && !attachment.aliases.iter().any(|known| known.eq_ignore_ascii_case(alias)) {
+    if has_names {
         attachment.aliases.push(alias.to_owned());
     }
     has_names
+}
+
+pub fn remove_repeated_aliases(attachment: &mut NetworkAttachment) {
+    let mut seen = BTreeSet::new();
+    attachment.aliases.retain(|alias| seen.insert(alias.to_ascii_lowercase()));
 }

@@ -1,7 +1,8 @@
 //! What services say about each other: `depends_on` and `links`.
 
+use crate::budget::Budget;
 use crate::fields::{self, Fields, Findings};
-use crate::networks::add_alias;
+use crate::networks::{add_alias, remove_repeated_aliases};
 use crate::stack::{Condition, Dependency, StackService};
 use crate::yaml::{Entry, Node, Value};
 use crate::{At, keys};
@@ -79,7 +80,11 @@ fn dependency(service: &str, fields: &Fields<'_>) -> Dependency {
 type Indices = BTreeMap<String, usize>;
 
 /// Gives the services their dependencies and the aliases of links, and makes jobs of those that must complete.
-pub fn resolve(drafts: Vec<(StackService, Relations)>, findings: &Findings) -> Vec<StackService> {
+pub fn resolve(
+    drafts: Vec<(StackService, Relations)>,
+    budget: &Budget,
+    findings: &Findings,
+) -> Vec<StackService> {
     let (mut services, relations): (Vec<_>, Vec<_>) = drafts.into_iter().unzip();
     let indices: Indices = services.iter().map(|service| service.key.clone()).zip(0..).collect();
     let in_order = orderable(&relations, &indices);
@@ -96,7 +101,13 @@ pub fn resolve(drafts: Vec<(StackService, Relations)>, findings: &Findings) -> V
                 );
                 continue;
             };
-            add_link_alias(&link, index, linked, &mut services, findings);
+            let networks = [index, linked]
+                .into_iter()
+                .filter_map(|one| services.get(one))
+                .flat_map(StackService::networks);
+            if budget.spend(link.at, networks.map(|name| name.len() + link.alias.len()), findings).is_some() {
+                add_link_alias(&link, index, linked, &mut services, findings);
+            }
             if !in_order.contains(&linked) {
                 findings.note(link.at, "this link does not delay the start: the links form a cycle");
             } else if known.insert(link.service.clone()) {
@@ -111,6 +122,7 @@ pub fn resolve(drafts: Vec<(StackService, Relations)>, findings: &Findings) -> V
         }
     }
     for (service, has_restart_policy) in services.iter_mut().zip(has_restart_policy) {
+        service.spec.task.networks.iter_mut().for_each(remove_repeated_aliases);
         if must_complete.contains(&service.key) {
             make_job(service, has_restart_policy, findings);
         }

@@ -1,5 +1,6 @@
 //! The objects of a stack that its services can refer to.
 
+use crate::budget::Budget;
 use crate::files::DeclaredFile;
 use crate::inputs::Inputs;
 use crate::objects::Volume;
@@ -14,4 +15,5 @@ pub struct Scope<'s> {
     pub networks: BTreeMap<String, StackNetwork>,
     pub volumes: BTreeMap<String, Volume>,
     pub files: BTreeMap<(FileKind, String), DeclaredFile>,
+    pub budget: Budget,
 }

@@ -1,5 +1,6 @@
 //! Builds a stack from the sections of its merged files.
 
+use crate::budget::Budget;
 use crate::fields::{Fields, Findings};
 use crate::files::{load_used, read_files};
 use crate::inputs::Inputs;
@@ -23,16 +24,17 @@ pub fn read_sections(root: &Node, services: &[Entry], inputs: &Inputs<'_>, findi
         networks: read_networks(&top, inputs.stack),
         volumes: read_volumes(&top, inputs),
         files: read_files(&top, inputs.stack),
+        budget: Budget::default(),
     };
     if top.peek("name").and_then(Node::as_text) == Some(inputs.stack) {
         top.accept("name");
     }
     top.finish();
     let drafts = services.iter().map(|entry| read_service(entry, &scope, findings)).collect();
-    let services = resolve(drafts, findings);
+    let services = resolve(drafts, &scope.budget, findings);
     check_unique_names(&services, findings);
     let networks = used_networks(scope.networks, &services);
-    let files = load_used(scope.files, inputs, findings);
+    let files = load_used(scope.files, inputs, &scope.budget, findings);
     Stack { networks, files, services, inactive_services: Vec::new(), notes: Vec::new(), sources: Vec::new() }
 }
 

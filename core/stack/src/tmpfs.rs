@@ -7,6 +7,8 @@ use alloc::format;
 use alloc::vec;
 use swarm_spec::{Mount, MountType};
 
+/// More than the kernel has.
+const MAX_OPTIONS: usize = 64;
 const DEFAULT_FLAGS: [&str; 4] = ["defaults", "nodev", "noexec", "nosuid"];
 
 /// With the engine's default options.
@@ -17,6 +19,10 @@ pub fn at_path(target: &str) -> Mount {
 pub fn read(text: &str, at: At, findings: &Findings) -> Mount {
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
     let mut mount = at_path(target);
+    if options.split(',').count() > MAX_OPTIONS {
+        findings.error(at, format!("a tmpfs can have at most {MAX_OPTIONS} options"));
+        return mount;
+    }
     for option in options.split(',').map(str::trim).filter(|option| !option.is_empty()) {
         if let Err(expected) = apply(option, &mut mount) {
             findings.error(at, format!("invalid tmpfs option {option}: expected {expected}"));

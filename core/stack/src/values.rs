@@ -127,7 +127,14 @@ pub fn is_respelled_by_compose(text: &str) -> bool {
         Some((whole, fraction)) => {
             is_digits(whole) && is_digits(fraction) && (fraction.ends_with('0') || has_leading_zero(whole))
         }
-        None => is_digits(text) && has_leading_zero(text),
+        None if is_digits(text) => has_leading_zero(text),
+        // As in `1e3`, `1_000` and `2001-01-31`.
+        None => {
+            let is_number =
+                text.split_once(['e', 'E']).is_some_and(|(base, power)| is_digits(base) && is_digits(power))
+                    || text.split('_').all(is_digits);
+            is_number || (text.split('-').map(str::len).eq([4, 2, 2]) && text.split('-').all(is_digits))
+        }
     };
     let has_radix = [("0x", 16), ("0o", 8)].into_iter().any(|(prefix, radix)| {
         text.strip_prefix(prefix).is_some_and(|digits| u64::from_str_radix(digits, radix).is_ok())

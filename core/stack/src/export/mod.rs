@@ -1,5 +1,6 @@
 //! Writes the services of a swarm as stack files, so that they can be deployed in another swarm.
 
+mod mounts;
 mod service;
 mod unique;
 mod verify;

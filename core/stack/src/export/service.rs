@@ -1,16 +1,14 @@
 //! Converts a service of Docker's API to its form in a stack file: the reverse of `crate::service`.
 
-use super::{Names, without_own};
+use super::{Names, mounts, without_own};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
 use swarm_model::{Discovery, FailureAction, FileKind, PublishMode, ServiceMode, UpdateOrder};
 use swarm_spec::{
-    Amounts, AppArmorMode, BindOptions, ContainerSpec, Device, DeviceRequest, FileTarget, Healthcheck, Mount,
-    MountType, Placement, Port, Privileges, RestartCondition, RestartPolicy, SeccompMode, ServiceSpec,
-    UpdateConfig, image,
+    Amounts, AppArmorMode, ContainerSpec, Device, DeviceRequest, FileTarget, Healthcheck, Placement, Port,
+    Privileges, RestartCondition, RestartPolicy, SeccompMode, ServiceSpec, UpdateConfig, image,
 };
 
 const NS_PER_S: u64 = 1_000_000_000;
@@ -35,7 +33,7 @@ impl Keys {
     }
 }
 
-fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
+pub fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
     let mut keys = Keys::default();
     for (key, value) in entries {
         keys.put(key, value);
@@ -44,23 +42,14 @@ fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
 }
 
 /// `None` for 0, which means "not set" in most numbers of a spec.
-fn nonzero<T: Default + PartialEq>(number: T) -> Option<T> {
+pub fn nonzero<T: Default + PartialEq>(number: T) -> Option<T> {
     (number != T::default()).then_some(number)
 }
 
 pub fn describe(key: &str, spec: &ServiceSpec, names: &mut Names<'_>) -> Json {
     let (container, log) = (&spec.task.container, &spec.task.log_driver);
     let mut service = container_keys(container);
-    // Only the short syntax has the options of a tmpfs, and a mode that all clients read alike.
-    let needs_short_syntax = |one: &&Mount| {
-        one.kind == Some(MountType::Tmpfs) && (one.tmpfs.mode > 0 || !one.tmpfs.options.is_empty())
-    };
-    let (in_memory, volumes): (Vec<_>, Vec<_>) = container.mounts.iter().partition(needs_short_syntax);
-    service.put("tmpfs", in_memory.into_iter().map(short_tmpfs).collect());
-    service.put(
-        "volumes",
-        volumes.into_iter().map(|one| short_bind(one).unwrap_or_else(|| mount(one, names))).collect(),
-    );
+    mounts::describe(&container.mounts, &mut service, names);
     let resources = &spec.task.resources;
     let with_memory = |swap| {
         if swap < 0 { swap } else { i64::saturating_add_unsigned(swap, resources.limits.memory_bytes) }
@@ -180,57 +169,6 @@ fn security(privileges: &Privileges) -> Json {
         .map(|(_, option)| option.to_owned())
         .chain(labels)
         .collect()
-}
-
-fn short_tmpfs(Mount { target, read_only, tmpfs, .. }: &Mount) -> String {
-    let mut options: Vec<String> = tmpfs.options.iter().map(|option| option.join("=")).collect();
-    options.extend(read_only.then(|| "ro".to_owned()));
-    options.extend(nonzero(tmpfs.size_bytes).map(|size| format!("size={size}")));
-    options.extend(nonzero(tmpfs.mode).map(|mode| format!("mode={mode:o}")));
-    format!("{target}:{}", options.join(","))
-}
-
-/// A bind mount that creates its source, in the short syntax if it fits. Docker's client rejects `create_host_path`.
-fn short_bind(Mount { kind, source, target, read_only, bind, .. }: &Mount) -> Option<Json> {
-    let has_plain_paths = source.starts_with('/') && !source.contains(':') && !target.contains(':');
-    let fits = *kind == Some(MountType::Bind)
-        && bind.create_mountpoint
-        && has_plain_paths
-        && recursive(bind).is_none();
-    let access = if *read_only { "ro" } else { "rw" };
-    let separator = if bind.propagation.is_empty() { "" } else { "," };
-    fits.then(|| format!("{source}:{target}:{access}{separator}{}", bind.propagation).into())
-}
-
-fn recursive(bind: &BindOptions) -> Option<&'static str> {
-    let words = [
-        (bind.non_recursive, "disabled"),
-        (bind.read_only_non_recursive, "writable"),
-        (bind.read_only_force_recursive, "readonly"),
-    ];
-    words.into_iter().find_map(|(is_set, word)| is_set.then_some(word))
-}
-
-fn mount(mount: &Mount, names: &mut Names<'_>) -> Json {
-    let is_named_volume = mount.kind == Some(MountType::Volume) && !mount.source.is_empty();
-    let source =
-        if is_named_volume { names.volume(&mount.source, &mount.volume) } else { mount.source.clone() };
-    keys([
-        ("type", mount.kind.map(MountType::as_str).into()),
-        ("source", source.into()),
-        ("target", json!(mount.target)),
-        ("read_only", mount.read_only.into()),
-        (
-            "bind",
-            keys([
-                ("propagation", json!(mount.bind.propagation)),
-                ("recursive", recursive(&mount.bind).into()),
-                ("create_host_path", mount.bind.create_mountpoint.into()),
-            ]),
-        ),
-        ("volume", keys([("nocopy", mount.volume.no_copy.into()), ("subpath", json!(mount.volume.subpath))])),
-        ("tmpfs", keys([("size", nonzero(mount.tmpfs.size_bytes).into())])),
-    ])
 }
 
 /// `None` for a config that is not mounted, because the engine reads it itself.
