@@ -8,6 +8,7 @@ mod failures;
 mod golden;
 mod inputs;
 mod sandboxes;
+mod stack_files;
 mod text;
 mod top;
 mod ui;

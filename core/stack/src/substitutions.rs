@@ -24,17 +24,22 @@ impl Substitutions {
         }
     }
 
-    /// Writes `${NAME}` for the value of each variable that was inserted at the problem's position.
-    pub fn hide_values(&self, problem: &mut Problem, inserted: &[(String, String)]) {
-        let here = self.0.get(&problem.at).and_then(|range| inserted.get(range.clone())).unwrap_or_default();
-        // The longest value goes first, because it may contain another one.
-        let values: BTreeSet<_> =
-            here.iter().map(|(name, value)| (Reverse(value.len()), value.trim(), name)).collect();
-        for (_, value, name) in values.into_iter().filter(|(_, value, _)| value.len() >= MIN_HIDDEN_BYTES) {
-            let (variable, quoted) = (format!("${{{name}}}"), format!("{value:?}"));
-            let escaped = quoted.get(1..quoted.len() - 1).unwrap_or(value);
-            let spelling = if problem.text.contains(value) { value } else { escaped };
-            problem.text = problem.text.replace(spelling, &variable);
+    /// Writes `${NAME}` for the value of each variable that was inserted at a problem's position. `problems` are sorted.
+    pub fn hide_values(&self, problems: &mut [Problem], inserted: &[(String, String)]) {
+        for problems in problems.chunk_by_mut(|one, other| one.at == other.at) {
+            let range = problems.first().and_then(|first| self.0.get(&first.at));
+            let here = range.and_then(|range| inserted.get(range.clone())).unwrap_or_default();
+            // The longest value goes first, because it may contain another one.
+            let values: BTreeSet<_> =
+                here.iter().map(|(name, value)| (Reverse(value.len()), value.trim(), name)).collect();
+            for (_, value, name) in values.into_iter().filter(|(_, value, _)| value.len() >= MIN_HIDDEN_BYTES)
+            {
+                let (variable, quoted) = (format!("${{{name}}}"), format!("{value:?}"));
+                let escaped = quoted.get(1..quoted.len() - 1).unwrap_or(value);
+                for Problem { text, .. } in problems.iter_mut() {
+                    *text = text.replace(if text.contains(value) { value } else { escaped }, &variable);
+                }
+            }
         }
     }
 }

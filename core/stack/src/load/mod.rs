@@ -23,7 +23,6 @@ use crate::substitutions::Substitutions;
 use crate::variables::{Expander, Lookup};
 use crate::yaml::{self, Entry, Node, Size, Value};
 use crate::{At, Problem};
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -204,14 +203,13 @@ impl Loader<'_> {
     }
 
     /// Sorts errors or notes, and hides the values of variables in them. Unset variables are added to both, because they often cause errors.
-    fn report(&self, problems: Vec<Problem>) -> Vec<Problem> {
+    fn report(&self, mut problems: Vec<Problem>) -> Vec<Problem> {
         let unset = |(at, name)| Problem::new(at, format!("variable {name} is not set, and counts as empty"));
-        let mut all: BTreeSet<Problem> =
-            self.findings.unset_variables.take().into_iter().map(unset).collect();
-        for mut problem in BTreeSet::from_iter(problems) {
-            self.substitutions.borrow().hide_values(&mut problem, &self.expander.borrow().inserted);
-            all.insert(problem);
-        }
-        all.into_iter().collect()
+        problems.sort();
+        problems.dedup();
+        self.substitutions.borrow().hide_values(&mut problems, &self.expander.borrow().inserted);
+        problems.extend(self.findings.unset_variables.take().into_iter().map(unset));
+        problems.sort();
+        problems
     }
 }
