@@ -204,7 +204,7 @@ fn privileges(fields: &Fields<'_>) -> Privileges {
             ("label", ("role", role)) => selinux.role = role.to_owned(),
             ("label", ("type", kind)) => selinux.kind = kind.to_owned(),
             ("label", ("level", level)) => selinux.level = level.to_owned(),
-            _ => keys::SECURITY_OPTIONS.report_option(name, item.at, fields.findings),
+            _ => fields.findings.report_option(item.at, &keys::SECURITY_OPTIONS, name),
         }
     }
     privileges

@@ -42,6 +42,17 @@ impl Findings {
         self.notes.borrow_mut().push(Problem::new(at, text));
     }
 
+    /// Reports an option of a short syntax that the reader did not apply. Compose accepts any option, so an unknown one is no error.
+    pub fn report_option(&self, at: At, section: &Section, option: &str) {
+        let why = match section.row(option) {
+            Some(Row { support: Support::Implied, .. }) => return,
+            Some(Row { support: Support::Supported, .. }) => "it does not apply here",
+            Some(row) => row.text,
+            None => "services have no such option",
+        };
+        self.note(at, format!("the option {option} has no effect: {why}"));
+    }
+
     /// For a text that says where data is stored. An empty variable in it would silently select another location.
     pub fn require_variables(&self, at: At) {
         for name in names_at(&self.unset_variables, at) {

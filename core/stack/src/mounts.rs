@@ -102,7 +102,7 @@ fn short(text: &str, at: At, findings: &Findings) -> Result<Mount, String> {
             "ro" | "rw" => mount.read_only = option == "ro",
             "nocopy" if !is_bind => mount.volume.no_copy = true,
             _ if is_bind && PROPAGATIONS.contains(&option) => mount.bind.propagation = option.to_owned(),
-            _ => keys::MOUNT_OPTIONS.report_option(option, at, findings),
+            _ => findings.report_option(at, &keys::MOUNT_OPTIONS, option),
         }
     }
     Ok(mount)

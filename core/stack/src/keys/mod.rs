@@ -13,10 +13,6 @@ pub use service::*;
 pub use service_parts::*;
 pub use top_level::*;
 
-use crate::At;
-use crate::fields::Findings;
-use alloc::format;
-
 /// The keys of one kind of mapping, or the options of one short syntax.
 pub struct Section {
     /// Where it occurs. `*` stands for a name that the user chooses. Lists add nothing to a path.
@@ -72,17 +68,6 @@ impl Section {
 
     pub fn keys(&self) -> impl Iterator<Item = &'static str> {
         self.rows.iter().flat_map(|row| row.keys).copied()
-    }
-
-    /// Reports an option of a short syntax that the reader did not apply. Compose accepts any option, so an unknown one is no error.
-    pub fn report_option(&self, option: &str, at: At, findings: &Findings) {
-        let why = match self.row(option) {
-            Some(Row { support: Support::Implied, .. }) => return,
-            Some(Row { support: Support::Supported, .. }) => "it does not apply here",
-            Some(row) => row.text,
-            None => "services have no such option",
-        };
-        findings.note(at, format!("the option {option} has no effect: {why}"));
     }
 }
 

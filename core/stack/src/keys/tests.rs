@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::yaml::{self, Node, Value};
-use crate::{Inputs, Problem, Source, Stack, read_stack};
+use crate::{At, Inputs, Problem, Source, Stack, read_stack};
 use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
