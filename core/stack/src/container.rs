@@ -4,7 +4,7 @@ use crate::fields::{self, Fields};
 use crate::objects::with_namespace;
 use crate::scope::Scope;
 use crate::yaml::{Entry, Node, Value};
-use crate::{files, keys, mounts, values};
+use crate::{file_uses, keys, mounts, values};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -46,8 +46,8 @@ pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> Co
         groups: fields.texts("group_add"),
         oom_score_adj: fields.number("oom_score_adj").unwrap_or_default(),
         mounts: mounts::read(fields, scope),
-        secrets: files::secrets(fields, scope),
-        configs: files::configs(fields, scope),
+        secrets: file_uses::secrets(fields, scope),
+        configs: file_uses::configs(fields, scope),
         privileges: privileges(fields),
         ..ContainerSpec::showing(&["Privileges"])
     }

@@ -1,30 +1,25 @@
-//! The secrets and configs of a stack, and where its services mount them.
+//! The secrets and configs of a stack.
 
 use crate::budget::Budget;
-use crate::fields::{self, Fields, Findings};
+use crate::fields::{Fields, Findings};
 use crate::inputs::Inputs;
-use crate::mounts::last_for_each_target;
 use crate::objects::{declared, ignore_for_external, name_of, with_namespace};
-use crate::scope::Scope;
 use crate::stack::{Contents, StackFile};
-use crate::yaml::{Node, Value};
-use crate::{At, keys, mode};
-use alloc::borrow::ToOwned;
+use crate::{At, keys};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::Cell;
 use swarm_model::FileKind;
-use swarm_spec::{ConfigReference, FileTarget, SecretReference};
 
 /// A secret or config whose contents are not read yet. They need to exist only if a service uses it.
 pub struct DeclaredFile {
     at: At,
-    name: String,
+    pub name: String,
     /// `None` if it is external.
     definition: Option<Definition>,
-    is_used: Cell<bool>,
+    pub is_used: Cell<bool>,
 }
 
 struct Definition {
@@ -39,7 +34,7 @@ enum Origin {
     Variable(String),
 }
 
-fn section_key(kind: FileKind) -> &'static str {
+pub fn section_key(kind: FileKind) -> &'static str {
     match kind {
         FileKind::Secret => "secrets",
         FileKind::Config => "configs",
@@ -125,55 +120,4 @@ impl Origin {
                 .ok_or_else(|| format!("variable {name} is not set")),
         }
     }
-}
-
-pub fn secrets(service: &Fields<'_>, scope: &Scope<'_>) -> Vec<SecretReference> {
-    let reference = |(name, file)| SecretReference { name, file, ..SecretReference::showing(&["SecretID"]) };
-    uses(FileKind::Secret, service, scope).into_iter().map(reference).collect()
-}
-
-pub fn configs(service: &Fields<'_>, scope: &Scope<'_>) -> Vec<ConfigReference> {
-    let reference = |(name, file)| ConfigReference { name, file, ..ConfigReference::showing(&["ConfigID"]) };
-    uses(FileKind::Config, service, scope).into_iter().map(reference).collect()
-}
-
-/// The secrets or configs of a service, by their names in the cluster.
-fn uses(kind: FileKind, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<(String, FileTarget)> {
-    let (section, findings) = (section_key(kind), service.findings);
-    let read = |item: &Node| {
-        let (source, target) = match &item.value {
-            Value::Map(_) => Fields::read_all(item, &keys::FILE_USE, findings, long_use),
-            _ => fields::text(item, findings).map(|source| (source.clone(), default_target(source)))?,
-        };
-        let Some(file) = scope.files.get(&(kind, source.clone())) else {
-            findings.error(item.at, format!("{kind} {source} is not defined: add it under {section}"));
-            return None;
-        };
-        scope.budget.spend(item.at, [file.name.len()], findings)?;
-        file.is_used.set(true);
-        Some((item.at, (file.name.clone(), target)))
-    };
-    let listed = service.items(section).iter().filter_map(read);
-    let mut uses = last_for_each_target(listed, |(_, target)| &target.name, findings);
-    uses.sort_by(|(one, _), (other, _)| one.cmp(other));
-    uses
-}
-
-fn default_target(name: String) -> FileTarget {
-    let (uid, gid) = ("0".to_owned(), "0".to_owned());
-    FileTarget { name, uid, gid, mode: Some(FileTarget::DEFAULT_MODE), ..FileTarget::default() }
-}
-
-fn long_use(fields: &Fields<'_>) -> (String, FileTarget) {
-    let source = fields.text("source").unwrap_or_default();
-    let default = default_target(source.clone());
-    let text = |key| fields.text(key).filter(|text| !text.is_empty());
-    let target = FileTarget {
-        name: text("target").unwrap_or(default.name),
-        uid: text("uid").unwrap_or(default.uid),
-        gid: text("gid").unwrap_or(default.gid),
-        mode: mode::of_file(fields).or(default.mode),
-        ..FileTarget::default()
-    };
-    (source, target)
 }

@@ -16,6 +16,7 @@ mod devices;
 mod dotenv;
 mod export;
 mod fields;
+mod file_uses;
 mod files;
 mod inputs;
 mod keyed;
