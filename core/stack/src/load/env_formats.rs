@@ -74,6 +74,8 @@ impl Reading {
                 Some(docker) => {
                     format!("{key} is taken as written, but Compose would {}", change(file, docker))
                 }
+                // A name alone that only an earlier line sets changes nothing.
+                None if matches!(written(file, *line), Some(Written::Inherited)) => return None,
                 None => format!("this line does not set {key}, but in Compose it would"),
             };
             Some((*line, text)).filter(|_| !is_overridden(key))
@@ -89,10 +91,13 @@ fn on_line(lines: &[Line], line: usize) -> Option<&Line> {
     lines.get(lines.partition_point(|one| one.line < line)).filter(|one| one.line == line)
 }
 
+fn written(file: &EnvFile, line: usize) -> Option<&Written> {
+    Some(&file.statements.get(file.statements.partition_point(|one| one.line < line))?.value)
+}
+
 /// What Compose does to the value that Docker reads.
 fn change(file: &EnvFile, docker: &Line) -> &'static str {
-    let statement = file.statements.get(file.statements.partition_point(|one| one.line < docker.line));
-    match statement.map(|statement| &statement.value) {
+    match written(file, docker.line) {
         Some(Written::SingleQuoted(_) | Written::DoubleQuoted(_)) => "remove the quotes",
         Some(Written::Unquoted(text)) if text == docker.value.trim() => match text.contains('$') {
             true => "replace the variables in it",

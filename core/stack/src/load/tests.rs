@@ -81,7 +81,7 @@ fn reference_to_inactive_service_is_rejected() {
 #[test]
 fn env_file_keeps_dockers_values_and_notes_each_difference() {
     let text = "services: {web: {image: a, env_file: e, environment: {OWN: 1}}}";
-    let lines = "A=\"s3cret\"\nB=s3cret # why\nC=$HOST\nexport D='1'\nE=plain\nOWN='2'\n";
+    let lines = "A=\"s3cret\"\nB=s3cret # why\nC=$HOST\nexport D='1'\nE=plain\nE\nOWN='2'\n";
     let stack = load(&[("c.yml", text), ("e", lines)]).unwrap();
     assert_eq!(env(&stack), ["A=\"s3cret\"", "B=s3cret # why", "C=$HOST", "D=1", "E=plain", "OWN=1"]);
     let found = notes(&stack);
