@@ -9,6 +9,7 @@ mod golden;
 mod inputs;
 mod sandboxes;
 mod service_data;
+mod stack_files;
 mod text;
 mod top;
 mod ui;

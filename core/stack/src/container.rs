@@ -1,36 +1,30 @@
 //! Builds Docker's `ContainerSpec` from the fields of a service.
 
-use crate::fields::Fields;
-use crate::inputs::{decode, optional_text};
+use crate::fields::{self, Fields};
 use crate::objects::with_namespace;
 use crate::scope::Scope;
-use crate::variables::read_plain_env;
-use crate::yaml::{Node, Value};
-use crate::{mounts, values};
+use crate::yaml::{Entry, Node, Value};
+use crate::{file_uses, keys, mounts, values};
 use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::FileKind;
 use swarm_spec::{
-    AppArmorMode, ConfigReference, ContainerSpec, Device, DnsConfig, FileTarget, Healthcheck, Mount,
-    Privileges, SeccompMode, SecretReference, Ulimit, capability_name,
+    AppArmorMode, ContainerSpec, DnsConfig, Healthcheck, Privileges, SeccompMode, Ulimit, capability_name,
 };
 
-const DURATION: &str = "a duration, as 10s or 1m30s";
+const MAX_HOST_NAME: usize = 253;
 
 pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> ContainerSpec {
     let text = |key| fields.text(key).unwrap_or_default();
     let flag = |key| fields.flag(key).unwrap_or_default();
-    let secret = |(name, file)| SecretReference { name, file, ..SecretReference::showing(&["SecretID"]) };
-    let config = |(name, file)| ConfigReference { name, file, ..ConfigReference::showing(&["ConfigID"]) };
-    fields.accept("credential_spec");
+    let (command, args) = entrypoint_and_command(fields);
     ContainerSpec {
         image: image.to_owned(),
         labels: with_namespace(fields.labels("labels"), scope.inputs.stack),
-        command: command("entrypoint", fields),
-        args: command("command", fields),
+        command,
+        args,
         env: environment(fields, scope).into_iter().collect(),
         hostname: text("hostname"),
         dir: text("working_dir"),
@@ -41,8 +35,8 @@ pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> Co
         read_only: flag("read_only"),
         privileged: flag("privileged"),
         init: fields.flag("init"),
-        stop_grace_period: fields.read("stop_grace_period", DURATION, values::duration),
-        healthcheck: healthcheck(fields),
+        stop_grace_period: fields.duration("stop_grace_period"),
+        healthcheck: fields.nested("healthcheck", &keys::HEALTHCHECK, healthcheck).unwrap_or_default(),
         hosts: hosts(fields),
         dns: dns(fields),
         sysctls: fields.labels("sysctls"),
@@ -50,63 +44,55 @@ pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> Co
         capability_add: capabilities(&fields.texts("cap_add")),
         capability_drop: capabilities(&fields.texts("cap_drop")),
         groups: fields.texts("group_add"),
-        devices: fields.texts("devices").iter().map(|text| device(text)).collect(),
-        oom_score_adj: fields.read("oom_score_adj", "a number", |text| text.parse().ok()).unwrap_or_default(),
-        mounts: all_mounts(fields, scope),
-        secrets: file_uses(FileKind::Secret, "secrets", fields, scope).into_iter().map(secret).collect(),
-        configs: file_uses(FileKind::Config, "configs", fields, scope).into_iter().map(config).collect(),
+        oom_score_adj: fields.number("oom_score_adj").unwrap_or_default(),
+        mounts: mounts::read(fields, scope),
+        secrets: file_uses::secrets(fields, scope),
+        configs: file_uses::configs(fields, scope),
         privileges: privileges(fields),
         ..ContainerSpec::showing(&["Privileges"])
     }
 }
 
-/// A list of words, or a line that is split as a shell does.
-fn command(key: &'static str, fields: &Fields<'_>) -> Vec<String> {
-    match fields.take(key) {
-        Some(node) if !matches!(node.value, Value::List(_)) => {
-            let line = optional_text(Some(node), fields.findings).unwrap_or_default();
-            values::words(&line).unwrap_or_else(|| {
-                fields.findings.error(node.at, format!("{key} has a quote that is not closed"));
-                Vec::new()
-            })
-        }
-        _ => fields.texts(key),
+fn entrypoint_and_command(fields: &Fields<'_>) -> (Vec<String>, Vec<String>) {
+    let (entrypoint, command) = (words("entrypoint", fields), words("command", fields));
+    if let (None, Some([]), Some(node)) = (&entrypoint, command.as_deref(), fields.peek("command")) {
+        let why = "the engine runs the image's command, unless entrypoint is set too";
+        fields.findings.note(node.at, format!("an empty command has no effect: {why}"));
     }
+    // In a spec, no words mean the image's entrypoint, and one empty word means none.
+    let entrypoint = entrypoint.map(|words| if words.is_empty() { [String::new()].into() } else { words });
+    (entrypoint.unwrap_or_default(), command.unwrap_or_default())
+}
+
+/// A list of words, or a line that is split as a shell does.
+fn words(key: &'static str, fields: &Fields<'_>) -> Option<Vec<String>> {
+    let node = fields.take(key)?;
+    let Value::Text(line) = &node.value else { return Some(fields.texts(key)) };
+    let Some(split) = values::words(line) else {
+        fields.findings.error(node.at, format!("{key} has a quote that is not closed"));
+        return None;
+    };
+    if split.has_shell_syntax {
+        let help = "the program gets operators such as && or > as arguments; use sh -c '…'";
+        fields.findings.note(node.at, format!("no shell runs this {key}: {help}"));
+    }
+    if split.has_unportable_escape {
+        let help = "write a list of words to get the same in Compose";
+        fields.findings.note(node.at, format!("backslashes in this {key} are read as by a shell: {help}"));
+    }
+    Some(split.words)
 }
 
 fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
-    let mut all: BTreeMap<String, Option<String>> = BTreeMap::new();
-    let from_files = fields.take("env_file").map(|node| match &node.value {
-        Value::List(items) => items.as_slice(),
-        _ => core::slice::from_ref(node),
-    });
-    for node in from_files.unwrap_or_default() {
-        let (path, is_required) = match &node.value {
-            Value::Map(_) => {
-                let one = Fields::new(node, "env_file", fields.findings);
-                let found = (one.text("path"), one.flag("required").unwrap_or(true));
-                one.accept("format");
-                one.finish();
-                found
+    let all = fields.pairs("environment");
+    if let Some(Node { value: Value::Map(entries), .. }) = fields.peek("environment") {
+        for Entry { key, node, .. } in entries.iter().filter(|entry| entry.node.is_literal) {
+            if node.as_text().is_some_and(values::is_respelled_by_compose) {
+                let why = "Compose would convert it from a number, date or boolean; quote it";
+                fields.findings.note(node.at, format!("{key} is taken as written, but {why}"));
             }
-            _ => (optional_text(Some(node), fields.findings), true),
-        };
-        let Some(path) = path else { continue };
-        match (scope.inputs.read)(&path).and_then(|data| decode(&data)) {
-            Ok(text) => {
-                let pairs = read_plain_env(&text, scope.inputs.variables);
-                let pair = |line: String| {
-                    line.split_once('=').map(|(key, value)| (key.to_owned(), Some(value.to_owned())))
-                };
-                all.extend(pairs.into_iter().filter_map(pair));
-            }
-            Err(error) if is_required => {
-                fields.findings.error(node.at, format!("cannot read {path}: {error}"))
-            }
-            Err(_) => {}
         }
     }
-    all.extend(fields.pairs("environment"));
     // A key without a value gets the value of the caller's variable of that name, if there is one.
     let to_line =
         |(key, value): (String, Option<String>)| match value.or_else(|| (scope.inputs.variables)(&key)) {
@@ -117,8 +103,6 @@ fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
 }
 
 fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
-    let Some(node) = fields.take("healthcheck") else { return Healthcheck::default() };
-    let fields = Fields::new(node, "healthcheck", fields.findings);
     let test = match fields.take("test").map(|node| &node.value) {
         Some(Value::Text(line)) => ["CMD-SHELL".to_owned(), line.clone()].into(),
         _ => fields.texts("test"),
@@ -127,37 +111,41 @@ fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
     if test.first().is_some_and(|first| !matches!(first.as_str(), "CMD" | "CMD-SHELL" | "NONE")) {
         fields.findings.error(fields.at, "test begins with CMD, CMD-SHELL or NONE if it is a list");
     }
-    let duration = |key| fields.read(key, DURATION, values::duration).unwrap_or_default();
-    let check = Healthcheck {
+    let duration = |key| fields.duration(key).unwrap_or_default();
+    Healthcheck {
         test,
         interval: duration("interval"),
         timeout: duration("timeout"),
         start_period: duration("start_period"),
         start_interval: duration("start_interval"),
-        retries: fields.read("retries", "a number", |text| text.parse().ok()).unwrap_or_default(),
+        retries: fields.number("retries").unwrap_or_default(),
         ..Healthcheck::default()
-    };
-    fields.finish();
-    check
+    }
 }
 
-/// `NAME:ADDRESS` or `NAME=ADDRESS` in a file is `ADDRESS NAME` in a service.
+/// `NAME:ADDRESS`, `NAME=ADDRESS` or a mapping in a file is `ADDRESS NAME` in a service.
 fn hosts(fields: &Fields<'_>) -> Vec<String> {
     let Some(node) = fields.take("extra_hosts") else { return Vec::new() };
+    let mut lines = Vec::new();
+    let mut add = |at, name: &str, addresses: &str| {
+        if !(1..=MAX_HOST_NAME).contains(&name.len()) || addresses.trim().is_empty() {
+            return fields.findings.error(at, "an extra host needs a name and an address, as in db=10.0.0.5");
+        }
+        let addresses = addresses.split(',').map(|address| address.trim().trim_matches(['[', ']']));
+        lines.extend(addresses.map(|address| format!("{address} {name}")));
+    };
     if let Value::Map(entries) = &node.value {
-        let one = |entry: &crate::yaml::Entry| match &entry.node.value {
-            // After a merge, a list of `NAME:ADDRESS` has become keys without values.
-            Value::Null => address_then_name(&entry.key),
-            _ => Some(format!("{} {}", optional_text(Some(&entry.node), fields.findings)?, entry.key)),
-        };
-        return entries.iter().filter_map(one).collect();
+        for entry in entries {
+            add(entry.at, &entry.key, &fields::texts(&entry.node, fields.findings).join(","));
+        }
+    } else {
+        for item in node.items() {
+            let host = fields::text(item, fields.findings).unwrap_or_default();
+            let (name, addresses) = host.split_once('=').or_else(|| host.split_once(':')).unwrap_or_default();
+            add(item.at, name.trim(), addresses);
+        }
     }
-    crate::fields::texts(node, fields.findings).iter().filter_map(|host| address_then_name(host)).collect()
-}
-
-fn address_then_name(host: &str) -> Option<String> {
-    let (name, address) = host.split_once('=').or_else(|| host.split_once(':'))?;
-    Some(format!("{} {}", address.trim_matches(['[', ']']), name))
+    lines
 }
 
 fn dns(fields: &Fields<'_>) -> DnsConfig {
@@ -167,24 +155,13 @@ fn dns(fields: &Fields<'_>) -> DnsConfig {
 
 fn ulimits(fields: &Fields<'_>) -> Vec<Ulimit> {
     let Some(node) = fields.take("ulimits") else { return Vec::new() };
-    let Value::Map(entries) = &node.value else {
-        fields.findings.error(node.at, "ulimits needs keys and values");
-        return Vec::new();
-    };
-    let number = |text: &str| text.parse::<i64>().ok();
     let mut limits = Vec::new();
-    for entry in entries {
+    for entry in fields::entries(node, fields.findings) {
         let (soft, hard) = match &entry.node.value {
-            Value::Map(_) => {
-                let one = Fields::new(&entry.node, "ulimits", fields.findings);
-                let found = (one.read("soft", "a number", number), one.read("hard", "a number", number));
-                one.finish();
-                found
-            }
-            _ => {
-                let both = optional_text(Some(&entry.node), fields.findings).and_then(|text| number(&text));
-                (both, both)
-            }
+            Value::Text(both) => (both.parse().ok(), both.parse().ok()),
+            _ => Fields::read_all(&entry.node, &keys::ULIMIT, fields.findings, |limit| {
+                (limit.number("soft"), limit.number("hard"))
+            }),
         };
         match (soft, hard) {
             (Some(soft), Some(hard)) => limits.push(Ulimit {
@@ -205,81 +182,29 @@ fn capabilities(given: &[String]) -> Vec<String> {
     sorted.into_iter().collect()
 }
 
-/// `HOST[:CONTAINER[:PERMISSIONS]]`
-fn device(text: &str) -> Device {
-    let mut parts = text.split(':');
-    let host = parts.next().unwrap_or_default();
-    Device {
-        path_on_host: host.to_owned(),
-        path_in_container: parts.next().unwrap_or(host).to_owned(),
-        cgroup_permissions: parts.next().unwrap_or("rwm").to_owned(),
-        ..Device::default()
-    }
-}
-
-fn all_mounts(fields: &Fields<'_>, scope: &Scope<'_>) -> Vec<Mount> {
-    let read = |item: &Node| mounts::read(item, scope, fields.findings);
-    let mut all: Vec<Mount> = fields.items("volumes").iter().filter_map(read).collect();
-    for path in fields.texts("tmpfs") {
-        all.push(mounts::tmpfs(path.split(':').next().unwrap_or_default(), 0));
-    }
-    if let Some(bytes) = fields.read("shm_size", "a size, as 64M", values::bytes) {
-        all.push(mounts::tmpfs("/dev/shm", bytes));
-    }
-    all
-}
-
-/// The secrets or configs of a service, by their names in the cluster.
-fn file_uses(
-    kind: FileKind,
-    key: &'static str,
-    fields: &Fields<'_>,
-    scope: &Scope<'_>,
-) -> Vec<(String, FileTarget)> {
-    let mut uses = Vec::new();
-    for item in fields.items(key) {
-        let long_form = match &item.value {
-            Value::Map(_) => Some(Fields::new(item, key, fields.findings)),
-            _ => None,
-        };
-        let text = |key| long_form.as_ref().and_then(|form| form.text(key));
-        let source =
-            if long_form.is_some() { text("source") } else { optional_text(Some(item), fields.findings) };
-        let source = source.unwrap_or_default();
-        let (target, uid, gid) = (text("target"), text("uid"), text("gid"));
-        let mode = long_form
-            .as_ref()
-            .and_then(|form| form.read("mode", "a mode, as 0440", |text| u32::from_str_radix(text, 8).ok()));
-        if let Some(form) = long_form {
-            form.finish();
-        }
-        let Some(file) = scope.files.get(&(kind, source.clone())) else {
-            fields.findings.error(item.at, format!("{kind} {source} is not defined: add it under {key}"));
-            continue;
-        };
-        let target = FileTarget {
-            name: target.unwrap_or(source),
-            uid: uid.unwrap_or_else(|| "0".to_owned()),
-            gid: gid.unwrap_or_else(|| "0".to_owned()),
-            mode: Some(mode.unwrap_or(FileTarget::DEFAULT_MODE)),
-            ..FileTarget::default()
-        };
-        uses.push((file.name.clone(), target));
-    }
-    uses.sort_by(|(one, _), (other, _)| one.cmp(other));
-    uses
-}
-
 fn privileges(fields: &Fields<'_>) -> Privileges {
     let mut privileges = Privileges::showing(&["NoNewPrivileges"]);
-    for option in fields.texts("security_opt") {
-        match option.replace('=', ":").as_str() {
-            "no-new-privileges" | "no-new-privileges:true" => privileges.no_new_privileges = true,
-            "seccomp:unconfined" => privileges.seccomp.mode = SeccompMode::Unconfined,
-            "apparmor:unconfined" => privileges.app_armor.mode = AppArmorMode::Disabled,
-            "label:disable" => privileges.selinux.disable = true,
-            "no-new-privileges:false" => {}
-            _ => fields.findings.note(fields.at, format!("security_opt {option} has no effect in services")),
+    for item in fields.take("security_opt").map(Node::items).unwrap_or_default() {
+        let option = fields::text(item, fields.findings).unwrap_or_default();
+        let (name, value) = option.split_once([':', '=']).unwrap_or((&option, "true"));
+        let selinux = &mut privileges.selinux;
+        match (name, value.split_once(':').unwrap_or((value, ""))) {
+            ("no-new-privileges", _) => match fields::flag(value.trim()) {
+                Some(is_set) => privileges.no_new_privileges = is_set,
+                None => fields.findings.error(item.at, "no-new-privileges must be true or false"),
+            },
+            ("seccomp", ("unconfined", "")) => privileges.seccomp.mode = SeccompMode::Unconfined,
+            ("apparmor", ("unconfined", "")) => privileges.app_armor.mode = AppArmorMode::Disabled,
+            ("seccomp" | "apparmor", _) => {
+                let why = "the container gets the engine's default profile";
+                fields.findings.note(item.at, format!("this {name} profile has no effect: {why}"));
+            }
+            ("label", ("disable", "")) => selinux.disable = true,
+            ("label", ("user", user)) => selinux.user = user.to_owned(),
+            ("label", ("role", role)) => selinux.role = role.to_owned(),
+            ("label", ("type", kind)) => selinux.kind = kind.to_owned(),
+            ("label", ("level", level)) => selinux.level = level.to_owned(),
+            _ => fields.findings.report_option(item.at, &keys::SECURITY_OPTIONS, name),
         }
     }
     privileges

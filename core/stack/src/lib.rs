@@ -9,35 +9,50 @@
 
 extern crate alloc;
 
+mod budget;
 mod container;
 mod deploy;
+mod devices;
+mod dotenv;
 mod export;
 mod fields;
+mod file_uses;
+mod files;
 mod inputs;
+mod keyed;
+mod keys;
 mod load;
 mod merge;
+mod mode;
 mod mounts;
+mod networks;
 mod objects;
 pub mod plan;
 mod ports;
 mod problem;
+mod relations;
+mod resources;
 mod scope;
+mod sections;
 mod service;
 mod stack;
 mod substitutions;
+mod tmpfs;
 mod values;
 mod variables;
 mod yaml;
 
+pub use dotenv::{EnvProblem, read_env};
 pub use export::{Exported, Running, export};
-pub use inputs::{Inputs, Source, decode};
-pub use load::read_stack;
+pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};
+pub use load::{read_stack, read_stack_with};
 pub use problem::{At, Problem};
 pub use stack::{
     Condition, Contents, Dependency, IMAGE, NAMESPACE, Stack, StackFile, StackNetwork, StackService,
 };
-pub use variables::read_env;
 pub use yaml::MAX_FILE_BYTES;
 
+#[cfg(test)]
+mod key_tests;
 #[cfg(test)]
 mod tests;

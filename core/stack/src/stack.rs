@@ -26,20 +26,15 @@ impl StackService {
     pub(crate) fn networks(&self) -> impl Iterator<Item = &String> {
         self.spec.task.networks.iter().map(|attachment| &attachment.target)
     }
-
-    /// The names of its secrets and configs in the cluster.
-    pub(crate) fn files(&self) -> impl Iterator<Item = (FileKind, &String)> {
-        let container = &self.spec.task.container;
-        let secrets = container.secrets.iter().map(|secret| (FileKind::Secret, &secret.name));
-        secrets.chain(container.configs.iter().map(|config| (FileKind::Config, &config.name)))
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dependency {
-    /// As in the file.
+    /// The key of a service of the stack.
     pub service: String,
     pub condition: Condition,
+    /// False for `required: false`: the service is deployed even if this one fails.
+    pub is_required: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +57,8 @@ pub struct Stack {
     pub files: Vec<StackFile>,
     /// Each service comes after those that it depends on.
     pub services: Vec<StackService>,
+    /// The full names of the services that are left out because none of their profiles is active.
+    pub inactive_services: Vec<String>,
     /// Keys that have no effect, and variables without a value.
     pub notes: Vec<Problem>,
     /// The names of the files, for the positions.

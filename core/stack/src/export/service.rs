@@ -1,13 +1,13 @@
 //! Converts a service of Docker's API to its form in a stack file: the reverse of `crate::service`.
 
-use super::{Names, without_own};
+use super::{Names, mounts, without_own};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
 use serde_json::{Map, Value as Json, json};
 use swarm_model::{Discovery, FailureAction, FileKind, PublishMode, ServiceMode, UpdateOrder};
 use swarm_spec::{
-    Amounts, AppArmorMode, ContainerSpec, Device, FileTarget, Healthcheck, Mount, MountType, Placement, Port,
+    Amounts, AppArmorMode, ContainerSpec, Device, DeviceRequest, FileTarget, Healthcheck, Placement, Port,
     Privileges, RestartCondition, RestartPolicy, SeccompMode, ServiceSpec, UpdateConfig, image,
 };
 
@@ -33,7 +33,7 @@ impl Keys {
     }
 }
 
-fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
+pub fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
     let mut keys = Keys::default();
     for (key, value) in entries {
         keys.put(key, value);
@@ -42,14 +42,20 @@ fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
 }
 
 /// `None` for 0, which means "not set" in most numbers of a spec.
-fn nonzero<T: Default + PartialEq>(number: T) -> Option<T> {
+pub fn nonzero<T: Default + PartialEq>(number: T) -> Option<T> {
     (number != T::default()).then_some(number)
 }
 
 pub fn describe(key: &str, spec: &ServiceSpec, names: &mut Names<'_>) -> Json {
     let (container, log) = (&spec.task.container, &spec.task.log_driver);
     let mut service = container_keys(container);
-    service.put("volumes", container.mounts.iter().map(|one| mount(one, names)).collect());
+    mounts::describe(&container.mounts, &mut service, names);
+    let resources = &spec.task.resources;
+    let with_memory = |swap| {
+        if swap < 0 { swap } else { i64::saturating_add_unsigned(swap, resources.limits.memory_bytes) }
+    };
+    service.put("memswap_limit", resources.swap_bytes.map(with_memory).into());
+    service.put("mem_swappiness", resources.memory_swappiness.into());
     let secrets = container.secrets.iter();
     service.put(
         "secrets",
@@ -146,22 +152,23 @@ fn security(privileges: &Privileges) -> Json {
         (privileges.app_armor.mode == AppArmorMode::Disabled, "apparmor:unconfined"),
         (privileges.selinux.disable, "label:disable"),
     ];
-    options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, option)| option).collect()
-}
-
-fn mount(mount: &Mount, names: &mut Names<'_>) -> Json {
-    let is_named_volume = mount.kind == Some(MountType::Volume) && !mount.source.is_empty();
-    let source =
-        if is_named_volume { names.volume(&mount.source, &mount.volume) } else { mount.source.clone() };
-    keys([
-        ("type", mount.kind.map(MountType::as_str).into()),
-        ("source", source.into()),
-        ("target", json!(mount.target)),
-        ("read_only", mount.read_only.into()),
-        ("bind", keys([("propagation", json!(mount.bind.propagation))])),
-        ("volume", keys([("nocopy", mount.volume.no_copy.into()), ("subpath", json!(mount.volume.subpath))])),
-        ("tmpfs", keys([("size", nonzero(mount.tmpfs.size_bytes).into())])),
-    ])
+    let selinux = &privileges.selinux;
+    let labels = [
+        ("user", &selinux.user),
+        ("role", &selinux.role),
+        ("type", &selinux.kind),
+        ("level", &selinux.level),
+    ];
+    let labels = labels
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("label:{name}:{value}"));
+    options
+        .into_iter()
+        .filter(|(is_set, _)| *is_set)
+        .map(|(_, option)| option.to_owned())
+        .chain(labels)
+        .collect()
 }
 
 /// `None` for a config that is not mounted, because the engine reads it itself.
@@ -210,8 +217,8 @@ fn deploy(spec: &ServiceSpec) -> Json {
         (
             "resources",
             keys([
-                ("limits", amounts(&resources.limits)),
-                ("reservations", amounts(&resources.reservations)),
+                ("limits", amounts(&resources.limits, &[])),
+                ("reservations", amounts(&resources.reservations, &spec.task.container.device_requests)),
             ]),
         ),
     ])
@@ -248,7 +255,17 @@ fn placement(placement: &Placement) -> Json {
     ])
 }
 
-fn amounts(given: &Amounts) -> Json {
+fn device_request(request: &DeviceRequest) -> Json {
+    keys([
+        ("driver", json!(request.driver)),
+        ("count", nonzero(request.count).into()),
+        ("device_ids", json!(request.device_ids)),
+        ("capabilities", json!(request.capabilities.first())),
+        ("options", json!(request.options)),
+    ])
+}
+
+fn amounts(given: &Amounts, devices: &[DeviceRequest]) -> Json {
     let discrete = given.generic.iter().flat_map(|one| &one.discrete);
     let generic =
         discrete.map(|one| json!({ "discrete_resource_spec": { "kind": one.kind, "value": one.value } }));
@@ -257,6 +274,7 @@ fn amounts(given: &Amounts) -> Json {
         ("memory", nonzero(given.memory_bytes).map(|bytes| bytes.to_string()).into()),
         ("pids", nonzero(given.pids).into()),
         ("generic_resources", generic.collect()),
+        ("devices", devices.iter().map(device_request).collect()),
     ])
 }
 

@@ -121,17 +121,17 @@ fn services_with_the_same_key_are_all_exported() {
     let again = load(&[("shop.yml", &exported[0].text)]).unwrap();
     assert_eq!(
         again.services.iter().map(|one| one.key.as_str()).collect::<Vec<_>>(),
-        ["web", "web-2", "x_ray"]
+        ["web", "web-2", "x-ray"]
     );
 }
 
 #[test]
 fn fields_that_a_stack_file_cannot_express_are_named() {
-    let container = json!({ "Env": ["A=1", "TAG"], "Privileges": { "SELinuxContext": { "Type": "t" } } });
+    let container = json!({ "Env": ["A=1", "TAG"], "Privileges": { "Seccomp": { "Mode": "custom" } } });
     let exported =
         export(&Running { services: [service("shop_web", "shop", &container)].into(), ..Running::default() });
     let expected = "service shop_web differs in what a stack file cannot express: TaskTemplate.ContainerSpec.Env, \
-                    TaskTemplate.ContainerSpec.Privileges.SELinuxContext.Type";
+                    TaskTemplate.ContainerSpec.Privileges.Seccomp.Mode";
     assert_eq!(exported[0].notes, [expected]);
     assert!(!exported[0].text.contains("TAG"), "it would get the value of the deploying user's variable");
 }
@@ -144,4 +144,14 @@ fn exported_port_keeps_its_address() {
     for (port, ip) in [(&ports[0], "::1"), (&ports[1], "127.0.0.1")] {
         assert_eq!((&port["HostIP"], &port["PublishMode"]), (&json!(ip), &json!("host")));
     }
+}
+
+#[test]
+fn options_of_mounts_devices_and_memory_read_back_unchanged() {
+    let text = "services: {db: {image: a, entrypoint: [], volumes: ['/a:/a:ro,rshared'], tmpfs: '/t:uid=5,mode=770,size=1m', \
+                gpus: [{device_ids: ['1']}], mem_limit: 64m, memswap_limit: 96m, security_opt: ['label=type:t']}}";
+    let spec = one(text).services.remove(0).spec;
+    let exported = export(&Running { services: [spec.clone()].into(), ..Running::default() }).remove(0);
+    assert_eq!(one(&exported.text).services[0].spec, spec);
+    assert!(!exported.text.contains("create_host_path"), "Docker's client rejects this key");
 }
