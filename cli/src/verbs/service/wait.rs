@@ -111,6 +111,11 @@ impl<'c> Watch<'c> {
         Self { rollback_cause: RolloutCause::Requested, ..self }
     }
 
+    /// True if a wait has ended with a failure.
+    pub fn has_failed(&self) -> bool {
+        !self.failed.is_empty()
+    }
+
     /// Waits until the service is good or has failed. With `only_until_started`, one running container is enough.
     pub async fn until(&mut self, name: &str, only_until_started: bool) -> Result<Outcome, CliError> {
         if self.failed.contains(name) {

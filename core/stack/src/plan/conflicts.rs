@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::BOUND_PORTS_LEVEL;
-use swarm_spec::{check_spec_size, is_built_in_network};
+use swarm_spec::check_spec_size;
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
     if let Some(problem) = similar_stack(name, stack, deployed) {
@@ -30,8 +30,7 @@ fn similar_stack(name: &str, stack: &Stack, deployed: &Deployed) -> Option<Probl
 
 fn network_conflict(network: &StackNetwork, deployed: &Deployed) -> Option<String> {
     let name = &network.name;
-    let is_missing =
-        network.spec.is_none() && !is_built_in_network(name) && !deployed.networks.contains_key(name);
+    let is_missing = network.spec.is_none() && !deployed.networks.contains_key(name);
     is_missing.then(|| {
         format!("external network {name} does not exist: create it with `swarmctl network create --attachable=false {name}`")
     })

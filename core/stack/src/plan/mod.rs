@@ -27,6 +27,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
     pub orphans: Vec<String>,
+    /// Deployed services whose profiles are not active. They are neither updated nor pruned, as in Compose.
+    pub inactive: Vec<String>,
     /// Settings that the steps cannot apply.
     pub warnings: Vec<Problem>,
 }
@@ -37,7 +39,6 @@ pub struct Step {
     pub name: String,
     /// `None` if the object is not in the files.
     pub at: Option<At>,
-    /// The step is skipped if one of these services fails.
     pub after: Vec<Wait>,
     pub action: Action,
 }
@@ -46,6 +47,8 @@ pub struct Step {
 pub struct Wait {
     pub service: String,
     pub until: Until,
+    /// The step is skipped if the service fails.
+    pub is_required: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,7 +125,13 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         }
     }
     steps.extend(services::steps(stack, deployed));
-    Ok(Plan { steps, orphans, warnings: warnings::find(name, stack, deployed) })
+    let inactive = stack
+        .inactive_services
+        .iter()
+        .filter(|name| deployed.services.contains_key(*name))
+        .cloned()
+        .collect();
+    Ok(Plan { steps, orphans, inactive, warnings: warnings::find(name, stack, deployed) })
 }
 
 fn file_step(file: &StackFile, stack: &Stack, deployed: &Deployed) -> Option<Step> {

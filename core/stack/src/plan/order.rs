@@ -84,7 +84,11 @@ fn deploy<'s>(
 ) -> Vec<usize> {
     let Some(node) = nodes.remove(&index) else { return Vec::new() };
     let holders = node.holders.iter().filter_map(|holder| services.get(*holder));
-    let holders = holders.map(|holder| Wait { service: holder.name.clone(), until: Until::Converged });
+    let holders = holders.map(|holder| Wait {
+        service: holder.name.clone(),
+        until: Until::Converged,
+        is_required: true,
+    });
     turns.push(Turn::Deploy {
         service: node.service,
         after: node.dependencies.into_iter().chain(holders).collect(),
@@ -132,7 +136,11 @@ fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<
             other.dependents.push(index);
             let until =
                 if dependency.condition == Condition::Started { Until::Started } else { Until::Converged };
-            dependencies.push(Wait { service: other.service.name.clone(), until });
+            dependencies.push(Wait {
+                service: other.service.name.clone(),
+                until,
+                is_required: dependency.is_required,
+            });
         }
         let (holders, given_ports, takers, dependents) = Default::default();
         let blockers = dependencies.len();

@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use swarm_model::ServiceMode;
+use swarm_model::{FileKind, ServiceMode};
 use swarm_spec::ServiceSpec;
 
 /// The services of the stack that are not in the files. Those of inactive profiles are in the files.
@@ -17,7 +17,8 @@ pub fn orphans<'d>(
     stack: &Stack,
     deployed: &'d Deployed,
 ) -> Vec<(&'d String, &'d DeployedService)> {
-    let in_files: BTreeSet<&String> = stack.services.iter().map(|service| &service.name).collect();
+    let in_files: BTreeSet<&String> =
+        stack.services.iter().map(|service| &service.name).chain(&stack.inactive_services).collect();
     let own = deployed.services.iter().filter(|(_, service)| service.stack() == Some(name));
     own.filter(|(name, _)| !in_files.contains(name)).collect()
 }
@@ -71,7 +72,7 @@ fn update(
     deployed: &Deployed,
 ) -> Action {
     let mut changes = spec_changes(before, &service.spec);
-    for (kind, name) in service.files().filter(|_| deployed.can_redeploy()).collect::<BTreeSet<_>>() {
+    for (kind, name) in files(&service.spec).into_iter().filter(|_| deployed.can_redeploy()) {
         let file = deployed.files.get(&(kind, name.clone())).filter(|file| known.uses(kind, &file.id));
         if file.is_some_and(|file| file.data != Comparison::Same || known.outdated_files.contains(&file.id)) {
             changes.push(Change::FileData(kind, name.clone()));
@@ -88,6 +89,13 @@ fn update(
     }
     let spec = with_existing_values(service.spec.clone(), before).into();
     Action::UpdateService { id: known.id.clone(), spec, changes, is_redeploy: deployed.can_redeploy() }
+}
+
+/// The secrets and configs that the spec uses, by name.
+fn files(spec: &ServiceSpec) -> BTreeSet<(FileKind, &String)> {
+    let container = &spec.task.container;
+    let secrets = container.secrets.iter().map(|secret| (FileKind::Secret, &secret.name));
+    secrets.chain(container.configs.iter().map(|config| (FileKind::Config, &config.name))).collect()
 }
 
 pub fn mode_change(before: &ServiceSpec, now: &ServiceSpec) -> Option<(ServiceMode, ServiceMode)> {

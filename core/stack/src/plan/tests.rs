@@ -64,6 +64,14 @@ fn changes_are_named_as_in_the_file() {
 }
 
 #[test]
+fn service_of_an_inactive_profile_is_not_pruned() {
+    let deployed = cluster_with("services: {web: {image: w}, debug: {image: d}}");
+    let stack = one("services: {web: {image: w}, debug: {image: d2, profiles: [debug]}}");
+    let plan = plan("shop", &stack, &deployed, true).unwrap();
+    assert_eq!((plan.lines().len(), plan.inactive), (0, ["shop_debug".into()].into()));
+}
+
+#[test]
 fn tag_keeps_its_digest_unless_it_was_resolved_again() {
     let file = |image: &str, user: &str| format!("services: {{web: {{image: '{image}', user: {user}}}}}");
     let deployed = cluster_with(&file("web:1@sha256:aa", "a"));

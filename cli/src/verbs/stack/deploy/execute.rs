@@ -55,27 +55,31 @@ impl<'e> Execution<'e> {
                 None => self.execute(step).await?,
             }
         }
-        let mut has_failed = !self.skipped.is_empty();
         if !detach {
             self.wait_for_removals().await?;
             for name in services(self.plan).into_iter().filter(|name| !self.skipped.contains_key(name)) {
-                has_failed |= matches!(self.watch.until(name, false).await?, Outcome::Failed);
+                self.watch.until(name, false).await?;
             }
         }
         // Each failure was printed when it happened.
-        if has_failed { Err(CliError::Reported(exit::FAILED)) } else { Ok(()) }
+        if self.watch.has_failed() { Err(CliError::Reported(exit::FAILED)) } else { Ok(()) }
     }
 
     /// Waits for the step's dependencies, and returns the first service that has failed.
     async fn failed_dependency(&mut self, step: &'e Step) -> Result<Option<&'e str>, CliError> {
-        let mut involved = step.after.iter().map(|wait| &wait.service).chain([&step.name]);
-        if let Some(failed) = involved.find_map(|name| self.skipped.get(name.as_str())) {
+        if let Some(failed) = self.skipped.get(step.name.as_str()) {
             return Ok(Some(failed));
         }
         for wait in &step.after {
-            if matches!(self.watch.until(&wait.service, wait.until == Until::Started).await?, Outcome::Failed)
-            {
-                return Ok(Some(&wait.service));
+            let failed = match self.skipped.get(wait.service.as_str()) {
+                Some(failed) => *failed,
+                None => match self.watch.until(&wait.service, wait.until == Until::Started).await? {
+                    Outcome::Good => continue,
+                    Outcome::Failed => &wait.service,
+                },
+            };
+            if wait.is_required {
+                return Ok(Some(failed));
             }
         }
         Ok(None)

@@ -44,6 +44,11 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     plan.warnings
         .iter()
         .for_each(|warning| say(&format!("warning: {}", Stack::show(&stack.sources, warning))));
+    for name in &plan.inactive {
+        say(&format!(
+            "note: service {name} keeps running unchanged, because its profile is not active; `swarmctl service rm {name}` removes it"
+        ));
+    }
     plan.lines().iter().try_for_each(|line| print(&format!("{line}\n")))?;
     if args.dry_run {
         return Ok(());
