@@ -61,6 +61,16 @@ pub struct SwarmInfo {
     pub control_available: bool,
 }
 
+/// An image on the host.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ImageDetails {
+    pub id: String,
+    /// Each is `REPOSITORY@DIGEST`.
+    #[serde(deserialize_with = "null_as_default")]
+    pub repo_digests: Vec<String>,
+}
+
 /// A container in a list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

@@ -3,7 +3,7 @@
 use crate::DRIVER;
 use crate::api::{
     ConnectContainer, ContainerDetails, ContainerSummary, CreateNetwork, CreatedContainer,
-    DisconnectContainer, EngineInfo, EngineNetwork, EngineVersion, Event, PullProgress,
+    DisconnectContainer, EngineInfo, EngineNetwork, EngineVersion, Event, ImageDetails, PullProgress,
 };
 use crate::process::EngineProcess;
 use crate::transport::{DockerError, Lines, Pieces, Target, Transport};
@@ -11,7 +11,7 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::{Method, Request, StatusCode, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -56,6 +56,11 @@ impl DockerClient {
     /// See [`EngineProcess::run`].
     pub fn engine_run(&self) -> &str {
         &self.engine_run
+    }
+
+    /// The version of the API that this client uses.
+    pub fn version(&self) -> Version {
+        self.version
     }
 
     /// A client that uses this version of the API, or the nearest one that the engine has.
@@ -150,19 +155,19 @@ impl DockerClient {
         self.transport.request(Method::DELETE, &path, String::new()).await.map(drop)
     }
 
-    pub async fn has_image(&self, image: &str) -> Result<bool, DockerError> {
-        self.exists(&format!("/images/{}/json", utf8_percent_encode(image, NON_ALPHANUMERIC))).await
+    /// `None` if the host does not have the image.
+    pub async fn inspect_image(&self, image: &str) -> Result<Option<ImageDetails>, DockerError> {
+        self.find(&format!("/images/{}/json", utf8_percent_encode(image, NON_ALPHANUMERIC))).await
     }
 
     pub async fn has_volume(&self, name: &str) -> Result<bool, DockerError> {
-        self.exists(&format!("/volumes/{}", checked(name)?)).await
+        Ok(self.find::<IgnoredAny>(&format!("/volumes/{}", checked(name)?)).await?.is_some())
     }
 
-    async fn exists(&self, path: &str) -> Result<bool, DockerError> {
-        match self.transport.request(Method::GET, &self.path(path), String::new()).await {
-            Ok(_) => Ok(true),
-            Err(DockerError::Refused { status: 404, .. }) => Ok(false),
-            Err(e) => Err(e),
+    async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, DockerError> {
+        match self.get(path).await {
+            Err(DockerError::Refused { status: 404, .. }) => Ok(None),
+            found => found.map(Some),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::container::{ContainerConfig, container_config, driver_options};
 use crate::placeholders::Placeholders;
+use crate::restart::is_periodic;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -30,6 +31,12 @@ pub fn asks_for_stop_first(spec: &StoredSpec) -> bool {
 /// True if the service has any update settings of its own.
 pub fn has_update_config(spec: &StoredSpec) -> bool {
     ServiceSpec::parse(&spec.document).is_ok_and(|spec| spec.update != Default::default())
+}
+
+/// True if the restart policies differ in what follows an exit with 0.
+pub fn treats_success_differently(a: &StoredSpec, b: &StoredSpec) -> bool {
+    let [a, b] = [a, b].map(|spec| TaskTemplate::parse(&spec.template).unwrap_or_default().restart_policy);
+    (a.condition, is_periodic(&a, false)) != (b.condition, is_periodic(&b, false))
 }
 
 fn networks(spec: &StoredSpec) -> BTreeMap<NetworkId, BTreeSet<&DnsName>> {
@@ -86,6 +93,8 @@ fn normalize(config: &mut ContainerConfig) {
     }
     host.mounts.sort_by(|a, b| a.target.cmp(&b.target));
     for mount in &mut host.mounts {
+        // It has no effect on a container that exists, and `docker stack deploy` does not send it.
+        mount.bind.create_mountpoint = false;
         if mount.volume.driver.name == "local" {
             mount.volume.driver.name.clear();
         }
@@ -106,6 +115,9 @@ mod tests {
     #[test]
     fn spelling_and_order_count_only_where_they_have_an_effect() {
         let [a, b] = ["/a", "/b"].map(|target| json!({ "Type": "tmpfs", "Target": target }));
+        let bind = json!({ "Type": "bind", "Source": "/a", "Target": "/a" });
+        let mut creating_bind = bind.clone();
+        creating_bind["BindOptions"] = json!({ "CreateMountpoint": true });
         let id = swarm_model::FileId::from_random([7; 16]);
         let [x, y] = ["x", "y"].map(|name| json!({ "SecretID": id, "File": { "Name": name } }));
         for (key, one, other, is_same) in [
@@ -117,6 +129,8 @@ mod tests {
             ("Hostname", json!("{{.Task.Slot}}"), json!("{{ .Task.Slot }}"), true),
             ("Hostname", json!("{{.Task.Slot}}"), json!("{{.Task.ID}}"), false),
             ("Mounts", json!([a, b]), json!([b, a]), true),
+            ("Mounts", json!([bind]), json!([creating_bind]), true),
+            ("Command", json!([""]), json!([]), false),
             ("Secrets", json!([x, y]), json!([y, x]), true),
             ("Secrets", json!([x, y]), json!([x]), false),
             ("CapabilityAdd", json!(["net_admin", "KILL"]), json!(["CAP_KILL", "CAP_NET_ADMIN"]), true),

@@ -15,6 +15,7 @@ mod document;
 mod engine_run;
 mod expand;
 mod files;
+mod local_image;
 mod login;
 mod mesh_endpoint;
 mod output;
@@ -26,7 +27,7 @@ mod testing;
 mod unprivileged;
 mod work;
 
-pub use compare::{asks_for_stop_first, has_update_config, is_same_container};
+pub use compare::{asks_for_stop_first, has_update_config, is_same_container, treats_success_differently};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedFiles, FieldError, FileContentsError, Host,
     RequestError, container_request, file_contents, task_name,
@@ -37,6 +38,7 @@ pub use document::{
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use files::{FileError, FileSpec, read_file};
+pub use local_image::LocalImage;
 pub use login::{OtherRegistry, check_login, inherit_login};
 pub use mesh_endpoint::mesh_endpoint;
 pub use output::last_lines;

@@ -40,6 +40,11 @@ pub fn after_exit(policy: &RestartPolicy, is_job: bool, is_success: bool, attemp
     }
 }
 
+/// True if the policy repeats a program like cron. The default delay does not count: it is for servers, which should not exit at all.
+pub fn is_periodic(policy: &RestartPolicy, is_job: bool) -> bool {
+    !is_job && policy.condition == RestartCondition::Any && policy.delay.is_some_and(|delay| delay > 0)
+}
+
 /// True if the policy allows no attempt after this many.
 pub fn is_used_up(policy: &RestartPolicy, ended: u64) -> bool {
     match policy.condition {

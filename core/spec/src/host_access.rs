@@ -57,6 +57,11 @@ const SAFE_SYSCTLS: [&str; 10] = [
 const SAFE_ULIMITS: [&str; 11] =
     ["as", "core", "cpu", "data", "fsize", "locks", "nofile", "nproc", "rss", "sigpending", "stack"];
 
+/// The other flags allow devices or setuid programs, or change what is mounted and where it propagates.
+const SAFE_TMPFS_FLAGS: [&str; 9] =
+    ["exec", "noatime", "nodev", "nodiratime", "noexec", "nosuid", "relatime", "ro", "rw"];
+const SAFE_TMPFS_KEYS: [&str; 5] = ["gid", "mode", "nr_inodes", "size", "uid"];
+
 /// The other drivers write to the host's journal or sockets, or connect from its network with its credentials.
 const SAFE_LOG_DRIVERS: [&str; 4] = ["", "json-file", "local", "none"];
 
@@ -296,7 +301,7 @@ impl Found {
         self.add_if(source.starts_with('/'), Kind::BindMount, "ContainerSpec.Mounts[].Source");
         self.add_if(is_set::<BindOptions>(bind), Kind::MountOption, "ContainerSpec.Mounts[].BindOptions");
         self.add_if(is_set::<ImageOptions>(image), Kind::MountOption, "ContainerSpec.Mounts[].ImageOptions");
-        let has_flags = has_other(tmpfs_options.iter().flatten(), &["exec", "noexec"]);
+        let has_flags = !tmpfs_options.iter().all(|option| is_safe_tmpfs_option(option));
         self.add_if(has_flags, Kind::MountOption, "ContainerSpec.Mounts[].TmpfsOptions.Options");
         let Driver { name, options, extra: _ } = driver;
         let has_driver = !matches!(name.as_str(), "" | "local") || !options.is_empty();
@@ -312,6 +317,18 @@ impl Found {
             let Amounts { generic, nano_cpus: _, memory_bytes: _, pids: _, extra: _ } = amounts;
             self.add_if(!generic.is_empty(), Kind::Device, field);
         }
+    }
+}
+
+fn is_safe_tmpfs_option(option: &[String]) -> bool {
+    match option {
+        [flag] => SAFE_TMPFS_FLAGS.contains(&flag.as_str()),
+        // The engine gets all options as one text, so a comma in a value would add another option.
+        [key, value] => {
+            SAFE_TMPFS_KEYS.contains(&key.as_str())
+                && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'%')
+        }
+        _ => false,
     }
 }
 
@@ -345,7 +362,7 @@ mod tests {
                 "Sysctls": { "net.ipv4.tcp_syncookies": "1" }, "Ulimits": [{ "Name": "nofile", "Hard": 9 }], "OomScoreAdj": 5,
                 "Mounts": [
                     { "Type": "volume", "Source": "v", "VolumeOptions": { "DriverConfig": { "Name": "local" } } },
-                    { "Type": "tmpfs", "TmpfsOptions": { "SizeBytes": 9, "Options": [["noexec"]] } }
+                    { "Type": "tmpfs", "TmpfsOptions": { "SizeBytes": 9, "Options": [["noexec"], ["uid", "70"]] } }
                 ]
             },
             "Networks": [{ "Target": "bridge" }], "LogDriver": { "Name": "local", "Options": { "max-size": "1m" } },
@@ -380,6 +397,10 @@ mod tests {
             (mount(json!({ "Source": "{{`/`}}", "ReadOnly": true })), Kind::BindMount),
             (mount(json!({ "Type": "volume", "Source": "/etc" })), Kind::BindMount),
             (mount(json!({ "Type": "tmpfs", "TmpfsOptions": { "Options": [["dev"]] } })), Kind::MountOption),
+            (
+                mount(json!({ "Type": "tmpfs", "TmpfsOptions": { "Options": [["uid", "0,dev"]] } })),
+                Kind::MountOption,
+            ),
             (driver(json!({ "Options": { "o": "bind", "device": "/" } })), Kind::VolumeDriver),
             (driver(json!({ "Name": "local-persist" })), Kind::VolumeDriver),
             (json!({ "Networks": [{ "Target": "host" }] }), Kind::HostNetwork),

@@ -33,6 +33,11 @@ pub fn canonical(image: &str) -> String {
     }
 }
 
+/// The canonical name without tag and digest.
+pub fn repository(image: &str) -> String {
+    split_tag(&canonical(image)).0.into()
+}
+
 /// True for a well-formed reference, and for an image ID.
 pub fn is_valid(image: &str) -> bool {
     let (path, tag) = split_tag(image);

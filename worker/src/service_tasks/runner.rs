@@ -266,19 +266,19 @@ fn warn_of_host_access(host: &WorkerContext, task: &AssignedTask) {
 /// Gets everything that can be had before the task's predecessor stops.
 async fn prepare(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask) -> Result<(), StartError> {
     check_host_access(host, task)?;
-    let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
-    fetch_image(host, docker, task, &template.container.image).await
+    fetch_image(host, docker, task).await
 }
 
 async fn fetch_image(
     host: &WorkerContext,
     docker: &DockerClient,
     task: &AssignedTask,
-    image: &str,
 ) -> Result<(), StartError> {
+    let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
+    let image = template.container.image.as_str();
     let other_registry = task.login.as_ref().and_then(|login| check_login(login, image).err());
     let login = task.login.as_deref().filter(|_| other_registry.is_none());
-    host.task_board.images.fetch(docker, image, login).await.map_err(|e| {
+    host.task_board.images.fetch(docker, (image, template.force_update), login).await.map_err(|e| {
         let failure =
             if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
         let hint = other_registry.map(|other| format!("; {other}")).unwrap_or_default();
@@ -302,7 +302,7 @@ async fn start(
     let here = this_host(host, docker);
     let files = files::provide(host, task, &here).await?;
     let request = container_request(task, &here, &networks, &files).map_err(StartError::refused)?;
-    fetch_image(host, docker, task, &request.image).await?;
+    fetch_image(host, docker, task).await?;
     in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
 }
 
@@ -343,6 +343,7 @@ fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
             .map(|socket| socket.display().to_string())
             .unwrap_or_default(),
         engine_run: host.task_board.engine_run(docker),
+        api_version: docker.version(),
     }
 }
 

@@ -39,7 +39,7 @@ pub fn container_config(
     Ok(ContainerConfig {
         image: spec.image.clone(),
         labels: spec.labels.clone(),
-        entrypoint: spec.command.clone(),
+        entrypoint: entrypoint(&spec.command),
         cmd: spec.args.clone(),
         env: expand_env(&spec.env, placeholders)?,
         hostname: placeholders.expand(&spec.hostname).map_err(in_hostname)?,
@@ -53,6 +53,15 @@ pub fn container_config(
         host: HostConfig { mounts: mounts.collect::<Result<_, _>>()?, ..host_config(template) },
         ..ContainerConfig::default()
     })
+}
+
+/// A spec cannot tell an empty list from a missing one, so `[""]` clears the entrypoint. Sent as it is, it would clear the image's command too.
+fn entrypoint(command: &[String]) -> Option<Vec<String>> {
+    match command {
+        [] => None,
+        [only] if only.is_empty() => Some(Vec::new()),
+        _ => Some(command.to_vec()),
+    }
 }
 
 pub fn driver_options(attachment: &NetworkAttachment) -> BTreeMap<String, String> {

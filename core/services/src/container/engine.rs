@@ -11,7 +11,8 @@ swarm_spec::object! {
     ContainerConfig {
         image: String = "Image",
         labels: BTreeMap<String, String> = "Labels",
-        entrypoint: Vec<String> = "Entrypoint",
+        /// An empty list clears the entrypoint of the image.
+        entrypoint: Option<Vec<String>> = "Entrypoint",
         cmd: Vec<String> = "Cmd",
         env: Vec<String> = "Env",
         hostname: String = "Hostname",
@@ -49,6 +50,10 @@ swarm_spec::object! {
         devices: Vec<Device> = "Devices",
         device_requests: Vec<DeviceRequest> = "DeviceRequests",
         mounts: Vec<Mount> = "Mounts",
+        /// Each is `SOURCE:TARGET:OPTIONS`.
+        binds: Vec<String> = "Binds",
+        /// The options by target.
+        tmpfs: BTreeMap<String, String> = "Tmpfs",
         log: LogConfig = "LogConfig",
         network_mode: String = "NetworkMode",
         port_bindings: BTreeMap<String, Vec<PortBinding>> = "PortBindings",

@@ -3,6 +3,7 @@
 mod config;
 mod engine;
 mod file_contents;
+mod mounts;
 mod security;
 
 pub use config::FieldError;
@@ -37,6 +38,8 @@ pub struct Host {
     /// see only one node otherwise. Empty: there is none.
     pub docker_socket: String,
     pub engine_run: EngineRun,
+    /// The version of the engine's API, as in `(1, 41)`.
+    pub api_version: (u32, u32),
 }
 
 /// One of the engine's networks, with the addresses that the task has there.
@@ -61,7 +64,6 @@ pub struct ContainerFile {
 #[derive(Debug, Clone, PartialEq)]
 pub struct ContainerRequest {
     pub name: String,
-    pub image: String,
     pub body: Value,
     /// The engine takes one network with the container. It has to be connected to these before it starts.
     pub more_networks: Vec<(String, Value)>,
@@ -109,17 +111,18 @@ pub fn container_request(
     config.labels.extend(task_labels(task, host, &name));
     redirect_engine_socket(&mut config.host.mounts, host);
     config.host.mounts.extend(files.iter().map(file_mount));
+    mounts::use_older_forms(&mut config.host, host.api_version);
     publish(&task.host_ports, &mut config);
     let mut endpoints =
         networks.iter().map(|network| (network.network.clone(), endpoint(network, &template)));
-    let first = endpoints.next();
+    // The network that comes with the container must be its mode. After `bridge`, all networks of the cluster are connected later.
     if config.host.network_mode.is_empty() {
+        let first = endpoints.next();
         config.host.network_mode = first.as_ref().map_or("bridge", |(network, _)| network).to_owned();
+        config.networking.endpoints.extend(first);
     }
-    config.networking.endpoints.extend(first);
     Ok(ContainerRequest {
         name,
-        image: template.container.image.clone(),
         body: config.write(Style::Minimal),
         more_networks: endpoints
             .map(|(network, endpoint)| (network, endpoint.write(Style::Minimal)))

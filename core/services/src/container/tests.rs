@@ -14,6 +14,7 @@ pub fn host() -> Host {
         platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
         docker_socket: "/run/swarmd/docker.sock".into(),
         engine_run: EngineRun { id: "7".into(), has_live_restore: false },
+        api_version: (1, 50),
     }
 }
 
@@ -174,4 +175,40 @@ fn malformed_mount_never_becomes_a_writable_one() {
     let template = json!({ "ContainerSpec": { "Image": "busybox", "Mounts": [mount] } });
     let error = container_request(&task(&template), &host(), &[], &[]).unwrap_err();
     assert_eq!(error.to_string(), "invalid ContainerSpec.Mounts[].ReadOnly: expected true or false");
+}
+
+fn body(container: &Value, api_version: (u32, u32)) -> Value {
+    let task = task(&json!({ "ContainerSpec": container }));
+    container_request(&task, &Host { api_version, ..host() }, &[], &[]).unwrap().body
+}
+
+#[test]
+fn empty_command_clears_only_the_entrypoint() {
+    let body = body(&json!({ "Command": [""] }), (1, 41));
+    assert_eq!((&body["Entrypoint"], body.get("Cmd")), (&json!([]), None));
+}
+
+#[test]
+fn older_engine_gets_a_bind_that_creates_its_source() {
+    let bind = |source: &str, target: &str| {
+        let options = json!({ "CreateMountpoint": true, "Propagation": "rslave" });
+        json!({ "Type": "bind", "Source": source, "Target": target, "ReadOnly": true, "BindOptions": options })
+    };
+    let plain = json!({ "Type": "bind", "Source": "/p", "Target": "/p" });
+    let mounts = [bind("/srv/a", "/a"), bind("/srv/b:c", "/b"), bind("relative", "/c"), plain];
+    let [old, new] =
+        [(1, 41), (1, 50)].map(|version| body(&json!({ "Mounts": mounts }), version)["HostConfig"].take());
+    assert_eq!((&old["Binds"], &old["Mounts"]), (&json!(["/srv/a:/a:ro,rslave"]), &json!(mounts[1..])));
+    assert_eq!((new.get("Binds"), &new["Mounts"]), (None, &json!(mounts)));
+}
+
+#[test]
+fn tmpfs_with_options_is_sent_as_text() {
+    let options = json!({ "SizeBytes": 4096, "Mode": 0o1770, "Options": [["exec"], ["uid", "70"]] });
+    let mount = json!({ "Type": "tmpfs", "Target": "/t", "ReadOnly": true, "TmpfsOptions": options });
+    let host = &body(&json!({ "Mounts": [mount] }), (1, 50))["HostConfig"];
+    assert_eq!(
+        (&host["Tmpfs"], host.get("Mounts")),
+        (&json!({ "/t": "exec,uid=70,ro,size=4096,mode=1770" }), None)
+    );
 }

@@ -14,6 +14,8 @@ use swarm_spec::{Field, ServiceSpec, TaskTemplate};
 enum Effect {
     /// Changes the request to the engine, and so replaces tasks.
     Container,
+    /// Changes the request to the engine, but is of no use to a container that exists.
+    NextContainer,
     /// Replaces tasks in another way: networks, ports, secrets, configs, `ForceUpdate`.
     Task,
     /// Changes what managers or nodes decide, and keeps the containers.
@@ -23,7 +25,7 @@ enum Effect {
     Warned,
     Rejected,
 }
-use Effect::{Container, Description, Orchestration, Rejected, Task, Warned};
+use Effect::{Container, Description, NextContainer, Orchestration, Rejected, Task, Warned};
 
 /// Rows of fields that share a prefix. Each row is a field, a sample value as JSON, and the effect of setting it in [`base`].
 type Section = (&'static str, &'static [(&'static str, &'static str, Effect)]);
@@ -186,7 +188,7 @@ const FIELDS: &[Section] = &[
             ("Consistency", r#""cached""#, Warned),
             ("BindOptions.Propagation", r#""shared""#, Container),
             ("BindOptions.NonRecursive", "true", Container),
-            ("BindOptions.CreateMountpoint", "true", Container),
+            ("BindOptions.CreateMountpoint", "true", NextContainer),
             ("BindOptions.ReadOnlyNonRecursive", "true", Container),
             ("BindOptions.ReadOnlyForceRecursive", "true", Container),
             ("VolumeOptions.NoCopy", "true", Container),
@@ -296,7 +298,7 @@ fn observed_effect(before: &StoredSpec, document: &Value) -> Effect {
     let after = &accepted.spec;
     match (request(before) == request(after), is_same_container(before, after)) {
         (false, false) => Container,
-        (false, true) => panic!("the container differs, but is not replaced: {document}"),
+        (false, true) => NextContainer,
         (true, false) => Task,
         (true, true) if decided_by(before) != decided_by(after) => Orchestration,
         (true, true) => Description,

@@ -143,6 +143,17 @@ impl Findings {
         if !matches!(mount.consistency.as_str(), "" | "default" | "consistent") {
             self.warn("Mounts[].Consistency", "mounts on Linux are always consistent");
         }
+        let is_option = |option: &Vec<String>| {
+            (1..=2).contains(&option.len())
+                && option.iter().all(|part| !part.is_empty() && !part.contains(','))
+        };
+        if !mount.tmpfs.options.iter().all(is_option) {
+            self.reject(
+                "Mounts[].TmpfsOptions.Options",
+                &mount.tmpfs.options,
+                "expected [FLAG] or [KEY, VALUE] without commas",
+            );
+        }
         let no_labels = BTreeMap::new();
         let placeholders = Placeholders::symbolic(&no_labels);
         for (key, value) in mount.volume.labels.iter().chain(&mount.volume.driver.options) {

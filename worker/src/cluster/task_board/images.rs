@@ -5,97 +5,143 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use swarm_engine::api::ImageDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::RegistryLogin;
+use swarm_services::LocalImage;
 
 /// How long to wait for a registry to begin its answer when checking for a newer version of a local image. This is short: the client could
 /// not reach the registry either when it created the service: otherwise the image would have a digest, and would not be pulled again.
 const REFRESH_WAIT: Duration = Duration::from_millis(500);
 /// How long to wait for a registry to begin its answer when the image is not on this host.
 const REGISTRY_WAIT: Duration = Duration::from_secs(60);
-/// The least time between two checks for a newer version of an image.
+/// The least time between two checks for a newer version of an image, unless an update is forced.
 const FRESH: Duration = Duration::from_secs(60);
 
 pub(crate) struct Images {
-    /// When each image was last checked for a newer version. The inner lock is held during a pull, so one image is never pulled twice at a
-    /// time.
-    asked: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Option<Instant>>>>>,
+    /// The last check for a newer version of each image. The inner lock is held during a pull, so one image is never pulled twice at a time.
+    checks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Option<Check>>>>>,
     /// The images that this node has pulled for tasks. Others belong to the host's users, and are never removed.
     pulled: Mutex<Pulled>,
+    /// Has a line `NAME ID` for each pulled image. Older releases write only the name.
     file: PathBuf,
 }
 
-/// Pulled images by name. The value is true if no task needed the image at the last check.
-type Pulled = BTreeMap<String, bool>;
+#[derive(Clone, Copy)]
+struct Check {
+    at: Instant,
+    /// The `ForceUpdate` of the task that it was made for.
+    force_update: u64,
+}
+
+/// By name.
+type Pulled = BTreeMap<String, PulledImage>;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct PulledImage {
+    id: String,
+    /// True if no task needed the image at the last call of `remove_unneeded`.
+    was_unneeded: bool,
+}
+
+impl PulledImage {
+    fn new(id: &str) -> Self {
+        Self { id: id.to_owned(), was_unneeded: false }
+    }
+}
 
 impl Images {
     pub(crate) fn load(file: PathBuf) -> Self {
-        let names = std::fs::read_to_string(&file).unwrap_or_default();
-        let pulled = names.lines().map(|name| (name.to_owned(), false)).collect();
-        Self { asked: Mutex::default(), pulled: Mutex::new(pulled), file }
+        let text = std::fs::read_to_string(&file).unwrap_or_default();
+        let lines = text.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));
+        let pulled = lines.map(|(name, id)| (name.to_owned(), PulledImage::new(id))).collect();
+        Self { checks: Mutex::default(), pulled: Mutex::new(pulled), file }
     }
 
+    /// `force_update`: from the task's template.
     pub(crate) async fn fetch(
         &self,
         docker: &DockerClient,
-        image: &str,
+        (image, force_update): (&str, u64),
         login: Option<&RegistryLogin>,
     ) -> Result<(), DockerError> {
-        let asked = self.asked.lock().entry(image.to_owned()).or_default().clone();
-        let mut asked = asked.lock().await;
+        let last = self.checks.lock().entry(image.to_owned()).or_default().clone();
+        let mut last = last.lock().await;
         let login = login.map(|login| login.0.as_str());
-        if !docker.has_image(image).await? {
+        if let Some(found) = docker.inspect_image(image).await? {
+            let is_fresh =
+                last.is_some_and(|last| last.force_update == force_update && last.at.elapsed() < FRESH);
+            let pulled_id = self.pulled_id(image);
+            if is_fresh || !local(image, &found).may_refresh(pulled_id.as_deref(), force_update > 0) {
+                return Ok(());
+            }
+            match docker.pull_image(image, login, REFRESH_WAIT).await {
+                Ok(()) if pulled_id.is_some() => self.note_pulled(docker, image).await?,
+                // The name stays that of the user who has pulled it first.
+                Ok(()) => {}
+                Err(e) => tracing::info!("image {image} is used as it is on this host: {e}"),
+            }
+        } else {
             docker.pull_image(image, login, REGISTRY_WAIT).await?;
-            self.change(|pulled| pulled.insert(image.to_owned(), false));
-            *asked = Some(Instant::now());
-            return Ok(());
+            self.note_pulled(docker, image).await?;
         }
-        if is_fixed(image) || asked.is_some_and(|at| at.elapsed() < FRESH) {
-            return Ok(());
+        *last = Some(Check { at: Instant::now(), force_update });
+        Ok(())
+    }
+
+    fn pulled_id(&self, image: &str) -> Option<String> {
+        self.pulled.lock().get(image).map(|pulled| pulled.id.clone())
+    }
+
+    async fn note_pulled(&self, docker: &DockerClient, image: &str) -> Result<(), DockerError> {
+        if let Some(found) = docker.inspect_image(image).await? {
+            self.change(|pulled| pulled.insert(image.to_owned(), PulledImage::new(&found.id)));
         }
-        if let Err(e) = docker.pull_image(image, login, REFRESH_WAIT).await {
-            tracing::info!("image {image} is used as it is on this host: {e}");
-        }
-        *asked = Some(Instant::now());
         Ok(())
     }
 
     /// Call this now and then. Removes the images that no task has needed since the last call.
     pub(crate) async fn remove_unneeded(&self, docker: &DockerClient, needed: &BTreeSet<String>) {
-        self.asked.lock().retain(|image, _| needed.contains(image));
+        self.checks.lock().retain(|image, _| needed.contains(image));
         let unneeded = unneeded(&mut self.pulled.lock(), needed);
         for image in unneeded {
-            match docker.remove_image(&image).await {
-                Ok(()) | Err(DockerError::Refused { status: 404, .. }) => {
-                    tracing::info!("removed image {image}: no task needs it any more");
-                    self.change(|pulled| pulled.remove(&image));
-                }
+            match self.remove(docker, &image).await {
+                Ok(()) => self.change(|pulled| pulled.remove(&image)),
                 // For example, another container uses the image.
                 Err(e) => tracing::debug!("image {image} stays: {e}"),
             }
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut Pulled) -> Option<bool>) {
+    /// Leaves the image alone if a user has given its name to another one.
+    async fn remove(&self, docker: &DockerClient, image: &str) -> Result<(), DockerError> {
+        let found = docker.inspect_image(image).await?;
+        if found.zip(self.pulled_id(image)).is_some_and(|(found, id)| local(image, &found).is_pulled(&id)) {
+            docker.remove_image(image).await?;
+            tracing::info!("removed image {image}: no task needs it any more");
+        }
+        Ok(())
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Pulled) -> Option<PulledImage>) {
         let mut pulled = self.pulled.lock();
         change(&mut pulled);
-        let names: String = pulled.keys().map(|name| format!("{name}\n")).collect();
-        if let Err(e) = std::fs::write(&self.file, names) {
+        let lines: String = pulled.iter().map(|(name, image)| format!("{name} {}\n", image.id)).collect();
+        if let Err(e) = std::fs::write(&self.file, lines) {
             tracing::warn!("cannot write {}: {e}", self.file.display());
         }
     }
 }
 
-/// True if the name has a digest or is an image's id. No registry has a newer image of that name.
-fn is_fixed(image: &str) -> bool {
-    image.contains('@') || image.starts_with("sha256:")
+fn local<'a>(name: &'a str, found: &'a ImageDetails) -> LocalImage<'a> {
+    LocalImage { name, id: &found.id, repo_digests: &found.repo_digests }
 }
 
 /// Records which images are unneeded now. Returns those that were also unneeded at the previous check.
 fn unneeded(pulled: &mut Pulled, needed: &BTreeSet<String>) -> Vec<String> {
     let mut unneeded = Vec::new();
-    for (image, was_unneeded) in pulled {
+    for (image, PulledImage { was_unneeded, .. }) in pulled {
         let is_unneeded = !needed.contains(image);
         if *was_unneeded && is_unneeded {
             unneeded.push(image.clone());
@@ -111,7 +157,7 @@ mod tests {
 
     #[test]
     fn image_is_removed_once_no_task_has_needed_it_for_a_while() {
-        let mut pulled: Pulled = [("a".to_owned(), false), ("b".to_owned(), false)].into();
+        let mut pulled: Pulled = ["a", "b"].map(|name| (name.to_owned(), PulledImage::default())).into();
         let needed = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
         assert!(unneeded(&mut pulled, &needed(&["a"])).is_empty());
         assert_eq!(unneeded(&mut pulled, &needed(&["a"])), ["b"]);
@@ -120,16 +166,13 @@ mod tests {
     }
 
     #[test]
-    fn only_images_named_by_a_tag_can_have_a_newer_one() {
-        let names = ["nginx", "nginx:1.27", "nginx:1.27@sha256:0a1b", "sha256:0a1b"];
-        assert_eq!(names.map(is_fixed), [false, false, true, true]);
-    }
-
-    #[test]
-    fn pulled_images_are_known_after_a_restart() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("pulled-images");
-        Images::load(file.clone()).change(|pulled| pulled.insert("nginx:1.27".into(), true));
-        assert_eq!(*Images::load(file).pulled.lock(), Pulled::from([("nginx:1.27".to_owned(), false)]));
+    fn pulled_images_are_known_after_a_restart_or_an_upgrade() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("pulled-images");
+        std::fs::write(&file, "redis:7\n").unwrap();
+        Images::load(file.clone())
+            .change(|pulled| pulled.insert("nginx:1.27".into(), PulledImage::new("sha256:1")));
+        let images = Images::load(file);
+        assert_eq!(["nginx:1.27", "redis:7"].map(|name| images.pulled_id(name).unwrap()), ["sha256:1", ""]);
     }
 }
