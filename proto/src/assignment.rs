@@ -138,6 +138,33 @@ impl TryFrom<v1::RetiredAddress> for model::RetiredAddress {
     }
 }
 
+impl From<&model::StackService> for v1::StackService {
+    fn from(service: &model::StackService) -> Self {
+        Self {
+            network: service.network.to_string(),
+            id: service.id.to_string(),
+            name: service.name.to_string(),
+            stack: service.stack.clone(),
+            aliases: service.aliases.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl TryFrom<v1::StackService> for model::StackService {
+    type Error = ConvertError;
+
+    fn try_from(service: v1::StackService) -> Result<Self, ConvertError> {
+        let alias = |text: &String| parse("aliases", text, NAME).map(|model::Alias(name)| name);
+        Ok(Self {
+            network: parse("network", &service.network, ID)?,
+            id: parse("id", &service.id, ID)?,
+            name: parse("name", &service.name, NAME)?,
+            aliases: service.aliases.iter().map(alias).collect::<Result<_, _>>()?,
+            stack: service.stack,
+        })
+    }
+}
+
 pub(crate) fn without_tasks(assigned: &model::NodeAssignment) -> v1::CompleteAssignment {
     let retired = assigned.retired.iter().flat_map(|(network, all)| {
         all.iter().map(|(ip, service)| retired_address(network, ip, service.as_str()))
@@ -153,6 +180,12 @@ pub(crate) fn without_tasks(assigned: &model::NodeAssignment) -> v1::CompleteAss
         pairs: assigned.pairs.values().map(Into::into).collect(),
         tasks: Vec::new(),
         retired: retired.collect(),
+        stack_services: assigned
+            .stack_services
+            .values()
+            .flat_map(|all| all.values())
+            .map(Into::into)
+            .collect(),
         role: assigned.role.map_or(v1::Role::Unspecified, v1::Role::from).into(),
     }
 }
@@ -175,6 +208,7 @@ impl TryFrom<v1::CompleteAssignment> for model::NodeAssignment {
         let pairs: Vec<model::Pair> = each("pairs", whole.pairs)?;
         let tasks: Vec<model::AssignedTask> = each("tasks", whole.tasks)?;
         let retired: Vec<model::RetiredAddress> = each("retired", whole.retired)?;
+        let stack_services: Vec<model::StackService> = each("stack_services", whole.stack_services)?;
         let mut assigned = Self {
             revision: whole.revision,
             settings: inner("defaults", whole.defaults)?,
@@ -187,8 +221,10 @@ impl TryFrom<v1::CompleteAssignment> for model::NodeAssignment {
             pairs: pairs.into_iter().map(|p| (p.node, p)).collect(),
             tasks: tasks.into_iter().map(|t| (t.id, t)).collect(),
             retired: Default::default(),
+            stack_services: Default::default(),
         };
         retired.into_iter().for_each(|retired| assigned.put_retired(retired));
+        stack_services.into_iter().for_each(|service| assigned.put_stack_service(service));
         Ok(assigned)
     }
 }
@@ -218,6 +254,12 @@ impl From<&model::Change> for v1::Change {
                 WireChange::PutRetired(retired_address(network, ip, service.as_str()))
             }
             Change::DropRetired(network, ip) => WireChange::DropRetired(retired_address(network, ip, "")),
+            Change::PutStackService(service) => WireChange::PutStackService(service.into()),
+            Change::DropStackService(network, id) => WireChange::DropStackService(v1::StackService {
+                network: network.to_string(),
+                id: id.to_string(),
+                ..Default::default()
+            }),
         };
         Self { change: Some(change) }
     }
@@ -248,6 +290,12 @@ impl TryFrom<v1::Change> for model::Change {
             WireChange::PutRetired(retired) => Self::PutRetired(inner("put_retired", Some(retired))?),
             WireChange::DropRetired(v1::RetiredAddress { network, ip, .. }) => {
                 Self::DropRetired(parse("network", &network, ID)?, parse("ip", &ip, IPV4)?)
+            }
+            WireChange::PutStackService(service) => {
+                Self::PutStackService(inner("put_stack_service", Some(service))?)
+            }
+            WireChange::DropStackService(v1::StackService { network, id, .. }) => {
+                Self::DropStackService(parse("network", &network, ID)?, parse("id", &id, ID)?)
             }
         })
     }

@@ -23,10 +23,12 @@ pub enum ErrorReason {
     /// A service without a virtual IP cannot use the routing mesh.
     IngressPortWithDnsrr,
     DuplicatePort,
+    /// A removed network is in the way until its last tasks have exited.
+    NetworkClosing,
 }
 
 /// The names on the wire.
-const NAMES: [(ErrorReason, &str); 8] = [
+const NAMES: [(ErrorReason, &str); 9] = [
     (ErrorReason::NotAMember, "not-a-member"),
     (ErrorReason::NotAManager, "not-a-manager"),
     (ErrorReason::OutOfSequence, "out-of-sequence"),
@@ -35,6 +37,7 @@ const NAMES: [(ErrorReason, &str); 8] = [
     (ErrorReason::ServiceOnIngress, "service-on-ingress"),
     (ErrorReason::IngressPortWithDnsrr, "ingress-port-with-dnsrr"),
     (ErrorReason::DuplicatePort, "duplicate-port"),
+    (ErrorReason::NetworkClosing, "network-closing"),
 ];
 
 impl ErrorReason {

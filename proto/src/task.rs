@@ -144,6 +144,7 @@ impl From<&model::AttemptEnd> for v1::AttemptEnd {
             failure: failure.unwrap_or_default().into(),
             message: end.message.clone(),
             container: end.container.clone(),
+            is_periodic: end.is_periodic,
         }
     }
 }
@@ -153,7 +154,13 @@ impl From<v1::AttemptEnd> for model::AttemptEnd {
         let known = FAILURES.iter().find(|(_, wire)| i32::from(*wire) == end.failure).map(|(ours, _)| *ours);
         // A reason of a later release is still a failure.
         let failure = known.or((end.failure != 0).then_some(model::FailureReason::StartError));
-        Self { number: end.number, failure, message: end.message, container: end.container }
+        Self {
+            number: end.number,
+            failure,
+            message: end.message,
+            container: end.container,
+            is_periodic: end.is_periodic,
+        }
     }
 }
 

@@ -81,11 +81,11 @@ prop_compose! {
     }
 }
 prop_compose! {
-    fn attempt_end()(number: u32, message in text(), container in text(), failure in option::of(pick(&[
+    fn attempt_end()(number: u32, is_periodic: bool, message in text(), container in text(), failure in option::of(pick(&[
         FailureReason::ExitCode, FailureReason::OutOfMemory, FailureReason::Unhealthy, FailureReason::ImagePull,
         FailureReason::RegistryLogin, FailureReason::StartError, FailureReason::ContainerRemoved, FailureReason::NetworkLost,
         FailureReason::EngineStopped]))) -> AttemptEnd {
-        AttemptEnd { number, failure, message, container }
+        AttemptEnd { number, failure, message, container, is_periodic }
     }
 }
 prop_compose! {
@@ -273,7 +273,14 @@ fn change() -> impl Strategy<Value = Change> {
         id().prop_map(Change::DropTask),
         retired().prop_map(Change::PutRetired),
         retired().prop_map(|retired| Change::DropRetired(retired.network, retired.ip)),
+        stack_service().prop_map(Change::PutStackService),
+        stack_service().prop_map(|service| Change::DropStackService(service.network, service.id)),
     ]
+}
+prop_compose! {
+    fn stack_service()(network in id(), id in id(), name in name(), stack in text(), aliases in vec(name(), 0..3)) -> StackService {
+        StackService { network, id, name, stack, aliases }
+    }
 }
 prop_compose! {
     fn retired()(network in id(), ip: std::net::Ipv4Addr, service in name()) -> RetiredAddress {
@@ -284,7 +291,7 @@ prop_compose! {
     fn assigned()(revision: u64, settings in worker_settings(), managers in vec(manager_peer(), 0..3),
         networks in vec(network(), 0..3), endpoints in vec(endpoint(), 0..3), peers in vec(peer(), 0..3),
         members in vec(member(), 0..3), pairs in vec(pair(), 0..3), role in option::of(role()),
-        tasks in vec(task(), 0..3), retired in vec(retired(), 0..3)) -> NodeAssignment {
+        tasks in vec(task(), 0..3), retired in vec(retired(), 0..3), services in vec(stack_service(), 0..3)) -> NodeAssignment {
         NodeAssignment {
             revision, settings, managers, role,
             networks: networks.into_iter().map(|n| (n.id, n)).collect(),
@@ -294,6 +301,7 @@ prop_compose! {
             pairs: pairs.into_iter().map(|p| (p.node, p)).collect(),
             tasks: tasks.into_iter().map(|t| (t.id, t)).collect(),
             retired: retired.into_iter().map(|r| (r.network, [(r.ip, r.service)].into())).collect(),
+            stack_services: services.into_iter().map(|s| (s.network, [(s.id, s)].into())).collect(),
         }
     }
 }

@@ -63,6 +63,7 @@ impl Ledger {
                 | Event::EndpointReadinessChanged { .. }
                 | Event::PresenceChanged { .. }
                 | Event::RetirementChanged { .. }
+                | Event::StackServiceChanged { .. }
                 | Event::ServiceChanged(_)
                 | Event::TaskChanged { .. }
                 | Event::VolumesChanged

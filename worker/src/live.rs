@@ -67,7 +67,7 @@ impl LiveSandboxes {
         }
         let live = Arc::new(Live {
             netns,
-            dns_networks: DnsNetworks::new(Vec::new()),
+            dns_networks: DnsNetworks::new(id),
             dns_redirect: DnsRedirect::default(),
             busy: tokio::sync::Mutex::default(),
             stop: self.stop.child_token(),

@@ -6,7 +6,7 @@
 
 use crate::{
     AssignedTask, DnsName, Endpoint, EndpointId, GossipKey, Lineage, Network, NetworkId, NodeId, Pair,
-    RetiredAddress, Revision, Role, TaskId,
+    RetiredAddress, Revision, Role, ServiceId, StackService, TaskId,
 };
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -42,6 +42,9 @@ pub struct NodeAssignment {
     /// The [`RetiredAddress`]es of each network, with the names of their services. No empty maps. Since `HAND_OVER_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, DnsName>>,
+    /// The services of stacks on each network. No empty maps. Since `STACK_NAMES_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stack_services: BTreeMap<NetworkId, BTreeMap<ServiceId, StackService>>,
 }
 
 /// Cluster settings that a worker needs.
@@ -106,7 +109,7 @@ pub struct Member {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     PutNetwork(Network),
-    /// Also removes the endpoints and retired addresses on it.
+    /// Also removes the endpoints, retired addresses and services on it.
     DropNetwork(NetworkId),
     PutEndpoint(Endpoint),
     DropEndpoint(EndpointId),
@@ -125,6 +128,9 @@ pub enum Change {
     /// This variant and the next exist since `HAND_OVER_LEVEL`.
     PutRetired(RetiredAddress),
     DropRetired(NetworkId, Ipv4Addr),
+    /// This variant and the next exist since `STACK_NAMES_LEVEL`.
+    PutStackService(StackService),
+    DropStackService(NetworkId, ServiceId),
 }
 
 #[expect(clippy::large_enum_variant, reason = "only a few of these messages exist at a time")]
@@ -189,6 +195,20 @@ impl NodeAssignment {
             Change::DropTask(id) => drop(self.tasks.remove(&id)),
             Change::PutRetired(retired) => self.put_retired(retired),
             Change::DropRetired(network, ip) => self.drop_retired(network, ip),
+            Change::PutStackService(service) => self.put_stack_service(service),
+            Change::DropStackService(network, id) => self.drop_stack_service(network, id),
+        }
+    }
+
+    pub fn put_stack_service(&mut self, service: StackService) {
+        self.stack_services.entry(service.network).or_default().insert(service.id, service);
+    }
+
+    fn drop_stack_service(&mut self, network: NetworkId, id: ServiceId) {
+        let Some(services) = self.stack_services.get_mut(&network) else { return };
+        services.remove(&id);
+        if services.is_empty() {
+            self.stack_services.remove(&network);
         }
     }
 
@@ -207,6 +227,7 @@ impl NodeAssignment {
     fn drop_network(&mut self, id: NetworkId) {
         self.networks.remove(&id);
         self.retired.remove(&id);
+        self.stack_services.remove(&id);
         self.endpoints.retain(|_, endpoint| endpoint.network != id);
     }
 }

@@ -80,6 +80,7 @@ mod tests {
             failure: Some(failure),
             message: message.into(),
             container: String::new(),
+            is_periodic: false,
         };
         let (message, last_attempt) = (message.into(), failure.map(attempt));
         TaskStatus { message, output: "s3cret".into(), failures: 1, last_attempt, ..TaskStatus::default() }

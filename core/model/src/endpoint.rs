@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// The name of a node's router is this prefix and the node's short id. Other nodes recognize routers by it, so it must not change.
 pub const ROUTER_PREFIX: &str = "router-";
+/// An alias with this prefix has no virtual IP: it always resolves to the tasks of a service.
+pub const TASKS_PREFIX: &str = "tasks.";
 
 /// `apply` writes this record when it allocates the addresses, and removes it when the endpoint is released. After that, its
 /// addresses are not allocated automatically for a few seconds.

@@ -14,6 +14,10 @@ pub const DISCOVERY_LEVEL: u32 = 10;
 pub const SHARED_SPECS_LEVEL: u32 = 10;
 /// The first level at which a port of a service can be bound to one address. Older managers and nodes would open it on all addresses.
 pub const BOUND_PORTS_LEVEL: u32 = 10;
+/// The first level at which nodes learn which services belong to a stack.
+pub const STACK_NAMES_LEVEL: u32 = 10;
+/// The first level at which a network can be removed while tasks on it are still stopping.
+pub const CLOSING_NETWORKS_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual addresses.

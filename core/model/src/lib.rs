@@ -48,6 +48,7 @@ mod service;
 mod settings_change;
 mod silence;
 mod slot;
+mod stack;
 mod subnet;
 mod task;
 pub mod text;
@@ -65,7 +66,7 @@ pub use assignment::{
 pub use backoff::Backoff;
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError};
-pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, VirtualAddress};
+pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PREFIX, VirtualAddress};
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
@@ -75,9 +76,10 @@ pub use id::{
     SessionId, TaskId, TokenId, UserId,
 };
 pub use level::{
-    BOUND_PORTS_LEVEL, DATA_PATH_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL,
-    FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, READINESS_LEVEL,
-    RESTARTS_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SLOTS_LEVEL, TEXT_LEVEL,
+    BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, DATA_PATH_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL,
+    EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL,
+    OUTDATED_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SLOTS_LEVEL,
+    STACK_NAMES_LEVEL, TEXT_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -114,6 +116,7 @@ pub use service::{
 pub use settings_change::SettingsChange;
 pub use silence::Silence;
 pub use slot::{RolloutFailure, Slot, SlotId, SlotResult, SlotRuns};
+pub use stack::{StackService, stack_name};
 pub use subnet::{bounds, default_gateway, first_free, is_reserved};
 pub use task::{
     AssignedTask, AttemptEnd, FailedAttempt, FailureReason, NO_IMAGE, Task, TaskState, TaskStatus,

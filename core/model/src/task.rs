@@ -35,7 +35,7 @@ pub struct Task {
     /// True if others have taken over its connections when it had to stop. It then keeps running until all nodes know that.
     #[serde(default)]
     pub hands_over: bool,
-    /// True once it has run, and been healthy, for the time that the service asks for.
+    /// True once it has run, and been healthy, for the time that the service asks for, or has finished a periodic run.
     #[serde(default)]
     pub was_good: bool,
     /// The failures of the task before it in this slot, if it took over because of them. They count for the restart delay.
@@ -52,9 +52,9 @@ pub struct Task {
     /// `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_held: bool,
-    /// True if it was placed to replace a running task that has another container.
+    /// True if it was placed to replace a server with another container. It then has to keep running too.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub replaces_running: bool,
+    pub replaces_server: bool,
     /// The attempts of earlier tasks in its slot that count against the limit of the restart policy.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub earlier_attempts: u32,
@@ -145,6 +145,11 @@ impl TaskStatus {
         self.last_attempt.as_ref()?.failure
     }
 
+    /// True if the last attempt was a successful run of a periodic program.
+    pub fn is_periodic(&self) -> bool {
+        self.last_attempt.as_ref().is_some_and(|attempt| attempt.is_periodic)
+    }
+
     /// True if a container of the task exists, or has run.
     pub fn has_had_container(&self) -> bool {
         !self.container.is_empty()
@@ -219,6 +224,9 @@ pub struct AttemptEnd {
     pub message: String,
     /// Empty if there was none.
     pub container: String,
+    /// True if the container exited with 0, and runs again after a delay that its service has set.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_periodic: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -331,7 +339,7 @@ mod tests {
     fn failure_after_a_long_run_is_new_although_the_count_stays() {
         let failed = |number| {
             let (failure, message, container) = (Some(FailureReason::ExitCode), String::new(), String::new());
-            let last_attempt = Some(AttemptEnd { number, failure, message, container });
+            let last_attempt = Some(AttemptEnd { number, failure, message, container, is_periodic: false });
             TaskStatus { failures: 1, last_attempt, ..TaskStatus::default() }
         };
         assert!(failed(2).has_new_failure(&failed(1)));

@@ -47,7 +47,7 @@ fn searched(resolv_conf: &str, name: &str) -> (Answer, bool) {
     let db = Endpoint { aliases, ..endpoint(2, "db", &[], &["10.0.1.6/24"]) };
     let zone = zone("my_net", &[web, db]);
     let search = ResolvConf::parse(resolv_conf.as_bytes()).search_first_in_docker();
-    answer_searched(name, &search, |name| (answer([&zone], name, Kind::A, order()), true))
+    answer_searched(name, &search, |name| (answer([&zone], None, name, Kind::A, order()), true))
 }
 
 #[test]
@@ -78,29 +78,29 @@ fn endpoint_comes_first_where_the_search_list_would_hide_it() {
 fn name_alias_and_qualified_name_have_the_same_answer() {
     let zone = zone("My_Net", &[endpoint(1, "Web", &["www"], &["10.0.1.5/24"])]);
     for name in ["web", "www", "web.my_net", "www.my_net"] {
-        assert_eq!(answer([&zone], name, Kind::A, order()), ips(&["10.0.1.5"]), "{name}");
+        assert_eq!(answer([&zone], None, name, Kind::A, order()), ips(&["10.0.1.5"]), "{name}");
     }
     for name in ["my_net", "web.other", "web.my_net.local", "we", "", "."] {
-        assert_eq!(answer([&zone], name, Kind::A, order()), Answer::Unknown, "{name}");
+        assert_eq!(answer([&zone], None, name, Kind::A, order()), Answer::Unknown, "{name}");
     }
 }
 
 #[test]
 fn known_name_without_records_of_the_type_is_empty() {
     let zone = zone("net", &[endpoint(1, "web", &[], &["10.0.1.5/24"])]);
-    assert_eq!(answer([&zone], "web", Kind::Aaaa, order()), Answer::Empty);
-    assert_eq!(answer([&zone], "web", Kind::Other, order()), Answer::Empty);
-    assert_eq!(answer([&zone], "5.1.0.10.in-addr.arpa", Kind::A, order()), Answer::Empty);
-    assert_eq!(answer([&zone], "6.1.0.10.in-addr.arpa", Kind::Ptr, order()), Answer::Unknown);
+    assert_eq!(answer([&zone], None, "web", Kind::Aaaa, order()), Answer::Empty);
+    assert_eq!(answer([&zone], None, "web", Kind::Other, order()), Answer::Empty);
+    assert_eq!(answer([&zone], None, "5.1.0.10.in-addr.arpa", Kind::A, order()), Answer::Empty);
+    assert_eq!(answer([&zone], None, "6.1.0.10.in-addr.arpa", Kind::Ptr, order()), Answer::Unknown);
 }
 
 #[test]
 fn names_resolve_to_ipv6_and_addresses_to_names() {
     let zone = zone("net", &[endpoint(1, "web", &["www"], &["10.0.1.5/24", "fd00::5/64"])]);
-    assert_eq!(answer([&zone], "web", Kind::Aaaa, order()), ips(&["fd00::5"]));
+    assert_eq!(answer([&zone], None, "web", Kind::Aaaa, order()), ips(&["fd00::5"]));
     for ip in ["10.0.1.5", "fd00::5"] {
         let name = name_of_address(ip.parse().unwrap());
-        assert_eq!(answer([&zone], &name, Kind::Ptr, order()), Answer::Names(vec!["web.net".into()]));
+        assert_eq!(answer([&zone], None, &name, Kind::Ptr, order()), Answer::Names(vec!["web.net".into()]));
     }
 }
 
@@ -109,10 +109,10 @@ fn all_networks_of_the_sandbox_answer_and_no_others() {
     let one = zone("one", &[endpoint(1, "web", &[], &["10.0.1.5/24"])]);
     let two =
         zone("two", &[endpoint(2, "web", &[], &["10.0.2.5/24"]), endpoint(3, "db", &[], &["10.0.2.6/24"])]);
-    assert_eq!(answer([&one], "db", Kind::A, order()), Answer::Unknown);
-    assert_eq!(answer([&one, &two], "db", Kind::A, order()), ips(&["10.0.2.6"]));
-    assert_eq!(answer([&one, &two], "web.two", Kind::A, order()), ips(&["10.0.2.5"]));
-    assert_eq!(answer(core::iter::empty(), "web", Kind::A, order()), Answer::Unknown);
+    assert_eq!(answer([&one], None, "db", Kind::A, order()), Answer::Unknown);
+    assert_eq!(answer([&one, &two], None, "db", Kind::A, order()), ips(&["10.0.2.6"]));
+    assert_eq!(answer([&one, &two], None, "web.two", Kind::A, order()), ips(&["10.0.2.5"]));
+    assert_eq!(answer(core::iter::empty(), None, "web", Kind::A, order()), Answer::Unknown);
 }
 
 /// Another network must not add its endpoints to a name, even if it has records of a type that the first one lacks.
@@ -120,10 +120,10 @@ fn all_networks_of_the_sandbox_answer_and_no_others() {
 fn first_network_that_knows_the_name_answers_alone() {
     let one = zone("one", &[endpoint(1, "web", &["db"], &["10.0.1.5/24"])]);
     let two = zone("two", &[endpoint(2, "pg", &["db"], &["10.0.2.5/24", "fd00::5/64"])]);
-    assert_eq!(answer([&one, &two], "db", Kind::A, order()), ips(&["10.0.1.5"]));
-    assert_eq!(answer([&one, &two], "db", Kind::Aaaa, order()), Answer::Empty);
-    assert_eq!(answer([&two, &one], "db", Kind::A, order()), ips(&["10.0.2.5"]));
-    assert_eq!(answer([&one, &two], "db.two", Kind::Aaaa, order()), ips(&["fd00::5"]));
+    assert_eq!(answer([&one, &two], None, "db", Kind::A, order()), ips(&["10.0.1.5"]));
+    assert_eq!(answer([&one, &two], None, "db", Kind::Aaaa, order()), Answer::Empty);
+    assert_eq!(answer([&two, &one], None, "db", Kind::A, order()), ips(&["10.0.2.5"]));
+    assert_eq!(answer([&one, &two], None, "db.two", Kind::Aaaa, order()), ips(&["fd00::5"]));
 }
 
 /// Two Docker containers, and an endpoint whose alias equals another's qualified name.
@@ -140,11 +140,11 @@ fn alias_with_dots_does_not_hide_a_qualified_name() {
     let lab = zone("lab1", &[endpoint(3, "s1", &[], &["10.0.2.1/24"])]);
     let thief = zone("other", &[with_dots(4, "thief", "s1.lab1", "10.0.3.1/24")]);
     for (name, ip) in [("db.prod", "10.0.1.1"), ("db.prod.n", "10.0.1.1"), ("db-prod", "10.0.1.2")] {
-        assert_eq!(answer([&one, &lab], name, Kind::A, order()), ips(&[ip]), "{name}");
+        assert_eq!(answer([&one, &lab], None, name, Kind::A, order()), ips(&[ip]), "{name}");
     }
-    assert_eq!(answer([&thief, &lab], "s1.lab1", Kind::A, order()), ips(&["10.0.2.1"]));
+    assert_eq!(answer([&thief, &lab], None, "s1.lab1", Kind::A, order()), ips(&["10.0.2.1"]));
     assert_eq!(
-        answer([&thief], "s1.lab1", Kind::A, order()),
+        answer([&thief], None, "s1.lab1", Kind::A, order()),
         ips(&["10.0.3.1"]),
         "if no endpoint has this qualified name, the alias is found"
     );
@@ -153,9 +153,9 @@ fn alias_with_dots_does_not_hide_a_qualified_name() {
 #[test]
 fn localhost_resolves_to_loopback() {
     let zone = zone("net", &[endpoint(1, "localhost", &[], &["10.0.1.5/24"])]);
-    assert_eq!(answer([&zone], "localhost", Kind::A, order()), ips(&["127.0.0.1"]));
-    assert_eq!(answer([&zone], "x.localhost", Kind::Aaaa, order()), ips(&["::1"]));
-    assert_eq!(answer([&zone], "localhost.net", Kind::A, order()), ips(&["10.0.1.5"]));
+    assert_eq!(answer([&zone], None, "localhost", Kind::A, order()), ips(&["127.0.0.1"]));
+    assert_eq!(answer([&zone], None, "x.localhost", Kind::Aaaa, order()), ips(&["::1"]));
+    assert_eq!(answer([&zone], None, "localhost.net", Kind::A, order()), ips(&["10.0.1.5"]));
 }
 
 /// Counts how often each address comes first, if a client uses only every `step`-th answer.
@@ -163,7 +163,9 @@ fn firsts(zone: &Zone, answers: u64, step: u64) -> BTreeMap<IpAddr, u64> {
     let mut firsts = BTreeMap::new();
     for turn in (0..answers * step).step_by(step as usize) {
         let order = Order { turn: &|| turn, last: &|_| false };
-        let Answer::Addresses(all) = answer([zone], "all", Kind::A, order) else { panic!("no address") };
+        let Answer::Addresses(all) = answer([zone], None, "all", Kind::A, order) else {
+            panic!("no address")
+        };
         *firsts.entry(all[0]).or_default() += 1;
     }
     firsts
@@ -191,10 +193,12 @@ fn addresses_on_suspected_nodes_come_last() {
     let zone = zone("net", &[on(1, Readiness::Ready), on(2, Readiness::Ready), on(3, Readiness::Ready)]);
     for turn in 0..3 {
         let order = Order { turn: &|| turn, last: &|node| *node == Id::from_random([2; 16]) };
-        let Answer::Addresses(all) = answer([&zone], "all", Kind::A, order) else { panic!("no address") };
+        let Answer::Addresses(all) = answer([&zone], None, "all", Kind::A, order) else {
+            panic!("no address")
+        };
         assert_eq!((all.len(), all[2].to_string().as_str()), (3, "10.0.1.2"));
         assert_eq!(
-            answer([&zone], "w2", Kind::A, order),
+            answer([&zone], None, "w2", Kind::A, order),
             ips(&["10.0.1.2"]),
             "the only address is returned, even if its node may be down"
         );
@@ -217,8 +221,10 @@ fn endpoints_that_are_not_ready_answer_only_if_no_other_does() {
         let is_doubted = move |node: &swarm_model::NodeId| *node == Id::from_random([doubted; 16]);
         let order = Order { turn: &|| 0, last: &is_doubted };
         let zone = zone("net", &all);
-        assert_eq!(answer([&zone], "w1", Kind::A, order), ips(&["10.0.1.1"]), "it is the only one");
-        let Answer::Addresses(mut all) = answer([&zone], "all", Kind::A, order) else { panic!("no address") };
+        assert_eq!(answer([&zone], None, "w1", Kind::A, order), ips(&["10.0.1.1"]), "it is the only one");
+        let Answer::Addresses(mut all) = answer([&zone], None, "all", Kind::A, order) else {
+            panic!("no address")
+        };
         all.sort();
         all.iter().map(|ip| ip.to_string().rsplit('.').next().unwrap().to_owned()).collect::<String>()
     };
@@ -234,7 +240,7 @@ fn endpoints_that_are_not_ready_answer_only_if_no_other_does() {
 fn readiness_can_change_without_the_names() {
     let mut changed = zone("net", &[on(1, Readiness::Ready), on(2, Readiness::Ready)]);
     changed.set_readiness(Id::from_random([1; 16]), Readiness::Stopping);
-    assert_eq!(answer([&changed], "all", Kind::A, order()), ips(&["10.0.1.2"]));
+    assert_eq!(answer([&changed], None, "all", Kind::A, order()), ips(&["10.0.1.2"]));
     assert_eq!(changed, zone("net", &[on(1, Readiness::Stopping), on(2, Readiness::Ready)]));
 }
 
@@ -242,9 +248,9 @@ fn readiness_can_change_without_the_names() {
 fn updated_endpoint_loses_its_old_names() {
     let mut zone = zone("net", &[endpoint(1, "web", &["www"], &["10.0.1.5/24"])]);
     zone.put(&endpoint(1, "web", &["api"], &["10.0.1.6/24"]));
-    assert_eq!(answer([&zone], "www", Kind::A, order()), Answer::Unknown);
-    assert_eq!(answer([&zone], "api", Kind::A, order()), ips(&["10.0.1.6"]));
-    assert_eq!(answer([&zone], "5.1.0.10.in-addr.arpa", Kind::Ptr, order()), Answer::Unknown);
+    assert_eq!(answer([&zone], None, "www", Kind::A, order()), Answer::Unknown);
+    assert_eq!(answer([&zone], None, "api", Kind::A, order()), ips(&["10.0.1.6"]));
+    assert_eq!(answer([&zone], None, "5.1.0.10.in-addr.arpa", Kind::Ptr, order()), Answer::Unknown);
 }
 
 #[test]
@@ -296,7 +302,7 @@ proptest! {
         prop_assert_eq!(followed.len(), left.len());
         for name in ["a", "b", "c", "d1", "e-e"] {
             for kind in [Kind::A, Kind::Aaaa, Kind::Other] {
-                prop_assert_eq!(answer([&followed], name, kind, order()), answer([&made], name, kind, order()));
+                prop_assert_eq!(answer([&followed], None, name, kind, order()), answer([&made], None, name, kind, order()));
             }
         }
     }
@@ -310,7 +316,7 @@ proptest! {
     #[test]
     fn any_name_is_answered_without_panic(name in "\\PC{0,80}", tail in prop::sample::select(vec!["", ".in-addr.arpa", ".ip6.arpa"])) {
         let name = format!("{name}{tail}");
-        let _ = answer([&zone("net", &[])], &name, Kind::Ptr, order());
+        let _ = answer([&zone("net", &[])], None, &name, Kind::Ptr, order());
     }
 }
 
@@ -325,7 +331,7 @@ fn alias_with_a_virtual_address_resolves_to_it_alone() {
     let (one, two) = (balanced(1, "db1"), balanced(2, "db2"));
     zone.put(&one);
     zone.put(&two);
-    let ask = |zone: &Zone, name: &str, kind| answer([zone], name, kind, order());
+    let ask = |zone: &Zone, name: &str, kind| answer([zone], None, name, kind, order());
     let address = |text: &str| Answer::Addresses(vec![text.parse().unwrap()]);
     assert_eq!(ask(&zone, "db", Kind::A), address("10.0.1.200"));
     assert_eq!(ask(&zone, "db1", Kind::A), address("10.0.1.1"));
@@ -344,6 +350,6 @@ fn address_of_a_task_resolves_to_its_container_name() {
     named.aliases.extend(["tasks.web", &container].map(|name| name.parse::<Alias>().unwrap().0));
     let zone = zone("net", &[named]);
     let name = format!("{container}.net");
-    assert_eq!(answer([&zone], &name, Kind::A, order()), ips(&["10.0.1.5"]));
-    assert_eq!(answer([&zone], "5.1.0.10.in-addr.arpa", Kind::Ptr, order()), Answer::Names(vec![name]));
+    assert_eq!(answer([&zone], None, &name, Kind::A, order()), ips(&["10.0.1.5"]));
+    assert_eq!(answer([&zone], None, "5.1.0.10.in-addr.arpa", Kind::Ptr, order()), Answer::Names(vec![name]));
 }

@@ -6,6 +6,7 @@ use crate::volumes;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{Availability, Revision, Task, TaskId, TaskState};
+use swarm_services::treats_success_differently;
 
 /// After this many failures of a task, another node is tried.
 pub const MANY_FAILURES: u32 = 5;
@@ -103,6 +104,21 @@ fn can_start(view: &ServiceView<'_>, task: &Task, version: Revision) -> bool {
     let is_at_home =
         home.is_ok_and(|home| home.is_none_or(|home| !home.is_binding || home.node.id == task.node));
     is_active && is_at_home && !is_evicted(view, task, version)
+}
+
+/// True if `old` is a server, so that a task of `version` fails if it exits with 0 instead of serving. A program that has exited with 0
+/// before is no server, and neither is one that has only just started. A changed restart policy says that the exit is intended.
+pub fn is_replaced_server(view: &ServiceView<'_>, old: &Task, version: Revision) -> bool {
+    let service = view.service;
+    let (Some(old_spec), Some(spec)) = (service.spec_of(old.version), service.spec_of(version)) else {
+        return false;
+    };
+    let has_run_for_monitor = view.now_ms.saturating_sub(old.status.since_ms) >= old_spec.update.monitor_ms;
+    old.is_running()
+        && (old.was_good || has_run_for_monitor)
+        && (old.status.exit_code != Some(0) || old.status.failure().is_some())
+        && service.container_of(old.version) != service.container_of(version)
+        && !treats_success_differently(old_spec, spec)
 }
 
 /// True if another node should be tried.

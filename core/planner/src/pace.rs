@@ -49,27 +49,38 @@ impl<'t> Pace<'t> {
 
     /// The same, for the task's current container.
     pub fn has_run_for_monitor(&mut self, task: &Task) -> bool {
-        self.has_run_for(task, self.rules.monitor_ms)
+        has_finished_periodic_run(task) || self.has_run_for(task, self.rules.monitor_ms)
     }
 
     /// True if a task that has paused the last rollout has run well since.
     pub fn has_recovered(&mut self, task: &Task) -> bool {
-        self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
+        has_finished_periodic_run(task)
+            || self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
     }
 
     /// True if `old` can stop now that `new` runs beside it. A version that `old` has proven only needs to be healthy.
     pub fn can_take_over(&mut self, new: &Task, old: &Task) -> bool {
         let is_proven = new.version == old.version && new.status.failures == 0;
-        self.has_run_for(new, if is_proven { 0 } else { self.rules.monitor_ms })
+        has_finished_periodic_run(new)
+            || self.has_run_for(new, if is_proven { 0 } else { self.rules.monitor_ms })
     }
 
     /// True if the next slot need not wait for this task. Outside of a rollout, a failure holds nothing up: a drain has to end.
     pub fn is_settled(&mut self, task: &Task) -> bool {
         match self.is_rollout {
-            true => (task.was_good && !task.is_running()) || self.has_run_for(task, self.between_tasks_ms),
+            true => {
+                (task.was_good && !task.is_running())
+                    || has_finished_periodic_run(task)
+                    || self.has_run_for(task, self.between_tasks_ms)
+            }
             false => task.is_running() || has_been_tried(task),
         }
     }
+}
+
+/// A successful run proves a periodic program, however short it was.
+fn has_finished_periodic_run(task: &Task) -> bool {
+    task.was_good && task.status.is_periodic()
 }
 
 /// True if a container of the task has exited, or could not start.

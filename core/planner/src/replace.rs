@@ -9,7 +9,7 @@
 use crate::adopt::adoptable;
 use crate::budget::{Budget, Stage};
 use crate::choose::{Candidates, Request};
-use crate::classify::{Replacement, SlotTasks, keeps_failing};
+use crate::classify::{Replacement, SlotTasks, is_replaced_server, keeps_failing};
 use crate::load::Loads;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
@@ -303,7 +303,9 @@ impl<'v, 'a> Pass<'v, 'a> {
             record.map_or(0, |record| record.placed),
             target.tasks.lost.iter().map(|task| task.id).collect(),
         );
-        self.steps.changes.push(TaskChange::Place { task, is_held, after, instead_of });
+        let replaces_server =
+            target.slot.live().any(|old| is_replaced_server(self.view, old, target.version));
+        self.steps.changes.push(TaskChange::Place { task, is_held, after, instead_of, replaces_server });
         self.placed += 1;
     }
 

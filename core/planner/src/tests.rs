@@ -3,6 +3,7 @@
 
 mod drains;
 mod lost;
+mod short_programs;
 mod slots;
 mod updates;
 mod upgrade;

@@ -1,6 +1,6 @@
 //! Decides what a node does next for one of its tasks, from what its engine says about the task's last container.
 
-use crate::restart::{AfterExit, Attempts, CountedAttempts, after_exit, is_used_up, pause};
+use crate::restart::{AfterExit, Attempts, CountedAttempts, after_exit, is_periodic, is_used_up, pause};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -98,7 +98,8 @@ pub struct TaskHistory {
     attempts: CountedAttempts,
     /// Failures since the container last ran well.
     failures: u32,
-    /// True once a container has run for `RESET_FAILURES_AFTER`. The failures of earlier tasks no longer count then.
+    /// True once a container has run for `RESET_FAILURES_AFTER`, or has finished a periodic run. The failures of earlier tasks no longer
+    /// count then.
     has_run_well: bool,
     last_attempt: Option<AttemptEnd>,
     /// The container that this node is stopping because it does not work, and why. Its exit is a failure, whatever its code.
@@ -302,13 +303,20 @@ impl TaskHistory {
         let number = self.last_attempt.as_ref().map_or(0, |attempt| attempt.number).saturating_add(1);
         self.failures = self.failures.saturating_add(failure.is_some().into());
         (self.started, self.reason) = (None, message.clone());
-        self.last_attempt = Some(AttemptEnd { number, failure, message, container });
+        self.last_attempt = Some(AttemptEnd { number, failure, message, container, is_periodic: false });
     }
 
     /// Decides what follows the attempt that has just ended.
     fn apply_policy(&mut self, task: &AssignedTask, policy: &RestartPolicy, now: Duration) {
         self.attempts.add(policy, now);
         let is_success = self.last_attempt.as_ref().is_some_and(|attempt| attempt.failure.is_none());
+        if let Some(attempt) = &mut self.last_attempt
+            && is_success
+            && is_periodic(policy, task.is_job)
+        {
+            // Such a program may never run for `RESET_FAILURES_AFTER`.
+            (attempt.is_periodic, self.failures, self.has_run_well) = (true, 0, true);
+        }
         let attempts = Attempts { ended: self.attempts.count().into(), failures: self.all_failures(task) };
         match after_exit(policy, task.is_job, is_success, attempts) {
             AfterExit::Complete => self.result = Some(TaskState::Complete),

@@ -1,7 +1,7 @@
 //! Derives a node's assignment from the state: complete, or as the changes that a range of events caused.
 //!
-//! A node is assigned the networks on which it has endpoints, every endpoint and retired address on these networks, and the nodes
-//! of those endpoints. It is also assigned the predefined networks, which every node lists, and its own tasks.
+//! A node is assigned the networks on which it has endpoints, the endpoints, retired addresses and services of stacks on these
+//! networks, and the nodes of those endpoints. It is also assigned the predefined networks, which every node lists, and its own tasks.
 
 use crate::pairs::{may_be_encrypted, pair, partners};
 use crate::state::member;
@@ -11,7 +11,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 use swarm_model::{
-    Change, Endpoint, EndpointId, NetworkId, NodeAssignment, NodeId, RetiredAddress, TaskId, WorkerSettings,
+    Change, Endpoint, EndpointId, NetworkId, NodeAssignment, NodeId, RetiredAddress, ServiceId, TaskId,
+    WorkerSettings,
 };
 
 /// The nodes whose assignment a range of events may change.
@@ -32,7 +33,12 @@ impl State {
             let all: BTreeMap<_, _> = self.retired_on(network).map(|(ip, name)| (ip, name.clone())).collect();
             (!all.is_empty()).then_some((*network, all))
         };
+        let stack_services = |network: &NetworkId| {
+            let all: BTreeMap<_, _> = self.stack_services_on(*network).map(|one| (one.id, one)).collect();
+            (!all.is_empty()).then_some((*network, all))
+        };
         NodeAssignment {
+            stack_services: networks.iter().filter_map(stack_services).collect(),
             retired: networks.iter().filter_map(retired).collect(),
             revision: self.revision(),
             settings: self.settings(),
@@ -106,7 +112,7 @@ impl State {
                     nodes.insert(*node);
                     networks.insert(*network);
                 }
-                Event::RetirementChanged { network, .. } => {
+                Event::RetirementChanged { network, .. } | Event::StackServiceChanged { network, .. } => {
                     if self.indices.predefined.contains(network) {
                         return AffectedNodes::All;
                     }
@@ -174,6 +180,7 @@ struct AffectedObjects {
     pairs: BTreeSet<NodeId>,
     tasks: BTreeSet<TaskId>,
     retired: BTreeSet<(NetworkId, Ipv4Addr)>,
+    stack_services: BTreeSet<(NetworkId, ServiceId)>,
 }
 
 impl AffectedObjects {
@@ -197,6 +204,7 @@ impl AffectedObjects {
             if state.is_assigned(node, &network) {
                 self.endpoints.extend(state.endpoints_on(&network).map(|endpoint| endpoint.id));
                 self.retired.extend(state.retired_on(&network).map(|(ip, _)| (network, ip)));
+                self.stack_services.extend(state.stack_services_on(network).map(|one| (network, one.id)));
             }
         }
     }
@@ -249,6 +257,11 @@ impl AffectedObjects {
                     self.retired.insert((*network, *ip));
                 }
             }
+            Event::StackServiceChanged { network, service } => {
+                if state.is_assigned(node, network) {
+                    self.stack_services.insert((*network, *service));
+                }
+            }
             Event::PresenceChanged { network, node: who } => {
                 // Also for a network that the node has left, because the node may no longer share a network with `who`.
                 if state.is_assigned(node, network) || self.networks.contains(network) {
@@ -293,6 +306,11 @@ impl AffectedObjects {
                 Some(service) => Change::PutRetired(RetiredAddress { network, ip, service }),
                 None => Change::DropRetired(network, ip),
             }
+        }));
+        changes.extend(self.stack_services.into_iter().map(|(network, id)| {
+            state
+                .stack_service(network, &id)
+                .map_or(Change::DropStackService(network, id), Change::PutStackService)
         }));
         changes.extend(self.members.iter().map(|id| match state.node(id).and_then(member) {
             Some(member) => Change::PutMember(member),

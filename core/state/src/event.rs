@@ -76,6 +76,11 @@ pub enum Event {
         network: NetworkId,
         node: NodeId,
     },
+    /// A service of a stack was attached to the network or detached from it, or has other aliases there.
+    StackServiceChanged {
+        network: NetworkId,
+        service: ServiceId,
+    },
     /// The address was retired, or is no longer.
     RetirementChanged {
         network: NetworkId,

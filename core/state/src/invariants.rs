@@ -104,6 +104,9 @@ impl State {
                 problems.push(format!("subnets {} and {} overlap", one.0, other.0));
             }
         }
+        if !self.tables.closing_networks.iter().all(|id| self.indices.presence.contains_key(id)) {
+            problems.push("a closing network has no endpoint".into());
+        }
         if self.tables.leases.keys().ne(self.tables.networks.keys()) {
             problems.push("the networks and their leases do not match".into());
         }

@@ -28,6 +28,7 @@ mod requests;
 mod retired;
 mod size;
 mod snapshot;
+mod stacks;
 mod state;
 mod tables;
 #[cfg(test)]

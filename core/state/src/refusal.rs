@@ -153,6 +153,10 @@ pub enum Refusal {
     NetworkPredefined(DnsName),
     #[error("network {network} is in use by {}: release these first", EndpointList(.users, *.more))]
     NetworkInUse { network: DnsName, users: Vec<EndpointRef>, more: usize },
+    #[error(
+        "network {0} is being removed, and tasks on it are still stopping: try again when they have exited"
+    )]
+    NetworkClosing(DnsName),
 
     #[error(
         "network {0} is not manually attachable: attach to one that was created without --attachable=false"
@@ -424,6 +428,7 @@ impl Refusal {
             | Self::SubnetOverlap { .. }
             | Self::SubnetOverlapsRoute { .. }
             | Self::NetworkInUse { .. }
+            | Self::NetworkClosing(_)
             | Self::NetworkOfService { .. }
             | Self::ServiceChanged { .. }
             | Self::FileChanged { .. }

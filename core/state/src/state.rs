@@ -115,6 +115,7 @@ impl State {
         if let Some(network) = self.tables.networks.remove(&id) {
             self.indices.remove_network(&network);
             self.tables.leases.remove(&id);
+            self.tables.closing_networks.remove(&id);
             events.push(Event::NetworkRemoved { network: id, was_predefined: network.predefined });
         }
     }
@@ -192,6 +193,7 @@ impl State {
 impl State {
     pub(crate) fn put_service(&mut self, service: Service, events: &mut Vec<Event>) {
         events.push(Event::ServiceChanged(service.id));
+        events.extend(self.stack_events(self.service(&service.id), Some(&service)));
         self.indices.service_names.insert(service.spec.name.clone(), service.id);
         self.indices.spec_bytes += size::of_versions(&service);
         let before = self.tables.services.insert(service.id, Arc::new(service));
@@ -204,6 +206,7 @@ impl State {
             self.indices.service_names.remove(&service.spec.name);
             self.indices.spec_bytes -= size::of_versions(&service);
             events.push(Event::ServiceChanged(id));
+            events.extend(self.stack_events(Some(&service), None));
         }
     }
 

@@ -14,7 +14,7 @@ use hyper::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use std::time::Duration;
-use swarm_proto::v1 as pb;
+use swarm_proto::{ErrorReason, v1 as pb};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
@@ -24,6 +24,10 @@ const CHECK_PAUSE: Duration = Duration::from_millis(20);
 /// How long the removal of a network waits for the tasks on it. Containers have 10 s to stop unless their service says otherwise.
 const TASKS_STOP_WITHIN: Duration = Duration::from_secs(15);
 const STOP_CHECK_PAUSE: Duration = Duration::from_millis(200);
+/// How long the creation of a network waits for a removed one with its name or subnet.
+const CLOSES_WITHIN: Duration = Duration::from_secs(600);
+/// Each attempt is an entry in the Raft log.
+const CLOSING_CHECK_PAUSE: Duration = Duration::from_secs(2);
 
 /// All networks. Without an engine, only the cluster's.
 pub async fn all(api: &Api) -> Result<Vec<Listed>, ApiError> {
@@ -99,13 +103,30 @@ pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
         return Err(ApiError::rpc(Code::AlreadyExists, description));
     }
     let request = pb::CreateNetworkRequest { spec: Some((&spec).into()), is_ingress, ..Default::default() };
-    let created =
-        api.calls.control().create_network(request).await.map_err(ApiError::of_change)?.into_inner();
+    let created = create_after_closing(api, request).await?;
     let id = created.network.unwrap_or_default().id;
     if spec.attachable {
         wait_until_offered(api, &id).await?;
     }
     Ok(answer::json(StatusCode::CREATED, &json!({ "Id": id, "Warning": created.warnings.join("; ") })))
+}
+
+/// Creates a network of the cluster. Waits if a removed one is still in the way, because `docker stack deploy` does not try again.
+async fn create_after_closing(
+    api: &Api,
+    request: pb::CreateNetworkRequest,
+) -> Result<pb::CreateNetworkResponse, ApiError> {
+    let deadline = Instant::now() + CLOSES_WITHIN;
+    loop {
+        match api.calls.control().create_network(request.clone()).await {
+            Err(e)
+                if ErrorReason::of(&e) == Some(ErrorReason::NetworkClosing) && Instant::now() < deadline =>
+            {
+                sleep(CLOSING_CHECK_PAUSE).await;
+            }
+            created => return Ok(created.map_err(ApiError::of_change)?.into_inner()),
+        }
+    }
 }
 
 /// Waits until the engine has this network of the cluster, so that a container can be created on it. Returns the network as it is then.
@@ -134,7 +155,8 @@ pub async fn remove(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
     }
 }
 
-/// Removes a network of the cluster. Waits for tasks that are stopping, because `docker stack rm` does not try again.
+/// Removes a network of the cluster. Waits a while for tasks that are stopping: scripts remove their volumes next, and managers below
+/// `CLOSING_NETWORKS_LEVEL` reject the removal until they have exited.
 async fn remove_unused(api: &Api, id: &str) -> Result<(), ApiError> {
     let deadline = Instant::now() + TASKS_STOP_WITHIN;
     loop {
@@ -142,12 +164,17 @@ async fn remove_unused(api: &Api, id: &str) -> Result<(), ApiError> {
         let is_stopping = has_stopping_tasks(api, id).await?;
         let request =
             pb::RemoveNetworkRequest { reference: id.to_owned(), even_ingress: true, ..Default::default() };
-        let Err(refused) = api.calls.control().remove_network(request).await else { return Ok(()) };
+        let Err(refused) = api.calls.control().remove_network(request).await else { break };
         if refused.code() != Code::FailedPrecondition || !is_stopping || Instant::now() >= deadline {
             return Err(ApiError::of_change(refused));
         }
         sleep(STOP_CHECK_PAUSE).await;
     }
+    // The network is removed, so an error only ends the wait.
+    while Instant::now() < deadline && has_stopping_tasks(api, id).await.unwrap_or(false) {
+        sleep(STOP_CHECK_PAUSE).await;
+    }
+    Ok(())
 }
 
 async fn has_stopping_tasks(api: &Api, network: &str) -> Result<bool, ApiError> {

@@ -198,6 +198,20 @@ async fn removal_of_a_network_waits_for_stopping_tasks() {
     assert_eq!(served.call("DELETE /v1.41/networks/app_front", "").await.0, 400);
 }
 
+/// `docker stack deploy` may follow `docker stack rm` at once.
+#[tokio::test]
+async fn creation_of_a_network_waits_for_a_closing_one() {
+    let closing =
+        swarm_proto::ErrorReason::NetworkClosing.attach(Status::failed_precondition("being removed"));
+    let cluster = MockCluster::manager()
+        .with("ListNetworks", networks())
+        .refusing("CreateNetwork", closing)
+        .with("CreateNetwork", pb::CreateNetworkResponse::default());
+    let served = Served::without_engine(&cluster);
+    let body = r#"{"Name":"app_new","Driver":"overlay"}"#;
+    assert_eq!(served.call("POST /v1.41/networks/create", body).await.0, 201);
+}
+
 /// Answers `/version`, and each other request with this body.
 async fn run_engine(engine: UnixListener, body: &str) {
     loop {

@@ -221,6 +221,7 @@ impl KnownObjects {
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)
             | Event::RetirementChanged { .. }
+            | Event::StackServiceChanged { .. }
             | Event::PresenceChanged { .. } => None,
         }
     }

@@ -52,6 +52,7 @@ fn reason(refusal: &Refusal) -> Option<ErrorReason> {
         Refusal::IngressOfService(_) => ErrorReason::ServiceOnIngress,
         Refusal::PortsWithoutAddress => ErrorReason::IngressPortWithDnsrr,
         Refusal::PortTwice(_) => ErrorReason::DuplicatePort,
+        Refusal::NetworkClosing(_) => ErrorReason::NetworkClosing,
         _ => return None,
     })
 }

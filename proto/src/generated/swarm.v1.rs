@@ -990,6 +990,9 @@ pub struct AttemptEnd {
     /// empty: there was none
     #[prost(string, tag = "4")]
     pub container: ::prost::alloc::string::String,
+    /// it exited with 0, and runs again after a delay that its service has set
+    #[prost(bool, tag = "5")]
+    pub is_periodic: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6650,6 +6653,24 @@ pub struct CompleteAssignment {
     /// since feature level 10
     #[prost(message, repeated, tag = "70")]
     pub retired: ::prost::alloc::vec::Vec<RetiredAddress>,
+    /// since feature level 10
+    #[prost(message, repeated, tag = "71")]
+    pub stack_services: ::prost::alloc::vec::Vec<StackService>,
+}
+/// A service of a stack on one network. Tasks of that stack resolve its aliases to it alone.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StackService {
+    #[prost(string, tag = "1")]
+    pub network: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// this field and those below are empty in drop_stack_service
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "5")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The address of a task that stops or has stopped. New connections to it go to the virtual IP of its service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6814,7 +6835,7 @@ pub struct IncrementalAssignment {
 pub struct Change {
     #[prost(
         oneof = "change::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 60, 61, 70, 71"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 60, 61, 70, 71, 72, 73"
     )]
     pub change: ::core::option::Option<change::Change>,
 }
@@ -6860,6 +6881,12 @@ pub mod change {
         /// since feature level 10
         #[prost(message, tag = "71")]
         DropRetired(super::RetiredAddress),
+        /// since feature level 10
+        #[prost(message, tag = "72")]
+        PutStackService(super::StackService),
+        /// since feature level 10
+        #[prost(message, tag = "73")]
+        DropStackService(super::StackService),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

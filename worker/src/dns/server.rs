@@ -14,7 +14,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{Cap, PendingConnection, PendingConnections};
-use swarm_model::{NAME_SERVER, NetworkId};
+use swarm_model::{NAME_SERVER, NetworkId, SandboxId};
 use swarm_netns::NetNs;
 use swarm_overlay::dns::{Order, answer_searched};
 use swarm_overlay::resolv_conf::SearchFirst;
@@ -36,6 +36,7 @@ const TCP_RETRY: Duration = Duration::from_millis(10);
 /// The networks of one sandbox; they may change while its server runs.
 #[derive(Clone)]
 pub(crate) struct DnsNetworks {
+    sandbox: SandboxId,
     /// The sandbox's networks, both cluster and local ones. Names are searched in this order.
     on: Arc<ArcSwap<Vec<NetworkId>>>,
     /// The engine's search order for a container, including the engine's own networks; empty for other sandboxes.
@@ -45,12 +46,8 @@ pub(crate) struct DnsNetworks {
 }
 
 impl DnsNetworks {
-    pub(crate) fn new(networks: Vec<NetworkId>) -> Self {
-        Self {
-            on: Arc::new(ArcSwap::from_pointee(networks)),
-            engine_order: Arc::default(),
-            search_first: Arc::default(),
-        }
+    pub(crate) fn new(sandbox: SandboxId) -> Self {
+        Self { sandbox, on: Arc::default(), engine_order: Arc::default(), search_first: Arc::default() }
     }
 
     pub(crate) fn set(&self, networks: Vec<NetworkId>) {
@@ -139,8 +136,9 @@ impl Answerer {
             answer_searched(name, search.as_deref().unwrap_or(&SearchFirst::default()), |name| {
                 let turn = || self.turns.next(name, kind);
                 let order = Order { turn: &turn, last: &|node| service.liveness.is_doubted(node) };
-                let networks = networks.to_search(name, &service.engine_names);
-                let (answer, outside) = service.assignments.zones.ask(&networks, name, kind, order);
+                let searched = networks.to_search(name, &service.engine_names);
+                let (answer, outside) =
+                    service.assignments.zones.ask((networks.sandbox, &searched), name, kind, order);
                 // A container's unknown names are always forwarded to `EngineServer`, which decides whether to ask the engine.
                 (answer, outside || is_of_engine)
             })

@@ -151,6 +151,7 @@ fn standing(service: &v1::Service, tasks: &[v1::Task], host: &dyn Fn(&str) -> St
         .filter_map(|task| Some((task, task.status.as_ref()?)))
         .collect();
     let running = current.iter().filter(|(_, status)| status.state() == TaskState::Running).count();
+    let between_runs = current.iter().filter(|(_, status)| is_between_runs(status)).count();
     let is_delayed =
         |status: &&v1::TaskStatus| !status.message.is_empty() && status.state() != TaskState::Running;
     let delay = current
@@ -204,12 +205,17 @@ fn standing(service: &v1::Service, tasks: &[v1::Task], host: &dyn Fn(&str) -> St
         )),
         false
             if (service.is_good || service.wanted == 0)
-                && running + service.completed as usize >= service.wanted as usize =>
+                && running + between_runs + service.completed as usize >= service.wanted as usize =>
         {
             Standing::Good(progress("running"))
         }
         false => Standing::Waits(progress("running")),
     }
+}
+
+/// True if a periodic program has exited with 0 and waits for its next run.
+fn is_between_runs(status: &v1::TaskStatus) -> bool {
+    status.state() == TaskState::Starting && status.last_attempt.as_ref().is_some_and(|end| end.is_periodic)
 }
 
 fn failure_reason(status: &v1::TaskStatus) -> String {
@@ -254,6 +260,15 @@ mod tests {
         assert_eq!(of(&service(), &both), Standing::Waits("2 of 2 running".into()));
         assert_eq!(of(&good, &both), Standing::Good("2 of 2 running".into()));
         assert_eq!(of(&good, &both[..1]), Standing::Waits("1 of 2 running".into()), "it was scaled");
+    }
+
+    #[test]
+    fn periodic_program_is_good_between_its_runs() {
+        let mut idle = task(TaskState::Starting, 0);
+        idle.status.as_mut().unwrap().last_attempt =
+            Some(v1::AttemptEnd { is_periodic: true, ..Default::default() });
+        let good = v1::Service { is_good: true, ..service() };
+        assert_eq!(of(&good, &[idle, task(TaskState::Running, 0)]), Standing::Good("1 of 2 running".into()));
     }
 
     #[test]

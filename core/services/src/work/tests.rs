@@ -278,3 +278,14 @@ fn oom_kill_is_named() {
     assert_eq!(status.failure(), Some(FailureReason::OutOfMemory));
     assert_eq!(status.message, "task: non-zero exit (137): out of memory (OOM killed)");
 }
+
+#[test]
+fn successful_run_of_a_periodic_program_clears_its_failures() {
+    for (delay, expected) in [(Some(20_000_000_000), (true, 0)), (Some(0), (false, 1)), (None, (false, 1))] {
+        let (mut history, policy) =
+            (TaskHistory::default(), RestartPolicy { delay, ..RestartPolicy::default() });
+        assert!(!history.next(&task(), &policy, Some(&ended("a", 1)), SECOND).1.is_periodic());
+        let (_, status) = history.next(&task(), &policy, Some(&ended("b", 0)), SECOND * 30);
+        assert_eq!((status.is_periodic(), status.failures), expected, "{delay:?}");
+    }
+}

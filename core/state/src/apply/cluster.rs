@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Cluster, DATA_PATH_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node, Role, SLOTS_LEVEL,
-    SecretRing,
+    STACK_NAMES_LEVEL, SecretRing,
 };
 
 /// The maximum size of a certificate, and of a key, in PEM. An EC certificate takes under 2 KB.
@@ -91,6 +91,10 @@ pub fn set_feature_level(
     }
     if (before + 1..=level).contains(&SLOTS_LEVEL) {
         slot::migrate(step);
+    }
+    if (before + 1..=level).contains(&STACK_NAMES_LEVEL) {
+        let state = &*step.state;
+        step.events.extend(state.services().flat_map(|service| state.stack_events(None, Some(service))));
     }
     // From `DATA_PATH_LEVEL` on, assignments say which nodes answer checks.
     if (before + 1..=level).contains(&DATA_PATH_LEVEL) {

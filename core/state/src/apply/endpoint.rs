@@ -16,7 +16,8 @@ use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
     Availability, DISCOVERY_LEVEL, Discovery, DnsName, ENCRYPTION_LEVEL, Endpoint, EndpointId,
-    FIRST_RELEASED_LEVEL, MacAddr, Network, Node, NodeId, NodeState, Subnet, VirtualAddress, mac_for_ip,
+    FIRST_RELEASED_LEVEL, MacAddr, Network, Node, NodeId, NodeState, Subnet, TASKS_PREFIX, VirtualAddress,
+    mac_for_ip,
 };
 
 /// One endpoint of a command, in the order asked for.
@@ -38,9 +39,6 @@ impl Planned {
         }
     }
 }
-
-/// An alias with this prefix has no virtual address: it always leads to the tasks of a service.
-pub const TASKS_PREFIX: &str = "tasks.";
 
 pub fn create(step: &mut Step<'_>, create: &CreateEndpoints) -> Result<Reply, Refusal> {
     create_all(step, &Wanted { node: create.node, endpoints: &create.endpoints, discovery: None })
@@ -101,7 +99,7 @@ fn plan_all(step: &Step<'_>, wanted: &Wanted<'_>, grown: Option<&Network>) -> Re
             Some(placed) => check_existing(wanted.node, new, &placed.endpoint, placed.revision)?,
             None => {
                 let network = grown.filter(|network| network.id == new.network);
-                let network = network.or_else(|| step.state.network(&new.network));
+                let network = network.or_else(|| step.state.open_network(&new.network));
                 let network = network.ok_or_else(|| Refusal::NetworkNotFound(new.network.to_string()))?;
                 let (node, discovery, before) = (wanted.node, wanted.discovery, planned.as_slice());
                 plan(&Placement { step, network, node, discovery, before }, new)?

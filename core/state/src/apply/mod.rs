@@ -6,6 +6,7 @@
 mod access;
 mod ca;
 pub(crate) mod capacity;
+mod closing_networks;
 mod cluster;
 mod endpoint;
 mod eviction;
@@ -54,6 +55,7 @@ pub fn apply(state: &mut State, index: Revision, entry: &Entry) -> Applied {
     }
     let mut step = Step { state, index, wall_ms: entry.now_ms, events: Vec::new() };
     let reply = step.run(&entry.command).unwrap_or_else(Reply::Refused);
+    closing_networks::remove_vacated(&mut step);
     let events = step.events;
     if let Some(request) = entry.request {
         state.tables.requests.remember(request, verb, state.tables.clock.ms, reply.clone());

@@ -1,6 +1,6 @@
 //! Rules for networks. Subnets, gateways and VNIs are allocated here. Only unused networks can be removed.
 
-use super::{Step, names, task_endpoints};
+use super::{Step, closing_networks, names, task_endpoints};
 use crate::limits::{MAX_ENDPOINTS_NAMED, MAX_NETWORKS};
 use crate::pool::{Cursors, default_gateway, next_ipv4, next_ipv6, next_vni};
 use crate::size;
@@ -26,6 +26,9 @@ pub struct NetworkPlan {
 
 pub fn create(step: &mut Step<'_>, create: &CreateNetwork) -> Result<Reply, Refusal> {
     let Some(cluster) = step.state.tables.cluster.clone() else { return Err(Refusal::NoCluster) };
+    if let Some(reply) = closing_networks::reopen(step.state, create) {
+        return reply;
+    }
     let plan = plan(step, &cluster.settings, create)?;
     Ok(commit(step, plan))
 }
@@ -191,7 +194,7 @@ fn subnet(cidr: IpNet, config: &IpamConfig) -> Result<Subnet, Refusal> {
 }
 
 pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
-    let network = step.state.network(&id).ok_or_else(|| Refusal::NetworkNotFound(id.to_string()))?;
+    let network = step.state.open_network(&id).ok_or_else(|| Refusal::NetworkNotFound(id.to_string()))?;
     let name = network.name().clone();
     let is_ingress = network.predefined;
     if is_ingress && step.state.feature_level() < SERVICES_LEVEL {
@@ -211,6 +214,9 @@ pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
     let left_over: Vec<_> = left_over.into_iter().map(|endpoint| endpoint.id).collect();
     let mut users: Vec<EndpointRef> = used.into_iter().map(|endpoint| endpoint_ref(step, endpoint)).collect();
     if !users.is_empty() {
+        if closing_networks::close(step.state, id) {
+            return Ok(Reply::Removed { network: id, name });
+        }
         users.sort_by(|one, other| one.endpoint.cmp(&other.endpoint));
         let more = users.len().saturating_sub(MAX_ENDPOINTS_NAMED);
         users.truncate(MAX_ENDPOINTS_NAMED);

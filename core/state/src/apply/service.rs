@@ -84,7 +84,7 @@ pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
         size::check_text("the name of a volume", name, MAX_VOLUME_NAME_BYTES)?;
     }
     for wanted in &spec.networks {
-        let network = step.state.network(&wanted.network);
+        let network = step.state.open_network(&wanted.network);
         let network = network.ok_or_else(|| Refusal::NetworkNotFound(wanted.network.to_string()))?;
         if network.predefined {
             return Err(Refusal::IngressOfService(network.name().clone()));

@@ -118,10 +118,10 @@ fn result_of(service: &Service, task: &Task) -> Option<SlotResult> {
 
 /// True if an exit with 0 shows that a new version does not keep running as the one before it did.
 fn is_early_termination(task: &Task) -> bool {
-    !task.was_good && (task.replaces_running || task.status.state != TaskState::Complete)
+    !task.was_good && (task.replaces_server || task.status.state != TaskState::Complete)
 }
 
-/// Any failure counts while the rollout is open. So does an early exit with 0, unless the service is one that runs to completion.
+/// Any failure counts while the rollout is open. So does an early exit with 0, unless the service runs to completion or periodically.
 fn fails_rollout(before: &Task, task: &Task) -> bool {
     let status = &task.status;
     let is_first_exit = status.exit_code.is_some() && before.status.exit_code.is_none();

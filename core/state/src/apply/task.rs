@@ -20,9 +20,9 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
     let mut refused = Vec::new();
     for change in &command.changes {
         match change {
-            TaskChange::Place { task, is_held, after, instead_of } => {
+            TaskChange::Place { task, is_held, after, instead_of, replaces_server } => {
                 match check_slot(step, &service, task, *after)
-                    .and_then(|()| place_one(step, &service, task, *is_held))
+                    .and_then(|()| place_one(step, &service, task, *is_held, *replaces_server))
                 {
                     Ok(()) => instead_of.iter().for_each(|id| stop_one(step, *id)),
                     Err(refusal) => refused.push((task.id, refusal)),
@@ -45,7 +45,8 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
 pub fn place(step: &mut Step<'_>, tasks: &[NewTask]) -> Result<Reply, Refusal> {
     check_task_count(tasks.len())?;
     let place = |new: &NewTask| {
-        let placed = existing(step, new.service).and_then(|service| place_one(step, &service, new, false));
+        let placed =
+            existing(step, new.service).and_then(|service| place_one(step, &service, new, false, false));
         Some((new.id, placed.err()?))
     };
     Ok(Reply::Placed { refused: tasks.iter().filter_map(place).collect() })
@@ -67,7 +68,13 @@ fn check_slot(step: &Step<'_>, service: &Service, new: &NewTask, after: Revision
     }
 }
 
-fn place_one(step: &mut Step<'_>, service: &Service, new: &NewTask, is_held: bool) -> Result<(), Refusal> {
+fn place_one(
+    step: &mut Step<'_>,
+    service: &Service,
+    new: &NewTask,
+    is_held: bool,
+    replaces_server: bool,
+) -> Result<(), Refusal> {
     let spec = spec_for(service, new, is_held).filter(|_| !step.state.tables.tasks.contains_key(&new.id));
     let spec = spec.ok_or(Refusal::TaskOutdated(new.id))?;
     check_node(step, new.node)?;
@@ -91,7 +98,7 @@ fn place_one(step: &mut Step<'_>, service: &Service, new: &NewTask, is_held: boo
         created_ms: step.wall_ms,
         revision: step.index,
         is_held,
-        replaces_running: false,
+        replaces_server,
         earlier_attempts: 0,
         volumes: Vec::new(),
         host_ports: Vec::new(),
@@ -101,11 +108,6 @@ fn place_one(step: &mut Step<'_>, service: &Service, new: &NewTask, is_held: boo
         if step.state.slot(service.id, task.slot_id()).is_none() && step.state.slot_count() >= MAX_SLOTS {
             return Err(Refusal::Limit { what: "slots".into(), limit: MAX_SLOTS });
         }
-        let is_other = |old: &Task| service.container_of(old.version) != service.container_of(task.version);
-        task.replaces_running = step
-            .state
-            .tasks_in(&service.id, task.slot_id())
-            .any(|old| old.is_live() && old.is_running() && is_other(old));
         note_resources(service, &mut task);
         inherit_runs(step, service, &mut task)?;
         volume::check(step, service, &task)?;

@@ -8,7 +8,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    Alias, DnsName, EndpointId, Id, NetworkId, Publication, Readiness, Revision, Service, ServiceSpec, Task,
+    Alias, DnsName, EndpointId, Id, NetworkId, Publication, Readiness, Revision, Service, ServiceSpec,
+    TASKS_PREFIX, Task,
 };
 
 /// The longest name of an endpoint, and the length of the shortened task id at its end.
@@ -104,7 +105,7 @@ fn names_of_task(service: &DnsName, aliases: &[DnsName]) -> Vec<DnsName> {
             names.push(name.clone());
         }
     }
-    let of_tasks = |name: &DnsName| format!("{}{name}", endpoint::TASKS_PREFIX).parse::<Alias>().ok();
+    let of_tasks = |name: &DnsName| format!("{}{name}", TASKS_PREFIX).parse::<Alias>().ok();
     let more: Vec<DnsName> = names.iter().filter_map(of_tasks).map(|alias| alias.0).collect();
     names.extend(more);
     names

@@ -2,13 +2,12 @@
 //!
 //! The task's node reports them, because only the node knows the container's id. They get no virtual IPs.
 
-use super::endpoint::TASKS_PREFIX;
 use super::{Step, names};
 use crate::size;
 use crate::{NameEndpoint, Refusal, Reply};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{DISCOVERY_LEVEL, DnsName, Endpoint};
+use swarm_model::{DISCOVERY_LEVEL, DnsName, Endpoint, TASKS_PREFIX};
 
 /// Replaces the names of the task's previous container. `since`: the revision that created or last renamed the endpoint.
 pub fn set(

@@ -98,6 +98,9 @@ pub enum TaskChange {
         after: Revision,
         /// Tasks on lost nodes that stop if the new one is placed.
         instead_of: Vec<TaskId>,
+        /// As in [`Task`].
+        #[serde(default)]
+        replaces_server: bool,
     },
     /// A held task may start.
     Release {

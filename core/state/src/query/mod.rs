@@ -87,6 +87,16 @@ impl State {
         self.network(self.indices.predefined.first()?)
     }
 
+    /// The network, unless it has been removed and only waits for its last tasks to exit.
+    pub fn open_network(&self, id: &NetworkId) -> Option<&Network> {
+        self.network(id).filter(|_| !self.tables.closing_networks.contains(id))
+    }
+
+    /// The networks that users see.
+    pub fn open_networks(&self) -> impl Iterator<Item = &Network> {
+        self.networks().filter(|network| !self.tables.closing_networks.contains(&network.id))
+    }
+
     pub fn network_named(&self, name: &DnsName) -> Option<&Network> {
         self.indices.network_names.get(name).and_then(|id| self.network(id))
     }
@@ -226,6 +236,11 @@ impl State {
 
     /// Finds a network by full id, name, or unique prefix of its id.
     pub fn resolve_network(&self, reference: &str, purpose: Purpose) -> Result<&Network, Refusal> {
+        let found = self.resolve_stored_network(reference, purpose)?;
+        self.open_network(&found.id).ok_or_else(|| Refusal::NetworkNotFound(reference.into()))
+    }
+
+    fn resolve_stored_network(&self, reference: &str, purpose: Purpose) -> Result<&Network, Refusal> {
         if let Some(network) = reference.parse().ok().and_then(|id| self.network(&id)) {
             return Ok(network);
         }

@@ -69,7 +69,7 @@ impl State {
     pub fn has_attachments(&self, spec: &ServiceSpec) -> bool {
         let has_file =
             |used: &FileUse| self.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some());
-        spec.networks.iter().all(|one| self.network(&one.network).is_some())
+        spec.networks.iter().all(|one| self.open_network(&one.network).is_some())
             && spec.files.iter().all(has_file)
     }
 

@@ -7,7 +7,7 @@ use crate::indices::Indices;
 use crate::pool::{Cursors, Leases};
 use crate::requests::Requests;
 use crate::size;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,10 @@ pub struct Tables {
     /// Since `SLOTS_LEVEL`.
     #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<VolumeKey, Arc<Volume>>,
+    /// The networks that have been removed, and stay in `networks` until the last task on them has exited. Since
+    /// `CLOSING_NETWORKS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub closing_networks: BTreeSet<NetworkId>,
 }
 
 /// The service's name, the slot and the volume's name.

@@ -186,7 +186,6 @@ fn a_removed_service_leaves_nothing() {
     );
     log.ask(Command::RemoveService { service: id(2) });
     log.report(1, 1, TaskState::Shutdown);
-    assert!(log.refused(Command::RemoveNetwork { network: id(10) }).to_string().contains("on host h2"));
     // Node h2 is gone for good and cannot say that its task has ended.
     let (node, state, message) = (id(2), NodeState::Down, String::new());
     log.ask(Command::SetNodeStatus { node, state, message, session: None });

@@ -29,7 +29,7 @@ pub async fn get(ctx: &ManagerContext) -> Result<v1::GetClusterResponse, Status>
             cluster: Some(state.cluster().ok_or_else(no_cluster)?.into()),
             quorum: Some((&quorum).into()),
             nodes: count(state.nodes().len()),
-            networks: count(state.networks().len()),
+            networks: count(state.open_networks().count()),
             endpoints: count(state.endpoints().len()),
             warnings,
             rotation: rotation(state),

@@ -45,7 +45,7 @@ pub async fn create(
 }
 
 pub fn list(ctx: &ManagerContext) -> v1::ListNetworksResponse {
-    let networks = ctx.replica.read(|state| state.networks().map(Into::into).collect());
+    let networks = ctx.replica.read(|state| state.open_networks().map(Into::into).collect());
     v1::ListNetworksResponse { networks }
 }
 

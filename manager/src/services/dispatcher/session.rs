@@ -16,8 +16,8 @@ use std::time::Duration;
 use swarm_health::{NodeRef, accept_report};
 use swarm_identity::CaDigest;
 use swarm_model::{
-    Assignment, Change, HAND_OVER_LEVEL, NodeId, NodeState, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SessionId,
-    Silence,
+    Assignment, Change, HAND_OVER_LEVEL, NodeId, NodeState, SERVICES_LEVEL, SHARED_SPECS_LEVEL,
+    STACK_NAMES_LEVEL, SessionId, Silence,
 };
 use swarm_proto::AssignmentEncoder;
 use swarm_proto::v1::manager_message::Message;
@@ -137,6 +137,9 @@ impl LiveSession {
                 Change::PutTask(_) | Change::DropTask(_) => self.registration.features >= SERVICES_LEVEL,
                 Change::PutRetired(_) | Change::DropRetired(..) => {
                     self.registration.features >= HAND_OVER_LEVEL
+                }
+                Change::PutStackService(_) | Change::DropStackService(..) => {
+                    self.registration.features >= STACK_NAMES_LEVEL
                 }
                 _ => true,
             });

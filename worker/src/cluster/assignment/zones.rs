@@ -4,8 +4,9 @@ use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use swarm_model::{
     Change, Endpoint, EndpointId, LocalNetwork, NetworkId, NetworkSpec, NodeAssignment, Revision, SandboxId,
+    ServiceId, StackService,
 };
-use swarm_overlay::dns::{Answer, Kind, Order, Zone, answer};
+use swarm_overlay::dns::{Answer, Callers, Kind, Order, Zone, answer};
 
 /// Follows the assignment change by change. One endpoint's change costs the same on a small and on a large network.
 #[derive(Default)]
@@ -23,6 +24,7 @@ struct Table {
     /// Endpoints that are assigned but may not be reachable yet. Their names are answered once the kernel has their entries, so that the
     /// first packet to them arrives.
     unrevealed: VecDeque<(Revision, Endpoint)>,
+    callers: Callers,
 }
 
 struct NetworkZone {
@@ -36,6 +38,12 @@ impl Zones {
         let mut table = Table::default();
         assigned.networks.values().for_each(|network| table.put_network(network.id, &network.spec));
         assigned.endpoints.values().for_each(|endpoint| table.put(endpoint));
+        assigned
+            .stack_services
+            .values()
+            .flat_map(BTreeMap::values)
+            .for_each(|service| table.put_service(service));
+        assigned.tasks.values().for_each(|task| table.callers.put(task));
         *self.table.write() = table;
     }
 
@@ -55,6 +63,10 @@ impl Zones {
                     table.unrevealed.retain(|(_, endpoint)| endpoint.id != *id);
                     table.drop_endpoint(*id);
                 }
+                Change::PutStackService(service) => table.put_service(service),
+                Change::DropStackService(network, id) => table.drop_service(*network, *id),
+                Change::PutTask(task) => table.callers.put(task),
+                Change::DropTask(id) => table.callers.drop_task(*id),
                 Change::PutPeer(_)
                 | Change::DropPeer(_)
                 | Change::Managers(_)
@@ -64,8 +76,6 @@ impl Zones {
                 | Change::DropMember(_)
                 | Change::PutPair(_)
                 | Change::DropPair(_)
-                | Change::PutTask(_)
-                | Change::DropTask(_)
                 | Change::PutRetired(_)
                 | Change::DropRetired(..) => {}
             }
@@ -92,10 +102,10 @@ impl Zones {
         own.iter().for_each(|(_, endpoint)| table.put(endpoint));
     }
 
-    /// Looks up a name on these networks. Also returns whether an unknown name may be forwarded: only if one of the networks leads outside.
+    /// Looks up a name on a sandbox's networks. Also returns whether an unknown name may be forwarded: only if one of them leads outside.
     pub(crate) fn ask(
         &self,
-        networks: &[NetworkId],
+        (sandbox, networks): (SandboxId, &[NetworkId]),
         name: &str,
         kind: Kind,
         order: Order<'_>,
@@ -104,7 +114,10 @@ impl Zones {
         let zones =
             || networks.iter().filter_map(|id| table.networks.get(id).or_else(|| own.networks.get(id)));
         let outside = zones().any(|network| !network.internal);
-        (answer(zones().map(|network| &network.zone), name, kind, order), outside)
+        (
+            answer(zones().map(|network| &network.zone), table.callers.get(&sandbox), name, kind, order),
+            outside,
+        )
     }
 
     /// True if one of these networks leads outside.
@@ -153,6 +166,18 @@ impl Table {
         if let Some(network) = self.networks.get_mut(&endpoint.network) {
             network.zone.put(endpoint);
             self.network_of.insert(endpoint.id, endpoint.network);
+        }
+    }
+
+    fn put_service(&mut self, service: &StackService) {
+        if let Some(network) = self.networks.get_mut(&service.network) {
+            network.zone.put_service(service);
+        }
+    }
+
+    fn drop_service(&mut self, network: NetworkId, id: ServiceId) {
+        if let Some(network) = self.networks.get_mut(&network) {
+            network.zone.drop_service(id);
         }
     }
 
@@ -215,7 +240,7 @@ mod tests {
 
     fn ask(zones: &Zones, name: &str) -> Vec<String> {
         let order = Order { turn: &|| 0, last: &|_| false };
-        match zones.ask(&[network().id], name, Kind::A, order).0 {
+        match zones.ask((Id::from_random([9; 16]), &[network().id]), name, Kind::A, order).0 {
             Answer::Addresses(all) => all.iter().map(ToString::to_string).collect(),
             _ => Vec::new(),
         }

@@ -1,11 +1,16 @@
 //! Answers DNS questions about endpoints, from the networks that a sandbox is on.
 
+mod stacks;
+
+pub use stacks::{Caller, Callers};
+
 use crate::resolv_conf::{SearchFirst, without_domain};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use stacks::StackServices;
 use swarm_model::{DnsName, Endpoint, EndpointId, NodeId, Readiness, SEARCH_DOMAIN, is_localhost};
 
 /// Seconds for which an answer may be cached.
@@ -23,6 +28,7 @@ pub struct Zone {
     /// Virtual addresses by alias, with one item for each endpoint that has the alias.
     virtuals: BTreeMap<String, Vec<NamedAddress>>,
     addresses: BTreeMap<IpAddr, Vec<EndpointId>>,
+    stacks: StackServices,
 }
 
 /// The names and addresses of an endpoint, for removing them again.
@@ -30,6 +36,8 @@ pub struct Zone {
 struct EndpointNames {
     /// The name and the aliases. Reverse lookups return the first: the container's name for a task, as in Docker, else the endpoint's name.
     names: Vec<String>,
+    /// For a task, the name of its service.
+    first_alias: Option<String>,
     ips: Vec<IpAddr>,
     readiness: Readiness,
 }
@@ -49,6 +57,7 @@ impl Zone {
             names: BTreeMap::new(),
             virtuals: BTreeMap::new(),
             addresses: BTreeMap::new(),
+            stacks: StackServices::default(),
         }
     }
 
@@ -79,7 +88,9 @@ impl Zone {
             let at = NamedAddress { ip: one.ip.into(), endpoint: endpoint.id, node: endpoint.node };
             insert_sorted(self.virtuals.entry(one.alias.key()).or_default(), at);
         }
-        self.endpoints.insert(endpoint.id, EndpointNames { names, ips, readiness: endpoint.readiness });
+        let first_alias = endpoint.aliases.first().map(DnsName::key);
+        self.endpoints
+            .insert(endpoint.id, EndpointNames { names, first_alias, ips, readiness: endpoint.readiness });
     }
 
     /// Changes the readiness of an endpoint, if it is there.
@@ -109,26 +120,39 @@ impl Zone {
         self.endpoints.is_empty()
     }
 
-    /// Returns `web` for `web.lab1`, if this network is `lab1` and has a `web`.
+    /// Returns `web` for `web.lab1`, if this network is `lab1`.
     fn qualified<'n>(&self, name: &'n str) -> Option<&'n str> {
         let (own, network) = name.rsplit_once('.')?;
-        (network == self.network && self.names.contains_key(own)).then_some(own)
+        (network == self.network).then_some(own)
     }
 
     /// The addresses of the endpoints that should answer to `name`, which is in lower case. `None` if the name is unknown here.
     fn lookup(&self, name: &str, is_doubted: &dyn Fn(&NodeId) -> bool) -> Option<Vec<NamedAddress>> {
-        let named = self.names.get(name)?;
+        self.lookup_among(name, &|_| true, is_doubted)
+    }
+
+    /// Like [`Self::lookup`], as if only the endpoints that `counts` accepts had the name.
+    fn lookup_among(
+        &self,
+        name: &str,
+        counts: &dyn Fn(&EndpointId) -> bool,
+        is_doubted: &dyn Fn(&NodeId) -> bool,
+    ) -> Option<Vec<NamedAddress>> {
         // If the alias has a virtual address, only that is returned. Connections to it are spread over the endpoints.
-        if let Some(of_alias) = self.virtuals.get(name).and_then(|all| all.first()) {
+        if let Some(of_alias) =
+            self.virtuals.get(name).and_then(|all| all.iter().find(|at| counts(&at.endpoint)))
+        {
             return Some(Vec::from([*of_alias]));
         }
+        let named: Vec<NamedAddress> =
+            self.names.get(name)?.iter().filter(|at| counts(&at.endpoint)).copied().collect();
         let rank = |at: &NamedAddress| {
             self.endpoints.get(&at.endpoint).map_or(0, |endpoint| endpoint.readiness.rank())
         };
         // Only the endpoints of the best rank answer. That rank is taken from nodes that are not doubted, if there are any.
         let of_live = named.iter().filter(|at| !is_doubted(&at.node)).map(rank).min();
-        let least = of_live.or_else(|| named.iter().map(rank).min());
-        Some(named.iter().filter(|at| Some(rank(at)) <= least).copied().collect())
+        let least = of_live.or_else(|| named.iter().map(rank).min())?;
+        Some(named.into_iter().filter(|at| rank(at) <= least).collect())
     }
 
     fn reverse(&self, ip: IpAddr, names: &mut Vec<String>) {
@@ -205,9 +229,11 @@ pub struct Order<'o> {
 }
 
 /// Answers a question from the networks of one sandbox. The first network that knows the name answers alone, so that another
-/// network cannot add endpoints to a name of the first. `name` is in lower case and without the last dot.
+/// network cannot add endpoints to a name of the first. The names of the caller's stack come before all others.
+/// `name` is in lower case and without the last dot.
 pub fn answer<'a>(
     zones: impl IntoIterator<Item = &'a Zone, IntoIter: Clone>,
+    caller: Option<&Caller>,
     name: &str,
     kind: Kind,
     order: Order<'_>,
@@ -224,10 +250,12 @@ pub fn answer<'a>(
         Kind::Any => true,
         Kind::Ptr | Kind::Other => false,
     };
-    let mut zones = zones.into_iter();
-    let qualified = zones.clone().find_map(|zone| zone.lookup(zone.qualified(name)?, order.last));
+    let zones = zones.into_iter();
+    let qualified = zones.clone().filter_map(|zone| Some((zone, zone.qualified(name)?)));
     // Aliases may contain dots. They must not hide the qualified name of another endpoint.
-    let Some(mut found) = qualified.or_else(|| zones.find_map(|zone| zone.lookup(name, order.last))) else {
+    let found = find(qualified, caller, order.last)
+        .or_else(|| find(zones.map(|zone| (zone, name)), caller, order.last));
+    let Some(mut found) = found else {
         return Answer::Unknown;
     };
     found.retain(|at| wanted(&at.ip));
@@ -240,6 +268,20 @@ pub fn answer<'a>(
         }
     }
     Answer::Addresses(found.into_iter().map(|at| at.ip).collect())
+}
+
+/// Looks up a name in each zone until one has addresses for it. Empty if the name is one of the caller's stack that has no endpoint now.
+fn find<'a, 'n>(
+    mut names: impl Iterator<Item = (&'a Zone, &'n str)> + Clone,
+    caller: Option<&Caller>,
+    is_doubted: &dyn Fn(&NodeId) -> bool,
+) -> Option<Vec<NamedAddress>> {
+    let mut in_stack =
+        names.clone().filter_map(|(zone, name)| zone.lookup_in_stack(caller?, name, is_doubted)).peekable();
+    match in_stack.peek() {
+        Some(_) => Some(in_stack.find(|found| !found.is_empty()).unwrap_or_default()),
+        None => names.find_map(|(zone, name)| zone.lookup(name, is_doubted)),
+    }
 }
 
 /// Answers a name to which a resolver may have appended a search domain, so that endpoints come before other
