@@ -64,6 +64,7 @@ mod services;
 mod set_back;
 mod snapshots;
 mod spoof;
+mod stack_tasks;
 mod stacks;
 mod subnets;
 mod tokens;
