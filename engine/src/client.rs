@@ -3,7 +3,8 @@
 use crate::DRIVER;
 use crate::api::{
     ConnectContainer, ContainerDetails, ContainerSummary, CreateNetwork, CreatedContainer,
-    DisconnectContainer, EngineInfo, EngineNetwork, EngineVersion, EngineVolume, Event, PullProgress,
+    DisconnectContainer, EngineInfo, EngineNetwork, EngineVersion, EngineVolume, Event, ImageDetails,
+    PullProgress,
 };
 use crate::process::EngineProcess;
 use crate::registry::{RegistryImage, resolve_image};
@@ -57,6 +58,11 @@ impl DockerClient {
     /// See [`EngineProcess::run`].
     pub fn engine_run(&self) -> &str {
         &self.engine_run
+    }
+
+    /// The version of the API that this client uses.
+    pub fn version(&self) -> Version {
+        self.version
     }
 
     /// A client that uses this version of the API, or the nearest one that the engine has.
@@ -151,16 +157,14 @@ impl DockerClient {
         self.transport.request(Method::DELETE, &path, String::new()).await.map(drop)
     }
 
-    pub async fn has_image(&self, image: &str) -> Result<bool, DockerError> {
-        self.exists(&format!("/images/{}/json", utf8_percent_encode(image, NON_ALPHANUMERIC))).await
+    /// `None` if the host does not have the image.
+    pub async fn inspect_image(&self, image: &str) -> Result<Option<ImageDetails>, DockerError> {
+        self.find(&format!("/images/{}/json", utf8_percent_encode(image, NON_ALPHANUMERIC))).await
     }
 
     /// `None` if there is no such volume.
     pub async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, DockerError> {
-        match self.get(&format!("/volumes/{}", checked(name)?)).await {
-            Err(DockerError::Refused { status: 404, .. }) => Ok(None),
-            other => other.map(Some),
-        }
+        self.find(&format!("/volumes/{}", checked(name)?)).await
     }
 
     /// `within`: how long the registry may take.
@@ -173,11 +177,10 @@ impl DockerClient {
         resolve_image(&Transport { deadline: within, ..self.transport.clone() }, image, login).await
     }
 
-    async fn exists(&self, path: &str) -> Result<bool, DockerError> {
-        match self.transport.request(Method::GET, &self.path(path), String::new()).await {
-            Ok(_) => Ok(true),
-            Err(DockerError::Refused { status: 404, .. }) => Ok(false),
-            Err(e) => Err(e),
+    async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, DockerError> {
+        match self.get(path).await {
+            Err(DockerError::Refused { status: 404, .. }) => Ok(None),
+            found => found.map(Some),
         }
     }
 

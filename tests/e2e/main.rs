@@ -65,6 +65,7 @@ mod set_back;
 mod snapshots;
 mod spoof;
 mod stack_plans;
+mod stack_tasks;
 mod stacks;
 mod subnets;
 mod tokens;
