@@ -75,7 +75,7 @@ pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliEr
 pub async fn wait(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
     let mut are_good = true;
     for service in services.iter().filter(|_| !detach) {
-        are_good &= matches!(watch.until(&service.name, false).await?, Outcome::Good);
+        are_good &= matches!(watch.until(&service.name, false).await?, Outcome::Converged);
     }
     if are_good { Ok(()) } else { Err(CliError::Reported(exit::FAILED)) }
 }

@@ -74,7 +74,7 @@ impl<'e> Execution<'e> {
             let failed = match self.skipped.get(wait.service.as_str()) {
                 Some(failed) => *failed,
                 None => match self.watch.until(&wait.service, wait.until == Until::Started).await? {
-                    Outcome::Good => continue,
+                    Outcome::Converged => continue,
                     Outcome::Failed => &wait.service,
                 },
             };

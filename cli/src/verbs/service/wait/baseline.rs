@@ -1,0 +1,47 @@
+//! Remembers a service as it was before a command, so that an earlier failure is not reported as a new one.
+
+use crate::verbs::service::stopping::is_active;
+use std::collections::BTreeMap;
+use swarm_proto::v1::{self, TaskState};
+
+/// The default is for a new service.
+#[derive(Default)]
+pub struct Baseline {
+    update: Option<v1::ServiceUpdate>,
+    pub wanted: u32,
+    /// The state and the number of failures of each task, by its ID. Empty for a stable service.
+    tasks: BTreeMap<String, (TaskState, u32)>,
+}
+
+impl Baseline {
+    pub fn new(service: &v1::Service, tasks: Vec<v1::Task>) -> Self {
+        let state = |task: v1::Task| task.status.map(|status| (task.id, (status.state(), status.failures)));
+        let tasks = tasks.into_iter().filter_map(state).collect();
+        Self { update: service.update.clone(), wanted: service.wanted, tasks }
+    }
+
+    /// True if the task has not failed since the command began.
+    fn is_unchanged(&self, task: &v1::Task) -> bool {
+        task.status
+            .as_ref()
+            .is_some_and(|status| self.tasks.get(&task.id) == Some(&(status.state(), status.failures)))
+    }
+
+    /// Ignores the result of an earlier rollout, and the failures of a task that is waiting for its next attempt.
+    pub fn forget(&self, service: &mut v1::Service, tasks: &mut [v1::Task]) {
+        service.update.take_if(|update| Some(&*update) == self.update.as_ref());
+        for task in tasks.iter_mut().filter(|task| is_active(task) && self.is_unchanged(task)) {
+            task.status.iter_mut().for_each(|status| status.failures = 0);
+        }
+    }
+
+    /// True if the service's latest failure is permanent, and happened before the command.
+    pub fn had_failed(&self, service: &v1::Service, tasks: &[v1::Task]) -> bool {
+        let has_failed = |status: &v1::TaskStatus| status.state() == TaskState::Failed || status.failures > 0;
+        let failed = tasks
+            .iter()
+            .filter(|task| task.version == service.version && task.status.as_ref().is_some_and(has_failed));
+        service.update.is_none()
+            && failed.max_by_key(|task| task.revision).is_some_and(|task| self.is_unchanged(task))
+    }
+}

@@ -1,0 +1,138 @@
+//! Waits until services have converged, and prints their progress.
+
+mod baseline;
+mod status;
+
+use super::stopping::{Nodes, grace_period, warn_unconfirmed};
+use crate::client::Client;
+use crate::error::CliError;
+use crate::stdio::{print, say};
+use baseline::Baseline;
+use status::{Status, has_started, on_down_nodes, status};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use swarm_proto::v1::{self, RolloutCause, RolloutPhase};
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+/// The wait fails after this long without progress. The cluster gives updates the same time.
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+
+pub enum Outcome {
+    Converged,
+    Failed,
+}
+
+pub struct Watch<'c> {
+    client: &'c Client,
+    /// The last line printed for each service.
+    said: BTreeMap<String, String>,
+    /// The services that have failed, so that this is said once.
+    failed: BTreeSet<String>,
+    nodes: Nodes,
+    /// By the name of the service.
+    before: BTreeMap<String, Baseline>,
+    /// The cause that is assumed for a rollback if the manager is too old to send one.
+    rollback_cause: RolloutCause,
+}
+
+impl<'c> Watch<'c> {
+    /// Call this before the command changes `services`.
+    pub async fn new<'s>(
+        client: &'c Client,
+        services: impl IntoIterator<Item = &'s v1::Service>,
+    ) -> Result<Self, CliError> {
+        let mut before = BTreeMap::new();
+        for service in services {
+            let is_stable = service.is_good && service.given_up.is_none_or(|slots| slots == 0);
+            let tasks = if is_stable { Vec::new() } else { client.tasks(&service.id).await? };
+            before.insert(service.name.clone(), Baseline::new(service, tasks));
+        }
+        Ok(Self {
+            client,
+            said: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            nodes: Nodes::read(client).await?,
+            before,
+            rollback_cause: RolloutCause::TaskFailed,
+        })
+    }
+
+    /// For a command that has asked for a rollback.
+    pub fn for_rollback(self) -> Self {
+        Self { rollback_cause: RolloutCause::Requested, ..self }
+    }
+
+    /// True if a wait has ended with a failure.
+    pub fn has_failed(&self) -> bool {
+        !self.failed.is_empty()
+    }
+
+    /// Waits until the service has converged or failed. With `only_until_started`, one running container is enough.
+    pub async fn until(&mut self, name: &str, only_until_started: bool) -> Result<Outcome, CliError> {
+        if self.failed.contains(name) {
+            return Ok(Outcome::Failed);
+        }
+        let mut last_progress = Instant::now();
+        loop {
+            let found = self.client.services(name).await?;
+            let Some(mut service) = found.into_iter().next() else {
+                return Err(CliError::NotFound(format!("service {name} was removed during the wait")));
+            };
+            let mut tasks = self.client.tasks(&service.id).await?;
+            self.nodes.refresh(self.client).await?;
+            let before = self.before.entry(service.name.clone()).or_default();
+            before.forget(&mut service, &mut tasks);
+            assume_cause(&mut service, self.rollback_cause);
+            let failure = match status(&service, &tasks, &self.nodes, before) {
+                Status::Converged(text) => {
+                    if self.print_if_changed(name, text)? {
+                        warn_unconfirmed(&self.nodes, &on_down_nodes(&tasks, &self.nodes));
+                    }
+                    return Ok(Outcome::Converged);
+                }
+                Status::Failed(reason) => Some(reason),
+                Status::Waiting(_) if only_until_started && has_started(&service, &tasks) => {
+                    return Ok(Outcome::Converged);
+                }
+                Status::Waiting(text) => {
+                    if self.print_if_changed(name, text.clone())? {
+                        last_progress = Instant::now();
+                    }
+                    let timeout = STALL_TIMEOUT + grace_period(&service);
+                    (last_progress.elapsed() > timeout)
+                        .then(|| format!("no progress for {} min: {text}", timeout.as_secs() / 60))
+                }
+            };
+            if let Some(reason) = failure {
+                say(&format!("error: {name}: {reason}"));
+                self.failed.insert(name.to_owned());
+                return Ok(Outcome::Failed);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Prints the text if it differs from the last one for this service. Returns true if it was printed.
+    fn print_if_changed(&mut self, name: &str, text: String) -> Result<bool, CliError> {
+        if self.said.get(name) == Some(&text) {
+            return Ok(false);
+        }
+        print(&format!("{name}   {text}\n"))?;
+        self.said.insert(name.to_owned(), text);
+        Ok(true)
+    }
+}
+
+/// Managers of older releases do not say why a service was rolled back.
+fn assume_cause(service: &mut v1::Service, cause: RolloutCause) {
+    if let Some(update) = &mut service.update
+        && update.cause() == RolloutCause::Unspecified
+        && update.rollout_phase() == RolloutPhase::RolledBack
+    {
+        update.set_cause(cause);
+    }
+}
+
+#[cfg(test)]
+mod tests;

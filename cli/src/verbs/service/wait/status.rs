@@ -1,0 +1,159 @@
+//! Decides whether a service has converged. The cluster says when a version is stable: its tasks have run, and been healthy, for `monitor`.
+
+use super::baseline::Baseline;
+use crate::verbs::service::spec_of;
+use crate::verbs::service::stopping::{Nodes, is_active, unconfirmed};
+use std::collections::BTreeSet;
+use swarm_proto::v1::{self, RolloutCause, RolloutPhase, TaskState};
+
+/// A service that is not stable yet counts as failed once one of its tasks has failed this many times.
+pub const MAX_FAILURES: u32 = 4;
+
+/// With the text that operators see.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Status {
+    Waiting(String),
+    Converged(String),
+    Failed(String),
+}
+
+pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: &Baseline) -> Status {
+    let status = match current_status(service, tasks, nodes) {
+        Status::Converged(text) => after_stopping(text, service, tasks, before, nodes),
+        Status::Failed(reason) if before.had_failed(service, tasks) => {
+            Status::Failed(format!("failed before this command, and was not retried: {reason}"))
+        }
+        status => status,
+    };
+    match status {
+        // As with `--detach`. So a stack can be stored completely before scheduling resumes.
+        Status::Waiting(_) if service.is_scheduling_paused => {
+            Status::Converged("stored; takes effect after `swarmctl update --scheduling resume`".to_owned())
+        }
+        status => status,
+    }
+}
+
+/// The status of a service that has all its tasks. It has converged when the containers that it no longer needs have exited.
+fn after_stopping(
+    text: String,
+    service: &v1::Service,
+    tasks: &[v1::Task],
+    before: &Baseline,
+    nodes: &Nodes,
+) -> Status {
+    let active = || tasks.iter().filter(|task| is_active(task) && nodes.can_report(&task.node));
+    // Right after scaling down, the scheduler has not yet chosen the tasks to stop. Global services have no slot numbers.
+    let slots: BTreeSet<u32> =
+        active().filter(|task| task.wanted && task.slot > 0).map(|task| task.slot).collect();
+    let stopping =
+        active().filter(|task| !task.wanted).count() + slots.len().saturating_sub(service.wanted as usize);
+    if stopping > 0 {
+        return Status::Waiting(format!("{text}, {stopping} stopping"));
+    }
+    let lost: Vec<&v1::Task> =
+        tasks.iter().filter(|task| is_active(task) && !nodes.can_report(&task.node)).collect();
+    // Operators scale to 0 in order to work on a volume.
+    match service.wanted == 0 && before.wanted > 0 && !lost.is_empty() {
+        true => Status::Failed(unconfirmed(nodes, &lost)),
+        false => Status::Converged(text),
+    }
+}
+
+/// The tasks that have to stop, but whose nodes cannot confirm it.
+pub fn on_down_nodes<'t>(tasks: &'t [v1::Task], nodes: &Nodes) -> Vec<&'t v1::Task> {
+    tasks.iter().filter(|task| !task.wanted && is_active(task) && !nodes.can_report(&task.node)).collect()
+}
+
+/// Containers of an earlier version do not count: during an update, they run all the time.
+pub fn has_started(service: &v1::Service, tasks: &[v1::Task]) -> bool {
+    let runs =
+        |task: &v1::Task| task.status.as_ref().is_some_and(|status| status.state() == TaskState::Running);
+    tasks.iter().any(|task| task.version == service.version && runs(task))
+}
+
+fn is_job(service: &v1::Service) -> bool {
+    spec_of(service).is_ok_and(|spec| spec.mode.is_job())
+}
+
+/// Considers only the tasks of the current version.
+fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> Status {
+    let current: Vec<(&v1::Task, &v1::TaskStatus)> = tasks
+        .iter()
+        .filter(|task| task.wanted && task.version == service.version)
+        .filter_map(|task| Some((task, task.status.as_ref()?)))
+        .collect();
+    let running = current.iter().filter(|(_, status)| status.state() == TaskState::Running).count();
+    let between_runs = current.iter().filter(|(_, status)| is_between_runs(status)).count();
+    let is_delayed =
+        |status: &&v1::TaskStatus| !status.message.is_empty() && status.state() != TaskState::Running;
+    let delay = current
+        .iter()
+        .map(|(_, status)| *status)
+        .find(is_delayed)
+        .map(|status| format!(": {}", failure_reason(status)));
+    let progress =
+        |verb| format!("{running} of {} {verb}{}", service.wanted, delay.as_deref().unwrap_or_default());
+    // The cluster judges a rollout.
+    if let Some(update) = &service.update {
+        let has_failed = !matches!(update.cause(), RolloutCause::Requested | RolloutCause::Unspecified);
+        return match update.rollout_phase() {
+            RolloutPhase::Paused | RolloutPhase::RollbackPaused => Status::Failed(update.message.clone()),
+            RolloutPhase::RolledBack if has_failed => {
+                Status::Failed(format!("rolled back: {}", update.message))
+            }
+            RolloutPhase::Completed if has_failed => {
+                Status::Failed(format!("{}: {}", update.message, progress("updated")))
+            }
+            RolloutPhase::Completed | RolloutPhase::RolledBack => Status::Converged(progress("updated")),
+            RolloutPhase::RollingBack => Status::Waiting(format!("rolling back: {}", update.message)),
+            RolloutPhase::Updating | RolloutPhase::Unspecified => Status::Waiting(progress("updated")),
+        };
+    }
+    let will_not_run = |(_, status): &&(&v1::Task, &v1::TaskStatus)| match status.state() {
+        TaskState::Starting => status.failures >= MAX_FAILURES && !service.is_good,
+        // The task of a slot that is tried again stays in the history.
+        state => state == TaskState::Failed && service.given_up != Some(0),
+    };
+    if let Some((task, status)) = current.iter().filter(will_not_run).max_by_key(|(task, _)| task.revision) {
+        return Status::Failed(format!(
+            "a container on {} does not run: {}",
+            nodes.hostname(&task.node),
+            failure_reason(status)
+        ));
+    }
+    match is_job(service) {
+        _ if service.given_up.is_some_and(|slots| slots > 0) => {
+            Status::Failed("a task has failed, and its restart policy allows no further attempt".to_owned())
+        }
+        // A global job that no node can run has a pending task.
+        true if service.completed >= service.wanted && (service.wanted > 0 || current.is_empty()) => {
+            Status::Converged(format!("{} of {} completed", service.completed, service.wanted))
+        }
+        true => Status::Waiting(format!(
+            "{} of {} completed{}",
+            service.completed,
+            service.wanted,
+            delay.as_deref().unwrap_or_default()
+        )),
+        false
+            if (service.is_good || service.wanted == 0)
+                && running + between_runs + service.completed as usize >= service.wanted as usize =>
+        {
+            Status::Converged(progress("running"))
+        }
+        false => Status::Waiting(progress("running")),
+    }
+}
+
+/// True if a periodic program has exited with 0 and waits for its next run.
+fn is_between_runs(status: &v1::TaskStatus) -> bool {
+    status.state() == TaskState::Starting && status.last_attempt.as_ref().is_some_and(|end| end.is_periodic)
+}
+
+fn failure_reason(status: &v1::TaskStatus) -> String {
+    match status.output.as_str() {
+        "" => status.message.clone(),
+        output => format!("{}: {output}", status.message),
+    }
+}

@@ -1,0 +1,129 @@
+use super::status::MAX_FAILURES;
+use super::*;
+use swarm_proto::v1::TaskState;
+
+fn service() -> v1::Service {
+    v1::Service { version: 5, wanted: 2, ..Default::default() }
+}
+
+fn task(state: TaskState, failures: u32) -> v1::Task {
+    let message = if failures > 0 { "task: non-zero exit (3)" } else { "" };
+    let status = v1::TaskStatus {
+        message: message.into(),
+        failures,
+        output: "no licence".into(),
+        ..Default::default()
+    };
+    let status = v1::TaskStatus {
+        state: state.into(),
+        output: if failures > 0 { status.output } else { String::new() },
+        ..status
+    };
+    v1::Task { version: 5, wanted: true, node: "n".into(), status: Some(status), ..Default::default() }
+}
+
+fn of(service: &v1::Service, tasks: &[v1::Task]) -> Status {
+    status(service, tasks, &nodes(v1::NodeState::Ready), &Baseline::default())
+}
+
+#[test]
+fn service_is_good_when_the_cluster_says_so_and_all_run() {
+    let both = [task(TaskState::Running, 0), task(TaskState::Running, 0)];
+    let good = v1::Service { is_good: true, ..service() };
+    assert_eq!(of(&service(), &both), Status::Waiting("2 of 2 running".into()));
+    assert_eq!(of(&good, &both), Status::Converged("2 of 2 running".into()));
+    assert_eq!(of(&good, &both[..1]), Status::Waiting("1 of 2 running".into()), "it was scaled");
+}
+
+#[test]
+fn periodic_program_is_good_between_its_runs() {
+    let mut idle = task(TaskState::Starting, 0);
+    idle.status.as_mut().unwrap().last_attempt =
+        Some(v1::AttemptEnd { is_periodic: true, ..Default::default() });
+    let good = v1::Service { is_good: true, ..service() };
+    assert_eq!(of(&good, &[idle, task(TaskState::Running, 0)]), Status::Converged("1 of 2 running".into()));
+}
+
+#[test]
+fn container_of_the_last_version_is_no_start() {
+    let old = v1::Task { version: 4, ..task(TaskState::Running, 0) };
+    assert!(!has_started(&service(), &[old.clone(), task(TaskState::Starting, 0)]));
+    assert!(has_started(&service(), &[old, task(TaskState::Running, 0)]));
+}
+
+fn nodes(state: v1::NodeState) -> Nodes {
+    let status = Some(v1::NodeStatus { state: state.into(), ..Default::default() });
+    let engine = Some(v1::Engine::default());
+    Nodes::new(vec![v1::Node { id: "n".into(), hostname: "h1".into(), status, engine, ..Default::default() }])
+}
+
+#[test]
+fn scaling_to_zero_ends_only_when_the_container_has_exited() {
+    let (service, before) = (v1::Service { wanted: 0, ..service() }, Baseline::new(&service(), Vec::new()));
+    let with = |wanted, state, node| {
+        let task = v1::Task { slot: 1, wanted, ..task(state, 0) };
+        status(&service, &[task], &nodes(node), &before)
+    };
+    let stopping = Status::Waiting("0 of 0 running, 1 stopping".into());
+    assert_eq!(with(true, TaskState::Starting, v1::NodeState::Ready), stopping);
+    assert_eq!(with(false, TaskState::Running, v1::NodeState::Ready), stopping);
+    assert_eq!(
+        with(false, TaskState::Shutdown, v1::NodeState::Ready),
+        Status::Converged("0 of 0 running".into())
+    );
+    let lost = with(false, TaskState::Running, v1::NodeState::Down);
+    assert!(
+        matches!(&lost, Status::Failed(text) if text.starts_with("1 container on h1 may still")),
+        "{lost:?}"
+    );
+}
+
+#[test]
+fn failures_before_the_command_count_only_with_a_new_one() {
+    let before = Baseline::new(&service(), vec![task(TaskState::Starting, 9)]);
+    for (failures, has_failed) in [(9, false), (10, true)] {
+        let (mut service, mut tasks) = (service(), [task(TaskState::Starting, failures)]);
+        before.forget(&mut service, &mut tasks);
+        assert_eq!(matches!(of(&service, &tasks), Status::Failed(_)), has_failed);
+        assert!(!before.had_failed(&service, &tasks));
+    }
+}
+
+#[test]
+fn job_is_known_by_its_mode() {
+    let with = |document: &str| of(&v1::Service { document: document.into(), ..service() }, &[]);
+    assert_eq!(with(r#"{"Mode": {"GlobalJob": {}}}"#), Status::Waiting("0 of 2 completed".into()));
+    assert_eq!(
+        with(r#"{"Mode":{"Global":{},"ReplicatedJob":null}}"#),
+        Status::Waiting("0 of 2 running".into())
+    );
+}
+
+#[test]
+fn failure_names_the_host_and_the_last_words() {
+    let ill = [task(TaskState::Starting, MAX_FAILURES)];
+    let expected = "a container on h1 does not run: task: non-zero exit (3): no licence";
+    assert_eq!(of(&service(), &ill), Status::Failed(expected.into()));
+    let first = of(&service(), &[task(TaskState::Starting, 1)]);
+    assert_eq!(first, Status::Waiting("0 of 2 running: task: non-zero exit (3): no licence".into()));
+}
+
+#[test]
+fn rollout_is_judged_by_its_phase_and_cause() {
+    for (phase, cause, is_good) in [
+        (RolloutPhase::RolledBack, RolloutCause::TaskFailed, false),
+        (RolloutPhase::RolledBack, RolloutCause::Requested, true),
+        (RolloutPhase::Paused, RolloutCause::NoSuitableNode, false),
+        (RolloutPhase::Completed, RolloutCause::TaskFailed, false),
+        (RolloutPhase::Completed, RolloutCause::Requested, true),
+    ] {
+        let message = "run the migration manually".to_owned();
+        let update =
+            v1::ServiceUpdate { state: phase.into(), cause: cause.into(), message, ..Default::default() };
+        let status = of(&v1::Service { update: Some(update), ..service() }, &[]);
+        assert!(
+            matches!((&status, is_good), (Status::Converged(_), true) | (Status::Failed(_), false)),
+            "{phase:?} {cause:?}: {status:?}"
+        );
+    }
+}
