@@ -8,10 +8,8 @@ use crate::api::{
 };
 use crate::process::EngineProcess;
 use crate::registry::{RegistryImage, resolve_image};
-use crate::transport::{DockerError, Lines, Pieces, Target, Transport};
-use http_body_util::Full;
-use hyper::body::Bytes;
-use hyper::{Method, Request, StatusCode, header};
+use crate::transport::{DockerError, Lines, Pieces, Target, Transport, parse, with_login};
+use hyper::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -317,12 +315,6 @@ impl Events {
     }
 }
 
-pub(crate) fn parse<T: DeserializeOwned>(path: &str, body: &[u8]) -> Result<T, DockerError> {
-    let unreadable =
-        |e: serde_json::Error| DockerError::Unreadable { path: path.into(), error: e.to_string() };
-    serde_json::from_slice(body).map_err(unreadable)
-}
-
 /// Chooses the newest version of the API that both sides know. If the engine no longer supports any version known here, its oldest one is
 /// used: that probably still has the requests made here, which have long been part of the API.
 fn choose_version(offered: &EngineVersion) -> Result<Version, DockerError> {
@@ -335,20 +327,6 @@ fn choose_version(offered: &EngineVersion) -> Result<Version, DockerError> {
 pub fn parse_version(given: &str) -> Option<Version> {
     let (major, minor) = given.split_once('.')?;
     Some((major.parse().ok()?, minor.parse().ok()?))
-}
-
-/// A request without a body. `login`: the value of `X-Registry-Auth`.
-pub(crate) fn with_login(
-    method: Method,
-    path: &str,
-    login: Option<&str>,
-) -> Result<Request<Full<Bytes>>, DockerError> {
-    let request = Request::builder().method(method).uri(path).header(header::HOST, "docker");
-    let request = match login {
-        Some(login) => request.header("X-Registry-Auth", login),
-        None => request,
-    };
-    request.body(Full::default()).map_err(|_| DockerError::Invalid(path.to_owned()))
 }
 
 /// Accepts only ids that stay one segment of a path. Encoding them is not enough: the engine decodes a path before it resolves `..`.

@@ -1,7 +1,6 @@
 //! Looks up an image in its registry through the engine, which knows the host's mirrors, proxies and certificates.
 
-use crate::client::{parse, with_login};
-use crate::transport::{DockerError, Transport};
+use crate::transport::{DockerError, Transport, parse, with_login};
 use hyper::Method;
 use serde::Deserialize;
 

@@ -8,6 +8,7 @@ use hyper::http::response::Parts;
 use hyper::{Method, Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -218,4 +219,24 @@ fn message_in(body: &[u8]) -> String {
     let message = serde_json::from_slice::<Explained>(body).map(|explained| explained.message);
     let message = message.unwrap_or_else(|_| String::from_utf8_lossy(body).into_owned());
     message.trim().chars().take(MAX_MESSAGE).collect()
+}
+
+pub(crate) fn parse<T: DeserializeOwned>(path: &str, body: &[u8]) -> Result<T, DockerError> {
+    let unreadable =
+        |e: serde_json::Error| DockerError::Unreadable { path: path.into(), error: e.to_string() };
+    serde_json::from_slice(body).map_err(unreadable)
+}
+
+/// A request without a body. `login`: the value of `X-Registry-Auth`.
+pub(crate) fn with_login(
+    method: Method,
+    path: &str,
+    login: Option<&str>,
+) -> Result<Request<Full<Bytes>>, DockerError> {
+    let request = Request::builder().method(method).uri(path).header(header::HOST, "docker");
+    let request = match login {
+        Some(login) => request.header("X-Registry-Auth", login),
+        None => request,
+    };
+    request.body(Full::default()).map_err(|_| DockerError::Invalid(path.to_owned()))
 }

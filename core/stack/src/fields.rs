@@ -31,11 +31,26 @@ pub struct Findings {
     pub unset_variables: VariableUses,
     /// The variables that are set to the empty text.
     pub empty_variables: VariableUses,
+    /// The errors that name their service, as they were before.
+    pub service_errors: RefCell<BTreeSet<Problem>>,
 }
 
 impl Findings {
     pub fn error(&self, at: At, text: impl Into<String>) {
         self.errors.borrow_mut().push(Problem::new(at, text));
+    }
+
+    /// Adds the service's key to the errors that `read` reports. An error in a part that services share names only the first of them.
+    pub fn in_service<T>(&self, key: &str, read: impl FnOnce() -> T) -> T {
+        let earlier = self.errors.take();
+        let result = read();
+        let prefix = format!("service {key}");
+        for Problem { at, text } in self.errors.replace(earlier) {
+            if self.service_errors.borrow_mut().insert(Problem::new(at, &text)) {
+                self.error(at, if text.starts_with(&prefix) { text } else { format!("{prefix}: {text}") });
+            }
+        }
+        result
     }
 
     pub fn note(&self, at: At, text: impl Into<String>) {

@@ -30,7 +30,10 @@ pub fn read_sections(root: &Node, services: &[Entry], inputs: &Inputs<'_>, findi
         top.accept("name");
     }
     top.finish();
-    let drafts = services.iter().map(|entry| read_service(entry, &scope, findings)).collect();
+    let drafts = services
+        .iter()
+        .map(|entry| findings.in_service(&entry.key, || read_service(entry, &scope, findings)))
+        .collect();
     let services = resolve(drafts, &scope.budget, findings);
     check_unique_names(&services, findings);
     let networks = used_networks(scope.networks, &services);

@@ -257,11 +257,11 @@ fn what_is_wrong_is_named_with_file_line_and_column() {
     for (text, expected) in [
         (
             "services:\n  web:\n    image: busybox:lab\n    replicas: 2\n",
-            "compose.yml:4:5: unknown key replicas; it belongs under deploy",
+            "compose.yml:4:5: service web: unknown key replicas; it belongs under deploy",
         ),
         (
             "services:\n  web:\n    image: a\n    enviroment: [A=1]\n",
-            "compose.yml:4:5: unknown key enviroment; did you mean environment?",
+            "compose.yml:4:5: service web: unknown key enviroment; did you mean environment?",
         ),
         (
             "services: {web: {build: .}}",
@@ -289,6 +289,8 @@ fn what_is_wrong_is_named_with_file_line_and_column() {
     }
     let both = errors("services:\n  web: {image: a, bad: 1}\n  db: {image: b, worse: 2}\n");
     assert_eq!(both.lines().count(), 2, "all at once: {both}");
+    let shared = errors("services:\n  web: &base {image: a, bad: 1}\n  db: *base\n");
+    assert_eq!(shared, "compose.yml:2:25: service web: unknown key bad");
 }
 
 #[test]

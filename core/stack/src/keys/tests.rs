@@ -165,7 +165,8 @@ fn every_other_key_is_reported_as_its_row_says() {
             let mut text = String::from(EVERY_KEY);
             text.insert_str(occurrences(section)[0].1, &format!("{key}: {value}, "));
             let texts = |problems: Vec<Problem>| {
-                Vec::from_iter(problems.into_iter().map(|one| one.text).filter(|text| text.contains(key)))
+                let texts = problems.into_iter().map(|one| one.text.replace("service app: ", ""));
+                Vec::from_iter(texts.filter(|text| text.contains(key)))
             };
             load(&text).map(|stack| texts(stack.notes)).map_err(texts)
         };
