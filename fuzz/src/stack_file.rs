@@ -1,7 +1,7 @@
 //! Reads bytes as the files of a stack.
 
-use std::collections::{BTreeMap, BTreeSet};
-use swarm_stack::{Inputs, Source, decode, read_env, read_stack};
+use std::collections::BTreeSet;
+use swarm_stack::{EnvVariables, Inputs, Source, decode, read_env, read_stack};
 
 /// Separates the files in one input.
 const NEXT_FILE: u8 = b'@';
@@ -12,14 +12,14 @@ pub fn stack_file(bytes: &[u8]) {
     let (Some(Ok(text)), Some(env)) = (files.first().map(|first| decode(first)), files.last()) else {
         return;
     };
-    let mut variables = BTreeMap::new();
+    let mut variables = EnvVariables::default();
     // The stack is also read if its `.env` is invalid.
     let _ = read_env(env, &|_| None, &mut variables);
     let file = |path: &str| files.get(path.chars().last()?.to_digit(10)? as usize);
     let inputs = Inputs {
         stack: "shop",
         files: vec![Source { name: "0".into(), text }],
-        variables: &|name| variables.get(name).cloned(),
+        variables: &|name| variables.values.get(name).cloned(),
         read: &|path| file(path).map(|data| data.to_vec()).ok_or_else(|| "no such file".into()),
         exists: &|path| file(path).is_some(),
         absolute: &|path| format!("/{path}"),

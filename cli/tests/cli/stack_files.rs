@@ -63,3 +63,21 @@ async fn control_characters_in_values_are_printed_as_json_escapes() {
         config(&[("compose.yml", PRINTS_VARIABLES)], &[], &[("A", "\u{200f}\u{202b}"), ("B", "\x7f")]).await;
     assert_eq!(container["Args"], json!(["\u{200f}\u{202b}", "\x7f"]));
 }
+
+#[tokio::test]
+async fn unset_variable_cannot_move_data_through_an_env_file() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join(".env"), "ROOT=${BASE}/srv\nDATA=${ROOT}/pg\n").unwrap();
+    fs::write(directory.path().join("compose.yml"), "services: {db: {image: a, volumes: ['${DATA}:/data']}}")
+        .unwrap();
+    for (shell, code) in [("OTHER", 1), ("BASE", 0), ("ROOT", 0), ("DATA", 0)] {
+        let mut command = swarmctl();
+        command.current_dir(directory.path()).env_clear().env(shell, "/x").args(["stack", "config"]);
+        let outcome = finish(command).await;
+        assert_eq!(
+            (outcome.code, outcome.err.contains("DATA decides where data is stored")),
+            (code, code == 1),
+            "{outcome:?}"
+        );
+    }
+}

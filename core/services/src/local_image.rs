@@ -20,7 +20,7 @@ impl LocalImage<'_> {
         if pulled_id.is_empty() { self.is_in_registry() } else { pulled_id == self.id }
     }
 
-    /// True if the node should ask the registry for a newer image of this name. `is_forced`: the service has had `update --force`.
+    /// True if the node should ask the registry for a newer image of this name. `is_forced`: the task is the first after an `update --force`.
     pub fn may_refresh(&self, pulled_id: Option<&str>, is_forced: bool) -> bool {
         let is_tag = image::digest(self.name).is_none() && !self.name.starts_with("sha256:");
         is_tag && (pulled_id.is_some_and(|id| self.is_pulled(id)) || (is_forced && self.is_in_registry()))

@@ -3,7 +3,7 @@
 use crate::inputs::decode_lossy;
 use crate::variables::{Expander, Lookup};
 use alloc::borrow::ToOwned;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,11 +16,18 @@ pub struct EnvProblem {
     pub text: String,
 }
 
+#[derive(Debug, Default)]
+pub struct EnvVariables {
+    pub values: BTreeMap<String, String>,
+    /// The variables whose values refer to an unset variable, directly or through another one of these.
+    pub incomplete: BTreeSet<String>,
+}
+
 /// Adds the variables of an env file to `variables`, and returns notes. In values, `shell` takes precedence over `variables`.
 pub fn read_env(
     data: &[u8],
     shell: Lookup<'_>,
-    variables: &mut BTreeMap<String, String>,
+    variables: &mut EnvVariables,
 ) -> Result<Vec<EnvProblem>, EnvProblem> {
     let file = EnvFile::parse(data).map_err(|text| EnvProblem { line: 1, text })?;
     if let Some(error) = file.error {
@@ -28,10 +35,19 @@ pub fn read_env(
     }
     let (mut expander, mut notes) = (Expander::default(), file.notes);
     for statement in &file.statements {
-        let value = statement
-            .evaluate(&mut expander, &|name| shell(name).or_else(|| variables.get(name).cloned()))?;
+        let first = expander.inserted.len();
+        let lookup = |name: &str| shell(name).or_else(|| variables.values.get(name).cloned());
+        let value = statement.evaluate(&mut expander, &lookup)?;
+        let mut used = expander.inserted.iter().skip(first).map(|(name, _)| name);
+        let is_incomplete =
+            !expander.unset.is_empty() || used.any(|name| variables.incomplete.contains(name));
+        if is_incomplete && shell(&statement.key).is_none() {
+            variables.incomplete.insert(statement.key.clone());
+        } else if value.is_some() {
+            variables.incomplete.remove(&statement.key);
+        }
         notes.extend(statement.unset_notes(&mut expander));
-        variables.extend(value.map(|value| (statement.key.clone(), value)));
+        variables.values.extend(value.map(|value| (statement.key.clone(), value)));
     }
     Ok(notes)
 }
@@ -252,9 +268,9 @@ mod tests {
     use super::*;
 
     fn read(data: &[u8]) -> Result<(BTreeMap<String, String>, Vec<EnvProblem>), EnvProblem> {
-        let mut variables = BTreeMap::new();
+        let mut variables = EnvVariables::default();
         let notes = read_env(data, &|name| (name == "TAG").then(|| "1.5".into()), &mut variables)?;
-        Ok((variables, notes))
+        Ok((variables.values, notes))
     }
 
     /// The expected values are those of `docker compose config`.

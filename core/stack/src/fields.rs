@@ -31,6 +31,8 @@ pub struct Findings {
     pub unset_variables: VariableUses,
     /// The variables that are set to the empty text.
     pub empty_variables: VariableUses,
+    /// The variables whose values refer to an unset variable.
+    pub incomplete_variables: VariableUses,
     /// The errors that name their service, as they were before.
     pub service_errors: RefCell<BTreeSet<Problem>>,
 }
@@ -70,6 +72,14 @@ impl Findings {
 
     /// For a text that says where data is stored. An empty variable in it would silently select another location.
     pub fn require_variables(&self, at: At) {
+        for name in names_at(&self.incomplete_variables, at) {
+            self.error(
+                at,
+                format!(
+                    "variable {name} decides where data is stored, but its value refers to an unset variable"
+                ),
+            );
+        }
         for name in names_at(&self.unset_variables, at) {
             let help = format!("set it, or write ${{{name}:-}} if it may be empty");
             self.error(at, format!("variable {name} decides where data is stored, but is not set: {help}"));

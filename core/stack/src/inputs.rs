@@ -2,6 +2,7 @@
 
 use crate::variables::Lookup;
 use crate::yaml::MAX_FILE_BYTES;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::string::ToString;
@@ -36,6 +37,10 @@ pub struct Options {
     pub profiles: Vec<String>,
     /// If `None`, the key `x-env-file-format` decides.
     pub env_file_format: Option<EnvFileFormat>,
+    /// The files are not on a host of the cluster, so their relative paths probably mean nothing on the nodes.
+    pub is_remote: bool,
+    /// The variables whose values, in an env file, refer to an unset variable.
+    pub incomplete_variables: BTreeSet<String>,
 }
 
 /// How the `env_file` of a service is read.

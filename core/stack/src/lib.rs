@@ -42,7 +42,7 @@ mod values;
 mod variables;
 mod yaml;
 
-pub use dotenv::{EnvProblem, read_env};
+pub use dotenv::{EnvProblem, EnvVariables, read_env};
 pub use export::{Exported, Running, export};
 pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};
 pub use load::{read_stack, read_stack_with};

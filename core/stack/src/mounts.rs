@@ -181,7 +181,18 @@ fn tmpfs_options(fields: &Fields<'_>) -> TmpfsOptions {
 fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> {
     match (mount.kind, mount.source.as_str()) {
         (Some(MountType::Bind), "") => findings.error(at, "a bind mount needs source: the path on the host"),
-        (Some(MountType::Bind), path) => mount.source = (scope.inputs.absolute)(path),
+        (Some(MountType::Bind), path) => {
+            // A CI job has another directory each time, so a database would start on a new, empty one.
+            if scope.is_remote && !path.starts_with('/') {
+                mount.bind.create_mountpoint = false;
+                let advice = "use a volume, a config or an absolute path";
+                findings.note(
+                    at,
+                    format!("this path is relative to this machine, and must exist on the node: {advice}"),
+                );
+            }
+            mount.source = (scope.inputs.absolute)(path);
+        }
         (_, "") => {}
         (_, key) => {
             let Some(Volume { name, options, locations }) = scope.volumes.get(key) else {

@@ -53,9 +53,13 @@ pub fn without_dots(name: String, at: At, findings: &Findings) -> String {
     if !name.contains('.') {
         return name;
     }
-    let label = name.replace('.', "_");
+    let label = cluster_name(&name);
     findings.note(at, format!("{name} is named {label} in the cluster, where this name cannot have dots"));
     label
+}
+
+pub fn cluster_name(name: &str) -> String {
+    name.replace('.', "_")
 }
 
 pub fn with_namespace(mut labels: BTreeMap<String, String>, stack: &str) -> BTreeMap<String, String> {

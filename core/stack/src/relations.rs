@@ -15,6 +15,8 @@ use alloc::vec::Vec;
 use swarm_model::{Alias, ServiceMode};
 use swarm_spec::{RestartCondition, RestartPolicy, UpdateConfig};
 
+const COMPLETED: &str = "service_completed_successfully";
+
 /// What `resolve` needs to know of one service. The services that it names may not exist.
 pub struct Relations {
     depends_on: Vec<(At, Dependency)>,
@@ -66,7 +68,7 @@ fn dependency(service: &str, fields: &Fields<'_>) -> Dependency {
     let condition = fields.read("condition", expected, |text| match text {
         "service_started" => Some(Condition::Started),
         "service_healthy" => Some(Condition::Healthy),
-        "service_completed_successfully" => Some(Condition::Completed),
+        COMPLETED => Some(Condition::Completed),
         _ => None,
     });
     Dependency {
@@ -76,19 +78,30 @@ fn dependency(service: &str, fields: &Fields<'_>) -> Dependency {
     }
 }
 
+/// The keys of the services whose completion another service waits for. Services of inactive profiles count too, or a migration would
+/// become a service that restarts forever whenever its dependents are left out.
+pub fn awaited_services(services: &[Entry]) -> BTreeSet<String> {
+    let dependencies = services.iter().filter_map(|service| match &service.node.get("depends_on")?.value {
+        Value::Map(entries) => Some(entries),
+        _ => None,
+    });
+    let is_awaited = |entry: &&Entry| entry.node.get("condition").and_then(Node::as_text) == Some(COMPLETED);
+    dependencies.flatten().filter(is_awaited).map(|entry| entry.key.clone()).collect()
+}
+
 /// The positions of the services in their list, by key.
 type Indices = BTreeMap<String, usize>;
 
 /// Gives the services their dependencies and the aliases of links, and makes jobs of those that must complete.
 pub fn resolve(
     drafts: Vec<(StackService, Relations)>,
+    must_complete: &BTreeSet<String>,
     budget: &Budget,
     findings: &Findings,
 ) -> Vec<StackService> {
     let (mut services, relations): (Vec<_>, Vec<_>) = drafts.into_iter().unzip();
     let indices: Indices = services.iter().map(|service| service.key.clone()).zip(0..).collect();
     let in_order = orderable(&relations, &indices);
-    let mut must_complete = BTreeSet::new();
     let has_restart_policy: Vec<bool> = relations.iter().map(|one| one.has_restart_policy).collect();
     for (index, Relations { depends_on, links, .. }) in relations.into_iter().enumerate() {
         let mut found = existing(depends_on, &indices, findings);
@@ -114,9 +127,6 @@ pub fn resolve(
                 found.push(started(link.service));
             }
         }
-        must_complete.extend(
-            found.iter().filter(|one| one.condition == Condition::Completed).map(|one| one.service.clone()),
-        );
         if let Some(service) = services.get_mut(index) {
             service.depends_on = found;
         }

@@ -12,6 +12,8 @@ use swarm_model::FileKind;
 /// The objects by their keys in the file.
 pub struct Scope<'s> {
     pub inputs: &'s Inputs<'s>,
+    /// As in `Options`.
+    pub is_remote: bool,
     pub networks: BTreeMap<String, StackNetwork>,
     pub volumes: BTreeMap<String, Volume>,
     pub files: BTreeMap<(FileKind, String), DeclaredFile>,

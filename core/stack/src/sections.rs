@@ -12,15 +12,30 @@ use crate::scope::Scope;
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::yaml::{Entry, Node};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
-/// `root`: the file without its services. `services`: the active ones, with `extends` resolved. They keep their order.
-pub fn read_sections(root: &Node, services: &[Entry], inputs: &Inputs<'_>, findings: &Findings) -> Stack {
+pub struct Services {
+    /// With `extends` resolved. They keep their order.
+    pub active: Vec<Entry>,
+    /// The keys of those that become jobs.
+    pub awaited: BTreeSet<String>,
+}
+
+/// `root` is the file without its services. `is_remote` is as in `Options`.
+pub fn read_sections(
+    root: &Node,
+    services: &Services,
+    inputs: &Inputs<'_>,
+    is_remote: bool,
+    findings: &Findings,
+) -> Stack {
     let top = Fields::new(root, &keys::FILE, findings);
     let scope = Scope {
         inputs,
+        is_remote,
         networks: read_networks(&top, inputs.stack),
         volumes: read_volumes(&top, inputs),
         files: read_files(&top, inputs.stack),
@@ -31,10 +46,11 @@ pub fn read_sections(root: &Node, services: &[Entry], inputs: &Inputs<'_>, findi
     }
     top.finish();
     let drafts = services
+        .active
         .iter()
         .map(|entry| findings.in_service(&entry.key, || read_service(entry, &scope, findings)))
         .collect();
-    let services = resolve(drafts, &scope.budget, findings);
+    let services = resolve(drafts, &services.awaited, &scope.budget, findings);
     check_unique_names(&services, findings);
     let networks = used_networks(scope.networks, &services);
     let files = load_used(scope.files, inputs, &scope.budget, findings);

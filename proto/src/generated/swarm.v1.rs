@@ -2887,6 +2887,8 @@ pub struct Service {
     /// ids of the secrets and configs that have newer data than the service uses
     #[prost(string, repeated, tag = "18")]
     pub outdated_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "19")]
+    pub has_registry_login: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceUpdate {

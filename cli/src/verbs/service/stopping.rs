@@ -81,23 +81,35 @@ pub enum DownNodes {
     Warn,
 }
 
-/// Waits until the containers of removed services have exited.
+/// Waits until the containers of a stack's removed services have exited: those of `services`, and those that an earlier command has left.
+/// `down` applies to `services`; for the others there is only a warning.
 pub async fn wait_until_removed(
     client: &Client,
+    stack: &str,
     services: &[&v1::Service],
     down: DownNodes,
 ) -> Result<(), CliError> {
+    let existing: BTreeSet<String> =
+        client.services("").await?.into_iter().map(|service| service.id).collect();
+    // A task keeps its service's name, but not its labels.
+    let prefix = format!("{stack}_");
     let ids: BTreeSet<&str> = services.iter().map(|service| service.id.as_str()).collect();
     let timeout =
         STOP_TIMEOUT + services.iter().map(|service| grace_period(service)).max().unwrap_or_default();
     let (begun, mut next_report) = (Instant::now(), Duration::ZERO);
     let mut nodes = Nodes::read(client).await?;
     loop {
-        let tasks = client.tasks("").await?;
+        let mut tasks = client.tasks("").await?;
         nodes.refresh(client).await?;
-        let own = tasks.iter().filter(|task| ids.contains(task.service.as_str()));
-        let (left, unknown): (Vec<_>, Vec<_>) =
-            own.partition(|task| down == DownNodes::Wait || nodes.can_report(&task.node));
+        // Services that are created during the wait have tasks that are wanted.
+        let is_leftover = |task: &v1::Task| {
+            !task.wanted && !existing.contains(&task.service) && task.service_name.starts_with(&prefix)
+        };
+        tasks.retain(|task| ids.contains(task.service.as_str()) || (is_active(task) && is_leftover(task)));
+        let is_awaited = |task: &&v1::Task| {
+            nodes.can_report(&task.node) || (down == DownNodes::Wait && ids.contains(task.service.as_str()))
+        };
+        let (left, unknown): (Vec<_>, Vec<_>) = tasks.iter().partition(is_awaited);
         if left.is_empty() {
             warn_unconfirmed(&nodes, &unknown);
             return Ok(());

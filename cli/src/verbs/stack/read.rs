@@ -10,7 +10,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf, absolute};
 use swarm_model::escape_json;
 use swarm_stack::{
-    EnvProblem, Inputs, MAX_FILE_BYTES, Options, Source, Stack, decode, read_env, read_stack_with,
+    EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Source, Stack, decode, read_env,
+    read_stack_with,
 };
 
 /// Both in Compose's order of preference.
@@ -25,8 +26,9 @@ const OVERRIDE_NAMES: [&str; 4] = [
 type Variables = BTreeMap<String, String>;
 
 /// Reports each problem with its position in the files, and prints notes about settings that have no effect.
-pub fn read(args: &FileArgs, stack: &str) -> Result<Stack, CliError> {
-    let (paths, variables) = paths_and_variables(args)?;
+pub fn read(args: &FileArgs, stack: &str, is_remote: bool) -> Result<Stack, CliError> {
+    let (paths, EnvVariables { values: variables, incomplete }) = paths_and_variables(args)?;
+    let options = Options { is_remote, incomplete_variables: incomplete, ..options(args) };
     let resolve = |path: &str| directory_of(&paths).join(expand_home(path));
     let inputs = Inputs {
         stack,
@@ -42,7 +44,7 @@ pub fn read(args: &FileArgs, stack: &str) -> Result<Stack, CliError> {
             absolute(&path).unwrap_or(path).display().to_string()
         },
     };
-    let stack = read_stack_with(&inputs, &options(args)).map_err(|(sources, problems)| {
+    let stack = read_stack_with(&inputs, &options).map_err(|(sources, problems)| {
         let shown: Vec<String> = problems.iter().map(|problem| Stack::show(&sources, problem)).collect();
         if let Some((last, others)) = shown.split_last() {
             others.iter().for_each(|problem| say(&format!("error: {problem}")));
@@ -59,19 +61,19 @@ fn options(args: &FileArgs) -> Options {
         EnvFileFormat::Docker => swarm_stack::EnvFileFormat::Docker,
         EnvFileFormat::Compose => swarm_stack::EnvFileFormat::Compose,
     });
-    Options { profiles: args.profiles.clone(), env_file_format }
+    Options { profiles: args.profiles.clone(), env_file_format, ..Options::default() }
 }
 
 /// The variables of the process take precedence over those of env files. An env file can name the stack's files.
-fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, Variables), CliError> {
-    let mut variables: Variables = std::env::vars_os()
+fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, EnvVariables), CliError> {
+    let values: Variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     let named = match args.env_files.as_slice() {
-        [] => split_paths(variables.get("COMPOSE_ENV_FILES"), ","),
+        [] => split_paths(values.get("COMPOSE_ENV_FILES"), ","),
         given => given.to_vec(),
     };
-    let is_disabled = variables
+    let is_disabled = values
         .get("COMPOSE_DISABLE_ENV_FILE")
         .is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
     let uses_default = named.is_empty() && !is_disabled;
@@ -79,10 +81,11 @@ fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, Variables), Cli
     let default_in = |directory: &Path| {
         Some(directory.join(".env")).filter(|path| uses_default && path.exists() && !path.is_dir())
     };
+    let mut variables = EnvVariables { values, ..EnvVariables::default() };
     add_env_files(&named, &mut variables)?;
     let first_directory = directory_of(&args.files);
     add_env_files(default_in(first_directory).as_slice(), &mut variables)?;
-    let paths = if args.files.is_empty() { default_paths(&variables)? } else { args.files.clone() };
+    let paths = if args.files.is_empty() { default_paths(&variables.values)? } else { args.files.clone() };
     if directory_of(&paths) != first_directory {
         add_env_files(default_in(directory_of(&paths)).as_slice(), &mut variables)?;
     }
@@ -90,19 +93,20 @@ fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, Variables), Cli
 }
 
 /// Adds the variables that are not set yet. Among the files, a later one takes precedence.
-fn add_env_files(paths: &[PathBuf], variables: &mut Variables) -> Result<(), CliError> {
-    let mut all = Variables::new();
+fn add_env_files(paths: &[PathBuf], variables: &mut EnvVariables) -> Result<(), CliError> {
+    let mut all = EnvVariables { incomplete: variables.incomplete.clone(), ..EnvVariables::default() };
     for path in paths {
         let shown = path.strip_prefix(".").unwrap_or(path).display();
         let show = |EnvProblem { line, text }| format!("{shown}:{line}: {text}");
         let data = read_file(path, MAX_FILE_BYTES)
             .map_err(|e| CliError::Failed(format!("cannot read {shown}: {e}")))?;
-        let notes = read_env(&data, &|name| variables.get(name).cloned(), &mut all);
+        let notes = read_env(&data, &|name| variables.values.get(name).cloned(), &mut all);
         for note in notes.map_err(|error| CliError::Failed(show(error)))? {
             say(&format!("note: {}", show(note)));
         }
     }
-    all.append(variables);
+    all.values.append(&mut variables.values);
+    all.incomplete.append(&mut variables.incomplete);
     *variables = all;
     Ok(())
 }
@@ -168,7 +172,7 @@ fn expand_home(path: &str) -> PathBuf {
 
 /// Prints the services, networks, secrets and configs that the files describe, without the contents of secrets.
 pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
-    let stack = read(&args.files, &args.stack)?;
+    let stack = read(&args.files, &args.stack, false)?;
     let networks =
         stack.networks.iter().map(|one| json!({ "Name": one.name, "External": one.spec.is_none() }));
     let files = stack.files.iter().map(

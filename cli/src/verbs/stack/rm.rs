@@ -30,15 +30,15 @@ async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
     let networks: Vec<&v1::Network> = cluster.networks.values().filter(of_stack).collect();
     let files = cluster.files.iter().filter(|(_, file)| stack_of(&file.document).as_deref() == Some(stack));
     let files: Vec<_> = files.map(|((kind, _), file)| (*kind, file)).collect();
-    if services.is_empty() && networks.is_empty() && files.is_empty() {
-        return Err(CliError::NotFound(format!("there is no stack {stack}: `swarmctl stack ls` lists them")));
-    }
     for service in &services {
         let request = v1::RemoveServiceRequest { reference: service.id.clone(), request_id: request_id()? };
         call(client.control().remove_service(request)).await?;
         print(&format!("- service {}\n", service.name))?;
     }
-    wait_until_removed(client, &services, DownNodes::Wait).await?;
+    wait_until_removed(client, stack, &services, DownNodes::Wait).await?;
+    if services.is_empty() && networks.is_empty() && files.is_empty() {
+        return Err(CliError::NotFound(format!("there is no stack {stack}: `swarmctl stack ls` lists them")));
+    }
     for (kind, file) in files {
         let request = v1::RemoveFileRequest {
             kind: v1::FileKind::from(kind).into(),

@@ -82,3 +82,38 @@ fn exit_in_place_of_a_server_fails_unless_the_restart_policy_changes_too() {
         );
     }
 }
+
+#[test]
+fn retried_update_fails_again_if_its_task_still_exits() {
+    let mut cluster = Cluster::new();
+    let pausing = |image| ServiceSpec {
+        update: UpdateRules::default(),
+        ..version(image, "{}", UpdateOrder::StartFirst)
+    };
+    cluster.create(1, pausing("server"));
+    cluster.settle();
+    let spec = ServiceSpec {
+        update: UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() },
+        ..pausing("b")
+    };
+    for number in [1, 2] {
+        cluster.update(1, |old| *old = spec.clone());
+        cluster.lead();
+        let task =
+            cluster.live(1).into_iter().find(|task| cluster.has_template(task, &spec.template)).unwrap();
+        let end = AttemptEnd {
+            number,
+            failure: None,
+            message: "".into(),
+            container: "c".into(),
+            is_periodic: false,
+        };
+        cluster.report_status(task.id, |status| TaskStatus {
+            exit_code: Some(0),
+            last_attempt: Some(end),
+            ..status
+        });
+        while cluster.lead() {}
+        assert_eq!(cluster.service(1).update.unwrap().phase, UpdatePhase::Paused, "attempt {number}");
+    }
+}

@@ -165,7 +165,9 @@ fn every_other_key_is_reported_as_its_row_says() {
             let mut text = String::from(EVERY_KEY);
             text.insert_str(occurrences(section)[0].1, &format!("{key}: {value}, "));
             let texts = |problems: Vec<Problem>| {
-                let texts = problems.into_iter().map(|one| one.text.replace("service app: ", ""));
+                let texts = problems
+                    .into_iter()
+                    .map(|one| one.text.replace("service app: ", "").replace("service db: ", ""));
                 Vec::from_iter(texts.filter(|text| text.contains(key)))
             };
             load(&text).map(|stack| texts(stack.notes)).map_err(texts)

@@ -4,7 +4,7 @@ use super::env_files::FORMAT_KEY;
 use super::paths::{directory_of, join};
 use super::{Loader, Project};
 use crate::At;
-use crate::dotenv::{EnvProblem, read_env};
+use crate::dotenv::{EnvProblem, EnvVariables, read_env};
 use crate::fields::{Fields, texts};
 use crate::keyed::{Keyed, keyed};
 use crate::keys;
@@ -123,7 +123,7 @@ impl Loader<'_> {
             |path: &String| (self.inputs.exists)(path) && !(self.inputs.exists)(&format!("{path}/"));
         let default = Some(join(&include.directory, ".env")).filter(is_file);
         let paths = if include.env_files.is_empty() { default.as_slice() } else { &include.env_files };
-        let mut variables = BTreeMap::new();
+        let mut variables = EnvVariables::default();
         for path in paths {
             let (data, file) = (self.read(include.at, path)?, self.add_source(path));
             let at = |line| At { file, line, column: 1 };
@@ -133,10 +133,11 @@ impl Loader<'_> {
             {
                 self.findings.note(at(line), text);
             }
-            let bytes = variables.values().map(String::len).sum();
-            self.spend(include.at, Size { values: variables.len(), bytes, depth: 0 })?;
+            self.incomplete_variables.borrow_mut().extend(variables.incomplete.iter().cloned());
+            let bytes = variables.values.values().map(String::len).sum();
+            self.spend(include.at, Size { values: variables.values.len(), bytes, depth: 0 })?;
         }
-        Some(variables)
+        Some(variables.values)
     }
 
     /// Moves the objects of one section of an included file to those of the files before it.

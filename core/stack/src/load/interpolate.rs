@@ -47,8 +47,13 @@ impl Loader<'_> {
             self.findings.error(at, error);
             String::new()
         });
-        for (name, _) in expander.inserted.iter().skip(first).filter(|(_, value)| value.is_empty()) {
-            self.findings.empty_variables.borrow_mut().insert((at, name.clone()));
+        for (name, value) in expander.inserted.iter().skip(first) {
+            if value.is_empty() {
+                self.findings.empty_variables.borrow_mut().insert((at, name.clone()));
+            }
+            if self.incomplete_variables.borrow().contains(name) {
+                self.findings.incomplete_variables.borrow_mut().insert((at, name.clone()));
+            }
         }
         for name in core::mem::take(&mut expander.unset) {
             self.findings.unset_variables.borrow_mut().insert((at, name));

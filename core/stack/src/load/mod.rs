@@ -17,12 +17,14 @@ mod tests;
 use crate::fields::Findings;
 use crate::inputs::{Inputs, Options, Source, decode};
 use crate::merge::{apply_tags, merge};
-use crate::sections::read_sections;
+use crate::relations::awaited_services;
+use crate::sections::{Services, read_sections};
 use crate::stack::Stack;
 use crate::substitutions::Substitutions;
 use crate::variables::{Expander, Lookup};
 use crate::yaml::{self, Entry, Node, Size, Value};
 use crate::{At, Problem};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -42,6 +44,8 @@ struct Loader<'i> {
     expander: RefCell<Expander>,
     substitutions: RefCell<Substitutions>,
     size: Cell<Size>,
+    /// Those of `options`, and those of included files.
+    incomplete_variables: RefCell<BTreeSet<String>>,
 }
 
 /// What the stack's own files have in common, or those of one entry of `include`.
@@ -70,6 +74,7 @@ pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, 
         expander: RefCell::default(),
         substitutions: RefCell::default(),
         size: Cell::default(),
+        incomplete_variables: options.incomplete_variables.clone().into(),
     };
     let stack = loader.load().filter(|_| !loader.has_errors());
     let sources = loader.sources.take();
@@ -91,9 +96,16 @@ impl Loader<'_> {
         }
         let mut root = root.unwrap_or(Node::new(At { file: 0, line: 1, column: 1 }, Value::Null));
         let mut services = self.take_services(&mut root)?;
+        let awaited = awaited_services(&services);
         let inactive_services = self.remove_inactive(&mut services)?;
         self.read_env_files(&root, &mut services)?;
-        let stack = read_sections(&root, &services, self.inputs, &self.findings);
+        let stack = read_sections(
+            &root,
+            &Services { active: services, awaited },
+            self.inputs,
+            self.options.is_remote,
+            &self.findings,
+        );
         let services = order::by_dependencies(stack.services, &self.findings)?;
         Some(Stack { services, inactive_services, ..stack })
     }

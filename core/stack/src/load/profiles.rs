@@ -3,6 +3,7 @@
 use super::Loader;
 use crate::At;
 use crate::fields::{flag, texts};
+use crate::objects::cluster_name;
 use crate::yaml::{Entry, Node, Value};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -45,7 +46,7 @@ impl Loader<'_> {
             return None;
         }
         services.iter_mut().for_each(|service| self.check_references(service, &inactive));
-        Some(inactive.keys().map(|key| format!("{}_{key}", self.inputs.stack)).collect())
+        Some(inactive.keys().map(|key| cluster_name(&format!("{}_{key}", self.inputs.stack))).collect())
     }
 
     fn active_profiles(&self) -> BTreeSet<String> {

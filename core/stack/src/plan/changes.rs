@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::mem::take;
 use swarm_model::FileKind;
-use swarm_spec::{Mode, ServiceSpec, image};
+use swarm_spec::{Mode, Mount, ServiceSpec, image};
 
 /// A reason to update a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +56,16 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
 pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> ServiceSpec {
     let (task, existing) = (&mut spec.task, &existing.task);
     task.force_update = existing.force_update;
+    // If the path of an existing mount is missing on a node, so is its data. The task should keep failing there.
+    let has_no_creation = |known: &&Mount| !known.bind.create_mountpoint;
+    for known in existing.container.mounts.iter().filter(has_no_creation) {
+        let mut same = task.container.mounts.iter_mut();
+        if let Some(mount) =
+            same.find(|mount| (&mount.source, &mount.target) == (&known.source, &known.target))
+        {
+            mount.bind.create_mountpoint = false;
+        }
+    }
     let (wanted, running) = (&task.container.image, &existing.container.image);
     if image::digest(wanted).is_none()
         && image::digest(running).is_some()

@@ -71,9 +71,13 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
     if let Some(other) = known.stack().filter(|other| *other != stack) {
         return Some(format!("service {name} belongs to stack {other}: rename it in one of the stacks"));
     }
-    // A service that becomes a job, or was one, is recreated. Doing that to one that keeps serving would be an unannounced outage.
-    let (from, to) =
-        mode_change(&known.spec, &service.spec).filter(|(from, to)| !from.is_job() && !to.is_job())?;
+    let (from, to) = mode_change(&known.spec, &service.spec)?;
+    // Only a service that becomes a job is recreated. Otherwise that would be an outage, or turn a migration into an endless loop.
+    if to.is_job() {
+        return known.has_irreplaceable_login.then(|| {
+            format!("service {name} is recreated as a job, and would lose its registry login: add --with-registry-auth")
+        });
+    }
     Some(format!(
         "service {name} cannot change its mode from {} to {} while it exists: remove it first with `swarmctl service rm {name}`",
         mode_name(from),

@@ -33,6 +33,8 @@ pub struct DeployedService {
     /// Names its networks instead of giving their IDs, as a spec from a file does.
     pub spec: ServiceSpec,
     pub registry_login: Comparison,
+    /// It has a registry login, and the deploy has none for it.
+    pub has_irreplaceable_login: bool,
     /// The IDs of its secrets and configs that have newer data than it uses.
     pub outdated_files: BTreeSet<String>,
     pub is_rollout_paused: bool,

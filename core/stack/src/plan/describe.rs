@@ -11,7 +11,7 @@ impl Plan {
     /// One line for each step that changes something, in the order of execution, and then one for each orphan.
     pub fn lines(&self) -> Vec<String> {
         let orphan = |name| format!("- service {name} (no longer in the file; --prune removes it)");
-        self.steps.iter().filter_map(Step::line).chain(self.orphans.iter().map(orphan)).collect()
+        self.all_steps().filter_map(Step::line).chain(self.orphans.iter().map(orphan)).collect()
     }
 }
 

@@ -9,6 +9,7 @@ mod conflicts;
 mod deployed;
 mod describe;
 mod order;
+mod orphans;
 mod services;
 mod warnings;
 
@@ -19,12 +20,17 @@ use crate::{At, Contents, Problem, Stack, StackFile};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use orphans::Pruned;
 use swarm_model::{FileKind, NetworkSpec};
 use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
+    /// The stack's name.
+    pub stack: String,
     pub steps: Vec<Step>,
+    /// Removes the pruned services that are in no other service's way. Runs last, and only if nothing has failed.
+    pub cleanup: Vec<Step>,
     /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
     pub orphans: Vec<String>,
     /// Deployed services whose profiles are not active. They are neither updated nor pruned, as in Compose.
@@ -57,6 +63,8 @@ pub enum Until {
     Started,
     /// Its rollout has succeeded or its job has completed, and its old tasks have exited.
     Converged,
+    /// An earlier step has removed it.
+    Removed,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -94,7 +102,7 @@ pub enum Action {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Removal {
     Pruned,
-    /// The next step creates it again, because the mode of a service cannot change.
+    /// The next step creates it again, as a job, because the mode of a service cannot change.
     ModeChanged {
         from: &'static str,
         to: &'static str,
@@ -111,43 +119,48 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let networks = new_networks.filter_map(|network| {
         Some(Step::new(&network.name, Some(network.at), Action::CreateNetwork(network.spec.clone()?.into())))
     });
-    let files = stack.files.iter().filter_map(|file| file_step(file, stack, deployed));
+    let files = stack.files.iter().filter_map(|file| file_step(name, file, deployed));
     let mut steps: Vec<Step> = networks.chain(files).collect();
-    let mut orphans = Vec::new();
-    for (name, service) in services::orphans(name, stack, deployed) {
-        match prune {
-            true => steps.push(Step::new(
-                name,
-                None,
-                Action::RemoveService { id: service.id.clone(), reason: Removal::Pruned },
-            )),
-            false => orphans.push(name.clone()),
-        }
-    }
-    steps.extend(services::steps(stack, deployed));
+    let (pruned, orphans) = orphans::find(name, stack, deployed).into_iter().partition(|_| prune);
+    let mut pruned = Pruned::new(pruned);
+    steps.extend(services::steps(stack, deployed, &mut pruned));
+    let (cleanup, orphans) = (pruned.into_steps(), orphans.into_keys().cloned().collect());
     let inactive = stack
         .inactive_services
         .iter()
         .filter(|name| deployed.services.contains_key(*name))
         .cloned()
         .collect();
-    Ok(Plan { steps, orphans, inactive, warnings: warnings::find(name, stack, deployed) })
+    Ok(Plan {
+        stack: name.into(),
+        steps,
+        cleanup,
+        orphans,
+        inactive,
+        warnings: warnings::find(name, stack, deployed),
+    })
 }
 
-fn file_step(file: &StackFile, stack: &Stack, deployed: &Deployed) -> Option<Step> {
+fn file_step(stack: &str, file: &StackFile, deployed: &Deployed) -> Option<Step> {
     let (kind, contents) = (file.kind, file.contents.clone()?);
     let action = match deployed.files.get(&(kind, file.name.clone())) {
         None => Action::CreateFile { kind, contents },
         Some(known) if known.data == Comparison::Same && known.labels == contents.labels => return None,
         Some(known) => {
-            // This includes services that stop using the file, which must not be updated for it either.
-            let users = stack.services.iter().filter_map(|service| deployed.services.get(&service.name));
-            let users = users.filter(|service| deployed.can_redeploy() && service.uses(kind, &known.id));
+            // This includes services that stop using the file, and those that are not deployed now.
+            let own = deployed.services.values().filter(|service| service.stack() == Some(stack));
+            let users = own.filter(|service| deployed.can_redeploy() && service.uses(kind, &known.id));
             let deferred = users.map(|service| service.id.clone()).collect();
             Action::UpdateFile { kind, id: known.id.clone(), contents, data: known.data, deferred }
         }
     };
     Some(Step::new(&file.name, Some(file.at), action))
+}
+
+impl Plan {
+    pub fn all_steps(&self) -> impl Iterator<Item = &Step> {
+        self.steps.iter().chain(&self.cleanup)
+    }
 }
 
 impl Step {

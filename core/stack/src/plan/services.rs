@@ -2,6 +2,7 @@
 
 use super::changes::{Change, spec_changes, with_existing_values};
 use super::order::{Turn, fixed_port, turns};
+use super::orphans::Pruned;
 use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
 use crate::{Stack, StackService};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -11,19 +12,7 @@ use alloc::vec::Vec;
 use swarm_model::{FileKind, ServiceMode};
 use swarm_spec::ServiceSpec;
 
-/// The services of the stack that are not in the files. Those of inactive profiles are in the files.
-pub fn orphans<'d>(
-    name: &str,
-    stack: &Stack,
-    deployed: &'d Deployed,
-) -> Vec<(&'d String, &'d DeployedService)> {
-    let in_files: BTreeSet<&String> =
-        stack.services.iter().map(|service| &service.name).chain(&stack.inactive_services).collect();
-    let own = deployed.services.iter().filter(|(_, service)| service.stack() == Some(name));
-    own.filter(|(name, _)| !in_files.contains(name)).collect()
-}
-
-pub fn steps(stack: &Stack, deployed: &Deployed) -> Vec<Step> {
+pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
     let mut steps = Vec::new();
     // The specs of the services that have released ports.
     let mut released: BTreeMap<&str, ServiceSpec> = BTreeMap::new();
@@ -41,7 +30,8 @@ pub fn steps(stack: &Stack, deployed: &Deployed) -> Vec<Step> {
                     Action::UpdateService { id, spec, changes, is_redeploy: false },
                 ));
             }
-            Turn::Deploy { service, after } => {
+            Turn::Deploy { service, mut after } => {
+                steps.extend(pruned.make_way_for(service, deployed.services.get(&service.name), &mut after));
                 let create = || Action::CreateService(service.spec.clone().into());
                 let Some(known) = deployed.services.get(&service.name) else {
                     steps.push(step(service, after, create()));

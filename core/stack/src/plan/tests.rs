@@ -60,15 +60,24 @@ fn changes_are_named_as_in_the_file() {
     let orphan = "- service shop_cache (no longer in the file; --prune removes it)";
     assert_eq!(plan_for(new, &deployed).lines(), ["+ network shop_back", update, orphan]);
     let pruned = plan("shop", &one(new), &deployed, true).unwrap().lines();
-    assert_eq!(pruned, ["+ network shop_back", "- service shop_cache (no longer in the file)", update]);
+    assert_eq!(pruned, ["+ network shop_back", update, "- service shop_cache (no longer in the file)"]);
 }
 
 #[test]
-fn service_of_an_inactive_profile_is_not_pruned() {
-    let deployed = cluster_with("services: {web: {image: w}, debug: {image: d}}");
-    let stack = one("services: {web: {image: w}, debug: {image: d2, profiles: [debug]}}");
-    let plan = plan("shop", &stack, &deployed, true).unwrap();
-    assert_eq!((plan.lines().len(), plan.inactive), (0, ["shop_debug".into()].into()));
+fn service_of_an_inactive_profile_is_neither_pruned_nor_updated() {
+    let file = |more: &str| {
+        format!(
+            "services:\n  migrate: {{image: m, secrets: [pw]}}\n  \
+             app.1: {{image: a, secrets: [pw], depends_on: {{migrate: {{condition: service_completed_successfully}}}}, {more}}}\n\
+             secrets: {{pw: {{file: ./s1}}}}"
+        )
+    };
+    let mut deployed = cluster_with(&file(""));
+    deployed.files.values_mut().for_each(|file| file.data = Comparison::Different);
+    let plan = plan("shop", &one(&file("profiles: [web]")), &deployed, true).unwrap();
+    assert_eq!(plan.lines(), ["~ secret shop_pw: data", "~ service shop_migrate: secret shop_pw"]);
+    assert!(matches!(&plan.steps[0].action, Action::UpdateFile { deferred, .. } if deferred.len() == 2));
+    assert_eq!(plan.inactive, ["shop_app_1"]);
 }
 
 #[test]
@@ -127,9 +136,9 @@ fn same_file_finishes_or_retries_what_an_earlier_deploy_left() {
 }
 
 #[test]
-fn only_a_change_to_or_from_a_job_recreates_a_service() {
+fn only_a_service_that_becomes_a_job_is_recreated() {
     let file = |mode: &str| format!("services:\n  a: {{image: a, deploy: {{mode: {mode}}}}}");
-    let deployed = cluster_with(&file("global"));
+    let mut deployed = cluster_with(&file("global"));
     let lines = plan_for(&file("global-job"), &deployed).lines();
     assert_eq!(lines, ["- service shop_a (mode global → global-job)", "+ service shop_a"]);
     let conflicts = texts(&plan("shop", &one(&file("replicated")), &deployed, false).unwrap_err());
@@ -137,6 +146,35 @@ fn only_a_change_to_or_from_a_job_recreates_a_service() {
         conflicts[0].starts_with("2: service shop_a cannot change its mode from global to replicated"),
         "{conflicts:?}"
     );
+    service(&mut deployed, "shop_a").has_irreplaceable_login = true;
+    let conflicts = texts(&plan("shop", &one(&file("global-job")), &deployed, false).unwrap_err());
+    assert!(conflicts[0].ends_with("add --with-registry-auth"), "{conflicts:?}");
+}
+
+#[test]
+fn pruned_service_is_removed_early_only_for_its_successor() {
+    let deployed = cluster_with(
+        "services: {db: {image: a, volumes: ['/srv/db:/d']}, web: {image: a, ports: ['80:80']}, old: {image: a}}",
+    );
+    let stack = one(
+        "services: {pg: {image: a, volumes: ['/srv/db:/d']}, front: {image: a, ports: ['80:80'], depends_on: [pg]}}",
+    );
+    let plan = plan("shop", &stack, &deployed, true).unwrap();
+    let lines: Vec<String> = plan
+        .lines()
+        .iter()
+        .map(|line| line.replace(" (no longer in the file)", "").replace("service shop_", ""))
+        .collect();
+    assert_eq!(lines, ["- db", "+ pg", "- web", "+ front", "- old"]);
+    assert_eq!(waits(&plan.steps[2]), [("shop_pg", Until::Started)]);
+    assert_eq!(waits(&plan.steps[3]), [("shop_pg", Until::Started), ("shop_web", Until::Removed)]);
+}
+
+#[test]
+fn existing_bind_mount_does_not_begin_to_create_its_directory() {
+    let deployed =
+        cluster_with("services: {db: {image: a, volumes: [{type: bind, source: /srv/db, target: /d}]}}");
+    assert_eq!(plan_for("services: {db: {image: a, volumes: ['/srv/db:/d']}}", &deployed).lines(), [""; 0]);
 }
 
 #[test]

@@ -125,7 +125,10 @@ fn is_early_termination(task: &Task) -> bool {
 fn fails_rollout(before: &Task, task: &Task) -> bool {
     let status = &task.status;
     let is_first_exit = status.exit_code.is_some() && before.status.exit_code.is_none();
-    let exited_early = is_first_exit && is_early_termination(task);
+    // A retried rollout keeps the task, whose first exit has been counted already.
+    let exited_again = status.last_attempt != before.status.last_attempt
+        && status.last_attempt.as_ref().is_some_and(|end| end.failure.is_none());
+    let exited_early = (is_first_exit || exited_again) && is_early_termination(task);
     task.wanted
         && (status.has_new_failure(&before.status) || status.state == TaskState::Failed || exited_early)
 }

@@ -112,6 +112,7 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
         }),
         is_good: service.is_good,
         is_scheduling_paused: state.is_scheduling_paused(),
+        has_registry_login: spec.login.as_ref().is_some_and(|login| !login.0.is_empty()),
         outdated_files: state.outdated_files(service).map(|file| file.to_string()).collect(),
         ..v1::Service::default()
     }

@@ -20,19 +20,20 @@ const REGISTRY_WAIT: Duration = Duration::from_secs(60);
 const FRESH: Duration = Duration::from_secs(60);
 
 pub(crate) struct Images {
-    /// The last check for a newer version of each image. The inner lock is held during a pull, so one image is never pulled twice at a time.
-    checks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Option<Check>>>>>,
+    /// By image. The inner lock is held during a pull, so one image is never pulled twice at a time.
+    checks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Checks>>>>,
     /// The images that this node has pulled for tasks. Others belong to the host's users, and are never removed.
     pulled: Mutex<Pulled>,
     /// Has a line `NAME ID` for each pulled image. Older releases write only the name.
     file: PathBuf,
 }
 
-#[derive(Clone, Copy)]
-struct Check {
-    at: Instant,
-    /// The `ForceUpdate` of the task that it was made for.
-    force_update: u64,
+#[derive(Default)]
+struct Checks {
+    /// When the registry was last asked for a newer version.
+    last: Option<Instant>,
+    /// The `ForceUpdate` of the tasks so far. A new value means that an operator has just forced an update.
+    force_updates: BTreeSet<u64>,
 }
 
 /// By name.
@@ -66,14 +67,14 @@ impl Images {
         (image, force_update): (&str, u64),
         login: Option<&RegistryLogin>,
     ) -> Result<(), DockerError> {
-        let last = self.checks.lock().entry(image.to_owned()).or_default().clone();
-        let mut last = last.lock().await;
+        let checks = self.checks.lock().entry(image.to_owned()).or_default().clone();
+        let mut checks = checks.lock().await;
+        let is_forced = checks.force_updates.insert(force_update) && force_update > 0;
         let login = login.map(|login| login.0.as_str());
         if let Some(found) = docker.inspect_image(image).await? {
-            let is_fresh =
-                last.is_some_and(|last| last.force_update == force_update && last.at.elapsed() < FRESH);
+            let is_fresh = !is_forced && checks.last.is_some_and(|last| last.elapsed() < FRESH);
             let pulled_id = self.pulled_id(image);
-            if is_fresh || !local(image, &found).may_refresh(pulled_id.as_deref(), force_update > 0) {
+            if is_fresh || !local(image, &found).may_refresh(pulled_id.as_deref(), is_forced) {
                 return Ok(());
             }
             match docker.pull_image(image, login, REFRESH_WAIT).await {
@@ -86,7 +87,7 @@ impl Images {
             docker.pull_image(image, login, REGISTRY_WAIT).await?;
             self.note_pulled(docker, image).await?;
         }
-        *last = Some(Check { at: Instant::now(), force_update });
+        checks.last = Some(Instant::now());
         Ok(())
     }
 

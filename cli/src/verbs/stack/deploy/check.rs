@@ -39,7 +39,7 @@ pub async fn validate(
     sources: &[String],
 ) -> Result<BTreeSet<String>, CliError> {
     let (mut steps, mut changes) = (Vec::new(), Vec::new());
-    for step in &plan.steps {
+    for step in plan.all_steps() {
         let Some(request) = requests.of(step)? else { continue };
         let change = v1::PlannedChange { request: Some(request), file_id: request_id()? };
         requests.note_created(step, &change.file_id);

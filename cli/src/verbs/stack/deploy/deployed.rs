@@ -83,6 +83,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             id: service.id.clone(),
             spec,
             registry_login: Comparison::Same,
+            has_irreplaceable_login: service.has_registry_login,
             outdated_files: service.outdated_files.iter().cloned().collect(),
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
             has_given_up: service.given_up.is_some_and(|slots| slots > 0),
@@ -134,7 +135,9 @@ async fn compare_logins(
         Some((name.clone(), Request::UpdateService(request)))
     };
     for (name, comparison) in compare(client, logins.iter().filter_map(with_login).collect()).await? {
-        deployed.services.entry(name).and_modify(|known| known.registry_login = comparison);
+        deployed.services.entry(name).and_modify(|known| {
+            (known.registry_login, known.has_irreplaceable_login) = (comparison, false);
+        });
     }
     Ok(())
 }

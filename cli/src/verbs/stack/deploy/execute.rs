@@ -8,6 +8,7 @@ use crate::verbs::service::stopping::{DownNodes, wait_until_removed};
 use crate::verbs::service::wait::{Outcome, Watch};
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use swarm_proto::v1::{self, planned_change::Request};
 use swarm_stack::plan::{Action, Plan, Step, Until};
 
@@ -23,6 +24,8 @@ pub struct Execution<'e> {
     skipped: BTreeMap<&'e str, &'e str>,
     /// Removed services whose containers may still be running.
     stopping: Vec<&'e v1::Service>,
+    /// True until the first wait for removals, if the plan creates a service. An earlier command may have removed its predecessor.
+    may_have_leftovers: bool,
 }
 
 impl<'e> Execution<'e> {
@@ -44,6 +47,7 @@ impl<'e> Execution<'e> {
             printed,
             skipped: BTreeMap::new(),
             stopping: Vec::new(),
+            may_have_leftovers: plan.steps.iter().any(|step| matches!(step.action, Action::CreateService(_))),
         })
     }
 
@@ -56,10 +60,18 @@ impl<'e> Execution<'e> {
             }
         }
         if !detach {
-            self.wait_for_removals().await?;
             for name in services(self.plan).into_iter().filter(|name| !self.skipped.contains_key(name)) {
                 self.watch.until(name, false).await?;
             }
+        }
+        for step in &self.plan.cleanup {
+            match self.watch.has_failed() {
+                true => say(&format!("{} was not removed, because the deploy has failed", step.name)),
+                false => self.execute(step).await?,
+            }
+        }
+        if !detach {
+            self.wait_for_removals().await?;
         }
         // Each failure was printed when it happened.
         if self.watch.has_failed() { Err(CliError::Reported(exit::FAILED)) } else { Ok(()) }
@@ -73,6 +85,7 @@ impl<'e> Execution<'e> {
         for wait in &step.after {
             let failed = match self.skipped.get(wait.service.as_str()) {
                 Some(failed) => *failed,
+                None if wait.until == Until::Removed => continue,
                 None => match self.watch.until(&wait.service, wait.until == Until::Started).await? {
                     Outcome::Converged => continue,
                     Outcome::Failed => &wait.service,
@@ -136,12 +149,11 @@ impl<'e> Execution<'e> {
     }
 
     async fn wait_for_removals(&mut self) -> Result<(), CliError> {
-        let services = std::mem::take(&mut self.stopping);
-        if services.is_empty() {
-            Ok(())
-        } else {
-            wait_until_removed(self.client, &services, DownNodes::Warn).await
+        let services = take(&mut self.stopping);
+        if take(&mut self.may_have_leftovers) || !services.is_empty() {
+            wait_until_removed(self.client, &self.plan.stack, &services, DownNodes::Warn).await?;
         }
+        Ok(())
     }
 }
 

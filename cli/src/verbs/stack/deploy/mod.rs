@@ -8,6 +8,7 @@ mod requests;
 use super::cluster::Cluster;
 use super::read::read;
 use crate::args::stack::{DeployArgs, ResolveImage};
+use crate::args::values::Host;
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, say};
@@ -24,7 +25,7 @@ use swarm_stack::plan::plan;
 type ServiceLogins = BTreeMap<String, String>;
 
 pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
-    let mut stack = read(&args.files, &args.stack)?;
+    let mut stack = read(&args.files, &args.stack, matches!(target.host, Host::Manager(_)))?;
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     let client = Client::connect(target).await?;
     let cluster = Cluster::read(&client).await?;

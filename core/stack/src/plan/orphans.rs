@@ -1,0 +1,84 @@
+//! Finds the services that are no longer in the files, and decides when `--prune` removes them.
+//!
+//! They keep serving until the deploy has succeeded. The exception is a service whose published port or writable mount another one takes
+//! over, as after a rename. It is removed right before that service's step.
+
+use super::order::{FixedPort, fixed_port};
+use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait};
+use crate::{Stack, StackService};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_spec::ServiceSpec;
+
+/// The services of the stack that are not in the files, by name. Those of inactive profiles are in the files.
+pub fn find<'d>(
+    name: &str,
+    stack: &Stack,
+    deployed: &'d Deployed,
+) -> BTreeMap<&'d String, &'d DeployedService> {
+    let in_files: BTreeSet<&String> =
+        stack.services.iter().map(|service| &service.name).chain(&stack.inactive_services).collect();
+    let own = deployed.services.iter().filter(|(_, service)| service.stack() == Some(name));
+    own.filter(|(name, _)| !in_files.contains(name)).collect()
+}
+
+/// Something that two services must not use at the same time.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Claim {
+    Port(FixedPort),
+    Mount(String),
+}
+
+fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {
+    let mounts =
+        spec.task.container.mounts.iter().filter(|mount| !mount.read_only && !mount.source.is_empty());
+    let ports = spec.endpoint.ports.iter().filter_map(fixed_port).map(Claim::Port);
+    ports.chain(mounts.map(|mount| Claim::Mount(mount.source.clone()))).collect()
+}
+
+pub struct Pruned<'d> {
+    /// Those that have no step yet.
+    remaining: BTreeMap<&'d String, &'d DeployedService>,
+    holders: BTreeMap<Claim, Vec<&'d String>>,
+}
+
+impl<'d> Pruned<'d> {
+    pub fn new(services: BTreeMap<&'d String, &'d DeployedService>) -> Self {
+        let mut holders: BTreeMap<Claim, Vec<&String>> = BTreeMap::new();
+        for (name, service) in &services {
+            claims(&service.spec).into_iter().for_each(|claim| holders.entry(claim).or_default().push(name));
+        }
+        Self { remaining: services, holders }
+    }
+
+    /// Returns the removals that must precede the service's step, and makes that step depend on them. They wait for the same services as
+    /// the step, so nothing is removed for a service that will not be deployed.
+    pub fn make_way_for(
+        &mut self,
+        service: &StackService,
+        known: Option<&DeployedService>,
+        after: &mut Vec<Wait>,
+    ) -> Vec<Step> {
+        let had = known.map(|known| claims(&known.spec)).unwrap_or_default();
+        let wanted = claims(&service.spec);
+        let holders = wanted.difference(&had).filter_map(|claim| self.holders.get(claim)).flatten();
+        let holders: BTreeSet<&String> = holders.copied().collect();
+        let removals = holders.iter().filter_map(|name| self.remaining.remove_entry(name));
+        let steps = removals.map(|entry| Step { after: after.clone(), ..removal(entry) }).collect();
+        after.extend(holders.into_iter().map(|name| Wait {
+            service: name.clone(),
+            until: Until::Removed,
+            is_required: true,
+        }));
+        steps
+    }
+
+    pub fn into_steps(self) -> Vec<Step> {
+        self.remaining.into_iter().map(removal).collect()
+    }
+}
+
+fn removal((name, service): (&String, &DeployedService)) -> Step {
+    Step::new(name, None, Action::RemoveService { id: service.id.clone(), reason: Removal::Pruned })
+}
