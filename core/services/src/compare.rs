@@ -93,12 +93,27 @@ fn normalize(config: &mut ContainerConfig) {
     }
     host.mounts.sort_by(|a, b| a.target.cmp(&b.target));
     for mount in &mut host.mounts {
+        mount.source = clean_path(&mount.source);
         // It has no effect on a container that exists, and `docker stack deploy` does not send it.
         mount.bind.create_mountpoint = false;
         if mount.volume.driver.name == "local" {
             mount.volume.driver.name.clear();
         }
     }
+}
+
+/// Resolves `.`, `..` and repeated or final slashes in an absolute path, as Docker's client does before it sends one.
+fn clean_path(path: &str) -> String {
+    let Some(relative) = path.strip_prefix('/') else { return path.into() };
+    let mut parts = Vec::new();
+    for part in relative.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => _ = parts.pop(),
+            name => parts.push(name),
+        }
+    }
+    alloc::format!("/{}", parts.join("/"))
 }
 
 #[cfg(test)]
@@ -118,6 +133,7 @@ mod tests {
         let bind = json!({ "Type": "bind", "Source": "/a", "Target": "/a" });
         let mut creating_bind = bind.clone();
         creating_bind["BindOptions"] = json!({ "CreateMountpoint": true });
+        let bind_of = |source: &str| json!([{ "Type": "bind", "Source": source, "Target": "/d" }]);
         let id = swarm_model::FileId::from_random([7; 16]);
         let [x, y] = ["x", "y"].map(|name| json!({ "SecretID": id, "File": { "Name": name } }));
         for (key, one, other, is_same) in [
@@ -131,6 +147,8 @@ mod tests {
             ("Mounts", json!([a, b]), json!([b, a]), true),
             ("Mounts", json!([bind]), json!([creating_bind]), true),
             ("Command", json!([""]), json!([]), false),
+            ("Mounts", bind_of("/srv/app/../db/"), bind_of("/srv/db"), true),
+            ("Mounts", bind_of("/srv/db"), bind_of("/srv/db2"), false),
             ("Secrets", json!([x, y]), json!([y, x]), true),
             ("Secrets", json!([x, y]), json!([x]), false),
             ("CapabilityAdd", json!(["net_admin", "KILL"]), json!(["CAP_KILL", "CAP_NET_ADMIN"]), true),

@@ -191,6 +191,10 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
                     format!("this path is relative to this machine, and must exist on the node: {advice}"),
                 );
             }
+            // A node that lacks a file or a socket would get a directory in its place.
+            if (scope.inputs.exists)(path) && !(scope.inputs.exists)(&format!("{path}/")) {
+                mount.bind.create_mountpoint = false;
+            }
             mount.source = (scope.inputs.absolute)(path);
         }
         (_, "") => {}

@@ -101,6 +101,7 @@ pub fn resolve(
 ) -> Vec<StackService> {
     let (mut services, relations): (Vec<_>, Vec<_>) = drafts.into_iter().unzip();
     let indices: Indices = services.iter().map(|service| service.key.clone()).zip(0..).collect();
+    let mut owners = alias_owners(&services);
     let in_order = orderable(&relations, &indices);
     let has_restart_policy: Vec<bool> = relations.iter().map(|one| one.has_restart_policy).collect();
     for (index, Relations { depends_on, links, .. }) in relations.into_iter().enumerate() {
@@ -119,7 +120,7 @@ pub fn resolve(
                 .filter_map(|one| services.get(one))
                 .flat_map(StackService::networks);
             if budget.spend(link.at, networks.map(|name| name.len() + link.alias.len()), findings).is_some() {
-                add_link_alias(&link, index, linked, &mut services, findings);
+                add_link_alias(&link, (index, linked), &mut services, &mut owners, findings);
             }
             if !in_order.contains(&linked) {
                 findings.note(link.at, "this link does not delay the start: the links form a cycle");
@@ -186,7 +187,32 @@ fn orderable(relations: &[Relations], indices: &Indices) -> BTreeSet<usize> {
     done
 }
 
-fn add_link_alias(link: &Link, from: usize, to: usize, services: &mut [StackService], findings: &Findings) {
+/// The positions of the services that have an alias, by the network and the alias in lowercase.
+type AliasOwners = BTreeMap<(String, String), BTreeSet<usize>>;
+
+fn alias_owners(services: &[StackService]) -> AliasOwners {
+    let mut owners = AliasOwners::new();
+    for (index, service) in services.iter().enumerate() {
+        for attachment in &service.spec.task.networks {
+            for alias in &attachment.aliases {
+                owners
+                    .entry((attachment.target.clone(), alias.to_ascii_lowercase()))
+                    .or_default()
+                    .insert(index);
+            }
+        }
+    }
+    owners
+}
+
+/// In Compose only the linking container sees the alias. Here the whole network does, so it must not mean another service already.
+fn add_link_alias(
+    link: &Link,
+    (from, to): (usize, usize),
+    services: &mut [StackService],
+    owners: &mut AliasOwners,
+    findings: &Findings,
+) {
     let Link { at, service, alias } = link;
     if alias.parse::<Alias>().is_err() {
         return findings.note(*at, format!("the name {alias} will not resolve: it is no valid host name"));
@@ -196,6 +222,11 @@ fn add_link_alias(link: &Link, from: usize, to: usize, services: &mut [StackServ
     let attachments = services.get_mut(to).into_iter().flat_map(|linked| &mut linked.spec.task.networks);
     let mut is_added = false;
     for attachment in attachments.filter(|attachment| networks.contains(&attachment.target)) {
+        let owners = owners.entry((attachment.target.clone(), alias.to_ascii_lowercase())).or_default();
+        if owners.insert(to) && owners.len() > 1 {
+            let why = "and the alias of a link applies to the whole network: use the service's own name";
+            return findings.error(*at, format!("{alias} is also the name of another service, {why}"));
+        }
         is_added |= add_alias(attachment, alias);
     }
     if !is_added {

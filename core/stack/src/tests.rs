@@ -278,6 +278,14 @@ fn what_is_wrong_is_named_with_file_line_and_column() {
             "depend on each other: a, b",
         ),
         ("services: {a: {extends: b}, b: {extends: a}}", "extend each other in a circle"),
+        (
+            "services: {db: {image: a}, mock: {image: a}, t: {image: a, links: ['mock:DB']}}",
+            "DB is also the name of another service",
+        ),
+        (
+            "services: {a: {image: a, links: ['b:db']}, b: {image: a, links: ['a:db']}}",
+            "db is also the name of another service",
+        ),
         ("services: {}", "the file has no services"),
         (
             "secrets: {s: {file: nothing}}\nservices: {web: {image: a, secrets: [s]}}",

@@ -21,7 +21,8 @@ impl Logins {
         let failed = |error: &dyn ToString| {
             CliError::Failed(format!("cannot read the logins in {}: {}", file.display(), error.to_string()))
         };
-        let text = std::fs::read_to_string(&file).map_err(|e| failed(&e))?;
+        let help = "--with-registry-auth sends the logins that `docker login` has stored";
+        let text = std::fs::read_to_string(&file).map_err(|e| failed(&e).with_help(help))?;
         serde_json::from_str(&text).map(Self).map_err(|e| failed(&e))
     }
 

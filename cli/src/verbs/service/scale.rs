@@ -31,7 +31,7 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
         updates.push(update);
         services.push(service);
     }
-    let watch = Watch::new(&client, &services).await?;
+    let watch = Watch::new(&client, &services).await?.for_scaling();
     for update in updates {
         print_warnings(&call(client.control().update_service(update)).await?.warnings);
     }

@@ -147,3 +147,24 @@ fn redeploy_retries_the_failed_slots_of_a_job_and_no_others() {
         assert_eq!(cluster.live(1).iter().map(|task| task.slot).collect::<Vec<_>>(), expected);
     }
 }
+
+#[test]
+fn retried_service_has_to_become_stable_again() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, replicated(1));
+    cluster.settle();
+    cluster.report(cluster.live(1)[0].id, TaskState::Failed);
+    assert!(cluster.service(1).is_good);
+    let change = ServiceChange::To(Box::new((*cluster.service(1).spec).clone()));
+    let update = UpdateService {
+        service: id(1),
+        change,
+        if_revision: None,
+        same_container: Vec::new(),
+        is_redeploy: true,
+    };
+    cluster.ask(Command::UpdateService(Box::new(update)));
+    assert!(!cluster.service(1).is_good);
+    cluster.settle();
+    assert_eq!((cluster.service(1).is_good, cluster.live(1).len()), (true, 1));
+}

@@ -114,7 +114,10 @@ pub fn docker_lines(
     variables: Lookup<'_>,
 ) -> Result<Lines, EnvProblem> {
     let (mut lines, mut from_compose) = (Vec::new(), BTreeSet::new());
-    for (text, line) in file.text.lines().map(str::trim_start).zip(1..) {
+    // Files that were concatenated have a byte order mark at the start of a later line.
+    for (text, line) in
+        file.text.lines().map(|text| text.trim_start_matches('\u{feff}').trim_start()).zip(1..)
+    {
         if text.is_empty() || text.starts_with('#') {
             continue;
         }

@@ -11,6 +11,7 @@ use swarm_spec::{Driver, ServiceSpec};
 #[derive(Debug, Clone, Default)]
 pub struct Deployed {
     pub feature_level: u32,
+    pub nodes: u32,
     pub networks: BTreeMap<String, NetworkSpec>,
     pub files: BTreeMap<(FileKind, String), DeployedFile>,
     pub services: BTreeMap<String, DeployedService>,
@@ -40,6 +41,8 @@ pub struct DeployedService {
     pub is_rollout_paused: bool,
     /// A task has failed, and the restart policy allows no further attempt.
     pub has_given_up: bool,
+    /// No task has ever been stable or completed, none runs, and they wait for their next attempt.
+    pub is_backing_off: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -61,7 +64,7 @@ pub enum Comparison {
 
 impl Deployed {
     /// Otherwise new data of a secret or config updates its services at once, and failed tasks cannot be retried.
-    pub(super) fn can_redeploy(&self) -> bool {
+    pub fn can_redeploy(&self) -> bool {
         self.feature_level >= SLOTS_LEVEL
     }
 }

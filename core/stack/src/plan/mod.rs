@@ -158,12 +158,23 @@ fn file_step(stack: &str, file: &StackFile, deployed: &Deployed) -> Option<Step>
 }
 
 impl Plan {
+    /// True if a step changes a service, secret or config that exists.
+    pub fn has_updates(&self) -> bool {
+        self.steps
+            .iter()
+            .any(|step| matches!(step.action, Action::UpdateFile { .. } | Action::UpdateService { .. }))
+    }
+
     pub fn all_steps(&self) -> impl Iterator<Item = &Step> {
         self.steps.iter().chain(&self.cleanup)
     }
 }
 
 impl Step {
+    pub fn only_releases_ports(&self) -> bool {
+        matches!(&self.action, Action::UpdateService { changes, .. } if matches!(changes.as_slice(), [Change::ReleasedPorts(_)]))
+    }
+
     fn new(name: &str, at: Option<At>, action: Action) -> Self {
         Self { name: name.into(), at, after: Vec::new(), action }
     }

@@ -5,6 +5,7 @@ use super::order::{Turn, fixed_port, turns};
 use super::orphans::Pruned;
 use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
 use crate::{Stack, StackService};
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
@@ -71,13 +72,18 @@ fn update(
     changes.extend((known.registry_login != Comparison::Same).then_some(Change::RegistryLogin));
     if changes.is_empty() && known.is_rollout_paused {
         changes.push(Change::RetryRollout);
-    } else if changes.is_empty() && known.has_given_up && deployed.can_redeploy() {
+    } else if changes.is_empty() && (known.is_backing_off || (known.has_given_up && deployed.can_redeploy()))
+    {
         changes.push(Change::RetryTasks);
     }
     if changes.is_empty() {
         return Action::KeepService;
     }
-    let spec = with_existing_values(service.spec.clone(), before).into();
+    let mut spec = Box::new(with_existing_values(service.spec.clone(), before));
+    // Only new tasks start without the delay that the old ones have built up.
+    if known.is_backing_off && changes == [Change::RetryTasks] {
+        spec.task.force_update = spec.task.force_update.wrapping_add(1);
+    }
     Action::UpdateService { id: known.id.clone(), spec, changes, is_redeploy: deployed.can_redeploy() }
 }
 

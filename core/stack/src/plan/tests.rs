@@ -131,6 +131,7 @@ fn same_file_finishes_or_retries_what_an_earlier_deploy_left() {
     };
     assert_eq!(line(|known| known.outdated_files = ["shop_pw".into()].into()), "secret shop_pw");
     assert_eq!(line(|known| known.has_given_up = true), "retry failed tasks");
+    assert_eq!(line(|known| known.is_backing_off = true), "retry failed tasks");
     assert_eq!(line(|known| known.is_rollout_paused = true), "retry the paused update");
     assert_eq!(line(|known| known.registry_login = Comparison::Different), "registry login");
 }
@@ -175,6 +176,22 @@ fn existing_bind_mount_does_not_begin_to_create_its_directory() {
     let deployed =
         cluster_with("services: {db: {image: a, volumes: [{type: bind, source: /srv/db, target: /d}]}}");
     assert_eq!(plan_for("services: {db: {image: a, volumes: ['/srv/db:/d']}}", &deployed).lines(), [""; 0]);
+}
+
+#[test]
+fn writable_bind_mount_that_could_move_gets_a_warning() {
+    for (nodes, more, expected) in [
+        (2, "volumes: ['/srv/db:/d']", 1),
+        (1, "volumes: ['/srv/db:/d']", 0),
+        (2, "volumes: ['/srv/db:/d:ro']", 0),
+        (2, "volumes: ['./db/.env:/d']", 0),
+        (2, "volumes: ['/srv/db:/d'], deploy: {mode: global}", 0),
+        (2, "volumes: ['/srv/db:/d'], deploy: {placement: {constraints: [node.hostname==h1]}}", 0),
+    ] {
+        let deployed = Deployed { nodes, ..Deployed::default() };
+        let warnings = plan_for(&format!("services: {{db: {{image: a, {more}}}}}"), &deployed).warnings;
+        assert_eq!(warnings.len(), expected, "{nodes} {more}");
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Finds the settings of a stack that a deploy cannot apply, and its effects on other stacks.
 
+use super::changes::with_existing_values;
 use super::{Comparison, Deployed};
 use crate::{NAMESPACE, Problem, Stack, StackFile, StackNetwork, StackService};
 use alloc::collections::BTreeMap;
@@ -20,7 +21,13 @@ pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
             }
         }
     }
-    networks.chain(files).chain(volumes.into_values()).map(|(at, text)| Problem::new(at, text)).collect()
+    let binds = stack.services.iter().filter_map(|one| Some((one.at, movable_bind(one, deployed)?)));
+    networks
+        .chain(files)
+        .chain(volumes.into_values())
+        .chain(binds)
+        .map(|(at, text)| Problem::new(at, text))
+        .collect()
 }
 
 fn changed_network(network: &StackNetwork, deployed: &Deployed) -> Option<String> {
@@ -64,6 +71,24 @@ fn shared_file(stack: &str, file: &StackFile, deployed: &Deployed) -> Option<Str
             others.join(", ")
         )
     })
+}
+
+/// The scheduler keeps a task with its volumes, but knows nothing of the data in a bind mount.
+fn movable_bind(service: &StackService, deployed: &Deployed) -> Option<String> {
+    let known = deployed.services.get(&service.name);
+    let spec = known.map_or_else(
+        || service.spec.clone(),
+        |known| with_existing_values(service.spec.clone(), &known.spec),
+    );
+    let can_move =
+        deployed.nodes > 1 && spec.mode.replicated.is_some() && spec.task.placement.constraints.is_empty();
+    let is_at_risk = |mount: &&Mount| can_move && mount.bind.create_mountpoint && !mount.read_only;
+    let target = &spec.task.container.mounts.iter().find(is_at_risk)?.target;
+    Some(format!(
+        "service {} starts with an empty {target} if it moves to another node: use a volume, a placement constraint, or \
+         create_host_path: false",
+        service.name
+    ))
 }
 
 fn named_volumes(mounts: &[Mount]) -> impl Iterator<Item = &Mount> {

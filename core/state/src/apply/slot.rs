@@ -151,15 +151,18 @@ pub fn forgive_failures(step: &mut Step<'_>, service: &Service, is_new_rollout: 
     }
 }
 
-/// Lets slots that have given up on the current container try again. Other slots keep their results and counts.
-pub fn retry_given_up(step: &mut Step<'_>, service: &Service) {
+/// Lets slots that have given up on the current container try again. Other slots keep their results and counts. Returns true if there were any.
+pub fn retry_given_up(step: &mut Step<'_>, service: &Service) -> bool {
     let gave_up =
         |runs: &SlotRuns| runs.container == service.container() && runs.result == Some(SlotResult::GaveUp);
     let affected = step.state.recorded_slots(service.id).filter(|slot| slot.runs.iter().any(gave_up));
-    for mut slot in affected.cloned().collect::<Vec<_>>() {
+    let affected: Vec<Slot> = affected.cloned().collect();
+    let has_any = !affected.is_empty();
+    for mut slot in affected {
         slot.runs.retain(|runs| !gave_up(runs));
         step.state.put_slot(slot);
     }
+    has_any
 }
 
 pub fn remove_all(step: &mut Step<'_>, service: ServiceId) {

@@ -64,10 +64,11 @@ fn change_to(
     let spec = Arc::new(ServiceSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
     check_spec(step, &spec)?;
-    let service = with_spec(step, before, spec, &update.same_container)?;
+    let mut service = with_spec(step, before, spec, &update.same_container)?;
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
-    if update.is_redeploy {
-        slot::retry_given_up(step, &service);
+    if update.is_redeploy && slot::retry_given_up(step, &service) {
+        // The new tasks have to pass `monitor`, as the first ones had to.
+        service.is_good = false;
     }
     put(step, before, service);
     Ok(())

@@ -8,7 +8,8 @@ use swarm_proto::v1::{self, TaskState};
 #[derive(Default)]
 pub struct Baseline {
     update: Option<v1::ServiceUpdate>,
-    pub wanted: u32,
+    /// If the command leaves it with 0 replicas, an exit that cannot be confirmed is a failure.
+    pub must_confirm_stop: bool,
     /// The state and the number of failures of each task, by its ID. Empty for a stable service.
     tasks: BTreeMap<String, (TaskState, u32)>,
 }
@@ -17,7 +18,7 @@ impl Baseline {
     pub fn new(service: &v1::Service, tasks: Vec<v1::Task>) -> Self {
         let state = |task: v1::Task| task.status.map(|status| (task.id, (status.state(), status.failures)));
         let tasks = tasks.into_iter().filter_map(state).collect();
-        Self { update: service.update.clone(), wanted: service.wanted, tasks }
+        Self { update: service.update.clone(), must_confirm_stop: service.wanted > 0, tasks }
     }
 
     /// True if the task has not failed since the command began.

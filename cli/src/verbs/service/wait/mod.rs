@@ -63,6 +63,12 @@ impl<'c> Watch<'c> {
         Self { rollback_cause: RolloutCause::Requested, ..self }
     }
 
+    /// For a command that sets the number of replicas, even to what it was. A script may repeat it until it succeeds.
+    pub fn for_scaling(mut self) -> Self {
+        self.before.values_mut().for_each(|before| before.must_confirm_stop = true);
+        self
+    }
+
     /// True if a wait has ended with a failure.
     pub fn has_failed(&self) -> bool {
         !self.failed.is_empty()

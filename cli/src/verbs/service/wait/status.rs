@@ -54,7 +54,7 @@ fn after_stopping(
     let lost: Vec<&v1::Task> =
         tasks.iter().filter(|task| is_active(task) && !nodes.can_report(&task.node)).collect();
     // Operators scale to 0 in order to work on a volume.
-    match service.wanted == 0 && before.wanted > 0 && !lost.is_empty() {
+    match service.wanted == 0 && before.must_confirm_stop && !lost.is_empty() {
         true => Status::Failed(unconfirmed(nodes, &lost)),
         false => Status::Converged(text),
     }
@@ -82,6 +82,8 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
         .iter()
         .filter(|task| task.wanted && task.version == service.version)
         .filter_map(|task| Some((task, task.status.as_ref()?)))
+        // The task of a slot that is tried again stays in the history.
+        .filter(|(_, status)| status.state() != TaskState::Failed || service.given_up != Some(0))
         .collect();
     let running = current.iter().filter(|(_, status)| status.state() == TaskState::Running).count();
     let between_runs = current.iter().filter(|(_, status)| is_between_runs(status)).count();
@@ -112,8 +114,7 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
     }
     let will_not_run = |(_, status): &&(&v1::Task, &v1::TaskStatus)| match status.state() {
         TaskState::Starting => status.failures >= MAX_FAILURES && !service.is_good,
-        // The task of a slot that is tried again stays in the history.
-        state => state == TaskState::Failed && service.given_up != Some(0),
+        state => state == TaskState::Failed,
     };
     if let Some((task, status)) = current.iter().filter(will_not_run).max_by_key(|(task, _)| task.revision) {
         return Status::Failed(format!(
@@ -140,7 +141,12 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
             if (service.is_good || service.wanted == 0)
                 && running + between_runs + service.completed as usize >= service.wanted as usize =>
         {
-            Status::Converged(progress("running"))
+            let completed = (service.completed > 0).then(|| format!(", {} completed", service.completed));
+            Status::Converged(format!(
+                "{running} of {} running{}",
+                service.wanted,
+                completed.unwrap_or_default()
+            ))
         }
         false => Status::Waiting(progress("running")),
     }

@@ -10,7 +10,7 @@ use crate::verbs::stack::cluster::Cluster;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::FileKind;
-use swarm_proto::v1::{self, NodeState, RolloutPhase, answer, planned_change::Request, question};
+use swarm_proto::v1::{self, NodeState, RolloutPhase, TaskState, answer, planned_change::Request, question};
 use swarm_spec::Driver;
 use swarm_stack::Stack;
 use swarm_stack::plan::{
@@ -27,12 +27,13 @@ pub async fn read(
     stack: &Stack,
     logins: &ServiceLogins,
 ) -> Result<Deployed, CliError> {
-    let settings = call(client.control().get_cluster(v1::GetClusterRequest {})).await?.cluster;
+    let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
     let network = |(name, network): (&String, &v1::Network)| {
         Some((name.clone(), network.spec.clone()?.try_into().ok()?))
     };
     let mut deployed = Deployed {
-        feature_level: settings.unwrap_or_default().feature_level,
+        feature_level: overview.cluster.unwrap_or_default().feature_level,
+        nodes: overview.nodes,
         networks: cluster.networks.iter().filter_map(network).collect(),
         files: cluster.files.iter().map(|(key, listed)| (key.clone(), file(listed))).collect(),
         services: services(cluster)?,
@@ -40,6 +41,13 @@ pub async fn read(
     };
     compare_files(client, cluster, stack, &mut deployed).await?;
     compare_logins(client, cluster, logins, &mut deployed).await?;
+    for service in stack.services.iter().filter_map(|service| cluster.services.get(&service.name)) {
+        let is_backing_off = is_backing_off(client, service).await?;
+        deployed
+            .services
+            .entry(service.name.clone())
+            .and_modify(|known| known.is_backing_off = is_backing_off);
+    }
     Ok(deployed)
 }
 
@@ -86,11 +94,24 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             has_irreplaceable_login: service.has_registry_login,
             outdated_files: service.outdated_files.iter().cloned().collect(),
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
+            is_backing_off: false,
             has_given_up: service.given_up.is_some_and(|slots| slots > 0),
         };
         Ok((name.clone(), deployed))
     };
     cluster.services.iter().map(convert).collect()
+}
+
+async fn is_backing_off(client: &Client, service: &v1::Service) -> Result<bool, CliError> {
+    if service.is_good || service.running > 0 || service.completed > 0 || service.update.is_some() {
+        return Ok(false);
+    }
+    let is_waiting = |status: &v1::TaskStatus| status.state() == TaskState::Starting && status.failures > 0;
+    Ok(client
+        .tasks(&service.id)
+        .await?
+        .iter()
+        .any(|task| task.wanted && task.status.as_ref().is_some_and(is_waiting)))
 }
 
 async fn compare_files(

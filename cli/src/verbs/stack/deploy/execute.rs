@@ -22,6 +22,10 @@ pub struct Execution<'e> {
     printed: BTreeSet<String>,
     /// The services whose steps were skipped, each with the service that failed first.
     skipped: BTreeMap<&'e str, &'e str>,
+    /// The versions of the services that later steps wait for, right after their own steps.
+    versions: BTreeMap<&'e str, Option<u64>>,
+    /// The services that have released ports and not yet had their update.
+    released: BTreeSet<&'e str>,
     /// Removed services whose containers may still be running.
     stopping: Vec<&'e v1::Service>,
     /// True until the first wait for removals, if the plan creates a service. An earlier command may have removed its predecessor.
@@ -38,6 +42,8 @@ impl<'e> Execution<'e> {
     ) -> Result<Self, CliError> {
         let before = services(plan).into_iter().filter_map(|name| cluster.services.get(name));
         let watch = Watch::new(client, before).await?;
+        let awaited =
+            plan.steps.iter().flat_map(|step| &step.after).filter(|wait| wait.until != Until::Removed);
         Ok(Self {
             client,
             cluster,
@@ -46,6 +52,8 @@ impl<'e> Execution<'e> {
             watch,
             printed,
             skipped: BTreeMap::new(),
+            versions: awaited.map(|wait| (wait.service.as_str(), None)).collect(),
+            released: BTreeSet::new(),
             stopping: Vec::new(),
             may_have_leftovers: plan.steps.iter().any(|step| matches!(step.action, Action::CreateService(_))),
         })
@@ -56,8 +64,16 @@ impl<'e> Execution<'e> {
         for step in &self.plan.steps {
             match self.failed_dependency(step).await? {
                 Some(failed) => self.skip(step, failed),
-                None => self.execute(step).await?,
+                None => {
+                    self.execute(step).await?;
+                    self.note_done(step).await?;
+                }
             }
+        }
+        for name in &self.released {
+            say(&format!(
+                "warning: {name} has released its ports, and they stay closed until a deploy succeeds"
+            ));
         }
         if !detach {
             for name in services(self.plan).into_iter().filter(|name| !self.skipped.contains_key(name)) {
@@ -87,7 +103,10 @@ impl<'e> Execution<'e> {
                 Some(failed) => *failed,
                 None if wait.until == Until::Removed => continue,
                 None => match self.watch.until(&wait.service, wait.until == Until::Started).await? {
-                    Outcome::Converged => continue,
+                    Outcome::Converged => {
+                        self.check_not_overtaken(&wait.service).await?;
+                        continue;
+                    }
                     Outcome::Failed => &wait.service,
                 },
             };
@@ -98,9 +117,39 @@ impl<'e> Execution<'e> {
         Ok(None)
     }
 
+    async fn note_done(&mut self, step: &'e Step) -> Result<(), CliError> {
+        if step.only_releases_ports() {
+            self.released.insert(&step.name);
+        } else {
+            self.released.remove(step.name.as_str());
+        }
+        if self.versions.contains_key(step.name.as_str())
+            && !matches!(step.action, Action::RemoveService { .. })
+        {
+            let version = self.version(&step.name).await?;
+            self.versions.insert(&step.name, version);
+        }
+        Ok(())
+    }
+
+    /// Stops a deploy that another one has overtaken, before it updates a service behind the other one's migration.
+    async fn check_not_overtaken(&self, name: &str) -> Result<(), CliError> {
+        match self.versions.get(name) == Some(&self.version(name).await?) {
+            true => Ok(()),
+            false => Err(CliError::Failed(format!(
+                "another command changed {name} during the deploy, so this one stops"
+            ))),
+        }
+    }
+
+    async fn version(&self, name: &str) -> Result<Option<u64>, CliError> {
+        Ok(self.client.services(name).await?.first().map(|service| service.version))
+    }
+
     fn skip(&mut self, step: &'e Step, failed: &'e str) {
         if self.skipped.insert(&step.name, failed).is_none() && step.action != Action::KeepService {
-            say(&format!("{} was not changed, because {failed} has failed", step.name));
+            let verb = if self.released.contains(step.name.as_str()) { "updated further" } else { "changed" };
+            say(&format!("{} was not {verb}, because {failed} has failed", step.name));
         }
     }
 

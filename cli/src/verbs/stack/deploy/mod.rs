@@ -45,6 +45,14 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     plan.warnings
         .iter()
         .for_each(|warning| say(&format!("warning: {}", Stack::show(&stack.sources, warning))));
+    if plan.has_updates() && !deployed.can_redeploy() {
+        say(&format!(
+            "warning: the cluster is at feature level {}, where every update may replace containers and rerun jobs, and new data of a \
+             secret or config updates its services first, also those that the plan does not list",
+            deployed.feature_level
+        ));
+        say("help: upgrade all managers to avoid that");
+    }
     for name in &plan.inactive {
         say(&format!(
             "note: service {name} keeps running unchanged, because its profile is not active; `swarmctl service rm {name}` removes it"

@@ -9,7 +9,7 @@ use swarm_model::FileKind;
 use swarm_proto::v1::{self, planned_change::Request};
 use swarm_spec::ServiceSpec;
 use swarm_stack::Contents;
-use swarm_stack::plan::{Action, Change, Comparison, Deployed, Step};
+use swarm_stack::plan::{Action, Comparison, Deployed, Step};
 
 pub struct Requests<'d> {
     /// The IDs of secrets and configs by kind and name, including those that earlier steps have created.
@@ -65,13 +65,12 @@ impl<'d> Requests<'d> {
                 registry_login: login(),
                 request_id,
             }),
-            Action::UpdateService { id, spec, changes, is_redeploy } => {
-                // Such an update keeps the old image, which may be of another registry.
-                let only_releases_ports = matches!(changes.as_slice(), [Change::ReleasedPorts(_)]);
+            Action::UpdateService { id, spec, is_redeploy, .. } => {
                 Request::UpdateService(v1::UpdateServiceRequest {
                     reference: id.clone(),
                     document: self.service_document(spec),
-                    registry_login: if only_releases_ports { String::new() } else { login() },
+                    // Releasing ports keeps the old image, which may be of another registry.
+                    registry_login: if step.only_releases_ports() { String::new() } else { login() },
                     is_redeploy: *is_redeploy,
                     knows_host_ip: true,
                     request_id,
