@@ -129,8 +129,12 @@ fn secrets_of_services_reach_no_viewer_log_report_or_locked_disk() {
             "info --format json",
             "top --once",
         ] {
-            let shown = host.ctl(&format!("{viewer} {words}"))?.to_string();
-            ensure!(shown.contains("s_crashes"), "{shown}");
+            // Findings are collected periodically, and a crashing container has none while it runs.
+            let shown = eventually("the output names the service", || {
+                let shown = host.ctl(&format!("{viewer} {words}"))?.to_string();
+                ensure!(shown.contains("s_crashes"), "{shown}");
+                Ok(shown)
+            })?;
             seen.push((format!("a viewer's `{words}`"), shown));
         }
         let tasks = host.ctl("stack ps --all s")?.ok()?;

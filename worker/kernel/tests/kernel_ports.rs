@@ -148,19 +148,27 @@ fn datagrams_from_one_port_follow_changes_of_published_ports() {
         std::thread::spawn(move || {
             let mut buffer = [0; 16];
             while let Ok((_, peer)) = socket.recv_from(&mut buffer) {
-                let _ = socket.send_to(name.as_bytes(), peer);
+                let _ = socket.send_to(&[&buffer[..1], name.as_bytes()].concat(), peer);
             }
         });
     }
     let caller = world.hosts[1].ns.run(|| UdpSocket::bind("0.0.0.0:0")).unwrap().unwrap();
-    let ask = |patience: Duration| {
-        let mut buffer = [0; 16];
-        caller.set_read_timeout(Some(patience)).unwrap();
-        caller.send_to(b"?", "192.0.2.1:53").unwrap();
-        let length = caller.recv(&mut buffer).ok()?;
-        Some(String::from_utf8_lossy(&buffer[..length]).into_owned())
+    caller.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+    // A datagram can be lost while new links come up. Each question has its own echo, so that a late answer is not taken for a new one.
+    let questions = std::cell::Cell::new(0_u8);
+    let ask = |attempts: usize| {
+        let (mut buffer, question) = ([0; 16], questions.replace(questions.get() + 1));
+        (0..attempts).find_map(|_| {
+            caller.send_to(&[question], "192.0.2.1:53").unwrap();
+            loop {
+                let length = caller.recv(&mut buffer).ok()?;
+                if buffer[0] == question {
+                    return Some(String::from_utf8_lossy(&buffer[1..length]).into_owned());
+                }
+            }
+        })
     };
-    let (briefly, long) = (Duration::from_millis(100), Duration::from_secs(2));
+    let (briefly, long) = (1, 100);
     assert_eq!(ask(briefly), None, "nothing is published yet");
     let first = publish(&mut world, 0);
     assert_eq!(ask(briefly), None, "connection tracking remembers that there was no target");
