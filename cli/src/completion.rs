@@ -5,7 +5,7 @@ use crate::args::values::host;
 use crate::args::{Cli, LOCAL_DAEMON};
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
-use crate::render::service::{NAMESPACE, labels};
+use crate::render::service::labels;
 use clap::{Arg, Command, ValueHint};
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
@@ -15,6 +15,7 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
+use swarm_model::STACK_LABEL;
 use swarm_proto::v1;
 
 const NAME: &str = "swarmctl";
@@ -123,7 +124,7 @@ async fn names(kind: &Kind) -> Result<BTreeSet<String>, CliError> {
             services().await?.into_iter().map(|service| format!("{}{end}", service.name)).collect()
         }
         Kind::Stacks => {
-            let stack = |service: v1::Service| labels(&service.document).remove(NAMESPACE);
+            let stack = |service: v1::Service| labels(&service.document).remove(STACK_LABEL);
             services().await?.into_iter().filter_map(stack).collect()
         }
     })

@@ -66,7 +66,7 @@ fn short_name_on_a_shared_network_stays_in_the_stack() {
 }
 
 #[test]
-fn stack_with_a_slow_container_is_removed_and_can_be_deployed_again_at_once() {
+fn slow_stack_is_removed_and_can_be_deployed_again_at_once() {
     scenario(Setup::hosts(1), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);

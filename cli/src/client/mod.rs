@@ -174,6 +174,20 @@ pub async fn within<T>(
     }
 }
 
+/// Like [`within`], for a method that older releases lack. Returns `None` if the daemon or manager does not know it.
+pub async fn call_if_known<T>(
+    deadline: Duration,
+    answer: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<Option<T>, CliError> {
+    let answer = async {
+        match answer.await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            other => other.map(|response| Some(response.into_inner())),
+        }
+    };
+    within(deadline, answer).await
+}
+
 fn no_answer(deadline: Duration) -> CliError {
     CliError::Unavailable(format!(
         "swarmd did not answer within {} s; it is unknown whether the request was carried out: check before you \

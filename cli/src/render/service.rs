@@ -10,9 +10,6 @@ use swarm_model::PublishMode;
 use swarm_proto::v1::{self, TaskState};
 use swarm_spec::{Port, ServiceSpec, image};
 
-/// The label by which the objects of a stack are found.
-pub const NAMESPACE: &str = "com.docker.stack.namespace";
-
 /// The labels in the spec of a service, secret or config. All three have them in the same field.
 pub fn labels(document: &str) -> BTreeMap<String, String> {
     ServiceSpec::parse(document).map(|spec| spec.labels).unwrap_or_default()

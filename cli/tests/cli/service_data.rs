@@ -5,7 +5,7 @@ use serde_json::json;
 use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_proto::v1::{self, TaskState, planned_change::Request};
 
-/// What `add_services` describes, except for the image of `web`.
+/// Describes the stack `shop` of `add_services`, with another image for `web`.
 pub const STACK_FILE: &str = "services:
   db: {image: 'postgres:17', networks: [n]}
   web: {image: 'shop/web:1.5', networks: [n], depends_on: [db], deploy: {replicas: 2}}

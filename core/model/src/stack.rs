@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// The label that Docker's clients put on every object of a stack.
-const STACK_LABEL: &str = "com.docker.stack.namespace";
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// In bytes. No client deploys a longer name, because it begins the names of the services.
 const MAX_STACK_NAME: usize = 63;
 

@@ -129,7 +129,7 @@ fn own_service_on_a_later_network_comes_first() {
 }
 
 #[test]
-fn own_service_without_tasks_hides_those_of_other_stacks_until_it_is_removed() {
+fn own_service_without_tasks_hides_other_stacks_until_it_is_removed() {
     let mut shared = zone("proxy", &[(2, "blog_db")], Discovery::VirtualAddress);
     let own = service(1, "shop_db");
     shared.put_service(&own);
@@ -143,7 +143,7 @@ fn own_service_without_tasks_hides_those_of_other_stacks_until_it_is_removed() {
 }
 
 #[test]
-fn service_that_is_created_again_keeps_its_aliases_in_any_order_of_changes() {
+fn recreated_service_keeps_its_aliases_in_any_order_of_changes() {
     let mut shared = zone("proxy", &[(1, "shop_db"), (2, "blog_db")], Discovery::VirtualAddress);
     shared.put_service(&service(3, "shop_db"));
     shared.drop_service(service(1, "shop_db").id);
@@ -151,7 +151,7 @@ fn service_that_is_created_again_keeps_its_aliases_in_any_order_of_changes() {
 }
 
 #[test]
-fn alias_of_several_own_services_keeps_its_virtual_ip_unless_another_stack_has_it_too() {
+fn shared_alias_keeps_its_virtual_ip_unless_another_stack_has_it() {
     let mut shared = zone("proxy", &[(1, "shop_blue"), (2, "shop_green")], Discovery::VirtualAddress);
     assert_eq!(ask("shop", &[&shared], "db"), "10.0.0.200");
     run(&mut shared, 3, "blog_db", Discovery::VirtualAddress);

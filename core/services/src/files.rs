@@ -5,9 +5,8 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use serde_json::Value;
 use swarm_model::{FileKind, FileUse};
-use swarm_spec::{ContainerSpec, Driver, Field, FileTarget};
+use swarm_spec::{ContainerSpec, Field, FileDocument, FileTarget};
 
 /// The texts are those of Docker where it has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,17 +33,6 @@ pub struct FileSpec {
     pub is_template: bool,
 }
 
-swarm_spec::object! {
-    /// Docker's `SecretSpec` or `ConfigSpec`.
-    FileDocument {
-        name: String = "Name",
-        labels: BTreeMap<String, String> = "Labels",
-        data: Option<Value> = "Data",
-        driver: Option<Value> = "Driver",
-        templating: Driver = "Templating",
-    }
-}
-
 /// Reads Docker's `SecretSpec` or `ConfigSpec`.
 pub fn read_file(kind: FileKind, document: &str) -> Result<FileSpec, FileError> {
     let invalid = |reason: String| FileError::Invalid(kind, reason);
@@ -62,7 +50,7 @@ pub fn read_file(kind: FileKind, document: &str) -> Result<FileSpec, FileError> 
     spec.templating.name.make_ascii_lowercase();
     let is_template = match spec.templating.name.as_str() {
         "" => false,
-        "golang" => true,
+        FileDocument::TEMPLATE_DRIVER => true,
         _ => return Err(FileError::NotSupported("the only template driver is golang")),
     };
     spec.data = None;
@@ -133,7 +121,7 @@ fn read_use(reference: &Reference<'_>) -> Result<FileUse, FileError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
     use swarm_model::{FileId, Id};
 
     fn container(spec: &Value) -> ContainerSpec {

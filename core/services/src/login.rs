@@ -47,9 +47,13 @@ pub fn inherit_login(update: &mut StoredSpec, service: &Service) -> Option<Strin
 
 /// The service's login, if it is for the registry of `image`.
 pub fn login_for<'s>(spec: &'s StoredSpec, image: &str) -> Option<&'s RegistryLogin> {
-    let login = spec.login.as_deref().filter(|login| !login.0.is_empty())?;
-    let owner = named_registry(login).unwrap_or_else(|| image_registry(spec));
-    (owner == Registry::of_image(image)).then_some(login)
+    spec.login.as_deref().filter(|_| login_registry(spec) == Some(Registry::of_image(image)))
+}
+
+/// The registry that the spec's login belongs to. A login that names none is for the spec's own image.
+fn login_registry(spec: &StoredSpec) -> Option<Registry> {
+    let login = spec.login.as_ref().filter(|login| !login.0.is_empty())?;
+    Some(named_registry(login).unwrap_or_else(|| image_registry(spec)))
 }
 
 fn inherit_from<'s>(
@@ -61,8 +65,7 @@ fn inherit_from<'s>(
         return None;
     }
     let image = image_registry(update);
-    let login = current.login.as_ref().filter(|login| !login.0.is_empty());
-    let owner = login.map(|login| named_registry(login).unwrap_or_else(|| image_registry(current)));
+    let owner = login_registry(current);
     if owner.as_ref() == Some(&image) {
         return None;
     }

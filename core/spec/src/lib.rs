@@ -12,6 +12,7 @@ extern crate alloc;
 mod container;
 mod defaults;
 mod field;
+mod file_document;
 mod host_access;
 pub mod image;
 mod mount;
@@ -29,6 +30,7 @@ pub use container::{
     SecretReference, Ulimit, capability_name,
 };
 pub use field::{Field, Style, Unparsed};
+pub use file_document::FileDocument;
 pub use host_access::{HostAccess, HostAccessKind};
 pub use mount::{BindOptions, Driver, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 pub use object::ParseError;

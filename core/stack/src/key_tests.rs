@@ -1,4 +1,4 @@
-//! What single keys mean, where that is more than copying a value.
+//! Tests the keys whose values the reader does not simply copy.
 
 use crate::tests::{errors, notes, one};
 use crate::{Condition, Stack};

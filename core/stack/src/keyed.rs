@@ -10,7 +10,7 @@ pub struct Keyed<T> {
     indexes: BTreeMap<String, usize>,
 }
 
-/// Of several items with the same key, the last one is kept.
+/// Keeps the last item for each key.
 pub fn keyed<T>(items: Vec<T>, key: impl Fn(&T) -> String) -> Keyed<T> {
     let mut all = Keyed { items: Vec::new(), indexes: BTreeMap::new() };
     items.into_iter().for_each(|item| all.add(key(&item), item, |_, later| later));

@@ -47,9 +47,7 @@ pub use export::{Exported, Running, export};
 pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};
 pub use load::{read_stack, read_stack_with};
 pub use problem::{At, Problem};
-pub use stack::{
-    Condition, Contents, Dependency, IMAGE, NAMESPACE, Stack, StackFile, StackNetwork, StackService,
-};
+pub use stack::{Condition, Contents, Dependency, IMAGE, Stack, StackFile, StackNetwork, StackService};
 pub use yaml::MAX_FILE_BYTES;
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub fn read(service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Mount> {
     mounts
 }
 
-/// Of several items for one path in the container, the last one counts, as in Compose.
+/// Keeps the last item for each path in the container, as Compose does.
 pub fn last_for_each_target<T: PartialEq>(
     items: impl Iterator<Item = (At, T)>,
     target: impl Fn(&T) -> &str,

@@ -4,13 +4,13 @@ use crate::At;
 use crate::fields::{self, Fields, Findings};
 use crate::inputs::Inputs;
 use crate::keys::{self, Section};
-use crate::stack::NAMESPACE;
 use crate::yaml::{Entry, Value};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use swarm_model::STACK_LABEL;
 use swarm_spec::{Driver, VolumeOptions};
 
 pub struct Volume {
@@ -63,7 +63,7 @@ pub fn cluster_name(name: &str) -> String {
 }
 
 pub fn with_namespace(mut labels: BTreeMap<String, String>, stack: &str) -> BTreeMap<String, String> {
-    labels.insert(NAMESPACE.to_owned(), stack.to_owned());
+    labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
     labels
 }
 

@@ -17,7 +17,7 @@ use swarm_spec::{RestartCondition, RestartPolicy, UpdateConfig};
 
 const COMPLETED: &str = "service_completed_successfully";
 
-/// What `resolve` needs to know of one service. The services that it names may not exist.
+/// The dependencies and links of one service. The services that it names may not exist.
 pub struct Relations {
     depends_on: Vec<(At, Dependency)>,
     links: Vec<Link>,

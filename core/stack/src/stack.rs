@@ -45,9 +45,6 @@ pub enum Condition {
     Completed,
 }
 
-/// The label by which all objects of a stack are found, as in Docker.
-pub const NAMESPACE: &str = "com.docker.stack.namespace";
-
 /// The label with the image as it stands in the file. The service itself may name a digest.
 pub const IMAGE: &str = "com.docker.stack.image";
 

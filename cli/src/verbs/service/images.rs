@@ -1,7 +1,7 @@
 //! Resolves image tags to digests, so that all nodes run the same image, also later.
 
 use super::docker_socket;
-use crate::client::{Client, within};
+use crate::client::{Client, call_if_known};
 use crate::error::CliError;
 use crate::stdio::say;
 use std::collections::BTreeMap;
@@ -13,7 +13,6 @@ use swarm_proto::v1;
 use swarm_spec::{Platform, Registry, TaskTemplate, image};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tonic::Code;
 
 /// Longer than a manager waits for a registry.
 const DEADLINE: Duration = Duration::from_secs(45);
@@ -109,13 +108,8 @@ async fn resolve(client: &Client, image: &str, lookup: &Lookup) -> Result<v1::Im
     let registry_login = lookup.login.clone().unwrap_or_default();
     let request =
         v1::ResolveImageRequest { image: image.into(), registry_login, service: lookup.service.clone() };
-    let response = async {
-        match client.control().resolve_image(request.clone()).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            other => other.map(|response| Some(response.into_inner())),
-        }
-    };
-    if let Some(resolution) = within(DEADLINE, response).await? {
+    if let Some(resolution) = call_if_known(DEADLINE, client.control().resolve_image(request.clone())).await?
+    {
         return Ok(resolution);
     }
     Ok(match docker_socket(client).await? {

@@ -74,7 +74,7 @@ pub fn grace_period(service: &v1::Service) -> Duration {
     Duration::from_nanos(nanos.unwrap_or_default())
 }
 
-/// What to do about containers on nodes that are down.
+/// Says whether a command waits for containers on nodes that are down.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum DownNodes {
     Wait,

@@ -2,9 +2,9 @@
 
 use crate::client::{Client, call};
 use crate::error::CliError;
-use crate::render::service::{NAMESPACE, labels};
+use crate::render::service::labels;
 use std::collections::BTreeMap;
-use swarm_model::FileKind;
+use swarm_model::{FileKind, STACK_LABEL};
 use swarm_proto::v1;
 
 #[derive(Default)]
@@ -44,5 +44,5 @@ impl Cluster {
 
 /// The stack that an object belongs to.
 pub fn stack_of(document: &str) -> Option<String> {
-    labels(document).remove(NAMESPACE)
+    labels(document).remove(STACK_LABEL)
 }

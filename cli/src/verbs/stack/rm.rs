@@ -4,9 +4,9 @@ use super::cluster::{Cluster, stack_of};
 use crate::args::stack::StackRmArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
-use crate::render::service::NAMESPACE;
 use crate::stdio::{ErrorReport, print};
 use crate::verbs::service::stopping::{DownNodes, wait_until_removed};
+use swarm_model::STACK_LABEL;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: StackRmArgs) -> Result<(), CliError> {
@@ -25,7 +25,7 @@ async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
     let cluster = Cluster::read(client).await?;
     let services: Vec<&v1::Service> = cluster.services_of(stack).collect();
     let of_stack = |network: &&v1::Network| {
-        network.spec.as_ref().and_then(|spec| spec.labels.get(NAMESPACE)).is_some_and(|name| name == stack)
+        network.spec.as_ref().and_then(|spec| spec.labels.get(STACK_LABEL)).is_some_and(|name| name == stack)
     };
     let networks: Vec<&v1::Network> = cluster.networks.values().filter(of_stack).collect();
     let files = cluster.files.iter().filter(|(_, file)| stack_of(&file.document).as_deref() == Some(stack));

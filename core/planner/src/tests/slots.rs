@@ -125,6 +125,13 @@ fn scaled_down_job_keeps_only_the_tasks_of_its_slots() {
     );
 }
 
+fn send_same_spec(cluster: &mut Cluster, is_redeploy: bool) {
+    let change = ServiceChange::To(Box::new((*cluster.service(1).spec).clone()));
+    let update =
+        UpdateService { service: id(1), change, if_revision: None, same_container: Vec::new(), is_redeploy };
+    cluster.ask(Command::UpdateService(Box::new(update)));
+}
+
 #[test]
 fn redeploy_retries_the_failed_slots_of_a_job_and_no_others() {
     let mut cluster = Cluster::new();
@@ -134,15 +141,7 @@ fn redeploy_retries_the_failed_slots_of_a_job_and_no_others() {
         cluster.report(task.id, if task.slot == 1 { TaskState::Complete } else { TaskState::Failed });
     }
     for (is_redeploy, expected) in [(false, [].as_slice()), (true, &[2])] {
-        let change = ServiceChange::To(Box::new((*cluster.service(1).spec).clone()));
-        let update = UpdateService {
-            service: id(1),
-            change,
-            if_revision: None,
-            same_container: Vec::new(),
-            is_redeploy,
-        };
-        cluster.ask(Command::UpdateService(Box::new(update)));
+        send_same_spec(&mut cluster, is_redeploy);
         cluster.settle();
         assert_eq!(cluster.live(1).iter().map(|task| task.slot).collect::<Vec<_>>(), expected);
     }
@@ -155,15 +154,7 @@ fn retried_service_has_to_become_stable_again() {
     cluster.settle();
     cluster.report(cluster.live(1)[0].id, TaskState::Failed);
     assert!(cluster.service(1).is_good);
-    let change = ServiceChange::To(Box::new((*cluster.service(1).spec).clone()));
-    let update = UpdateService {
-        service: id(1),
-        change,
-        if_revision: None,
-        same_container: Vec::new(),
-        is_redeploy: true,
-    };
-    cluster.ask(Command::UpdateService(Box::new(update)));
+    send_same_spec(&mut cluster, true);
     assert!(!cluster.service(1).is_good);
     cluster.settle();
     assert_eq!((cluster.service(1).is_good, cluster.live(1).len()), (true, 1));

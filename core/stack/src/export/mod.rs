@@ -6,7 +6,7 @@ mod unique;
 mod verify;
 mod yaml;
 
-use crate::stack::{IMAGE, NAMESPACE};
+use crate::stack::IMAGE;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -14,7 +14,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
 use service::Keys;
-use swarm_model::FileKind;
+use swarm_model::{FileKind, STACK_LABEL};
 use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
 use unique::{UniqueNames, file_stem};
 
@@ -46,7 +46,7 @@ pub struct Exported {
 pub fn export(running: &Running) -> Vec<Exported> {
     let mut stacks: BTreeMap<&str, Vec<&ServiceSpec>> = BTreeMap::new();
     for spec in &running.services {
-        stacks.entry(spec.labels.get(NAMESPACE).map_or(OTHERS, String::as_str)).or_default().push(spec);
+        stacks.entry(spec.labels.get(STACK_LABEL).map_or(OTHERS, String::as_str)).or_default().push(spec);
     }
     let (mut stack_names, mut config_files) = (UniqueNames::default(), UniqueNames::default());
     // A stack with a usable name keeps it, even if another one is renamed to the same.
@@ -66,7 +66,7 @@ fn get<'j>(value: &'j Json, field: &str) -> &'j Json {
 
 /// The labels without those that the deployment of a stack adds.
 fn without_own(labels: &BTreeMap<String, String>) -> Json {
-    let given = labels.iter().filter(|(key, _)| ![NAMESPACE, IMAGE].contains(&key.as_str()));
+    let given = labels.iter().filter(|(key, _)| ![STACK_LABEL, IMAGE].contains(&key.as_str()));
     given.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
@@ -195,7 +195,7 @@ impl<'r> Names<'r> {
     fn volume(&mut self, name: &str, options: &VolumeOptions) -> String {
         let (key, mut volume) = (self.key(Section::Volumes, name), Keys::default());
         volume.put("name", name.into());
-        if options.labels.contains_key(NAMESPACE) || options.driver != Driver::default() {
+        if options.labels.contains_key(STACK_LABEL) || options.driver != Driver::default() {
             volume
                 .put("driver", json!(options.driver.name))
                 .put("driver_opts", json!(options.driver.options));
@@ -236,7 +236,7 @@ impl<'r> Names<'r> {
         let options: Map<String, Json> = options.map(|(key, value)| (key.clone(), value.clone())).collect();
         let is_set = |key| *get(found, key) == true;
         let labels = BTreeMap::<String, String>::read(get(found, "Labels")).unwrap_or_default();
-        if labels.get(NAMESPACE).is_none_or(|stack| stack != self.stack) {
+        if labels.get(STACK_LABEL).is_none_or(|stack| stack != self.stack) {
             let flags = [
                 (options.contains_key("encrypted"), " --opt encrypted"),
                 (is_set("Internal"), " --internal"),

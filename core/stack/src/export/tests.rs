@@ -6,7 +6,7 @@ use crate::tests::{FULL, load, one};
 /// The lists that the API would return for a stack that was read from a file.
 fn running(text: &str) -> Running {
     let stack = one(text);
-    let labels = json!({ NAMESPACE: "shop" });
+    let labels = json!({ STACK_LABEL: "shop" });
     let network = |network: &crate::stack::StackNetwork| {
         let is_internal = network.spec.as_ref().is_some_and(|spec| spec.internal);
         let options = json!({ "com.docker.network.driver.overlay.vxlanid_list": "4097" });
@@ -89,7 +89,7 @@ networks:
 }
 
 fn service(name: &str, namespace: &str, container: &Json) -> ServiceSpec {
-    let mut spec = json!({ "Name": name, "Labels": { NAMESPACE: namespace }, "TaskTemplate": { "ContainerSpec": container } });
+    let mut spec = json!({ "Name": name, "Labels": { STACK_LABEL: namespace }, "TaskTemplate": { "ContainerSpec": container } });
     spec["TaskTemplate"]["ContainerSpec"]["Image"] = "a:1".into();
     ServiceSpec::read(&spec).unwrap()
 }

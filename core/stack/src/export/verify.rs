@@ -3,12 +3,13 @@
 use super::network_name;
 use crate::inputs::{Inputs, Source};
 use crate::load::read_stack;
-use crate::stack::{IMAGE, NAMESPACE, Stack};
+use crate::stack::{IMAGE, Stack};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::Value as Json;
+use swarm_model::STACK_LABEL;
 use swarm_spec::object::join;
 use swarm_spec::{ContainerSpec, Field, FileTarget, ServiceSpec, Style, capability_name, image};
 
@@ -114,5 +115,5 @@ fn normalize_container(container: &mut ContainerSpec) {
 }
 
 fn remove_own(labels: &mut BTreeMap<String, String>) {
-    labels.retain(|key, _| ![NAMESPACE, IMAGE].contains(&key.as_str()));
+    labels.retain(|key, _| ![STACK_LABEL, IMAGE].contains(&key.as_str()));
 }

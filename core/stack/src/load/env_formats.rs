@@ -21,7 +21,7 @@ pub struct Line {
 /// The variables of a file, and notes about them.
 type Lines = (Vec<Line>, Vec<EnvProblem>);
 
-/// What Compose reads, up to its first error.
+/// The variables that Compose reads from a file, up to its first error.
 pub struct Reading {
     /// Sorted by line.
     lines: Vec<Line>,
@@ -95,7 +95,7 @@ fn written(file: &EnvFile, line: usize) -> Option<&Written> {
     Some(&file.statements.get(file.statements.partition_point(|one| one.line < line))?.value)
 }
 
-/// What Compose does to the value that Docker reads.
+/// Describes how Compose changes the value that Docker reads.
 fn change(file: &EnvFile, docker: &Line) -> &'static str {
     match written(file, docker.line) {
         Some(Written::SingleQuoted(_) | Written::DoubleQuoted(_)) => "remove the quotes",

@@ -48,7 +48,7 @@ struct Loader<'i> {
     incomplete_variables: RefCell<BTreeSet<String>>,
 }
 
-/// What the stack's own files have in common, or those of one entry of `include`.
+/// A group of files that share a directory and variables: the stack's own files, or one entry of `include`.
 struct Project<'p> {
     /// Where its relative paths begin, relative to the stack's directory.
     directory: &'p str,
@@ -90,7 +90,7 @@ impl Loader<'_> {
         let documents =
             self.inputs.files.iter().flat_map(|source| self.parse(source, "", variables)).collect();
         let root = self.merged(documents, &Project { directory: "", variables, chain: &[] });
-        // What a missing part of the files would have defined would be reported as undefined.
+        // After a failed read, the objects of that file would be reported as undefined too.
         if self.has_errors() {
             return None;
         }

@@ -24,7 +24,7 @@ pub fn merge_lists(path: &[&str], before: Node, after: Node) -> Node {
     Node::new(at, Value::List(items.into_vec()))
 }
 
-/// What makes an item the same as another one. `None` if only an equal item is the same.
+/// Returns the key by which a later item replaces this one. `None` if only an equal item replaces it.
 fn identity(path: &[&str], item: &Node) -> Option<String> {
     let ["services", _, key] = path else { return None };
     let short = item.as_text();

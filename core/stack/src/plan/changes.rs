@@ -30,7 +30,7 @@ pub enum Change {
     RetryTasks,
 }
 
-/// What a deploy of `wanted` would change. Both specs must name their networks.
+/// Lists the changes that a deploy of `wanted` would make. Both specs must name their networks.
 pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change> {
     let mut now = comparable(with_existing_values(wanted.clone(), deployed));
     let mut before = comparable(deployed.clone());

@@ -1,7 +1,7 @@
 //! Finds the reasons why a stack cannot be deployed to this cluster, as far as no manager is needed to see them.
 
 use super::Deployed;
-use super::services::{mode_change, mode_name};
+use super::services::changes_mode;
 use crate::{Problem, Stack, StackFile, StackNetwork, StackService};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -71,7 +71,10 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
     if let Some(other) = known.stack().filter(|other| *other != stack) {
         return Some(format!("service {name} belongs to stack {other}: rename it in one of the stacks"));
     }
-    let (from, to) = mode_change(&known.spec, &service.spec)?;
+    if !changes_mode(&known.spec, &service.spec) {
+        return None;
+    }
+    let (from, to) = (&known.spec.mode, &service.spec.mode);
     // Only a service that becomes a job is recreated. Otherwise that would be an outage, or turn a migration into an endless loop.
     if to.is_job() {
         return known.has_irreplaceable_login.then(|| {
@@ -80,7 +83,7 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
     }
     Some(format!(
         "service {name} cannot change its mode from {} to {} while it exists: remove it first with `swarmctl service rm {name}`",
-        mode_name(from),
-        mode_name(to)
+        from.name(),
+        to.name()
     ))
 }

@@ -1,10 +1,9 @@
 //! The cluster's objects before a deploy.
 
-use crate::NAMESPACE;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{FileKind, NetworkSpec, SLOTS_LEVEL};
+use swarm_model::{FileKind, NetworkSpec, SLOTS_LEVEL, STACK_LABEL};
 use swarm_spec::{Driver, ServiceSpec};
 
 /// All maps are by name.
@@ -79,6 +78,6 @@ impl DeployedService {
     }
 
     pub(super) fn stack(&self) -> Option<&str> {
-        self.spec.labels.get(NAMESPACE).map(String::as_str)
+        self.spec.labels.get(STACK_LABEL).map(String::as_str)
     }
 }

@@ -61,7 +61,7 @@ pub struct Wait {
 pub enum Until {
     /// A task of its current version runs.
     Started,
-    /// Its rollout has succeeded or its job has completed, and its old tasks have exited.
+    /// The rollout has succeeded or the job has completed, and the old tasks have exited.
     Converged,
     /// An earlier step has removed it.
     Removed,

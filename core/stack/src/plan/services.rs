@@ -10,7 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use swarm_model::{FileKind, ServiceMode};
+use swarm_model::FileKind;
 use swarm_spec::ServiceSpec;
 
 pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
@@ -38,8 +38,9 @@ pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec
                     steps.push(step(service, after, create()));
                     continue;
                 };
-                if let Some((from, to)) = mode_change(&known.spec, &service.spec) {
-                    let reason = Removal::ModeChanged { from: mode_name(from), to: mode_name(to) };
+                if changes_mode(&known.spec, &service.spec) {
+                    let reason =
+                        Removal::ModeChanged { from: known.spec.mode.name(), to: service.spec.mode.name() };
                     steps.push(step(service, after, Action::RemoveService { id: known.id.clone(), reason }));
                     steps.push(step(service, Vec::new(), create()));
                 } else {
@@ -94,15 +95,6 @@ fn files(spec: &ServiceSpec) -> BTreeSet<(FileKind, &String)> {
     secrets.chain(container.configs.iter().map(|config| (FileKind::Config, &config.name))).collect()
 }
 
-pub fn mode_change(before: &ServiceSpec, now: &ServiceSpec) -> Option<(ServiceMode, ServiceMode)> {
-    Some((before.mode.resolve()?, now.mode.resolve()?)).filter(|(before, now)| before.is_other_kind(*now))
-}
-
-pub fn mode_name(mode: ServiceMode) -> &'static str {
-    match mode {
-        ServiceMode::Replicated { .. } => "replicated",
-        ServiceMode::Global => "global",
-        ServiceMode::ReplicatedJob { .. } => "replicated-job",
-        ServiceMode::GlobalJob => "global-job",
-    }
+pub fn changes_mode(before: &ServiceSpec, now: &ServiceSpec) -> bool {
+    before.mode.resolve().zip(now.mode.resolve()).is_some_and(|(before, now)| before.is_other_kind(now))
 }

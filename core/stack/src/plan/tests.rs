@@ -210,7 +210,7 @@ fn moved_port_is_given_up_before_it_is_taken() {
 #[test]
 fn conflicts_with_the_cluster_are_reported_together() {
     let mut deployed = cluster_with("services: {a_b: {image: a}}");
-    service(&mut deployed, "shop_a_b").spec.labels.insert(crate::NAMESPACE.into(), "shop_a".into());
+    service(&mut deployed, "shop_a_b").spec.labels.insert(swarm_model::STACK_LABEL.into(), "shop_a".into());
     let text = "services:\n  a_b: {image: a, networks: [n], secrets: [s, big]}\n  c: {image: c, networks: [h]}\n\
                 networks: {n: {external: true}, h: {external: true, name: host}}\n\
                 secrets: {s: {external: true}, big: {file: ./s1}}";

@@ -2,11 +2,12 @@
 
 use super::changes::with_existing_values;
 use super::{Comparison, Deployed};
-use crate::{NAMESPACE, Problem, Stack, StackFile, StackNetwork, StackService};
+use crate::{Problem, Stack, StackFile, StackNetwork, StackService};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use swarm_model::STACK_LABEL;
 use swarm_spec::{Driver, Mount, MountType};
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
@@ -33,7 +34,7 @@ pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
 fn changed_network(network: &StackNetwork, deployed: &Deployed) -> Option<String> {
     let (wanted, known) = (network.spec.as_ref()?, deployed.networks.get(&network.name)?);
     let has_label =
-        |(key, value): (&String, &String)| key == NAMESPACE || known.labels.get(key) == Some(value);
+        |(key, value): (&String, &String)| key == STACK_LABEL || known.labels.get(key) == Some(value);
     let settings = [
         ("attachable", wanted.attachable != known.attachable),
         ("internal", wanted.internal != known.internal),
@@ -75,14 +76,14 @@ fn shared_file(stack: &str, file: &StackFile, deployed: &Deployed) -> Option<Str
 
 /// The scheduler keeps a task with its volumes, but knows nothing of the data in a bind mount.
 fn movable_bind(service: &StackService, deployed: &Deployed) -> Option<String> {
-    let known = deployed.services.get(&service.name);
-    let spec = known.map_or_else(
-        || service.spec.clone(),
-        |known| with_existing_values(service.spec.clone(), &known.spec),
-    );
-    let can_move =
-        deployed.nodes > 1 && spec.mode.replicated.is_some() && spec.task.placement.constraints.is_empty();
-    let is_at_risk = |mount: &&Mount| can_move && mount.bind.create_mountpoint && !mount.read_only;
+    let spec = &service.spec;
+    if deployed.nodes <= 1 || spec.mode.replicated.is_none() || !spec.task.placement.constraints.is_empty() {
+        return None;
+    }
+    let merged =
+        deployed.services.get(&service.name).map(|known| with_existing_values(spec.clone(), &known.spec));
+    let spec = merged.as_ref().unwrap_or(spec);
+    let is_at_risk = |mount: &&Mount| mount.bind.create_mountpoint && !mount.read_only;
     let target = &spec.task.container.mounts.iter().find(is_at_risk)?.target;
     Some(format!(
         "service {} starts with an empty {target} if it moves to another node: use a volume, a placement constraint, or \

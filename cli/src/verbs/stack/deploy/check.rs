@@ -1,7 +1,7 @@
 //! Has a manager try changes on a copy of its state.
 
 use super::requests::Requests;
-use crate::client::{Client, request_id, within};
+use crate::client::{Client, call_if_known, request_id};
 use crate::error::{CliError, exit};
 use crate::stdio::say;
 use std::collections::BTreeSet;
@@ -22,13 +22,7 @@ pub async fn check_changes(
     if changes.is_empty() {
         return Ok(Some(v1::CheckChangesResponse::default()));
     }
-    let response = async {
-        match client.control().check_changes(tokio_stream::iter(changes)).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            other => other.map(|response| Some(response.into_inner())),
-        }
-    };
-    within(DEADLINE, response).await
+    call_if_known(DEADLINE, client.control().check_changes(tokio_stream::iter(changes))).await
 }
 
 /// Prints the manager's errors and warnings with their positions in the files. Returns the warnings as the manager wrote them.

@@ -7,11 +7,10 @@ use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::FileKind;
 use swarm_proto::v1::{self, NodeState, RolloutPhase, TaskState, answer, planned_change::Request, question};
-use swarm_spec::Driver;
+use swarm_spec::{Driver, FileDocument};
 use swarm_stack::Stack;
 use swarm_stack::plan::{
     Change, Comparison, Deployed, DeployedFile, DeployedService, DeployedVolume, spec_changes,
@@ -67,11 +66,11 @@ pub async fn check_unchanged(client: &Client, stack: &Stack) -> Result<(), CliEr
 }
 
 fn file(listed: &v1::ServiceFile) -> DeployedFile {
-    let document: Value = serde_json::from_str(&listed.document).unwrap_or_default();
+    let document = FileDocument::parse(&listed.document).unwrap_or_default();
     DeployedFile {
         id: listed.id.clone(),
-        labels: crate::render::service::labels(&listed.document),
-        is_template: document.pointer("/Templating/Name").and_then(Value::as_str) == Some("golang"),
+        is_template: document.templating.name == FileDocument::TEMPLATE_DRIVER,
+        labels: document.labels,
         data: Comparison::Same,
     }
 }
@@ -124,8 +123,7 @@ async fn compare_files(
     for file in &stack.files {
         let key = (file.kind, file.name.clone());
         let (Some(contents), Some(listed)) = (&file.contents, cluster.files.get(&key)) else { continue };
-        // The plan rejects data of the wrong size.
-        if file.kind == FileKind::Secret && file.kind.check_size(&file.name, &contents.data).is_ok() {
+        if file.kind == FileKind::Secret {
             secrets
                 .push((key, Request::UpdateFile(update_file(file.kind, &listed.id, &file.name, contents))));
         } else if listed.data != contents.data {

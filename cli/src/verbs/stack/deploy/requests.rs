@@ -3,11 +3,10 @@
 use super::ServiceLogins;
 use crate::client::request_id;
 use crate::error::CliError;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use swarm_model::FileKind;
 use swarm_proto::v1::{self, planned_change::Request};
-use swarm_spec::ServiceSpec;
+use swarm_spec::{FileDocument, ServiceSpec};
 use swarm_stack::Contents;
 use swarm_stack::plan::{Action, Comparison, Deployed, Step};
 
@@ -105,11 +104,13 @@ pub fn update_file(kind: FileKind, id: &str, name: &str, contents: &Contents) ->
 }
 
 fn file_document(name: &str, contents: &Contents) -> String {
-    let mut document = json!({ "Name": name, "Labels": contents.labels });
-    if contents.is_template
-        && let Value::Object(fields) = &mut document
-    {
-        fields.insert("Templating".into(), json!({ "Name": "golang" }));
+    let mut document = FileDocument {
+        name: name.into(),
+        labels: contents.labels.clone(),
+        ..FileDocument::showing(&["Labels"])
+    };
+    if contents.is_template {
+        document.templating.name = FileDocument::TEMPLATE_DRIVER.into();
     }
-    document.to_string()
+    document.to_json().to_string()
 }
