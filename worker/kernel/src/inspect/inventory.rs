@@ -87,9 +87,11 @@ mod tests {
 
     #[test]
     fn interfaces_are_listed_with_addresses_and_routes() {
+        // The kernel processes a carrier change in the background, up to a second later.
         let script = "ip link add a0 type veth peer name a1; ip addr add 192.0.2.1/24 dev a0; ip link set a0 up; \
                       ip link set a1 up alias 'swarmd x'; ip route add 198.51.100.0/24 via 192.0.2.9; ip route add default via 192.0.2.8; \
-                      ip link add d0 type bridge";
+                      ip link add d0 type bridge; \
+                      timeout 20 sh -c 'until ip link show up | grep -q \"a0@.*state UP\"; do sleep 0.1; done'";
         let all = listed(script);
         let a0 = of(&all, "a0");
         assert!(a0.is_up && a0.has_carrier && !a0.is_ours, "{a0:?}");
