@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Checks that every test named in docs/threat-model.md (as `path::name`) exists. Tests made by a macro count too. Fails as
+# Checks that every test named in docs/development/threat-model.md (as `path::name`) exists. Tests made by a macro count too. Fails as
 # well if the document names far fewer tests than it should.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-document=docs/threat-model.md
+document=docs/development/threat-model.md
 claims=$(grep -oE '`[A-Za-z0-9_./-]+\.(rs|sh)(::[a-z0-9_]+)?`' "$document" | tr -d '`' | sort -u)
 count=0 wrong=0
 for claim in $claims; do

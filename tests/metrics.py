@@ -4,8 +4,8 @@ import re
 import sys
 from pathlib import Path
 
-MANUAL = Path("docs/operations.md")
-USERS = [MANUAL, Path("docs/monitoring.md"), Path("docs/security.md"), *Path("deploy/monitoring").iterdir()]
+MANUAL = Path("docs/guides/operations.md")
+USERS = [MANUAL, Path("docs/guides/monitoring.md"), Path("docs/guides/security.md"), *Path("deploy/monitoring").iterdir()]
 
 
 def exported():

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks systemd's rating of the unit's privileges ("exposure", in tenths). It may only fall. The unit and
-# docs/threat-model.md explain why it is not lower.
+# docs/development/threat-model.md explain why it is not lower.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 most=46

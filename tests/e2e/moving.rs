@@ -1,4 +1,4 @@
-//! Tests the move of a running Docker Swarm, host by host, as `docs/from-docker-swarm.md` describes it.
+//! Tests the move of a running Docker Swarm, host by host, as `docs/getting-started/from-docker-swarm.md` describes it.
 
 use anyhow::{Result, ensure};
 use std::io::Read;

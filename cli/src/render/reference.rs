@@ -1,4 +1,4 @@
-//! Renders docs/cli.md from the definitions that also parse the command line, and checks that the page in the repository is current.
+//! Renders docs/reference/cli.md from the definitions that also parse the command line, and checks that the page in the repository is current.
 //!
 //! `UPDATE_GOLDEN=1 cargo test -p swarmctl` writes the page again. Read the difference before you commit it.
 
@@ -253,12 +253,12 @@ fn every_visible_command_has_a_topic() {
     let visible = root.get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name);
     let missing: Vec<&str> =
         visible.filter(|name| TOPICS.iter().all(|(_, _, names)| !names.contains(name))).collect();
-    assert!(missing.is_empty(), "add {missing:?} to TOPICS, so that docs/cli.md has them");
+    assert!(missing.is_empty(), "add {missing:?} to TOPICS, so that docs/reference/cli.md has them");
 }
 
 #[test]
 fn page_in_the_repository_is_current() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
     let page = page();
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, &page).unwrap();
@@ -268,7 +268,7 @@ fn page_in_the_repository_is_current() {
     if kept != page {
         let (nth, (kept, page)) = lines.find(|(_, (kept, page))| kept != page).unwrap_or_default();
         panic!(
-            "docs/cli.md is not current: `UPDATE_GOLDEN=1 cargo test -p swarmctl` writes it again\n\
+            "docs/reference/cli.md is not current: `UPDATE_GOLDEN=1 cargo test -p swarmctl` writes it again\n\
              line {}:\n  page: {kept}\n  now:  {page}",
             nth + 1
         );

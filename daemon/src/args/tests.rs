@@ -63,11 +63,11 @@ fn packaged_file_has_every_flag_with_its_default() {
 
 #[test]
 fn manual_and_help_have_every_setting_with_its_default() {
-    let page = include_str!("../../../docs/configuration.md");
+    let page = include_str!("../../../docs/reference/configuration.md");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let rows: Vec<(&str, &str)> = rows.filter(|(key, _)| !key.starts_with('-')).collect();
     let keys: Vec<&str> = rows.iter().map(|(key, _)| *key).collect();
-    assert_eq!(keys, KEYS, "docs/configuration.md does not list every setting");
+    assert_eq!(keys, KEYS, "docs/reference/configuration.md does not list every setting");
     assert!(page.contains("`--config FILE`"));
 
     let command = Args::command();
@@ -75,7 +75,7 @@ fn manual_and_help_have_every_setting_with_its_default() {
         packaged_settings().iter().zip(rows).filter(|((.., is_example), _)| !is_example)
     {
         let value = value.trim_matches('"');
-        assert!(row.starts_with(&format!("`{value}` | ")), "{key} in docs/configuration.md: {row}");
+        assert!(row.starts_with(&format!("`{value}` | ")), "{key} in docs/reference/configuration.md: {row}");
         let flag = command.get_arguments().find(|arg| arg.get_long() == Some(*key)).unwrap();
         let help = flag.get_help().unwrap().to_string();
         assert!(help.ends_with(&format!("[default: {value}]")), "--{key}: {help}");

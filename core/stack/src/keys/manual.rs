@@ -1,4 +1,4 @@
-//! Generates `docs/compose-support.md` from the table.
+//! Generates `docs/reference/compose-support.md` from the table.
 
 extern crate std;
 
@@ -65,13 +65,13 @@ fn page() -> String {
 
 #[test]
 fn manual_matches_the_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compose-support.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/compose-support.md");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, page()).unwrap();
     }
     let is_current = std::fs::read_to_string(path).unwrap() == page();
     assert!(
         is_current,
-        "docs/compose-support.md is not current: run `UPDATE_GOLDEN=1 cargo test -p swarm-stack`"
+        "docs/reference/compose-support.md is not current: run `UPDATE_GOLDEN=1 cargo test -p swarm-stack`"
     );
 }

@@ -1,7 +1,7 @@
 //! The table of all keys of the Compose specification, and what a stack does with each.
 //!
 //! The readers take the keys that they apply. Whatever they leave is reported as its row says, so no key is dropped silently.
-//! `docs/compose-support.md` is generated from this table.
+//! `docs/reference/compose-support.md` is generated from this table.
 
 mod deploy;
 mod service;
