@@ -1,13 +1,17 @@
 #!/usr/bin/env bash
-# Runs a cluster of three hosts made of namespaces, with one overlay network and one sandbox per host, which ping each
-# other by name. Prints each command and its output, and fails if any command does. Nothing of the cluster is left
-# afterwards: the hosts end when this shell closes its pipes to them.
-#   SWARM_BIN_DIR=DIR   use the programs there and build nothing
+# Runs a cluster of three hosts made of namespaces. A sandbox on each host pings the others by name. If Docker is
+# installed, each host also gets an engine of its own, and the demo deploys and updates a stack. Prints each command and
+# its output, and fails if any command does. The hosts exit when this shell closes its pipes to them.
+#   SWARM_BIN_DIR=DIR   use the binaries there and build nothing
 set -euo pipefail
 cd "$(dirname "$0")/.."
 hosts=3
 declare -a holder pipe   # index 0: the namespaces with the bridge between the hosts
 dir=
+cgroup=swarm-demo-$$     # parent of all containers' cgroups
+created=()               # mount points that the demo has created on this machine
+no_stack=                # why the stack is skipped; empty if it is deployed
+unset SWARM_HOST SWARM_IDENTITY DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS DOCKER_TLS_VERIFY
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
 die() { printf 'demo: %s\n' "$*" >&2; exit 1; }
@@ -15,6 +19,17 @@ die() { printf 'demo: %s\n' "$*" >&2; exit 1; }
 close_pipes() {
   local fd
   for fd in "${pipe[@]}"; do exec {fd}>&-; done
+}
+
+# Cgroups outlive the namespaces. One stays busy until the kernel has reaped its last process.
+remove_cgroups() {
+  local group try
+  for group in "/sys/fs/cgroup/$cgroup" /sys/fs/cgroup/*/"$cgroup"; do
+    for try in $(seq 50); do
+      [ -d "$group" ] || break
+      find "$group" -depth -type d -delete || sleep 0.1
+    done
+  done
 }
 
 cleanup() {
@@ -29,6 +44,8 @@ cleanup() {
   exec {stderr}>&2 2>/dev/null
   close_pipes
   wait || true
+  remove_cgroups
+  [ "${#created[@]}" -eq 0 ] || rmdir "${created[@]}" || true
   exec 2>&"$stderr"
   [ -n "$dir" ] && rm -rf "$dir"
   [ "$code" -eq 0 ] || echo "demo: failed; its hosts are gone again" >&2
@@ -42,7 +59,7 @@ prepare() {
   [ "$(id -u)" -eq 0 ] || die "making network namespaces needs root: run it as root"
   deploy/packages.sh iproute2 nftables iputils-ping procps dnsutils
   bin=${SWARM_BIN_DIR:-${CARGO_TARGET_DIR:-target}/debug}
-  # Without optimisation, which is the quickest to build.
+  # Without optimization, which is the quickest to build.
   [ -n "${SWARM_BIN_DIR:-}" ] || cargo build --locked -p swarmd -p swarmctl
   bin=$(cd "$bin" && pwd)
   [ -x "$bin/swarmd" ] && [ -x "$bin/swarmctl" ] || die "no swarmd and swarmctl in $bin"
@@ -82,7 +99,9 @@ make_hosts() {
   local n
   hold 0 'ip link add br0 type bridge mcast_snooping 0; ip link set br0 up; ip addr add 10.99.0.254/24 dev br0'
   for n in $(seq "$hosts"); do
-    hold "$n" "hostname host$n; mount -t tmpfs -o mode=755 tmpfs /run; mkdir /run/lock; mount -t tmpfs -o mode=755 tmpfs /var/lib; mount -t sysfs sysfs /sys"
+    hold "$n" "hostname host$n; mount -t tmpfs -o mode=755 tmpfs /run; mkdir /run/lock /run/cgroup
+      mount -t tmpfs -o mode=755 tmpfs /var/lib
+      mount --rbind /sys/fs/cgroup /run/cgroup; mount -t sysfs sysfs /sys; mount --rbind /run/cgroup /sys/fs/cgroup"
     nsenter --net="/proc/${holder[0]}/ns/net" ip link add "p$n" type veth peer name eth0 netns "${holder[n]}"
     nsenter --net="/proc/${holder[0]}/ns/net" ip link set "p$n" master br0 up
     inside "$n" sh -c "ip link set eth0 up; ip addr add 10.99.0.$n/24 dev eth0; ip route add default via 10.99.0.254"
@@ -115,10 +134,89 @@ wait_until_ready() {
   die "not every node is Ready"
 }
 
+# Packs this machine's busybox as an image, so that the demo needs no registry.
+make_image() {
+  local root=$dir/image busybox file
+  busybox=$(command -v busybox)
+  install -D "$busybox" "$root/bin/busybox"
+  for file in sh httpd; do ln -s busybox "$root/bin/$file"; done
+  for file in $(ldd "$busybox" 2>/dev/null | grep -o '/[^ ]*'); do install -D "$file" "$root$file"; done
+  tar -C "$root" -cf "$dir/image.tar" .
+}
+
+# Runs Docker's client against the engine of host N, whatever context the user has chosen.
+engine() {
+  local n=$1; shift
+  inside "$n" timeout 60 docker --config "$dir/docker" -H unix:///run/docker.sock "$@"
+}
+
+# Starts an engine with the demo's image on each host, or sets no_stack.
+start_engines() {
+  local n path try
+  command -v dockerd >/dev/null && command -v docker >/dev/null || { no_stack="Docker Engine is not installed"; return; }
+  command -v busybox >/dev/null || deploy/packages.sh busybox-static
+  [[ $(busybox --list) == *httpd* ]] || { no_stack="this busybox has no httpd"; return; }
+  make_image
+  # The engines must neither read this machine's daemon.json nor write outside of their hosts.
+  for path in /etc/docker /opt/containerd; do
+    [ -d "$path" ] || { mkdir "$path"; created+=("$path"); }
+    for n in $(seq "$hosts"); do inside "$n" mount -t tmpfs tmpfs "$path"; done
+  done
+  for n in $(seq "$hosts"); do
+    printf '\033[1mhost%s#\033[0m dockerd &\n' "$n"
+    # vfs works on every file system, including the tmpfs at /var/lib.
+    enter "$n" dockerd --storage-driver vfs --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "/$cgroup/host$n" \
+      >"$dir/dockerd$n.log" 2>&1 &
+  done
+  for n in $(seq "$hosts"); do
+    for try in $(seq 150); do engine "$n" version >/dev/null 2>&1 && break; sleep 0.2; done
+    engine "$n" import "$dir/image.tar" hello:demo >/dev/null 2>&1 ||
+      { no_stack="dockerd does not work in host$n: $(tail -n 1 "$dir/dockerd$n.log")"; return; }
+  done
+}
+
+# write_stack GREETING
+write_stack() {
+  cat >"$dir/hello.yml" <<END
+services:
+  web:
+    image: hello:demo
+    command: [sh, -c, 'trap exit TERM; echo "$1 from \$\$NODE" >/index.html; httpd -f -h / & wait']
+    environment: {NODE: "{{.Node.Hostname}}"}
+    ports: ["8080:80"]
+    deploy: {replicas: 2}
+END
+}
+
+# Every host must serve the page, including the one that runs no task.
+expect_page() {
+  local n
+  for n in $(seq "$hosts"); do
+    at "$n" busybox wget -qO- http://127.0.0.1:8080
+    [[ $answer == "$1 from host"* ]] || die "host$n did not respond with \"$1\""
+  done
+}
+
+show_stack() {
+  say "A stack with two replicas, published on port 8080 of every host"
+  write_stack Hello
+  at 1 cat "$dir/hello.yml"
+  at 1 swarmctl stack deploy --resolve-image never -c "$dir/hello.yml" hello
+  at 1 swarmctl stack ps hello
+  expect_page Hello
+
+  say "A rolling update: the file now says Goodbye"
+  write_stack Goodbye
+  at 1 swarmctl stack deploy --resolve-image never -c "$dir/hello.yml" hello
+  expect_page Goodbye
+  at 1 swarmctl stack rm hello
+}
+
 prepare
 begun=$(date +%s)
 make_hosts
 say "Three hosts, a daemon on each"
+start_engines
 for n in 1 2 3; do start_daemon "$n"; done
 
 say "The first host creates a cluster, the second joins as a worker, the third as a manager"
@@ -144,6 +242,8 @@ for from in 1 2 3; do
 done
 at 2 swarmctl exec box2 -- dig +short box3
 [ -n "$answer" ] || die "dig found no address of box3"
+
+if [ -z "$no_stack" ]; then show_stack; else say "Skipping the stack: $no_stack"; fi
 
 say "The sandboxes and the network are removed, and the second host leaves"
 for n in 1 2 3; do at "$n" swarmctl rm -f "box$n"; done
