@@ -7,6 +7,8 @@ PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils busy
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
 BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace
+# Debian's newest Docker, unpacked on first use. Delete the directory to get a newer one.
+BENCH_DOCKER := target/tools/docker
 DENY_VERSION := 0.20.2
 # An installed cargo-deny is used if it has this version.
 DENY := $(if $(filter $(DENY_VERSION),$(shell cargo-deny --version 2>/dev/null)),$(shell command -v cargo-deny),target/tools/bin/cargo-deny)
@@ -104,10 +106,13 @@ chaos: packages ## run a real cluster under random faults: make chaos SEED=1 SEC
 planted: packages ## add known bugs, which the tests must find: make planted BUGS="stale-read disorder" (root)
 	tests/planted.sh $(BUGS)
 
-bench: packages bench-packages ## compare with Docker and etcd, and write BENCHMARKS.md (root)
+bench: packages bench-packages $(BENCH_DOCKER)/bin/dockerd ## compare with Docker and etcd, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
 	cargo build --profile dist --locked -p swarmd -p swarmctl -p swarm-cni
 	cargo build --profile dist --locked -p swarm-kernel --example kernel_tables
-	cargo run --profile dist --locked -p swarm-tests --bin bench
+	PATH="$(abspath $(BENCH_DOCKER))/bin:$$PATH" cargo run --profile dist --locked -p swarm-tests --bin bench -- $(ONLY)
+
+$(BENCH_DOCKER)/bin/dockerd:
+	scripts/unpack-docker.sh $(BENCH_DOCKER)
 
 packages:
 	@deploy/packages.sh $(PACKAGES)

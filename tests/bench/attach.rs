@@ -5,6 +5,7 @@ use crate::client::Client;
 use crate::echo::Echo;
 use crate::overlay_end::ensure_usable;
 use crate::peers::docker::Engine;
+use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::{Rig, swarmctl};
 use crate::stats::{Sample, in_turn};
@@ -74,24 +75,24 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
 }
 
 fn table(ours: &Times, peer: &Times) -> Vec<Row> {
-    let docker = "Docker";
+    let docker = docker_name();
     let ratio = ours.warm.median() / peer.warm.median();
     let (p50, p99) = (ours.warm.median(), ours.warm.quantile(0.99));
     vec![
-        Row::new("attach, warm (request)", ours.warm.tail("ms"))
-            .beside("Docker, network connect", peer.warm.range("ms"), ratio)
+        Row::new("Attach, warm (request)", ours.warm.tail("ms"))
+            .beside(docker, peer.warm.range("ms"), ratio)
             .goal("p50 ≤ 8 ms, p99 ≤ 25 ms", p50 <= 8.0 && p99 <= 25.0),
-        Row::time("attach, first on a node (request)", &ours.first, 35.0).beside_time(
+        Row::time("Attach, first on a node (request)", &ours.first, 35.0).beside_time(
             docker,
             &ours.first,
             &peer.first,
         ),
-        Row::time("attach, warm (command)", &ours.command, 12.0).beside_time(
+        Row::time("Attach, warm (command)", &ours.command, 12.0).beside_time(
             docker,
             &ours.command,
             &peer.command,
         ),
-        Row::new("attach until a packet came back from another host", ours.packets())
+        Row::new("Attach, until the first reply from another host", ours.packets())
             .beside(docker, peer.packets(), ours.packet.median() / peer.packet.median())
             .goal("no first packet lost", ours.lost == 0),
     ]

@@ -41,10 +41,13 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     worker.sh(&format!("for i in $(seq 0 {last}); do ip netns del c$i; done"))?.ok()?;
     let share = total.median() / COUNT as f64;
     Ok(vec![
-        Row::new("200 attaches at once on one host, until the last was usable", total.range("ms"))
+        Row::new("200 concurrent attaches on one host: total time", total.range("ms"))
             .goal("none fails, no address twice", true),
-        Row::new("… of these, divided by 200", format!("{} ms", crate::stats::short(share)))
-            .at_most(share, GOAL_MS, "ms"),
-        Row::new("… of these, how long each one waited", each.tail("ms")),
+        Row::new(
+            "200 concurrent attaches on one host: total time per attach",
+            format!("{} ms", crate::stats::short(share)),
+        )
+        .at_most(share, GOAL_MS, "ms"),
+        Row::new("200 concurrent attaches on one host: latency", each.tail("ms")),
     ])
 }

@@ -4,6 +4,7 @@
 use crate::docker_cli::DockerCli;
 use crate::names;
 use crate::overlay_end::OverlayEnd;
+use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::{Sample, in_turn};
@@ -17,7 +18,6 @@ use swarm_tests::world::OUTSIDE;
 const NETWORK: &str = "containers";
 /// A network of Docker's own driver `bridge`.
 const PLAIN: &str = "plain";
-const OVERLAY: &str = "Docker's overlay";
 const STARTS: usize = 25;
 const NAMES: usize = 10;
 const STREAMS: usize = 15;
@@ -110,19 +110,13 @@ fn starts([ours, peer]: [&EnginePair<'_>; 2]) -> Result<Vec<Row>> {
     let (mut our, mut their) = (Times::default(), Times::default());
     in_turn(STARTS, |_| ours.start(&mut our), |_| peer.start(&mut their))?;
     Ok(vec![
-        never_slower("`docker run -d` on a network (command)", &our.start, &their.start),
-        Row::new("… what the network adds to it", our.network_part.range("ms")).beside_time(
-            OVERLAY,
-            &our.network_part,
-            &their.network_part,
-        ),
-        Row::new(
-            "… of that, what a plain bridge of the engine's own does not add",
-            our.beyond_plain.range("ms"),
-        )
-        .beside_time(OVERLAY, &our.beyond_plain, &their.beyond_plain)
-        .ratio_at_most(NETWORK_PART),
-        never_slower("`docker network connect` (command)", &our.connect, &their.connect),
+        never_slower("`docker run -d` on an overlay network", &our.start, &their.start),
+        Row::new("`docker run -d`: time added to `--network none`", our.network_part.range("ms"))
+            .beside_time(docker_name(), &our.network_part, &their.network_part),
+        Row::new("`docker run -d`: overlay overhead beyond a bridge network", our.beyond_plain.range("ms"))
+            .beside_time(docker_name(), &our.beyond_plain, &their.beyond_plain)
+            .ratio_at_most(NETWORK_PART),
+        never_slower("`docker network connect` to an overlay network", &our.connect, &their.connect),
     ])
 }
 
@@ -130,7 +124,7 @@ fn starts([ours, peer]: [&EnginePair<'_>; 2]) -> Result<Vec<Row>> {
 fn never_slower(what: &str, ours: &Sample, peer: &Sample) -> Row {
     let met = ours.median() <= peer.median() && ours.quantile(0.95) <= peer.quantile(0.95);
     Row::new(what, ours.p95("ms"))
-        .beside(OVERLAY, peer.p95("ms"), ours.median() / peer.median())
+        .beside(docker_name(), peer.p95("ms"), ours.median() / peer.median())
         .goal("never slower", met)
 }
 
@@ -147,11 +141,15 @@ fn name_times(rig: &Rig, [ours, peer]: [&EnginePair<'_>; 2]) -> Result<Vec<Row>>
     in_turn(NAMES, |n| round(ours, n, &mut our), |n| round(peer, n, &mut their))?;
     Ok(vec![
         never_slower(
-            "a new container's name at another host, after `docker run` was started",
+            "New container resolves on another host, from the start of `docker run`",
             &our.whole,
             &their.whole,
         ),
-        Row::new("… after it returned", our.after.range("ms")).beside_time(OVERLAY, &our.after, &their.after),
+        Row::new(
+            "New container resolves on another host, from the end of `docker run`",
+            our.after.range("ms"),
+        )
+        .beside_time(docker_name(), &our.after, &their.after),
     ])
 }
 
@@ -166,6 +164,6 @@ fn tcp([ours, peer]: [&EnginePair<'_>; 2]) -> Result<Row> {
     )?;
     servers.iter_mut().try_for_each(|server| server.end())?;
     Ok(Row::new("TCP between containers on two hosts, 1 stream", our.range("Gbit/s"))
-        .beside(OVERLAY, their.range("Gbit/s"), our.median() / their.median())
+        .beside(docker_name(), their.range("Gbit/s"), our.median() / their.median())
         .ratio_at_least(SPEED_GOAL))
 }

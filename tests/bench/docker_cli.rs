@@ -8,8 +8,8 @@ use swarm_tests::Host;
 use swarm_tests::docker::IMAGE;
 use swarm_tests::space::Space;
 
-/// The client of Debian's package, even if the machine has another one.
-pub const CLIENT: &str = "/usr/bin/docker";
+/// Found in `PATH` like `dockerd`, so that `make bench` runs the client that belongs to the engine.
+pub const CLIENT: &str = "docker";
 
 pub struct DockerCli<'s> {
     pub space: &'s Space,

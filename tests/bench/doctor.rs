@@ -19,8 +19,12 @@ pub fn rows(_: &Rig) -> Result<Vec<Row>> {
             interrupt::unregister_world(&world);
             let (healthy, broken) = measured?;
             Ok(vec![
-                Row::time(&format!("`doctor` with {hosts} hosts"), &healthy, goal),
-                Row::time(&format!("… right after {lost} of them were cut off"), &broken, goal),
+                Row::time(&format!("`swarmctl doctor`, {hosts} hosts"), &healthy, goal),
+                Row::time(
+                    &format!("`swarmctl doctor`, {hosts} hosts, {lost} just disconnected"),
+                    &broken,
+                    goal,
+                ),
             ])
         });
     Ok([three?, fifty?].concat())

@@ -5,6 +5,7 @@
 use crate::client::Client;
 use crate::peers::docker::Engine;
 use crate::peers::etcd::{self, Etcd};
+use crate::peers::{docker_name, etcd_name};
 use crate::report::Row;
 use crate::rig::{HOSTS, Rig, join_words};
 use crate::stats::Sample;
@@ -50,15 +51,15 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     }
     let (promoted, lost) = (promotions(hosts)?, worker_kills(hosts)?);
     take_apart(hosts, engines)?;
+    let peers = format!("{}; {}: {}", docker.range("ms"), etcd_name(), theirs.range("ms"));
     let failover = killed.median() <= 800.0 && killed.quantile(0.99) <= 1_500.0;
     Ok(vec![
-        Row::new("leader killed until a write succeeds", killed.tail("ms"))
-            .beside("Docker", docker.range("ms"), killed.median() / docker.median())
+        Row::new("Leader killed, until a write succeeds", killed.tail("ms"))
+            .beside(docker_name(), peers, killed.median() / docker.median())
             .goal("p50 ≤ 800 ms, p99 ≤ 1500 ms", failover),
-        Row::new("… the same beside etcd", killed.range("ms")).beside_time("etcd", &killed, &theirs),
-        Row::time("leader stopped: longest time without a write", &stopped, 50.0),
-        Row::time("promotion until voter", &promoted, 300.0),
-        Row::time("worker killed until shown down", &lost, 5_000.0),
+        Row::time("Leader stopped gracefully: longest gap between writes", &stopped, 50.0),
+        Row::time("Worker promoted, until it votes", &promoted, 300.0),
+        Row::time("Worker killed, until shown as Down", &lost, 5_000.0),
     ])
 }
 

@@ -53,14 +53,15 @@ fn measure(hosts: &[Host]) -> Result<Vec<Row>> {
     ensure!(caller.nodes()?.len() == HOSTS, "a node is missing");
     let (server, own) = (server / COUNT as f64, own / COUNT as f64);
     Ok(vec![
+        Row::new("mTLS connection, from handshake to close: manager CPU time", format!("{server:.2} ms")),
+        Row::new("mTLS connection, from handshake to close: client CPU time", format!("{own:.2} ms")),
         Row::new(
-            "processor time of the manager for one connection, from the full mTLS handshake to the end",
-            format!("{server:.2} ms"),
-        ),
-        Row::new("… of the caller", format!("{own:.2} ms")),
-        Row::new(
-            "10,000 handshakes from 32 clients at once against the leader",
-            format!("{:.1} s, slowest `network create` meanwhile {:.0} ms", took.as_secs_f64(), writes.max()),
+            "10,000 mTLS handshakes with the leader, 32 concurrent clients",
+            format!(
+                "{:.1} s, slowest concurrent `network create` {:.0} ms",
+                took.as_secs_f64(),
+                writes.max()
+            ),
         )
         .goal("no election, no node missed", undisturbed),
     ])

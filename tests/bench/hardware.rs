@@ -3,11 +3,11 @@
 use anyhow::{Context, Result};
 use std::fs;
 
-/// Processor, cores, memory, kernel, and the versions of Docker and etcd.
+/// CPU, memory and kernel.
 pub fn description() -> Result<String> {
     let cores = std::thread::available_parallelism()?;
     let cpuinfo = fs::read_to_string("/proc/cpuinfo")?;
-    let model = field(&cpuinfo, "model name").unwrap_or("unknown processor");
+    let model = field(&cpuinfo, "model name").unwrap_or("unknown CPU");
     let memory: f64 = field(&fs::read_to_string("/proc/meminfo")?, "MemTotal")
         .and_then(|total| total.split_whitespace().next()?.parse().ok())
         .context("no MemTotal in /proc/meminfo")?;
@@ -15,10 +15,8 @@ pub fn description() -> Result<String> {
     let kernel = kernel.trim().split('-').next().unwrap_or_default().to_owned();
     let virtual_machine = if cpuinfo.contains(" hypervisor") { ", a virtual machine" } else { "" };
     Ok(format!(
-        "{cores} cores ({model}){virtual_machine}, {:.0} GiB of memory, Linux {kernel}. Release build (thin LTO). {}, {}.",
-        memory / 1024.0 / 1024.0,
-        crate::peers::docker::version()?,
-        crate::peers::etcd::version()?
+        "{cores} cores ({model}){virtual_machine}, {:.0} GiB of memory, Linux {kernel}. Release build (thin LTO).",
+        memory / 1024.0 / 1024.0
     ))
 }
 

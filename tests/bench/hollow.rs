@@ -51,21 +51,21 @@ fn measure(rig: &Rig, fleet: &mut Fleet, workers: usize) -> Result<Vec<Row>> {
     note_failures(fleet);
     let mut rows = vec![
         Row::new(
-            &format!("{workers} workers join three managers, until the last has its assignment"),
+            &format!("{workers} workers: join, until all have their assignment"),
             format!("{:.1} s", joined.as_secs_f64()),
         ),
         Row::new(
             &format!(
-                "… then create {} endpoints on {} networks",
+                "{workers} workers: create {} endpoints on {} networks",
                 workers * NETWORKS_EACH,
                 networks(workers) + 1
             ),
             format!("{:.1} s", attached.as_secs_f64()),
         ),
     ];
-    rows.extend(rest(rig)?);
-    rows.push(changes(fleet, workers.min(INTERESTED))?);
-    rows.extend(failover(rig, fleet)?);
+    rows.extend(rest(rig, workers)?);
+    rows.push(changes(fleet, workers)?);
+    rows.extend(failover(rig, fleet, workers)?);
     fleet.check_assignments()?;
     Ok(rows)
 }
@@ -109,7 +109,7 @@ fn attach(fleet: &Fleet, host: &Host, workers: usize) -> Result<Duration> {
 }
 
 /// The managers' memory, and their processor time while nothing changes.
-fn rest(rig: &Rig) -> Result<Vec<Row>> {
+fn rest(rig: &Rig, workers: usize) -> Result<Vec<Row>> {
     interrupt::wait(REST)?;
     let leader = rig.world.leader()?;
     let followers = rig.ours().iter().filter(|host| host.number != leader.number);
@@ -125,30 +125,34 @@ fn rest(rig: &Rig) -> Result<Vec<Row>> {
     let most = held.iter().copied().fold(0.0, f64::max);
     let shown = held.into_iter().map(short).collect::<Vec<_>>();
     Ok(vec![
-        Row::new("… memory of the leader and of both followers (VmRSS)", format!("{} MB", shown.join(", ")))
-            .at_most(most, MEMORY_GOAL_MB, "MB"),
         Row::new(
-            "… their processor time while nothing changes",
+            &format!("{workers} workers: memory of the leader and both followers (RSS)"),
+            format!("{} MB", shown.join(", ")),
+        )
+        .at_most(most, MEMORY_GOAL_MB, "MB"),
+        Row::new(
+            &format!("{workers} workers: idle CPU time of the leader and both followers"),
             format!("{} %; all workers together: {} %", shares.join(", "), short(share(cpu::own()? - own))),
         ),
     ])
 }
 
-fn changes(fleet: &Fleet, interested: usize) -> Result<Row> {
+fn changes(fleet: &Fleet, workers: usize) -> Result<Row> {
+    let interested = workers.min(INTERESTED);
     let mut times = Sample::default();
     for _ in 0..CHANGES {
         interrupt::check()?;
         fleet.measure_change(WIDE, interested)?.into_iter().for_each(|time| times.push_time(time));
     }
     Ok(Row::new(
-        &format!("… a new endpoint, until {interested} workers on its network know it"),
+        &format!("{workers} workers: new endpoint, until {interested} workers have it"),
         times.tail("ms"),
     )
     .at_most(times.quantile(0.99), CHANGE_GOAL_MS, "ms"))
 }
 
 /// Kills the leader, and starts it again once all workers have a session with another manager.
-fn failover(rig: &Rig, fleet: &Fleet) -> Result<Vec<Row>> {
+fn failover(rig: &Rig, fleet: &Fleet, workers: usize) -> Result<Vec<Row>> {
     let lost = rig.world.leader()?;
     let other = rig.ours().iter().find(|host| host.number != lost.number).context("no other manager")?;
     let survivors = rig.ours().iter().filter(|host| host.number != lost.number);
@@ -171,21 +175,17 @@ fn failover(rig: &Rig, fleet: &Fleet) -> Result<Vec<Row>> {
     let outage_ms = outage.as_secs_f64() * 1e3;
     let peaks: Vec<String> = peaks.into_iter().map(short).collect();
     Ok(vec![
-        Row::new("… leader killed until a write succeeds", format!("{} ms", short(outage_ms))).at_most(
-            outage_ms,
-            FAILOVER_GOAL_MS,
-            "ms",
+        Row::new(
+            &format!("{workers} workers: leader killed, until a write succeeds"),
+            format!("{} ms", short(outage_ms)),
+        )
+        .at_most(outage_ms, FAILOVER_GOAL_MS, "ms"),
+        Row::new(
+            &format!("{workers} workers: leader killed, until all have reconnected"),
+            format!("{:.1} s; peak memory of the two managers: {} MB", moved.as_secs_f64(), peaks.join(", ")),
         ),
         Row::new(
-            "… until all workers have a session again",
-            format!(
-                "{:.1} s; most memory of the two managers meanwhile: {} MB",
-                moved.as_secs_f64(),
-                peaks.join(", ")
-            ),
-        ),
-        Row::new(
-            "… the killed manager starts again, until a write through it succeeds",
+            &format!("{workers} workers: manager restarted, until it accepts a write"),
             format!("{} ms", short(restarted.as_secs_f64() * 1e3)),
         ),
     ])

@@ -51,9 +51,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     }
     both.into_iter().try_for_each(|one| one.remove())?;
     within(Duration::from_secs(30), "the network is free", || called.ctl("network rm lost")?.ok())?;
-    let row = Row::new(
-        "a host with a published port is cut off, until all new connections go to other hosts",
-        took.range("ms"),
-    );
+    let row =
+        Row::new("Published port: host lost, until all new connections go to other hosts", took.range("ms"));
     Ok(vec![row.goal(&format!("≤ {GOAL_MS} ms"), took.max() <= GOAL_MS)])
 }

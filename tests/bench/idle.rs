@@ -3,6 +3,7 @@
 use crate::interrupt::wait;
 use crate::memory::resident;
 use crate::peers::docker::Engine;
+use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::short;
@@ -67,7 +68,7 @@ pub fn managers(rig: &Rig) -> Result<Vec<Row>> {
     Rig::dissolve(hosts)?;
     shares.sort_by(f64::total_cmp);
     let most = shares.last().copied().context("a manager")?;
-    let row = Row::new("processor time of three idle managers", percents(&shares));
+    let row = Row::new("Managers, idle: CPU time of each of three", percents(&shares));
     Ok(vec![row.at_most(most, GOAL_MANAGER, "% each")])
 }
 
@@ -112,9 +113,9 @@ fn checks(hosts: &[Host], without: f64) -> Result<[Row; 2]> {
     let added = (with - without).max(0.0);
     let shown = format!("{} %: {} % instead of {} %", short(added), short(with), short(without));
     Ok([
-        Row::new("… what a node sends to check the data path to two others", format!("{} B/s", short(sent)))
+        Row::new("Data path checks of two peers: traffic sent by a node", format!("{} B/s", short(sent)))
             .at_most(sent, GOAL_BYTES, "B/s"),
-        Row::new("… what the checks add to a worker's processor time", shown).at_most(
+        Row::new("Data path checks of two peers: CPU time added to a worker", shown).at_most(
             added,
             GOAL_CHECKS,
             "%",
@@ -128,10 +129,11 @@ fn share(before: f64, after: f64, time: Duration) -> f64 {
 }
 
 fn memory(role: &str, ours: &Usage, docker: &Usage) -> Row {
-    let beside = format!("{} MB, and {} MB of containerd", short(docker.memory), short(docker.children));
-    Row::new(&format!("memory of an idle {role} (VmRSS)"), format!("{} MB", short(ours.memory)))
+    let beside =
+        format!("{} MB (dockerd) + {} MB (containerd)", short(docker.memory), short(docker.children));
+    Row::new(&format!("Idle {role}: memory (RSS)"), format!("{} MB", short(ours.memory)))
         .at_most(ours.memory, GOAL_MB, "MB")
-        .beside("dockerd", beside, ours.memory / docker.memory)
+        .beside(docker_name(), beside, ours.memory / docker.memory)
 }
 
 fn rate(role: &str, ours: (&Usage, &Usage), docker: (&Usage, &Usage)) -> Row {
@@ -142,8 +144,8 @@ fn rate(role: &str, ours: (&Usage, &Usage), docker: (&Usage, &Usage)) -> Row {
         format!("{} %, {} B/s", short(share), short(bytes))
     };
     let traffic = |(before, after): (&Usage, &Usage)| after.traffic - before.traffic;
-    Row::new(&format!("… the {role}'s processor time and traffic"), shown(ours)).beside(
-        "dockerd",
+    Row::new(&format!("Idle {role}: CPU time and traffic"), shown(ours)).beside(
+        docker_name(),
         shown(docker),
         traffic(ours) / traffic(docker),
     )

@@ -50,12 +50,12 @@ fn measure(space: &Space, dir: &Path) -> Result<Vec<Row>> {
     )?;
     let mut program = program.into_inner();
     let shown = ours.range("thousand entries/s");
-    let fill = format!("{} forwarding and neighbour entries programmed", short(entries));
+    let fill = format!("Kernel tables: programming {} forwarding and neighbor entries", short(entries));
     let mut rows = vec![
         Row::new(&fill, shown)
-            .beside("the same messages, raw", raw.range("thousand entries/s"), ours.median() / raw.median())
+            .beside("raw netlink", raw.range("thousand entries/s"), ours.median() / raw.median())
             .ratio_at_least(0.5),
-        Row::new("… before that, working out what is desired", derive.range("ms")),
+        Row::new("Kernel tables, 200,000 entries: computing the desired state", derive.range("ms")),
     ];
     rows.extend(changes(&mut program, dir)?);
     program.end()?;
@@ -68,17 +68,20 @@ fn changes(program: &mut Program, dir: &Path) -> Result<Vec<Row>> {
     program.wait_until_idle()?;
     let mut rows = Vec::new();
     for (what, word) in [
-        ("one endpoint more", "add"),
-        ("one endpoint moved to another host", "move"),
-        ("one endpoint gone", "remove"),
+        ("endpoint added", "add"),
+        ("endpoint moved to another host", "move"),
+        ("endpoint removed", "remove"),
     ] {
         let file = dir.join(format!("{word}.strace"));
         let trace = Trace::start(program.pid, &file)?;
         program.ask(word)?;
         let (messages, dumps) = trace.end()?;
         rows.push(
-            Row::new(&format!("{what}, among those"), format!("{messages} netlink messages, {dumps} dumps"))
-                .goal("≤ 2 messages, no dump", messages <= 2 && dumps == 0 && messages > 0),
+            Row::new(
+                &format!("Kernel tables, 200,000 entries: {what}"),
+                format!("{messages} netlink messages, {dumps} dumps"),
+            )
+            .goal("≤ 2 messages, no dump", messages <= 2 && dumps == 0 && messages > 0),
         );
     }
     let (mut few, mut many) = (Sample::default(), Sample::default());
@@ -88,15 +91,12 @@ fn changes(program: &mut Program, dir: &Path) -> Result<Vec<Row>> {
     program.wait_until_idle()?;
     each_change(program, &mut few)?;
     rows.push(
-        Row::new("… the time for one change, from the assignment to the kernel", many.range("ms"))
+        Row::new("Kernel tables, 200,000 entries: one change, from assignment to kernel", many.range("ms"))
             .beside("with 1,000 entries", few.range("ms"), many.median() / few.median())
             .ratio_at_most(2.0),
     );
     let arrivals = arrivals(program)?;
-    rows.push(Row::new(
-        "… with 1,000 entries, for the first endpoint of a host on this network",
-        arrivals.range("ms"),
-    ));
+    rows.push(Row::new("Kernel tables, 1,000 entries: first endpoint of another host", arrivals.range("ms")));
     Ok(rows)
 }
 

@@ -43,7 +43,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     Rig::dissolve(std::slice::from_ref(host))?;
     Ok(vec![
         Row::time(
-            "manager with 100,000 endpoints: restart until a write succeeds",
+            "Manager with 100,000 endpoints: restart, until a write succeeds",
             &restarted,
             RESTART_GOAL_MS,
         ),
@@ -99,8 +99,8 @@ fn tails(host: &Host) -> Result<Row> {
     }
     let ratio = during.quantile(0.99) / otherwise.quantile(0.99);
     let shown = format!("{}, {} snapshots", during.tail("ms"), watched.len());
-    let row = Row::new("… writes during a snapshot, 16 clients", shown);
-    Ok(row.beside("without one", otherwise.tail("ms"), ratio).goal("ratio of p99 ≤ 3", ratio <= TAIL_GOAL))
+    let row = Row::new("Manager with 100,000 endpoints: write latency during a snapshot, 16 clients", shown);
+    Ok(row.beside("no snapshot", otherwise.tail("ms"), ratio).goal("ratio of p99 ≤ 3", ratio <= TAIL_GOAL))
 }
 
 /// Returns the times at which new files appeared in a folder.

@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::peers::docker::Engine;
+use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::{Rig, join_words, swarmctl};
 use crate::stats::{Sample, in_turn};
@@ -37,16 +38,16 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     }
     // The next measurement begins with fresh engines.
     engines.iter().try_for_each(|engine| engine.stop().and_then(|()| engine.start()))?;
-    let docker = "Docker";
+    let docker = docker_name();
     Ok(vec![
-        Row::time("init (command)", &ours.init, 200.0).beside_time(docker, &ours.init, &peer.init),
-        Row::time("worker join until Ready", &ours.worker, 60.0).beside_time(
+        Row::time("`init` (command)", &ours.init, 200.0).beside_time(docker, &ours.init, &peer.init),
+        Row::time("Worker join, until Ready", &ours.worker, 60.0).beside_time(
             docker,
             &ours.worker,
             &peer.worker,
         ),
-        Row::time("manager join until voter", &ours.manager, 300.0).beside_time(
-            "Docker, until Reachable",
+        Row::time("Manager join, until it votes", &ours.manager, 300.0).beside_time(
+            docker,
             &ours.manager,
             &peer.manager,
         ),

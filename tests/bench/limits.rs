@@ -36,7 +36,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     started?;
     let settled = wait_until_workers_are_down(host)?;
     let mut rows = vec![Row::new(
-        "manager at all limits: start until 9,999 workers are shown down",
+        "Manager at all limits: start, until 9,999 workers are shown as Down",
         format!("{} s", short(settled.as_secs_f64())),
     )];
     let (file, one_more) = (
@@ -44,20 +44,25 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         write_stack(host, "surplus", LAST_STACK_SERVICES + 1)?,
     );
     let deploy = |file: &str, name: &str| format!("stack deploy -d --resolve-image never -c {file} {name}");
-    rows.push(command(host, "… `stack deploy`", &deploy(&file, "last"), None)?);
+    rows.push(command(host, "Manager at all limits: `stack deploy`", &deploy(&file, "last"), None)?);
     host.ctl(&deploy(&one_more, "last"))?.fails().context("the cluster is not full")?;
     for (what, lines) in
         [("service", MAX_SERVICES), ("node", MAX_NODES), ("network", MAX_NETWORKS), ("config", MAX_FILES)]
     {
-        rows.push(command(host, &format!("… `{what} ls`"), &format!("{what} ls -q"), Some(lines))?);
+        rows.push(command(
+            host,
+            &format!("Manager at all limits: `{what} ls`"),
+            &format!("{what} ls -q"),
+            Some(lines),
+        )?);
     }
-    rows.push(command(host, "… `volume ls`", "volume ls", None)?);
-    rows.push(command(host, "… `stack rm`", "stack rm last", None)?);
+    rows.push(command(host, "Manager at all limits: `volume ls`", "volume ls", None)?);
+    rows.push(command(host, "Manager at all limits: `stack rm`", "stack rm last", None)?);
     swarmctl(host, &deploy(&file, "last"))?;
     let peak = memory::peak(host.daemon_pid()?)?;
     rows.push(task_list(host)?);
     rows.push(Row::new(
-        &format!("… its peak memory, under a cap of {CAP_MIB} MiB"),
+        &format!("Manager at all limits: peak memory, capped at {CAP_MIB} MiB"),
         format!("{} MB", short(peak)),
     ));
     Rig::dissolve(std::slice::from_ref(host))?;
@@ -122,5 +127,9 @@ fn task_list(host: &Host) -> Result<Row> {
         bytes / 1_000_000,
         short(begun.elapsed().as_secs_f64())
     );
-    Ok(Row::new("… additional memory for `GET /tasks`", shown).at_most(more, TASK_LIST_GOAL_MB, "MB"))
+    Ok(Row::new("Manager at all limits: additional memory for `GET /tasks`", shown).at_most(
+        more,
+        TASK_LIST_GOAL_MB,
+        "MB",
+    ))
 }

@@ -48,7 +48,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let last = SIZES[SIZES.len() - 1];
     worker.sh(&format!("for i in $(seq 0 {}); do ip netns del m$i; done", last - 1))?.ok()?;
     let mut rows = [row("run", &all, |one| &one.run), row("rm", &all, |one| &one.rm)].concat();
-    rows.push(Row::new(&format!("leave with {last} sandboxes (command)"), leave.range("ms")));
+    rows.push(Row::new(&format!("`swarmctl leave` on a host with {last} sandboxes"), leave.range("ms")));
     Ok(rows)
 }
 
@@ -56,11 +56,11 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
 fn row(command: &str, all: &[Measured], of: fn(&Measured) -> &Sample) -> Vec<Row> {
     let fewest = all.first().map_or(0.0, |one| of(one).median());
     let named = |one: &Measured| {
-        let what = format!("{command} on a host with {} sandboxes (command)", one.sandboxes);
+        let what = format!("`swarmctl {command}` on a host with {} sandboxes", one.sandboxes);
         let row = Row::new(&what, of(one).range("ms"));
         let growth = of(one).median() / fewest;
         if one.sandboxes == SIZES[SIZES.len() - 1] {
-            row.goal(&format!("≤ {MOST_GROWTH} times that with {}", SIZES[0]), growth <= MOST_GROWTH)
+            row.goal(&format!("≤ {MOST_GROWTH} times the result with {}", SIZES[0]), growth <= MOST_GROWTH)
         } else {
             row
         }

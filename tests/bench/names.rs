@@ -1,5 +1,6 @@
 //! Measures how long after `run` the other hosts can resolve the new name.
 
+use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::{Rig, swarmctl};
 use crate::stats::{Sample, in_turn};
@@ -64,15 +65,12 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     manager.ctl("network rm names")?.ok()?;
     docker_manager.docker("network rm names")?;
     Ok(vec![
-        Row::time("name of a new sandbox on both other hosts, after `run` returned", &ours.after, 30.0)
-            .beside_time("Docker", &ours.after, &peer.after),
-        Row::new("… after `run` was started", ours.whole.range("ms")).beside_time(
-            "Docker",
-            &ours.whole,
-            &peer.whole,
-        ),
-        Row::new("`run -d` (command)", ours.command.range("ms")).beside_time(
-            "Docker",
+        Row::time("New sandbox resolves on two other hosts, from the end of `run`", &ours.after, 30.0)
+            .beside_time(docker_name(), &ours.after, &peer.after),
+        Row::new("New sandbox resolves on two other hosts, from the start of `run`", ours.whole.range("ms"))
+            .beside_time(docker_name(), &ours.whole, &peer.whole),
+        Row::new("`swarmctl run -d`, against `docker run -d`", ours.command.range("ms")).beside_time(
+            docker_name(),
             &ours.command,
             &peer.command,
         ),

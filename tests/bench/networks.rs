@@ -1,5 +1,6 @@
 //! Measures `network create`, the whole command.
 
+use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::{Rig, swarmctl};
 use crate::stats::{Sample, in_turn};
@@ -27,5 +28,5 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         host.ctl(&format!("network rm made-{round}"))?.ok()?;
         engine.docker(&format!("network rm made-{round}"))?;
     }
-    Ok(vec![Row::time("network create (command)", &ours, 10.0).beside_time("Docker", &ours, &peer)])
+    Ok(vec![Row::time("`network create` (command)", &ours, 10.0).beside_time(docker_name(), &ours, &peer)])
 }

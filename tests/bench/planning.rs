@@ -54,8 +54,8 @@ pub fn rows(_: &Rig) -> Result<Vec<Row>> {
         ensure!(steps.iter().all(|step| step.commands.is_empty()), "something is left to do");
     }
     Ok(vec![
-        Row::time("planning the next tasks of a service among 1,000 nodes and 20,000 tasks", &next, GOAL_MS),
-        Row::time("… all 100 services, as a new leader does", &all, GOAL_MS),
+        Row::time("Planning one service, 1,000 nodes and 20,000 tasks", &next, GOAL_MS),
+        Row::time("Planning all 100 services, 1,000 nodes and 20,000 tasks", &all, GOAL_MS),
     ])
 }
 

@@ -3,6 +3,7 @@
 //! it.
 
 use crate::interrupt;
+use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::{Sample, in_turn, short};
@@ -23,8 +24,7 @@ const CLIENTS: usize = 4;
 const TIME: Duration = Duration::from_secs(1);
 const LIMIT: Duration = Duration::from_secs(5);
 const PORT: u16 = 8080;
-const BY_HAND: &str = "a rule by hand";
-const DOCKER: &str = "Docker, `-p` on its overlay";
+const BY_HAND: &str = "manual NAT rule";
 const NETWORK: &str = "published";
 
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
@@ -42,11 +42,15 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         Service::begin(&second.space.path("/run/netns/hand-web"), 80, "theirs")?,
         Service::begin(&container.net(), 80, "docker's")?,
     ];
-    let (here, detour) = ("on the node called", "on another node, which costs a detour over `ingress`");
     let mut rows = Vec::new();
-    rows.extend(requests(rig, here, at(&far.ip)?, (DOCKER, at(&worker.ip)?))?);
-    rows.extend(requests(rig, here, at(&far.ip)?, (BY_HAND, at(&second.ip)?))?);
-    rows.extend(requests(rig, detour, at(&near.ip)?, (BY_HAND, at(&first.ip)?))?);
+    rows.extend(requests(rig, "local endpoint", at(&far.ip)?, (docker_name(), at(&worker.ip)?))?);
+    rows.extend(requests(
+        rig,
+        "local endpoint, against a NAT rule",
+        at(&far.ip)?,
+        (BY_HAND, at(&second.ip)?),
+    )?);
+    rows.extend(requests(rig, "endpoint on another node", at(&near.ip)?, (BY_HAND, at(&first.ip)?))?);
     web.remove()?;
     near.ctl(&format!("network rm {NETWORK}"))?.ok()?;
     worker.cli().remove("published-web")?;
@@ -67,11 +71,14 @@ fn requests(
     }
     let (mut our, mut their) = (Measured::default(), Measured::default());
     in_turn(PAIRS, |_| our.add(&wire, ours), |_| their.add(&wire, theirs))?;
-    let row = Row::new(&format!("requests through a published port, endpoint {place}"), our.rate.range("/s"))
-        .beside(peer, their.rate.range("/s"), our.rate.median() / their.rate.median());
+    let row = Row::new(&format!("Published port, {place}: request rate"), our.rate.range("/s")).beside(
+        peer,
+        their.rate.range("/s"),
+        our.rate.median() / their.rate.median(),
+    );
     Ok([
-        if peer == DOCKER { row.ratio_at_least(1.0) } else { row },
-        Row::new("… time of one", our.times.tail("ms")).beside(
+        if peer == BY_HAND { row } else { row.ratio_at_least(1.0) },
+        Row::new(&format!("Published port, {place}: latency"), our.times.tail("ms")).beside(
             peer,
             their.times.tail("ms"),
             our.times.median() / their.times.median(),

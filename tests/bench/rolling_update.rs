@@ -1,7 +1,7 @@
 //! Compares a rolling update with default settings on our cluster and on Docker's own swarm.
 
 use crate::docker_cli::CLIENT;
-use crate::peers::docker::swarm_with_version;
+use crate::peers::docker_name;
 use crate::peers::http::ask;
 use crate::report::Row;
 use crate::rig::Rig;
@@ -18,8 +18,8 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// The row's name, the shell script of the containers, and the number of updates.
 const CASES: [(&str, &str, usize); 2] = [
-    ("a rolling update of 3 replicas with default settings", "trap 'exit 0' TERM; sleep 10000 & wait", 5),
-    ("… if the process ignores SIGTERM", "exec sleep 10000", 2),
+    ("Rolling update of 3 replicas, default settings", "trap 'exit 0' TERM; sleep 10000 & wait", 5),
+    ("Rolling update of 3 replicas that ignore SIGTERM", "exec sleep 10000", 2),
 ];
 
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
@@ -29,7 +29,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         [&ours, &peer].into_iter().try_for_each(|side| create(side, script))?;
         let (mut our, mut their) = (Sample::default(), Sample::default());
         in_turn(rounds, |round| update(&ours, round, &mut our), |round| update(&peer, round, &mut their))?;
-        let row = Row::new(what, our.range("ms")).beside_time(&swarm_with_version()?, &our, &their);
+        let row = Row::new(what, our.range("ms")).beside_time(docker_name(), &our, &their);
         rows.push(row.ratio_at_most(1.0));
         for side in [&ours, &peer] {
             side.cli.docker(&format!("service rm {SERVICE}"))?;

@@ -2,7 +2,7 @@
 //!
 //! All tasks are on one worker and wait for a registry that does not respond, so no container runs.
 
-use crate::peers::docker::swarm_with_version;
+use crate::peers::docker_name;
 use crate::peers::http::ask;
 use crate::report::Row;
 use crate::rig::Rig;
@@ -63,22 +63,23 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let their =
         peer.scale_down(tasks).inspect_err(|e| eprintln!("bench: Docker's swarm has failed: {e:#}")).ok();
     interrupt::check()?;
-    let name = swarm_with_version()?;
     let row = |what: &str, figure: fn(&Cost) -> f64, goal: f64| {
         let (shown, ratio) = match &their {
             Some(their) => (their.show(figure), figure(&our) / figure(their)),
             None => ("failed".to_owned(), f64::NAN),
         };
         let is_met = our.is_complete && figure(&our) < goal;
-        Row::new(what, our.show(figure)).beside(&name, shown, ratio).goal(&format!("< {goal} ms"), is_met)
+        Row::new(what, our.show(figure))
+            .beside(docker_name(), shown, ratio)
+            .goal(&format!("< {goal} ms"), is_met)
     };
     Ok(vec![
+        row(&format!("Scaling {tasks} tasks down to 1: manager CPU time"), |cost| cost.cpu_ms, CPU_GOAL_MS),
         row(
-            &format!("scaling {tasks} tasks down to 1, the manager's CPU time"),
-            |cost| cost.cpu_ms,
-            CPU_GOAL_MS,
+            &format!("Scaling {tasks} tasks down to 1: slowest concurrent write"),
+            |cost| cost.slowest_write_ms,
+            WRITE_GOAL_MS,
         ),
-        row("… the slowest other write during that time", |cost| cost.slowest_write_ms, WRITE_GOAL_MS),
     ])
 }
 

@@ -1,10 +1,11 @@
 //! Compares how services of both clusters outlive a lost host, a drained one and an update.
 
 use crate::interrupt;
+use crate::peers::docker_name;
 use crate::peers::http::ask;
 use crate::report::Row;
 use crate::rig::Rig;
-use crate::services::{SWARM, Side, end, sides, wait_for};
+use crate::services::{Side, end, sides, wait_for};
 use crate::stats::{Sample, in_turn};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -45,14 +46,14 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     in_turn(LOSSES, |_| ours.lose(&mut our), |_| peer.lose(&mut their))?;
     in_turn(DRAINS, |_| ours.drain(&mut our), |_| peer.drain(&mut their))?;
     let rows = vec![
-        Row::new("a host is lost, until its tasks run on others", our.lost.range("ms"))
-            .beside_time(SWARM, &our.lost, &their.lost)
+        Row::new("Host lost, until its tasks run on other hosts", our.lost.range("ms"))
+            .beside_time(docker_name(), &our.lost, &their.lost)
             .goal(&format!("≤ {LOST_GOAL_MS} ms"), our.lost.max() <= LOST_GOAL_MS),
-        Row::new("… its return, until no task runs twice", our.returned.range("ms"))
-            .beside_time(SWARM, &our.returned, &their.returned)
+        Row::new("Lost host returns, until no task runs twice", our.returned.range("ms"))
+            .beside_time(docker_name(), &our.returned, &their.returned)
             .goal(&format!("≤ {RETURN_GOAL_MS} ms"), our.returned.max() <= RETURN_GOAL_MS),
-        Row::new("a host with 20 tasks is drained, until all run on others", our.drained.range("ms"))
-            .beside_time(SWARM, &our.drained, &their.drained),
+        Row::new("Host with 20 tasks drained, until all run on other hosts", our.drained.range("ms"))
+            .beside_time(docker_name(), &our.drained, &their.drained),
         update(&ours, hosts.first().context("a host")?)?,
     ];
     end([&our_side, &peer_side])?;
@@ -138,5 +139,6 @@ fn update(ours: &Moved<'_>, asking: &swarm_tests::Host) -> Result<Row> {
     ours.side.cli.docker("service rm updated")?;
     wait_for("no container is left", || Ok(ours.side.containers()? == 0))?;
     let shown = format!("{lost} of {all}, in {:.0} s", took.as_secs_f64());
-    Ok(Row::new("requests lost while ten tasks are replaced", shown).goal("none", lost == 0))
+    Ok(Row::new("Requests lost in a start-first rolling update of 10 replicas", shown)
+        .goal("none", lost == 0))
 }

@@ -3,6 +3,7 @@
 use crate::docker_cli::DockerCli;
 use crate::idle;
 use crate::interrupt;
+use crate::peers::docker_name;
 use crate::peers::http::ask;
 use crate::report::Row;
 use crate::rig::Rig;
@@ -16,7 +17,6 @@ use swarm_tests::{Host, eventually};
 
 const OUR_SOCKET: &str = "/run/swarmd/docker.sock";
 const NETWORK: &str = "services";
-pub const SWARM: &str = "Docker's swarm";
 /// How often a service's tasks are started, and how often a call is passed on to the engine.
 const TASKS_ROUNDS: usize = 7;
 const PASSED_ON_ROUNDS: usize = 200;
@@ -45,8 +45,8 @@ struct Times {
 
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let (engines, [ours, peer]) = sides(rig)?;
-    let mut rows = tasks("3 tasks of a service", 3, [&ours, &peer])?;
-    rows.extend(tasks("60 tasks on three hosts", 60, [&ours, &peer])?);
+    let mut rows = tasks("Service with 3 tasks", 3, [&ours, &peer])?;
+    rows.extend(tasks("Service with 60 tasks", 60, [&ours, &peer])?);
     // Only the rows for starting tasks have a goal, not those for removing them.
     if let [few, _, many, _] = rows.as_mut_slice() {
         *few = std::mem::take(few).ratio_at_most(FEW_GOAL);
@@ -115,13 +115,13 @@ fn tasks(what: &str, count: usize, [ours, peer]: [&Side<'_>; 2]) -> Result<Vec<R
     };
     in_turn(TASKS_ROUNDS, |_| round(ours, &mut our), |_| round(peer, &mut their))?;
     Ok(vec![
-        Row::new(&format!("{what}, from `docker service create` until all run"), our.run.range("ms"))
-            .beside_time(SWARM, &our.run, &their.run),
-        Row::new("… from `docker service rm` until no container is left", our.gone.range("ms")).beside_time(
-            SWARM,
-            &our.gone,
-            &their.gone,
+        Row::new(&format!("{what}: `docker service create` until all run"), our.run.range("ms")).beside_time(
+            docker_name(),
+            &our.run,
+            &their.run,
         ),
+        Row::new(&format!("{what}: `docker service rm` until all containers are gone"), our.gone.range("ms"))
+            .beside_time(docker_name(), &our.gone, &their.gone),
     ])
 }
 
@@ -196,21 +196,29 @@ fn passed_on(ours: &Side<'_>) -> Result<Row> {
     };
     in_turn(PASSED_ON_ROUNDS, |_| call(&ours.swarm, &mut through), |_| call(engine, &mut direct))?;
     let added = through.median() - direct.median();
-    Ok(Row::new("a call for the engine through our socket", through.tail("ms"))
-        .beside("the engine's own socket", direct.tail("ms"), through.median() / direct.median())
+    Ok(Row::new("Engine API request through the Docker API socket", through.tail("ms"))
+        .beside(
+            &format!("{}, own socket", docker_name()),
+            direct.tail("ms"),
+            through.median() / direct.median(),
+        )
         .goal(&format!("≤ {PASSED_ON_GOAL_MS} ms more"), added <= PASSED_ON_GOAL_MS))
 }
 
 pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
     let added = added_by_idle_services(rig, None)?;
-    let row = Row::new("… what 100 services add to it, all tasks on the first one", idle::percents(&added));
+    let row = Row::new(
+        "Managers, idle: CPU time added by 100 services, all tasks on the first",
+        idle::percents(&added),
+    );
     Ok(vec![row.at_most(added.iter().copied().fold(0.0, f64::max), IDLE_GOAL, "% each")])
 }
 
 /// The first host also serves the network of a hundred containers here. That is a worker's job, so the goal is for the other managers.
 pub fn idle_on_network(rig: &Rig) -> Result<Vec<Row>> {
     let added = added_by_idle_services(rig, Some(NETWORK))?;
-    let row = Row::new("… the same with all services on one network", idle::percents(&added));
+    let row =
+        Row::new("Managers, idle: CPU time added by 100 services on one network", idle::percents(&added));
     Ok(vec![row.at_most(
         added.iter().skip(1).copied().fold(0.0, f64::max),
         IDLE_GOAL,

@@ -1,8 +1,9 @@
 //! Compares `swarmctl stack deploy` with Docker's client and swarm.
 
+use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::Rig;
-use crate::services::{SWARM, Side, end, sides, wait_for};
+use crate::services::{Side, end, sides, wait_for};
 use crate::stats::{Sample, in_turn};
 use anyhow::{Context, Result};
 use std::fmt::Write;
@@ -41,6 +42,6 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     )?;
     end([&ours, &peer])?;
     drop(engines);
-    let what = format!("a stack of {SERVICES} services on three hosts, from `stack deploy` until all run");
-    Ok(vec![Row::new(&what, our.range("ms")).beside_time(SWARM, &our, &their).ratio_at_most(1.0)])
+    let what = format!("Stack of {SERVICES} services: `stack deploy` until all run");
+    Ok(vec![Row::new(&what, our.range("ms")).beside_time(docker_name(), &our, &their).ratio_at_most(1.0)])
 }

@@ -1,4 +1,4 @@
-//! Measures TCP throughput and round trips between two hosts, over our overlay and over one made by hand.
+//! Measures TCP throughput and round trips between two hosts, against a manual overlay and against our own without the fast path.
 
 use crate::echo::Echo;
 use crate::interrupt;
@@ -7,9 +7,10 @@ use crate::peers::handmade;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::{Sample, in_turn, short};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use std::net::Ipv4Addr;
 use std::path::Path;
+use swarm_tests::world::start_cluster;
 use swarm_tests::{Host, eventually};
 
 const PAIRS: usize = 7;
@@ -20,7 +21,8 @@ const SPEED_GOAL: f64 = 1.1;
 const SPEED_GOAL_WITHOUT_OFFLOAD: f64 = 1.2;
 /// The same for what an overlay adds to a round trip, where less is better.
 const ADDED_GOAL: f64 = 0.5;
-const BY_HAND: &str = "by hand";
+const BY_HAND: &str = "manual VXLAN";
+const FAST_PATH_OFF: &str = "fast path off";
 
 /// Two overlays. Each has two ends, and an iperf3 server at the second one.
 pub struct Overlays<'r> {
@@ -35,41 +37,20 @@ pub struct Overlays<'r> {
 impl<'r> Overlays<'r> {
     pub fn build(rig: &'r Rig) -> Result<Self> {
         let [manager, worker, ..] = rig.cluster()? else { bail!("two hosts are needed") };
-        manager.ctl("network create --attachable wire")?.ok()?;
-        let mut ours = Vec::new();
-        for host in [manager, worker] {
-            let name = format!("end-{}", host.name);
-            let end = host.attach(&name, "--network wire")?;
-            ours.push(OverlayEnd {
-                space: &host.space,
-                netns: format!("/run/netns/{name}"),
-                ip: end.ip()?.to_string(),
-            });
-        }
+        let ours = attach_ends([manager, worker])?;
         let mtu = manager.sh("ip -n end-h1 -o link show dev eth0")?.ok()?;
         let mtu = mtu.split_whitespace().skip_while(|w| *w != "mtu").nth(1).context("no mtu")?.parse()?;
         let plain_hosts = rig.hosts_without_daemon();
         let hand = handmade::build(plain_hosts, mtu)?;
-        let ours = <[OverlayEnd<'r>; 2]>::try_from(ours).ok().context("two ends")?;
         let servers = vec![listen(&ours)?, listen(&hand)?];
         Ok(Self { hosts: [manager, worker], plain_hosts, ours, hand, servers })
-    }
-
-    /// Turns segmentation offload off at all ends, so that each packet is processed by itself.
-    fn disable_offload(&self) -> Result<()> {
-        let all = self.ours.iter().chain(&self.hand);
-        all.map(|end| end.sh("ethtool -K eth0 tso off gso off gro off")?.ok()).try_for_each(|r| r.map(drop))
     }
 
     fn end(mut self) -> Result<()> {
         for server in &mut self.servers {
             server.end()?;
         }
-        for host in self.hosts {
-            host.ctl(&format!("detach end-{}", host.name))?.ok()?;
-            host.sh(&format!("ip netns del end-{}", host.name))?.ok()?;
-        }
-        self.hosts[0].ctl("network rm wire")?.ok()?;
+        detach_ends(self.hosts)?;
         for end in &self.hand {
             end.space.sh("ip netns del overlay; ip netns del end")?.ok()?;
         }
@@ -77,27 +58,106 @@ impl<'r> Overlays<'r> {
     }
 }
 
+/// Creates a network with one endpoint on each host. The first host is a manager.
+fn attach_ends(hosts: [&Host; 2]) -> Result<[OverlayEnd<'_>; 2]> {
+    hosts[0].ctl("network create --attachable wire")?.ok()?;
+    Ok([attach_end(hosts[0])?, attach_end(hosts[1])?])
+}
+
+fn attach_end(host: &Host) -> Result<OverlayEnd<'_>> {
+    let name = format!("end-{}", host.name);
+    let ip = host.attach(&name, "--network wire")?.ip()?.to_string();
+    Ok(OverlayEnd { space: &host.space, netns: format!("/run/netns/{name}"), ip })
+}
+
+fn detach_ends(hosts: [&Host; 2]) -> Result<()> {
+    for host in hosts {
+        host.ctl(&format!("detach end-{}", host.name))?.ok()?;
+        host.sh(&format!("ip netns del end-{}", host.name))?.ok()?;
+    }
+    hosts[0].ctl("network rm wire")?.ok().map(drop)
+}
+
+/// Compares the usual cluster with a second one whose daemons run with `--fast-path=off`.
+pub fn fast_path(rig: &Rig) -> Result<Vec<Row>> {
+    let second = rig.etcd_hosts();
+    let ([a, b, ..], [c, d, ..]) = (rig.cluster()?, second) else { bail!("two hosts are needed") };
+    second.iter().for_each(|host| host.start_under(&["sh", "-c", r#"exec "$@" --fast-path=off"#, "sh"]));
+    start_cluster(second, &["worker", "worker"])?;
+    second.iter().for_each(|host| host.start_under(&[]));
+    let (on, off) = (attach_ends([a, b])?, attach_ends([c, d])?);
+    for (host, mode) in [(a, "on"), (b, "on"), (c, "off"), (d, "off")] {
+        let info = host.ctl("info")?.ok()?;
+        let shown =
+            info.lines().find_map(|line| line.trim().strip_prefix("Fast path:")).unwrap_or_default().trim();
+        ensure!(shown.starts_with(mode), "the fast path of {} is {shown:?}, not {mode}", host.name);
+    }
+    let mut servers = [listen(&on)?, listen(&off)?];
+
+    let (mut with, mut without) = (RoundTrips::default(), RoundTrips::default());
+    in_turn(
+        PAIRS,
+        |_| with.measure(&on[0].net(), on[1].address()?),
+        |_| without.measure(&off[0].net(), off[1].address()?),
+    )?;
+    let ratio = with.medians.median() / without.medians.median();
+    let mut rows = vec![
+        Row::new("Fast path on against off: round-trip time", with.all.tail("µs")).beside(
+            FAST_PATH_OFF,
+            without.all.tail("µs"),
+            ratio,
+        ),
+        tcp("Fast path on against off: TCP, 1 stream", &on, (FAST_PATH_OFF, &off), 1)?,
+    ];
+    disable_offload(&on)?;
+    disable_offload(&off)?;
+    rows.push(tcp(
+        "Fast path on against off: TCP, 1 stream, no segmentation offload",
+        &on,
+        (FAST_PATH_OFF, &off),
+        1,
+    )?);
+
+    servers.iter_mut().try_for_each(Started::end)?;
+    detach_ends([a, b])?;
+    detach_ends([c, d])?;
+    Rig::dissolve(second)?;
+    Ok(rows)
+}
+
+/// Turns segmentation offload off, so that each packet is processed by itself.
+fn disable_offload(ends: &[OverlayEnd<'_>; 2]) -> Result<()> {
+    ends.iter().try_for_each(|end| end.sh("ethtool -K eth0 tso off gso off gro off")?.ok().map(drop))
+}
+
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let overlays = Overlays::build(rig)?;
+    let manual = (BY_HAND, &overlays.hand);
     let mut rows = round_trip(&overlays)?;
-    rows.push(tcp("TCP, 1 stream", &overlays, 1)?.ratio_at_least(SPEED_GOAL));
-    rows.push(tcp("TCP, 4 streams", &overlays, 4)?.ratio_at_least(SPEED_GOAL));
-    overlays.disable_offload()?;
-    let row = tcp("TCP, 1 stream, without segmentation offload", &overlays, 1)?;
+    rows.push(tcp("TCP between sandboxes, 1 stream", &overlays.ours, manual, 1)?.ratio_at_least(SPEED_GOAL));
+    rows.push(tcp("TCP between sandboxes, 4 streams", &overlays.ours, manual, 4)?.ratio_at_least(SPEED_GOAL));
+    disable_offload(&overlays.ours)?;
+    disable_offload(&overlays.hand)?;
+    let row = tcp("TCP between sandboxes, 1 stream, no segmentation offload", &overlays.ours, manual, 1)?;
     rows.push(row.ratio_at_least(SPEED_GOAL_WITHOUT_OFFLOAD));
     overlays.end()?;
     Ok(rows)
 }
 
-fn tcp(what: &str, overlays: &Overlays<'_>, streams: u32) -> Result<Row> {
-    let (mut ours, mut hand) = (Sample::default(), Sample::default());
+fn tcp(
+    what: &str,
+    ours: &[OverlayEnd<'_>; 2],
+    (peer, theirs): (&str, &[OverlayEnd<'_>; 2]),
+    streams: u32,
+) -> Result<Row> {
+    let (mut our, mut their) = (Sample::default(), Sample::default());
     in_turn(
         PAIRS,
-        |_| gigabits(&overlays.ours, streams).map(|speed| ours.push(speed)),
-        |_| gigabits(&overlays.hand, streams).map(|speed| hand.push(speed)),
+        |_| gigabits(ours, streams).map(|speed| our.push(speed)),
+        |_| gigabits(theirs, streams).map(|speed| their.push(speed)),
     )?;
-    let ratio = ours.median() / hand.median();
-    Ok(Row::new(what, ours.range("Gbit/s")).beside(BY_HAND, hand.range("Gbit/s"), ratio))
+    let ratio = our.median() / their.median();
+    Ok(Row::new(what, our.range("Gbit/s")).beside(peer, their.range("Gbit/s"), ratio))
 }
 
 /// Starts an iperf3 server at the far end and waits until the near one reaches it.
@@ -136,8 +196,12 @@ fn round_trip(overlays: &Overlays<'_>) -> Result<Vec<Row>> {
     let beside = format!("{}; ratio of p99: {}", hand.all.tail("µs"), short(tails));
     let (added, added_by_hand) = (own - base, other - base);
     Ok(vec![
-        Row::new("round trip (ping)", ours.all.tail("µs")).beside(BY_HAND, beside, own / other),
-        Row::new("… what the overlay adds to one between hosts", format!("{} µs", short(added)))
+        Row::new("Round-trip time between sandboxes (ping)", ours.all.tail("µs")).beside(
+            BY_HAND,
+            beside,
+            own / other,
+        ),
+        Row::new("Round-trip time added by the overlay", format!("{} µs", short(added)))
             .beside(BY_HAND, format!("{} µs", short(added_by_hand)), added / added_by_hand)
             .ratio_at_most(ADDED_GOAL),
     ])

@@ -36,7 +36,7 @@ pub fn rows(_: &Rig) -> Result<Vec<Row>> {
             times.push_time(took);
         }
     }
-    let what = "a full mTLS handshake alone, processor time of the manager's side";
+    let what = "mTLS handshake in memory: manager CPU time";
     Ok(vec![Row::new(what, times.tail("ms")).at_most(times.median(), GOAL_MS, "ms")])
 }
 

@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::cpu;
 use crate::load::{self, Load};
 use crate::peers::etcd::{self, Etcd, Member};
+use crate::peers::etcd_name;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::{Sample, in_turn};
@@ -42,7 +43,7 @@ const SLOW: &[&str] = &[
 
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let mut rows = profile(rig, &[], "")?;
-    rows.extend(profile(rig, SLOW, ", 2 ms more per flush")?);
+    rows.extend(profile(rig, SLOW, ", 2 ms added per fsync")?);
     Ok(rows)
 }
 
@@ -108,9 +109,9 @@ impl Sides {
             |_| self.theirs(clients).map(|load| theirs.add(&load)),
         )?;
         let what =
-            format!("committed writes, {clients} {}{words}", if clients == 1 { "client" } else { "clients" });
+            format!("Committed writes, {clients} {}{words}", if clients == 1 { "client" } else { "clients" });
         let row = Row::new(&what, ours.shown()).beside(
-            "etcd",
+            etcd_name(),
             theirs.shown(),
             ours.rate.median() / theirs.rate.median(),
         );
@@ -133,11 +134,11 @@ impl Sides {
             let (ratio, ours, theirs) =
                 (ours.median() / theirs.median(), ours.range("µs"), theirs.range("µs"));
             let clients = if clients == 1 { "1 client".to_owned() } else { format!("{clients} clients") };
-            Row::new(&format!("{what} for one write, {clients}"), ours).beside("etcd", theirs, ratio)
+            Row::new(&format!("{what} per write, {clients}"), ours).beside(etcd_name(), theirs, ratio)
         };
         Ok([
-            row("processor time of all three managers", &managers, &members),
-            row("… of the client", &client, &etcd_client),
+            row("Manager CPU time (all three)", &managers, &members),
+            row("Client CPU time", &client, &etcd_client),
         ])
     }
 

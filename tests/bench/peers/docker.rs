@@ -29,7 +29,7 @@ pub struct Engine {
     daemon: RefCell<Option<(Child, i32)>>,
 }
 
-/// The version of the installed engine, for the report.
+/// The name and version of the engine that is first in `PATH`.
 pub fn version() -> Result<String> {
     let mut command = Command::new("dockerd");
     command.arg("--version");
@@ -37,12 +37,7 @@ pub fn version() -> Result<String> {
         .context("no dockerd: install the package docker.io (make bench does)")?
         .ok()?;
     let number = said.split([' ', ',', '+']).find(|w| w.starts_with(|c: char| c.is_ascii_digit()));
-    Ok(format!("Docker Engine {}", number.unwrap_or("of unknown version")))
-}
-
-/// Names Docker's swarm in a row that may come from another run than the page's description of the machine.
-pub fn swarm_with_version() -> Result<String> {
-    Ok(format!("swarm of {}", version()?))
+    Ok(format!("Docker {}", number.unwrap_or("of unknown version")))
 }
 
 impl Engine {
