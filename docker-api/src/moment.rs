@@ -3,6 +3,8 @@
 const MS_PER_DAY: i64 = 86_400_000;
 
 use std::time::SystemTime;
+use swarm_model::duration;
+use swarm_model::typed::decimal;
 
 pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -19,18 +21,13 @@ pub fn show(epoch_ms: u64) -> String {
 
 /// A time as in the filter `until`: seconds since the epoch, a date, or a duration before now, such as `24h` or `1h30m`.
 pub fn parse(given: &str, now_ms: i64) -> Option<i64> {
-    seconds(given).or_else(|| rfc3339(given)).or_else(|| Some(now_ms - duration(given)?))
+    let before_now = || Some(now_ms - i64::try_from(duration::parse(given)?.as_millis()).ok()?);
+    seconds(given).or_else(|| rfc3339(given)).or_else(before_now)
 }
 
 /// `1797900629` or `1797900629.000000000`.
 fn seconds(given: &str) -> Option<i64> {
-    let (whole, fraction) = given.split_once('.').unwrap_or((given, ""));
-    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.is_empty() || !is_number(whole) || !is_number(fraction) {
-        return None;
-    }
-    let ms = format!("{fraction:0<3}").get(..3)?.parse::<i64>().ok()?;
-    whole.parse::<i64>().ok()?.checked_mul(1000)?.checked_add(ms)
+    i64::try_from(decimal(given, 1_000)?).ok()
 }
 
 /// `2026-12-22T04:14:17.044Z`, with another offset as `+01:00`, or only the date.
@@ -66,26 +63,6 @@ fn days(year: i64, month: i64, day: i64) -> i64 {
     let from_march = (month + 9) % 12;
     // `(153 * from_march + 2) / 5` counts the days from 1 March to the month. 719,468 days lie between 0000-03-01 and 1970-01-01.
     365 * year + year / 4 - year / 100 + year / 400 + (153 * from_march + 2) / 5 + day - 1 - 719_468
-}
-
-/// A duration as Go's programs write it.
-fn duration(given: &str) -> Option<i64> {
-    let (mut rest, mut sum) = (given, 0_i64);
-    while !rest.is_empty() {
-        let (number, unit) = rest.split_at_checked(rest.find(|c: char| !c.is_ascii_digit())?)?;
-        let length = unit.find(|c: char| c.is_ascii_digit()).unwrap_or(unit.len());
-        let (unit, after) = unit.split_at_checked(length)?;
-        let ms = match unit {
-            "h" => 3_600_000,
-            "m" => 60_000,
-            "s" => 1_000,
-            "ms" => 1,
-            _ => return None,
-        };
-        sum = number.parse::<i64>().ok()?.checked_mul(ms)?.checked_add(sum)?;
-        rest = after;
-    }
-    (!given.is_empty()).then_some(sum)
 }
 
 #[cfg(test)]

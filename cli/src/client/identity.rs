@@ -4,12 +4,12 @@
 //! A file that others can read is refused.
 
 use crate::error::CliError;
-use crate::render::time::rfc3339;
 use crate::stdio::say;
 use std::path::Path;
 use std::sync::Once;
 use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_identity::{DialError, DialErrorKind, GivenFile, UserIdentity, Validity, renew_at};
+use swarm_model::rfc3339;
 use swarm_model::text::decode;
 use tonic::transport::Channel;
 

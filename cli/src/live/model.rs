@@ -8,10 +8,10 @@ use crate::render::network::NetworkObject;
 use crate::render::node::NodeObject;
 use crate::render::service::{ServiceRow, TaskRow};
 use crate::render::sort::natural;
-use crate::render::time::rfc3339;
 use crate::render::words;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// The last events are kept for pages that are opened later.

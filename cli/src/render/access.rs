@@ -1,10 +1,10 @@
 //! The printed form of join tokens and users, for `join-token ls` and `user ls`.
 
-use super::time::rfc3339;
 use super::words::{self, capital};
 use super::{Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 #[derive(Debug, Default, Serialize)]

@@ -1,9 +1,9 @@
 //! The printed form of events.
 
-use super::time::rfc3339;
 use super::{Object, View, plain};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 #[derive(Debug, Default, Serialize)]

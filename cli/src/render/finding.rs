@@ -1,10 +1,10 @@
 //! The printed form of findings, for `doctor`, `info` and `node inspect`.
 
 use super::pretty::Lines;
-use super::time::rfc3339;
 use super::words::capital;
 use super::{Object, View};
 use serde::Serialize;
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// `info` and `node inspect` list at most this many findings. `doctor` lists all.

@@ -2,10 +2,10 @@
 
 use super::finding::{FindingObject, add_findings};
 use super::pretty::Lines;
-use super::time::{duration, rfc3339};
 use super::words::{self, capital};
 use super::{Object, View};
 use serde::Serialize;
+use swarm_model::{duration, rfc3339};
 use swarm_proto::v1;
 
 #[derive(Debug, Default, Serialize)]
@@ -232,14 +232,14 @@ fn cluster_view(answer: v1::GetClusterResponse) -> ClusterView {
         default_addr_pool: settings.default_addr_pools,
         subnet_size: settings.subnet_prefix,
         data_path_port: settings.data_path_port,
-        cert_expiry: duration(settings.cert_expiry_ms),
-        dispatcher_heartbeat: duration(settings.heartbeat_ms),
+        cert_expiry: duration::exact_ms(settings.cert_expiry_ms),
+        dispatcher_heartbeat: duration::exact_ms(settings.heartbeat_ms),
         snapshot_interval: settings.snapshot_interval,
         max_snapshots: settings.max_snapshots,
-        key_rotation: settings.key_rotation_ms.map(duration).unwrap_or_default(),
+        key_rotation: settings.key_rotation_ms.map(duration::exact_ms).unwrap_or_default(),
         scheduling_paused: settings.is_scheduling_paused,
         autolock: settings.autolock,
-        cert_grace: settings.cert_grace_ms.map(duration).unwrap_or_default(),
+        cert_grace: settings.cert_grace_ms.map(duration::exact_ms).unwrap_or_default(),
         root_rotation_in_progress: answer.rotation.is_some(),
         root_rotation: answer.rotation.map(rotation_view),
     }

@@ -17,7 +17,6 @@ pub mod service;
 pub mod sort;
 mod table;
 mod template;
-pub mod time;
 pub mod trace;
 pub mod volume;
 pub mod words;

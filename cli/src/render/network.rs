@@ -1,11 +1,11 @@
 //! The printed form of networks, for `network ls` and `network inspect`.
 
 use super::pretty::Lines;
-use super::time::rfc3339;
 use super::words::{self, short};
 use super::{Object, Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 #[derive(Debug, Default, Serialize)]

@@ -2,11 +2,11 @@
 
 use super::finding::{FindingObject, add_findings};
 use super::pretty::Lines;
-use super::time::rfc3339;
 use super::words::{self, capital};
 use super::{Object, Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 #[derive(Debug, Default, Serialize)]

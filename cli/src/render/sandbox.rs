@@ -1,10 +1,10 @@
 //! The printed form of sandboxes, for `ps` and `attach --tap`.
 
 use super::pretty::Lines;
-use super::time::rfc3339;
 use super::words::{self, capital, short};
 use super::{Row, View};
 use serde::Serialize;
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// Longest command shown in a table, in characters.

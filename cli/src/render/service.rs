@@ -1,12 +1,12 @@
 //! The printed form of services, their tasks, stacks, secrets and configs.
 
-use super::time::{age, rfc3339};
 use super::words::short;
 use super::{Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use swarm_model::PublishMode;
+use swarm_model::{duration, rfc3339};
 use swarm_proto::v1::{self, TaskState};
 use swarm_spec::{Port, ServiceSpec, image};
 
@@ -191,7 +191,7 @@ impl Row for TaskRow {
             self.name.clone(),
             self.node.clone(),
             self.state.clone(),
-            age(self.age_ms),
+            duration::age_ms(self.age_ms),
             self.trouble(),
         ]
     }

@@ -6,9 +6,9 @@ use crate::render::finding::FindingObject;
 use crate::render::overview::{EndpointEntry, NetworkEntry, NodeEntry, OverviewObject, Rate, ServiceEntry};
 use crate::render::service::ServiceRow;
 use crate::render::sort::natural;
-use crate::render::time::rfc3339;
 use crate::render::words;
 use std::collections::{BTreeSet, HashMap};
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// All lists are sorted by name.

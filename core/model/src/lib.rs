@@ -16,6 +16,7 @@ mod backoff;
 mod ca;
 mod cluster;
 mod details;
+pub mod duration;
 mod endpoint;
 mod engine;
 mod epoch;

@@ -75,6 +75,17 @@ pub fn number<N: FromStr>(given: &str) -> Option<N> {
     digits.bytes().all(|c| c.is_ascii_digit()).then(|| digits.parse().ok()).flatten()
 }
 
+/// Reads a decimal number such as `1.5` and multiplies it by `unit`, without floating point. Digits after the ninth decimal are dropped.
+pub fn decimal(given: &str, unit: u64) -> Option<u64> {
+    let (whole, fraction) = given.split_once('.').unwrap_or((given, ""));
+    let mut digits = whole.bytes().chain(fraction.bytes()).peekable();
+    if digits.peek().is_none() || !digits.all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let billionths: u128 = format!("{whole}{fraction:0<9.9}").parse().ok()?;
+    u64::try_from(billionths.checked_mul(unit.into())? / 1_000_000_000).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

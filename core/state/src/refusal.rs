@@ -8,6 +8,7 @@ use core::fmt;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use swarm_model::duration::approximate_ms;
 use swarm_model::{
     Availability, DnsName, Driver, EndpointId, FileId, FileKind, HostPort, MacAddr, NetworkId, NodeId,
     NodeState, Revision, ServiceId, ShortPrefix, TaskId, TokenId, UserId, Vni,
@@ -218,7 +219,7 @@ pub enum Refusal {
     #[error(
         "the join token has expired, {} ago by the managers' clock; get another one with \
          `swarmctl join-token create`",
-        duration(*.since_ms)
+        approximate_ms(*.since_ms)
     )]
     TokenExpired { since_ms: u64 },
     #[error("the join token was revoked; get another one with `swarmctl join-token create`")]
@@ -323,14 +324,6 @@ pub enum Refusal {
 
 fn count_nodes(number: u32) -> String {
     if number == 1 { "1 node".into() } else { format!("{number} nodes") }
-}
-
-fn duration(ms: u64) -> String {
-    match ms / 1_000 {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3_600),
-    }
 }
 
 /// `x (ready), y (disconnected: gone for good, `swarmctl node rm y` takes it off the list)`.

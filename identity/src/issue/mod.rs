@@ -13,6 +13,7 @@ pub use root::RootCa;
 
 use crate::key::KeyError;
 use crate::pem::PemError;
+use swarm_model::duration::approximate_ms;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CaError {
@@ -51,7 +52,7 @@ pub enum CaError {
     #[error(
         "the root CA's certificate ends in {}, and the certificates it is to issue are valid for {}: give a root \
          that is valid for longer, or shorten the certificates with --cert-expiry",
-        format_duration(*.left_ms), format_duration(*.needed_ms)
+        approximate_ms(*.left_ms), approximate_ms(*.needed_ms)
     )]
     EndsTooSoon { left_ms: u64, needed_ms: u64 },
     #[error("the root CA's certificate has the critical extension {oid}, which swarmd does not support")]
@@ -70,14 +71,5 @@ pub enum CaError {
 impl From<rcgen::Error> for CaError {
     fn from(error: rcgen::Error) -> Self {
         Self::Sign(error.to_string())
-    }
-}
-
-/// Formats as `3 d 4 h` or `2 h 5 min`.
-fn format_duration(ms: u64) -> String {
-    let minutes = ms / 60_000;
-    match (minutes / 1_440, minutes / 60 % 24, minutes % 60) {
-        (0, hours, minutes) => format!("{hours} h {minutes} min"),
-        (days, hours, _) => format!("{days} d {hours} h"),
     }
 }

@@ -6,6 +6,7 @@
 use crate::{Finding, NodeRef, Severity};
 use alloc::format;
 use alloc::string::String;
+use swarm_model::duration::approximate_ms;
 
 const FIRES_MS: u64 = 60_000;
 const CLEARS_MS: u64 = 30_000;
@@ -52,21 +53,11 @@ impl ClockCheck {
         };
         Some(Finding {
             other: clock.manager.clone(),
-            what: format!("The clock of {host} is {} {way} that of {manager}.", span(off_ms)),
+            what: format!("The clock of {host} is {} {way} that of {manager}.", approximate_ms(off_ms)),
             breaks: breaks.into(),
             cure: format!("Let {other} take their time from an NTP server, for example with chrony."),
             ..Finding::on(node, "clock", severity)
         })
-    }
-}
-
-/// Formats a duration: `2 h 5 min`, `47 min`, `1 min 30 s`.
-fn span(ms: u64) -> String {
-    let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
-    match (hours, minutes) {
-        (0, 0..10) => format!("{minutes} min {seconds} s"),
-        (0, _) => format!("{minutes} min"),
-        _ => format!("{hours} h {minutes} min"),
     }
 }
 

@@ -4,6 +4,7 @@ use super::{Names, mounts, without_own};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
+use core::time::Duration;
 use serde_json::{Map, Value as Json, json};
 use swarm_model::{Discovery, FailureAction, FileKind, PublishMode, ServiceMode, UpdateOrder};
 use swarm_spec::{
@@ -118,11 +119,8 @@ fn container_keys(container: &ContainerSpec) -> Keys {
     service
 }
 
-/// As in `1500ms`: in the largest unit that needs no fraction.
 fn duration(ns: u64) -> String {
-    let units = [(NS_PER_S, "s"), (1_000_000, "ms"), (1_000, "us")];
-    let (unit_ns, unit) = units.into_iter().find(|(unit, _)| ns.is_multiple_of(*unit)).unwrap_or((1, "ns"));
-    format!("{}{unit}", ns / unit_ns)
+    swarm_model::duration::exact(Duration::from_nanos(ns))
 }
 
 fn duration_if_set(ns: u64) -> Json {

@@ -2,6 +2,7 @@
 
 use super::cluster_time_ms;
 use crate::node::running::RunningNode;
+use swarm_model::duration::approximate_ms;
 
 const MINUTE_MS: u64 = 60_000;
 /// The warning begins this long before the root CA expires.
@@ -24,8 +25,8 @@ pub fn warnings(running: &RunningNode) -> Vec<String> {
 
 fn renewal_warning(trouble: &str, until_ms: u64, now_ms: u64) -> Option<String> {
     let valid = match until_ms.checked_sub(now_ms) {
-        Some(left) => format!("it is valid for another {}", format_span(left)),
-        None => format!("it expired {} ago", format_span(now_ms - until_ms)),
+        Some(left) => format!("it is valid for another {}", approximate_ms(left)),
+        None => format!("it expired {} ago", approximate_ms(now_ms - until_ms)),
     };
     (!trouble.is_empty()).then(|| {
         format!("this node's certificate cannot be renewed ({valid}); swarmd keeps trying: {trouble}")
@@ -36,8 +37,8 @@ fn renewal_warning(trouble: &str, until_ms: u64, now_ms: u64) -> Option<String> 
 fn root_warning(until_ms: u64, now_ms: u64) -> Option<String> {
     let when = match until_ms.checked_sub(now_ms) {
         Some(left) if left >= ROOT_WARNING_MS => return None,
-        Some(left) => format!("ends in {}", format_span(left)),
-        None => format!("ended {} ago", format_span(now_ms - until_ms)),
+        Some(left) => format!("ends in {}", approximate_ms(left)),
+        None => format!("ended {} ago", approximate_ms(now_ms - until_ms)),
     };
     Some(format!(
         "the cluster's root CA {when}, and no certificate outlives it: replace it with `swarmctl ca --rotate`, or \
@@ -67,20 +68,10 @@ pub fn clock_warning(ahead_ms: i64) -> Option<String> {
     (ahead_ms.unsigned_abs() > HARMLESS_MS).then(|| {
         format!(
             "this host's clock is {} {which} its manager's: correct it, because certificates tolerate at most {}",
-            format_span(ahead_ms.unsigned_abs()),
-            format_span(HARMLESS_MS)
+            approximate_ms(ahead_ms.unsigned_abs()),
+            approximate_ms(HARMLESS_MS)
         )
     })
-}
-
-/// `2 d 3 h`, `2 h 5 min`, `47 min`.
-fn format_span(ms: u64) -> String {
-    let minutes = ms / MINUTE_MS;
-    match (minutes / 1_440, minutes / 60 % 24, minutes % 60) {
-        (0, 0, minutes) => format!("{minutes} min"),
-        (0, hours, minutes) => format!("{hours} h {minutes} min"),
-        (days, hours, _) => format!("{days} d {hours} h"),
-    }
 }
 
 #[cfg(test)]
