@@ -4,6 +4,7 @@ use super::OWNER_PREFIX;
 use super::error::{CniError, Code};
 use crate::container::Container;
 use std::collections::BTreeMap;
+use swarm_model::typed::yes_or_no;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Environment {
@@ -66,9 +67,7 @@ impl Environment {
                 pair.split_once('=').ok_or_else(|| wrong(format!("{pair:?} is not KEY=VALUE")))?;
             args.insert(key.to_owned(), value.to_owned());
         }
-        let ignores = args
-            .get("IgnoreUnknown")
-            .is_some_and(|value| matches!(value.as_str(), "1" | "true" | "TRUE" | "True"));
+        let ignores = args.get("IgnoreUnknown").is_some_and(|value| yes_or_no(value) == Some(true));
         let is_known = |key: &str| KNOWN.contains(&key) || key.starts_with(KUBERNETES);
         match args.keys().find(|key| !is_known(key)) {
             Some(unknown) if !ignores => Err(wrong(format!(

@@ -9,6 +9,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::RefCell;
+use swarm_model::typed::yes_or_no;
 
 /// Names of variables, each with the position of a text that uses it.
 type VariableUses = RefCell<BTreeSet<(At, String)>>;
@@ -290,11 +291,12 @@ fn did_you_mean<'k>(key: &str, known: impl Iterator<Item = &'k str>) -> String {
     nearest.map(|near| format!("; did you mean {near}?")).unwrap_or_default()
 }
 
+/// A boolean, including `y` and `n` of YAML 1.1.
 pub fn flag(text: &str) -> Option<bool> {
-    match text.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" | "y" | "1" => Some(true),
-        "false" | "no" | "off" | "n" | "0" => Some(false),
-        _ => None,
+    match text {
+        "y" | "Y" => Some(true),
+        "n" | "N" => Some(false),
+        _ => yes_or_no(text),
     }
 }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf, absolute};
 use swarm_model::escape_json;
+use swarm_model::typed::yes_or_no;
 use swarm_stack::{
     EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Source, Stack, decode, read_env,
     read_stack_with,
@@ -73,9 +74,8 @@ fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, EnvVariables), 
         [] => split_paths(values.get("COMPOSE_ENV_FILES"), ","),
         given => given.to_vec(),
     };
-    let is_disabled = values
-        .get("COMPOSE_DISABLE_ENV_FILE")
-        .is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
+    let is_disabled =
+        values.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|value| yes_or_no(value) == Some(true));
     let uses_default = named.is_empty() && !is_disabled;
     // A directory with this name is a virtual environment of Python.
     let default_in = |directory: &Path| {

@@ -5,6 +5,7 @@ use crate::files::read_uses;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use swarm_model::typed::yes_or_no;
 use swarm_model::{
     Constraint, Discovery, DnsName, PlacementRules, Platform, Protocol, PublishMode, Resources,
     ServiceNetwork, ServicePort, ServiceSpec as StoredSpec, UpdateRules,
@@ -32,7 +33,7 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
         update: update_rules(&spec.update)?,
         rollback: update_rules(&spec.rollback)?,
         local_volumes: task.local_volumes(),
-        leaves_volumes: spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| is_true(value)),
+        leaves_volumes: spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true)),
         has_host_rights: !task.host_access().is_empty(),
         document: document.to_json().to_string().into(),
         template: task.to_json().to_string().into(),
@@ -82,10 +83,6 @@ fn update_rules(config: &UpdateConfig) -> Result<UpdateRules, DocumentError> {
 )]
 fn in_millionths(ratio: f64) -> u32 {
     (ratio * 1_000_000.0 + 0.5) as u32
-}
-
-fn is_true(value: &str) -> bool {
-    matches!(value.trim().to_ascii_lowercase().as_str(), "true" | "1" | "yes" | "on")
 }
 
 fn port(port: &Port) -> Result<ServicePort, DocumentError> {
