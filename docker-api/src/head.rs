@@ -10,6 +10,8 @@ use tokio::net::UnixStream;
 
 /// The size limit of a head in bytes, the same as in Go's HTTP server. Clients send the logins for several registries in one header.
 const MAX_HEAD: usize = 1 << 20;
+/// Twice hyper's limit, which applies to the requests that swarmd serves itself.
+const MAX_HEADERS: usize = 200;
 /// The first bytes of a connection that speaks HTTP/2 from the start.
 const HTTP2: &[u8] = b"PRI * HTTP/2.0";
 const END: &[u8] = b"\r\n\r\n";
@@ -27,6 +29,8 @@ pub struct Head {
     pub method: String,
     /// The path with its query.
     pub target: String,
+    minor_version: u8,
+    headers: Vec<(String, Vec<u8>)>,
     bytes: Vec<u8>,
     /// Where the head ends in `bytes`.
     end: usize,
@@ -40,29 +44,40 @@ pub async fn read(client: &mut UnixStream, arrival: &Arrival) -> Result<Option<B
         let searched = bytes.len().saturating_sub(END.len());
         let Ok(received @ 1..) = client.read_buf(&mut bytes).await else { return Ok(None) };
         arrival.add_bytes(received);
-        if bytes.starts_with(HTTP2) || find_end(bytes.get(searched..).unwrap_or_default()).is_some() {
-            return Ok(parse(&bytes));
+        let has_end = bytes.windows(END.len()).skip(searched).any(|window| window == END);
+        if (has_end || bytes.starts_with(HTTP2))
+            && let Some(begun) = parse(&bytes)?
+        {
+            return Ok(Some(begun));
         }
     }
     let message = format!("the request's headers are larger than the limit of {MAX_HEAD} bytes");
     Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, message))
 }
 
-fn find_end(bytes: &[u8]) -> Option<usize> {
-    Some(bytes.windows(END.len()).position(|four| four == END)? + END.len())
-}
-
 /// `None` while the head is incomplete.
-fn parse(bytes: &[u8]) -> Option<Begun> {
+fn parse(bytes: &[u8]) -> Result<Option<Begun>, ApiError> {
     if bytes.starts_with(HTTP2) {
-        return Some(Begun::Http2(bytes.to_vec()));
+        return Ok(Some(Begun::Http2(bytes.to_vec())));
     }
-    let end = find_end(bytes)?;
-    let line = bytes.split(|byte| *byte == b'\r').next()?;
-    let mut words = std::str::from_utf8(line).unwrap_or_default().split(' ');
-    let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    let (method, target) = (method.to_owned(), target.to_owned());
-    Some(Begun::Request(Head { method, target, bytes: bytes.to_vec(), end }))
+    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+    let mut request = httparse::Request::new(&mut headers);
+    let status = request.parse(bytes).map_err(|error| {
+        ApiError::new(StatusCode::BAD_REQUEST, format!("malformed HTTP request: {error}"))
+    })?;
+    let httparse::Status::Complete(end) = status else { return Ok(None) };
+    Ok(Some(Begun::Request(Head {
+        method: request.method.unwrap_or_default().to_owned(),
+        target: request.path.unwrap_or_default().to_owned(),
+        minor_version: request.version.unwrap_or_default(),
+        headers: request
+            .headers
+            .iter()
+            .map(|header| (header.name.to_owned(), header.value.to_vec()))
+            .collect(),
+        bytes: bytes.to_vec(),
+        end,
+    })))
 }
 
 impl Head {
@@ -73,36 +88,22 @@ impl Head {
 
     /// Everything that was read, with `close` added to the header `Connection`, so that the connection ends with the answer.
     pub fn closing(&self) -> Vec<u8> {
-        let (head, body) = self.bytes.split_at(self.end.saturating_sub(END.len()).min(self.bytes.len()));
-        let (mut bytes, mut options) = (Vec::with_capacity(self.bytes.len() + 32), Vec::new());
-        for (nth, line) in split_lines(head).enumerate() {
-            if let Some(value) = value_of(line, b"connection") {
-                options.extend_from_slice(value);
-                options.extend_from_slice(b", ");
+        let mut bytes =
+            format!("{} {} HTTP/1.{}\r\n", self.method, self.target, self.minor_version).into_bytes();
+        // Engines look for `Upgrade` only in the first `Connection` header, so all of them are merged into one.
+        let mut connection = b"Connection: ".to_vec();
+        for (name, value) in &self.headers {
+            if !name.eq_ignore_ascii_case("connection") {
+                bytes.extend([name.as_bytes(), b": ", value, b"\r\n"].concat());
                 continue;
             }
-            if nth > 0 {
-                bytes.extend_from_slice(b"\r\n");
+            let options = value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+            for option in options.filter(|option| !option.eq_ignore_ascii_case(b"keep-alive")) {
+                connection.extend([option, b", "].concat());
             }
-            bytes.extend_from_slice(line);
         }
-        // An `Upgrade` must stay in the first header of this name, where engines look for it.
-        let options = String::from_utf8_lossy(&options).replace("keep-alive, ", "");
-        bytes.extend_from_slice(format!("\r\nConnection: {options}close").as_bytes());
-        bytes.extend_from_slice(body);
-        bytes
+        [&bytes, &connection, &b"close"[..], END, self.bytes.get(self.end..).unwrap_or_default()].concat()
     }
-}
-
-fn split_lines(head: &[u8]) -> impl Iterator<Item = &[u8]> {
-    head.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line))
-}
-
-/// The value of a header line with this name, which is given in lower case.
-fn value_of<'a>(line: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
-    let colon = line.iter().position(|byte| *byte == b':')?;
-    let (found, value) = line.split_at(colon);
-    found.eq_ignore_ascii_case(name).then(|| value.get(1..).unwrap_or_default().trim_ascii())
 }
 
 #[cfg(test)]
@@ -114,11 +115,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_head_is_passed_on_with_the_same_body(head in vec(any::<u8>(), 0..200), body in vec(any::<u8>(), 0..50)) {
-            let sent = [head.as_slice(), END, &body].concat();
-            if let Some(Begun::Request(read)) = parse(&sent) {
-                let rest = &sent[read.end..];
-                prop_assert!(read.closing().ends_with(&[END, rest].concat()));
+        fn any_head_is_passed_on_with_the_same_body(
+            head in "[A-Z]{1,7} /[!-~]{0,40} HTTP/1\\.[01](\r\n([A-Za-z-]{1,12}|Connection):[ -~]{0,30}){0,5}",
+            body in vec(any::<u8>(), 0..50),
+        ) {
+            if let Ok(Some(Begun::Request(read))) = parse(&[head.as_bytes(), END, &body].concat()) {
+                let Ok(Some(Begun::Request(passed))) = parse(&read.closing()) else { panic!("{read:?}") };
+                prop_assert_eq!((&passed.target, &passed.bytes[passed.end..]), (&read.target, &body[..]));
                 route(&read.method, &read.target);
             }
         }
@@ -126,7 +129,7 @@ mod tests {
 
     fn request(text: &str) -> Head {
         match parse(text.as_bytes()) {
-            Some(Begun::Request(head)) => head,
+            Ok(Some(Begun::Request(head))) => head,
             other => panic!("{other:?}"),
         }
     }
@@ -153,11 +156,15 @@ mod tests {
 
     #[test]
     fn incomplete_heads_are_read_on_and_http2_is_recognised() {
-        assert_eq!(parse(b""), None);
-        assert_eq!(parse(b"GET / HTTP/1.1\r\nHost: a\r\n"), None);
-        assert!(matches!(parse(b"PRI * HTTP/2.0\r\n"), Some(Begun::Http2(_))));
+        assert_eq!(parse(b"").unwrap(), None);
+        assert_eq!(parse(b"GET / HTTP/1.1\r\nHost: a\r\n").unwrap(), None);
+        assert!(matches!(parse(b"PRI * HTTP/2.0\r\n"), Ok(Some(Begun::Http2(_)))));
         let head = request("DELETE /networks/a?force=1 HTTP/1.1\r\n\r\nrest");
         assert_eq!((head.method.as_str(), head.target.as_str()), ("DELETE", "/networks/a?force=1"));
-        assert_eq!(request("\u{1}\r\n\r\n").target, "");
+    }
+
+    #[test]
+    fn malformed_request_is_rejected() {
+        assert!(parse(b"\x01\r\n\r\n").is_err());
     }
 }

@@ -1,10 +1,10 @@
 //! Shows and reads points in time as Docker's clients and engines write them, in milliseconds since the epoch.
 
-const MS_PER_DAY: i64 = 86_400_000;
-
 use std::time::SystemTime;
 use swarm_model::duration;
 use swarm_model::typed::decimal;
+use time::OffsetDateTime;
+use time::format_description::well_known::{Iso8601, Rfc3339};
 
 pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -30,39 +30,14 @@ fn seconds(given: &str) -> Option<i64> {
     i64::try_from(decimal(given, 1_000)?).ok()
 }
 
-/// `2026-12-22T04:14:17.044Z`, with another offset as `+01:00`, or only the date.
+/// `2026-12-22T04:14:17.044Z`. The seconds or the whole time may be missing, and the offset defaults to UTC.
 pub fn rfc3339(given: &str) -> Option<i64> {
-    let (date, time) = given.split_once('T').unwrap_or((given, "00:00:00Z"));
-    let mut parts = date.split('-').map(|part| part.parse::<i64>().ok());
-    let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
-    if !(1970..=9999).contains(&year) || !(1..=12).contains(&month) || !(1..=31).contains(&day) {
-        return None;
-    }
-    let zone = time.find(['Z', '+', '-']).unwrap_or(time.len());
-    let (clock, zone) = time.split_at_checked(zone)?;
-    let offset = match zone.split_at_checked(1) {
-        None | Some(("Z", "")) => 0,
-        Some((sign, offset)) => clock_ms(offset)? * if sign == "-" { -1 } else { 1 },
-    };
-    Some(days(year, month, day) * MS_PER_DAY + clock_ms(clock)? - offset)
-}
-
-/// `04:14`, `04:14:17` or `04:14:17.044`.
-fn clock_ms(given: &str) -> Option<i64> {
-    let mut parts = given.split(':');
-    let (hours, minutes) = (parts.next()?.parse::<i64>().ok()?, parts.next()?.parse::<i64>().ok()?);
-    let rest = seconds(parts.next().unwrap_or("0"))?;
-    // `rest` is in milliseconds, and may be a leap second.
-    let is_time = (0..=24).contains(&hours) && (0..60).contains(&minutes) && rest < 61_000;
-    is_time.then(|| (hours * 60 + minutes) * 60_000 + rest)
-}
-
-/// Days since 1970-01-01. Years begin in March here, so that the leap day is the last day.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month < 3 { year - 1 } else { year };
-    let from_march = (month + 9) % 12;
-    // `(153 * from_march + 2) / 5` counts the days from 1 March to the month. 719,468 days lie between 0000-03-01 and 1970-01-01.
-    365 * year + year / 4 - year / 100 + year / 400 + (153 * from_march + 2) / 5 + day - 1 - 719_468
+    let time = OffsetDateTime::parse(given, &Rfc3339)
+        .or_else(|_| OffsetDateTime::parse(&format!("{given}Z"), &Rfc3339))
+        .or_else(|_| OffsetDateTime::parse(given, &Iso8601::PARSING))
+        .or_else(|_| OffsetDateTime::parse(&format!("{given}Z"), &Iso8601::PARSING))
+        .or_else(|_| OffsetDateTime::parse(&format!("{given}T00:00:00Z"), &Rfc3339));
+    i64::try_from(time.ok()?.unix_timestamp_nanos() / 1_000_000).ok()
 }
 
 #[cfg(test)]
@@ -83,8 +58,10 @@ mod tests {
             ("2026-12-22T04:14:17.044Z", NOW),
             ("2026-12-22T05:14:17.044123456+01:00", NOW),
             ("2026-12-22T04:14", NOW - 17_044),
+            ("2026-12-22T04:14:17.044", NOW),
+            ("2026-12-22T05:14+01:00", NOW - 17_044),
             ("2000-02-29", 951_782_400_000),
-            ("24h", NOW - MS_PER_DAY),
+            ("24h", NOW - 86_400_000),
             ("1h30m", NOW - 5_400_000),
         ] {
             assert_eq!(parse(given, NOW), Some(expected), "{given}");
@@ -94,6 +71,7 @@ mod tests {
             "h",
             "1y",
             "2026-13-01",
+            "2026-02-30",
             "2026-12-22T",
             "2026-12-22T9999999999999999:00",
             "99999999999999999999",

@@ -276,19 +276,16 @@ pub fn entries<'n>(node: &'n Node, findings: &Findings) -> &'n [Entry] {
     }
 }
 
-/// The end of a message that names the most similar key, if it differs in at most two letters. Keys of up to three letters get none.
+/// The end of a message that suggests the most similar known key. Keys of up to three letters get no suggestion.
 fn did_you_mean<'k>(key: &str, known: impl Iterator<Item = &'k str>) -> String {
-    // Counts the letters of the longer key that lie between the common prefix and the common suffix.
-    let differs = |other: &str| {
-        let prefix = key.bytes().zip(other.bytes()).take_while(|(one, other)| one == other).count();
-        let rest = key.len().min(other.len()).saturating_sub(prefix);
-        let ends = key.bytes().rev().zip(other.bytes().rev());
-        let suffix = ends.take(rest).take_while(|(one, other)| one == other).count();
-        key.len().max(other.len()).saturating_sub(prefix + suffix)
-    };
-    let nearest =
-        known.filter(|other| key.len() > 3 && differs(other) <= 2).min_by_key(|other| differs(other));
-    nearest.map(|near| format!("; did you mean {near}?")).unwrap_or_default()
+    const MAX_EDITS: usize = 2;
+    // The check of the length also keeps a huge key from costing time.
+    let nearest = known
+        .filter(|other| key.len() > 3 && key.len().abs_diff(other.len()) <= MAX_EDITS)
+        .map(|other| (strsim::osa_distance(key, other), other))
+        .filter(|(edits, _)| *edits <= MAX_EDITS)
+        .min_by_key(|(edits, _)| *edits);
+    nearest.map(|(_, near)| format!("; did you mean {near}?")).unwrap_or_default()
 }
 
 /// A boolean, including `y` and `n` of YAML 1.1.
