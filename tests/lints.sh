@@ -11,10 +11,10 @@ for root in core/{model,state,overlay,gossip,health,spec,services,planner,stack}
   for lint in unwrap_used expect_used panic unreachable indexing_slicing string_slice; do
     grep -E '^#!\[cfg_attr\(not\(test\), deny\(' "$file" | grep -q "clippy::$lint" || complain "$file does not deny $lint"
   done
-  [ "$root" = worker/netns ] || grep -q '^#!\[forbid(unsafe_code)\]' "$file" || complain "$file does not forbid unsafe code"
+  [ "$root" = netns ] || grep -q '^#!\[forbid(unsafe_code)\]' "$file" || complain "$file does not forbid unsafe code"
 done
 exceptions=$(grep -rnE '(allow|expect)\(clippy::(unwrap_used|expect_used|panic|unreachable|indexing_slicing|string_slice)' \
-  --include='*.rs' core proto/src identity/src engine/src manager/src manager/codec/src manager/raft/src worker/src worker/kernel/src worker/netns/src worker/fast-path/src docker-api/src daemon/src cli/src cni/src \
+  --include='*.rs' core proto/src identity/src engine/src manager/src manager/codec/src manager/raft/src worker/src worker/kernel/src netns/src worker/fast-path/src docker-api/src daemon/src cli/src cni/src \
   | grep -v 'reason = ' || true)
 [ -z "$exceptions" ] || complain "without a reason:"$'\n'"$exceptions"
 exit "$wrong"
