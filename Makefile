@@ -26,10 +26,10 @@ help: ## list the targets
 
 proto: ## generate the Rust code of the .proto files again
 	cargo run --locked --manifest-path proto/generate/Cargo.toml --target-dir target/proto
-	tests/proto.sh --write
+	scripts/proto.sh --write
 
 bpf: ## compile the program of the fast path again (needs Debian's clang, llvm and libbpf-dev)
-	tests/bpf.sh --write
+	scripts/bpf.sh --write
 
 build: ## build the release programs: target/release/swarmd, swarmctl and swarm-cni
 	cargo build --release --locked -p swarmd -p swarmctl -p swarm-cni
@@ -46,17 +46,17 @@ fmt: ## format the code
 # Everything that needs no build, or a short one.
 quick: $(DENY)
 	cargo fmt --all --check
-	tests/lints.sh
-	tests/layers.py
-	tests/routes.py
-	tests/claims.sh
-	tests/metrics.py
-	tests/cures.py
-	tests/planted.sh --check
-	tests/proto.sh
-	tests/bpf.sh
+	scripts/lints.sh
+	scripts/layers.py
+	scripts/routes.py
+	scripts/claims.sh
+	scripts/metrics.py
+	scripts/cures.py
+	scripts/planted.sh --check
+	scripts/proto.sh
+	scripts/bpf.sh
 	$(DENY) --locked --all-features check --hide-inclusion-graph bans licenses sources
-	tests/no-os.sh
+	scripts/no-os.sh
 
 lint: quick ## check formatting, lints and dependencies
 	cargo clippy --locked --workspace --all-targets -- -D warnings
@@ -69,11 +69,11 @@ advisories: $(DENY) ## list known vulnerabilities of dependencies, except those 
 
 # Four tests per core, because most tests wait for daemons more than they compute, and some for their turn (`Setup::alone`).
 test: packages quick ## run all tests but test-vm: also kernel, storage crashes, real daemons and the demo (root)
-	tests/unit.sh
-	tests/bpf.sh --build
-	tests/monitoring.sh
-	tests/clippy.sh cargo build --locked --workspace --all-targets
-	RUST_TEST_THREADS=$$((4 * $$(nproc))) tests/failures.sh tests/clippy.sh cargo test --locked --workspace --tests --no-fail-fast
+	scripts/unit.sh
+	scripts/bpf.sh --build
+	scripts/monitoring.sh
+	scripts/clippy.sh cargo build --locked --workspace --all-targets
+	RUST_TEST_THREADS=$$((4 * $$(nproc))) scripts/failures.sh scripts/clippy.sh cargo test --locked --workspace --tests --no-fail-fast
 	SWARM_BIN_DIR=$(CURDIR)/target/debug deploy/demo.sh
 
 # Works with the pinned compiler: coverage comes from LLVM, and safe code needs no sanitizer.
@@ -104,7 +104,7 @@ chaos: packages ## run a real cluster under random faults: make chaos SEED=1 SEC
 	CHAOS_SEED=$(SEED) CHAOS_SECONDS=$(or $(SECONDS),300) CUT_OFF_ROUNDS=$(or $(ROUNDS),100) cargo test --locked -p swarm-tests --test chaos -- --nocapture
 
 planted: packages ## add known bugs, which the tests must find: make planted BUGS="stale-read disorder" (root)
-	tests/planted.sh $(BUGS)
+	scripts/planted.sh $(BUGS)
 
 bench: packages bench-packages $(BENCH_DOCKER)/bin/dockerd ## compare with Docker and etcd, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
 	cargo build --profile dist --locked -p swarmd -p swarmctl -p swarm-cni
@@ -121,7 +121,7 @@ bench-packages:
 	@deploy/packages.sh $(BENCH_PACKAGES)
 
 $(DENY):
-	python3 -m pip install -qq --no-deps --require-hashes --upgrade --target target/tools -r tests/cargo-deny.txt \
+	python3 -m pip install -qq --no-deps --require-hashes --upgrade --target target/tools -r scripts/cargo-deny.txt \
 	  || cargo install cargo-deny --version $(DENY_VERSION) --locked --debug --root target/tools
 
 $(FUZZ):

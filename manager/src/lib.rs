@@ -5,7 +5,7 @@
 //! The way of a call through the folders: `services` admits it by the rules in `access`, `consensus` takes it to the
 //! leader, and `replica` applies what Raft has committed. `peers` knows the other managers, `leader` has the periodic
 //! duties, and `lifecycle` starts and stops everything. The folders never import each other in a circle;
-//! `tests/layers.py` checks that.
+//! `scripts/layers.py` checks that.
 //!
 //! How the daemon uses it: call `Manager::start`. Serve `tls_routes()` on TCP 2377 with `swarm_identity::Listener`,
 //! and `local_control()` on the local socket. In a new directory, call `bootstrap` or `join_raft` next. Call `leave`

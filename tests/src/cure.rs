@@ -47,7 +47,7 @@ pub struct Cure<'a> {
     pub code: &'a str,
     /// The code of another finding with the same cure, if timing decides which of the two `doctor` shows.
     pub other_code: Option<&'a str>,
-    /// Made by one of the functions in `swarm_health::commands`. `tests/cures.py` checks that each of them is used like this.
+    /// Made by one of the functions in `swarm_health::commands`. `scripts/cures.py` checks that each of them is used like this.
     pub command: String,
     /// The command's placeholders, which are written in capitals, each with the text that the operator puts in its place.
     pub words: &'a [(&'a str, &'a str)],

@@ -1,6 +1,6 @@
 //! The commands that cures name, each in a function of its own.
 //!
-//! `tests/cures.py` checks that an end-to-end test runs each of them, as `doctor` prints it, on the fault that it is for. So no other
+//! `scripts/cures.py` checks that an end-to-end test runs each of them, as `doctor` prints it, on the fault that it is for. So no other
 //! file of the checks writes a command into a cure. A word in capitals, such as MANAGER, is for the operator to replace.
 
 use alloc::format;

@@ -1,5 +1,5 @@
 //! Causes faults, and runs the commands that `doctor` recommends for them. Afterwards `doctor` must find nothing, and nothing else may
-//! be lost. `tests/cures.py` lists the commands that no test runs.
+//! be lost. `scripts/cures.py` lists the commands that no test runs.
 
 mod cluster;
 mod containers;

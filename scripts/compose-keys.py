@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Lists the key paths of the Compose specification's JSON schema, for the test of the table in core/stack/src/keys.
 
-    tests/compose-keys.py compose-spec.json "compose-go COMMIT" >core/stack/src/keys/compose-spec.txt
+    scripts/compose-keys.py compose-spec.json "compose-go COMMIT" >core/stack/src/keys/compose-spec.txt
 
 The schema is `schema/compose-spec.json` in https://github.com/compose-spec/compose-go.
 """
@@ -39,7 +39,7 @@ def main() -> None:
         sys.exit(__doc__)
     schema: Schema = json.loads(Path(sys.argv[1]).read_text(encoding="utf-8"))
     print("# The key paths of the Compose specification (https://compose-spec.io, Apache-2.0).")
-    print(f"# Listed by tests/compose-keys.py from the schema of {sys.argv[2]}.")
+    print(f"# Listed by scripts/compose-keys.py from the schema of {sys.argv[2]}.")
     print("\n".join(sorted(set(paths(schema, schema, ())))))
 
 
