@@ -46,7 +46,6 @@ fmt: ## format the code
 # Everything that needs no build, or a short one.
 quick: $(DENY)
 	cargo fmt --all --check
-	scripts/lints.sh
 	scripts/layers.py
 	scripts/routes.py
 	scripts/claims.sh

@@ -1,8 +1,5 @@
 //! `swarmctl`, the command line of swarmd: parses a command, sends a request to the local daemon or to a manager, and prints the
 //! answer.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 // Each module uses only modules above it.
 mod error;

@@ -1,9 +1,6 @@
 //! `swarm-cni` attaches containers of other runtimes to the cluster's networks. Runtimes call it as a CNI
 //! plugin if the variable CNI_COMMAND is set, and otherwise as a netavark plugin with a verb as the first
 //! argument.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod cni;
 mod container;

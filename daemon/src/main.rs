@@ -2,9 +2,6 @@
 //!
 //! This crate starts and stops the worker and the manager, and manages this host's membership. The rules of the cluster are in
 //! `core/state` and `manager`.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 // Each module uses only modules above it.
 mod args;

@@ -3,9 +3,6 @@
 //!
 //! `route` decides who answers. The modules beside it translate between Docker's objects and the cluster's, without any I/O.
 //! The modules in `handlers` call the cluster and the engine.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod answer;
 mod arrivals;

@@ -1,9 +1,6 @@
 //! The Docker engine on this host: finds its process, and is a client of its API.
 //!
 //! The network plugin and the socket for Docker's clients share this crate. It does not know the cluster.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 pub mod api;
 pub mod client;

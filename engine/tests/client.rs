@@ -1,4 +1,5 @@
 //! The client against a mock engine that sends exact bytes.
+#![cfg(test)]
 
 use serde_json::{Value, json};
 use swarm_engine::api::{ContainerDetails, CreateNetwork, Ipam};

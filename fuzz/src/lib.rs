@@ -1,7 +1,7 @@
 //! Fuzz targets: functions that read bytes from outside, such as tokens, packets and files. Each accepts any
 //! bytes and panics if the result violates an invariant. `make fuzz` searches for such bytes, and
 //! `tests/corpus.rs` runs each target with its corpus.
-#![forbid(unsafe_code)]
+#![allow(clippy::restriction, reason = "test code may panic")]
 
 mod admission;
 mod path_frame;

@@ -2,7 +2,7 @@
 //! The changes are the same in every run. `CORPUS_CHANGED=100000` makes more of them. This does not replace
 //! `make fuzz`, which is guided by coverage. The corpus also contains the inputs of bugs that fuzzing has
 //! found.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![cfg(test)]
 
 use std::fs;
 use std::path::PathBuf;

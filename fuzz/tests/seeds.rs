@@ -1,7 +1,7 @@
 //! Writes the first files of each corpus: `cargo test -p swarm-fuzz --test seeds -- --ignored`. The files of
 //! `netlink_reply` were recorded from a kernel with a bridge, a VXLAN device, a veth pair, addresses, routes,
 //! neighbours and an nft table.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
+#![cfg(test)]
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
@@ -22,6 +22,7 @@ fn put(target: &str, name: &str, bytes: &[u8]) {
     fs::write(folder.join(name), bytes).unwrap();
 }
 
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn from_hex(text: &str) -> Vec<u8> {
     (0..text.len() / 2).map(|i| u8::from_str_radix(&text[2 * i..2 * i + 2], 16).unwrap()).collect()
 }

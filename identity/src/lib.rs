@@ -8,9 +8,6 @@
 //! certificate, although the certificate may have been renewed or its CA replaced since.
 //!
 //! The manager's permission table decides what a peer may do; this crate does not.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod base36;
 mod credentials;

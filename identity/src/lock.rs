@@ -117,6 +117,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn unlock_key_is_parsed_from_its_text_and_hidden_in_debug() {
         let key = UnlockKey::generate();
         let text = key.to_text();

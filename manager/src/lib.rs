@@ -11,9 +11,6 @@
 //! and `local_control()` on the local socket. In a new directory, call `bootstrap` or `join_raft` next. Call `leave`
 //! if the node leaves the cluster. Call `shutdown` before the connections are closed. Otherwise the nodes with a
 //! session here are recorded as lost.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod access;
 mod audit;

@@ -1,5 +1,5 @@
 //! Reads and writes BPF maps many entries at a time (bpf(2)). Linux 5.6 or later.
-#![allow(unsafe_code)] // There is no safe wrapper: aya handles one entry per system call.
+#![allow(unsafe_code, reason = "There is no safe wrapper: aya handles one entry per system call")]
 
 use crate::fd_info::FdInfo;
 use nix::errno::Errno;

@@ -1,5 +1,8 @@
 //! Loads BPF programs (bpf(2)).
-#![allow(unsafe_code)] // aya's loader reads all types of the kernel first, which takes longer than `init` or `join`.
+#![allow(
+    unsafe_code,
+    reason = "aya's loader reads all types of the kernel first, which takes longer than `init` or `join`"
+)]
 
 use crate::fd_info::FdInfo;
 use nix::errno::Errno;

@@ -1,8 +1,6 @@
 //! Network namespaces: creates, names and enters them, and starts commands inside.
 //!
 //! This is the only crate with unsafe code, so the system calls that need it are here.
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![deny(unsafe_op_in_unsafe_fn)]
 
 mod bpf_map;

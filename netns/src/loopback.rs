@@ -1,5 +1,5 @@
 //! Sets the loopback interface up.
-#![allow(unsafe_code)] // ioctl(2) has no safe wrapper.
+#![allow(unsafe_code, reason = "ioctl(2) has no safe wrapper")]
 
 use nix::libc;
 use std::io;

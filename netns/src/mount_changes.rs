@@ -1,5 +1,5 @@
 //! Waits for changes of this process's mounts, such as a new name of a network namespace.
-#![allow(unsafe_code)] // tokio watches a descriptor only on the promise that it stays open.
+#![allow(unsafe_code, reason = "tokio watches a descriptor only on the promise that it stays open")]
 
 use crate::NsError;
 use std::fs::File;

@@ -1,5 +1,5 @@
 //! Opens packet sockets (packet(7)) that receive selected frames.
-#![allow(unsafe_code)] // SO_ATTACH_FILTER and sockaddr_ll have no safe wrappers.
+#![allow(unsafe_code, reason = "SO_ATTACH_FILTER and sockaddr_ll have no safe wrappers")]
 
 use nix::libc;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};

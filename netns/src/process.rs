@@ -1,5 +1,5 @@
 //! Handles for processes that stay correct when a pid is reused.
-#![allow(unsafe_code)] // pidfd_open(2) and ioctl_nsfs(2) have no safe wrappers.
+#![allow(unsafe_code, reason = "pidfd_open(2) and ioctl_nsfs(2) have no safe wrappers")]
 
 use crate::NsError;
 use nix::libc;

@@ -1,5 +1,5 @@
 //! Starts a command in a network namespace, with mount and UTS namespaces of its own.
-#![allow(unsafe_code)] // Work between fork and exec needs `pre_exec`.
+#![allow(unsafe_code, reason = "Work between fork and exec needs `pre_exec`")]
 
 use crate::steps::{Isolation, Report, Step, Steps, isolate_mounts};
 use crate::{NetNs, NsError};

@@ -1,6 +1,6 @@
 //! The steps of a child process between fork and exec. They only make system calls, because allocating or
 //! locking is not safe there.
-#![allow(unsafe_code)] // fork(2).
+#![allow(unsafe_code, reason = "fork(2)")]
 
 use crate::NetNs;
 use nix::errno::Errno;

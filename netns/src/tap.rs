@@ -1,5 +1,5 @@
 //! Creates and opens tap devices.
-#![allow(unsafe_code)] // ioctl(2) has no safe wrapper.
+#![allow(unsafe_code, reason = "ioctl(2) has no safe wrapper")]
 
 use nix::libc;
 use std::fs::{File, OpenOptions};

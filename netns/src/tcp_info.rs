@@ -1,5 +1,5 @@
 //! Reads the packet size of a TCP connection from the kernel (tcp(7)).
-#![allow(unsafe_code)] // TCP_INFO has no safe wrapper.
+#![allow(unsafe_code, reason = "TCP_INFO has no safe wrapper")]
 
 use nix::libc;
 use std::io;

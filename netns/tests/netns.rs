@@ -1,4 +1,5 @@
 //! Tests with the real kernel. They need root.
+#![cfg(test)]
 
 use std::ffi::OsString;
 use std::net::{TcpListener, UdpSocket};

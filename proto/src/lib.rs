@@ -1,8 +1,5 @@
 //! The wire format between all programs: types and services generated from `swarm/v1/*.proto`, and
 //! conversions to the types of swarm-model and swarm-health. A failed conversion names the invalid field.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod access;
 mod assignment;

@@ -1,5 +1,5 @@
 //! Generated from `proto/swarm/v1/*.proto` by `make proto`. Checked in, because the generator takes longer to
 //! build than this whole crate.
-#![allow(clippy::all, clippy::pedantic)]
+#![allow(clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code")]
 
 include!("generated/swarm.v1.rs");

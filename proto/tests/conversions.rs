@@ -1,5 +1,6 @@
 //! Tests that every object is the same after a conversion to its message and back, and that invalid messages
 //! are refused without a panic.
+#![cfg(test)]
 
 use proptest::collection::{btree_map, vec};
 use proptest::option;

@@ -1,4 +1,5 @@
 //! `bench [GROUP…]` measures swarmd, Docker, etcd and a manually configured overlay, and updates their rows in BENCHMARKS.md.
+#![allow(clippy::restriction, reason = "test code may panic")]
 
 mod attach;
 mod client;

@@ -4,6 +4,7 @@
 //!
 //! `CHAOS_SEED=s CHAOS_SECONDS=n cargo test -p swarm-tests --test chaos -- --nocapture` runs one seed with faults for
 //! n seconds. Without these variables, a short run with a fixed seed. Needs root.
+#![cfg(test)]
 
 mod caller;
 mod cut_off;

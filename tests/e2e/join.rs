@@ -42,6 +42,7 @@ fn s6_cluster_works_over_ipv6() {
 }
 
 #[test]
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn s7_bad_tokens_have_three_different_errors() {
     scenario(Setup::hosts(3), |w| {
         w.host(1).start()?;

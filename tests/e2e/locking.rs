@@ -158,7 +158,7 @@ fn s62_manager_down_during_rotation_needs_the_old_key_once() {
     });
 }
 
-#[allow(clippy::disallowed_methods)] // waits for no condition: it sets the moment of the kill
+#[allow(clippy::disallowed_methods, reason = "waits for no condition: it sets the moment of the kill")]
 fn sleep(time: Duration) {
     std::thread::sleep(time);
 }

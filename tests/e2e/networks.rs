@@ -32,6 +32,7 @@ fn s78_attaching_to_a_non_attachable_network_is_refused() {
 }
 
 #[test]
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn s80_network_is_found_by_name_id_or_prefix() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
@@ -44,6 +45,7 @@ fn s80_network_is_found_by_name_id_or_prefix() {
 }
 
 #[test]
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn unknown_and_ambiguous_references_have_their_own_errors() {
     scenario(Setup::hosts(1), |w| {
         w.form(&[])?;

@@ -1,5 +1,6 @@
 //! Tests the linearizability checker: with histories whose verdict is known, against every permutation of small
 //! histories, and against the tester of the `stateright` crate.
+#![cfg(test)]
 
 mod generated;
 mod known;

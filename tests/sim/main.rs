@@ -4,6 +4,7 @@
 //!
 //! `SIM_SEEDS=n` runs seeds 0 to n-1 (default 200). `SIM_SEED=s` runs only that seed. After a failure, the events
 //! that led to it are printed.
+#![cfg(test)]
 
 mod actions;
 mod calls;

@@ -2,6 +2,7 @@
 //! benchmarks use it.
 //!
 //! It uses `swarmd` and `swarmctl` through their command lines only and must not link their crates.
+#![allow(clippy::restriction, reason = "test code may panic")]
 
 pub mod boot;
 pub mod capture;

@@ -8,7 +8,10 @@ pub const DEFAULT_LIMIT: Duration = Duration::from_secs(20);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// Sleeps between two polls of a condition.
-#[allow(clippy::disallowed_methods)] // the one place that pauses: between two polls of a condition with a deadline
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the one place that pauses: between two polls of a condition with a deadline"
+)]
 pub fn pause(time: Duration) {
     std::thread::sleep(time);
 }

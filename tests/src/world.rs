@@ -204,7 +204,7 @@ impl World {
 }
 
 /// Runs a scenario in a new world. If it fails, the end of each daemon's log is printed. Nothing is left behind.
-#[allow(clippy::panic)] // this is how a test fails
+#[allow(clippy::panic, reason = "this is how a test fails")]
 pub fn scenario(setup: Setup, play: impl FnOnce(&World) -> Result<()>) {
     let world = World::new(&setup).unwrap_or_else(|e| panic!("cannot set the world up: {e:#}"));
     let played = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| play(&world)));

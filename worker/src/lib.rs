@@ -2,9 +2,6 @@
 //!
 //! It has a session with one manager, and runs the sandboxes, the name servers and the kernel configuration of this host. It does not know
 //! Raft, the replicated state, or permissions.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod cluster;
 mod concurrency;

@@ -22,6 +22,7 @@ async fn transcript(daemon: &Daemon, lines: &[&str]) -> String {
 }
 
 /// Replaces newly generated keys, which differ in each run.
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn without_new_keys(line: &str) -> String {
     match line.find("SWMKEY-1-") {
         Some(at) if !line.contains(data::UNLOCK_KEY) => format!("{}SWMKEY-1-(new)\n", &line[..at]),

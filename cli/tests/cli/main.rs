@@ -1,4 +1,5 @@
 //! Runs `swarmctl` as a user does, against a fake daemon on a real socket.
+#![cfg(test)]
 
 mod backup;
 mod browser;

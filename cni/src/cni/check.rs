@@ -94,7 +94,7 @@ mod tests {
             "ips": [{ "address": "10.0.0.1/24", "interface": 0 }, { "address": "10.0.0.2/24", "interface": 1 },
                     { "address": "10.0.0.3/24", "interface": 2 }, { "address": "nonsense", "interface": 1 }]
         });
-        let Value::Object(result) = result else { unreachable!() };
+        let Value::Object(result) = result else { panic!() };
         assert_eq!(expected(&result, "eth0"), [[10, 0, 0, 2].into()].into());
         assert_eq!(expected(&result, "eth2"), BTreeSet::new());
     }

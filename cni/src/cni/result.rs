@@ -107,7 +107,7 @@ mod tests {
             "interfaces": [{ "name": "host0" }, { "name": "eth9", "sandbox": "/x" }],
             "ips": [{ "address": "192.0.2.1/24", "interface": 1 }]
         });
-        let Value::Object(previous) = previous else { unreachable!() };
+        let Value::Object(previous) = previous else { panic!() };
         let result = add_endpoint(Some(&previous), &endpoint(), "/x", Version::default());
         assert_eq!(result["interfaces"].as_array().unwrap().len(), 3);
         assert_eq!(result["ips"][0]["interface"], 1);

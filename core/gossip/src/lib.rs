@@ -4,9 +4,6 @@
 //!
 //! The crate is `no_std`: it has no sockets, clocks or ciphers. The caller passes the time with each event, and a seed
 //! for random numbers. Whatever has to be sent or done is returned as an [`Effect`].
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;

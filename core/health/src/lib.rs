@@ -4,9 +4,6 @@
 //! all nodes.
 //!
 //! The crate is `no_std`: `worker` reads the kernel for the checks, and passes the time with each call.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;

@@ -1,4 +1,5 @@
 //! Simulates nodes that check the data path between them, with lost packets and faults.
+#![cfg(test)]
 
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,9 +2,6 @@
 //!
 //! A type checks only what can be checked without looking at the cluster (a name is a DNS label, a CIDR has no host bits). The
 //! crate is `no_std`, so it has no sockets, clocks, threads or randomness.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;

@@ -2,9 +2,6 @@
 //! and the steps that lead there from the observed state.
 //!
 //! The crate is `no_std` and only computes values. The worker uses netlink, files and clocks.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;

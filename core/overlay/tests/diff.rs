@@ -1,4 +1,5 @@
 //! Tests that the steps lead from any observed state to any desired one, and that no step is left to do afterwards.
+#![cfg(test)]
 
 use proptest::collection::{btree_map, btree_set};
 use proptest::prelude::*;

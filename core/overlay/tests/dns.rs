@@ -1,4 +1,5 @@
 //! Answers to DNS questions, and how a zone follows its endpoints.
+#![cfg(test)]
 
 use proptest::prelude::*;
 use std::collections::BTreeMap;

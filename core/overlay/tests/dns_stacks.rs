@@ -1,4 +1,5 @@
 //! Names on a network that several stacks share.
+#![cfg(test)]
 
 use std::net::{IpAddr, Ipv4Addr};
 use swarm_model::{

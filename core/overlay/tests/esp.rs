@@ -2,6 +2,7 @@
 //!
 //! The tests check that in any order of events each sent packet can be decrypted at the other end, that no key is
 //! created twice, and that in the end the newest key is in use.
+#![cfg(test)]
 
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};

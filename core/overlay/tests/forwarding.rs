@@ -1,4 +1,5 @@
 //! Tests what a host forwards while its sandboxes need the outside. A model stands in for the kernel's settings.
+#![cfg(test)]
 
 use proptest::prelude::*;
 use std::collections::BTreeSet;

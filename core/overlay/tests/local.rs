@@ -1,4 +1,5 @@
 //! Networks of one host alone: which may be created, which addresses they assign, and what they become in the kernel.
+#![cfg(test)]
 
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,5 @@
 //! The rules that spread connections to published ports and virtual addresses.
+#![cfg(test)]
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};

@@ -1,4 +1,5 @@
 //! Letting packets through the rules of Docker, firewalld and `iptables`. The texts are printed by `nft`.
+#![cfg(test)]
 
 use std::collections::BTreeSet;
 use swarm_overlay::other_firewalls::{Chains, KNOWN_TABLES, Listing, missing_rules, removal};

@@ -1,5 +1,6 @@
 //! Reading `resolv.conf` as people and programs write it. The expected results are those of glibc 2.36 for the same
 //! file.
+#![cfg(test)]
 
 use proptest::prelude::*;
 use swarm_overlay::resolv_conf::ResolvConf;

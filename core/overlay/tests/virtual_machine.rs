@@ -1,4 +1,5 @@
 //! A virtual machine boots: it asks for its address, for the server's MAC, and for a name.
+#![cfg(test)]
 
 use std::net::Ipv4Addr;
 use swarm_model::MacAddr;

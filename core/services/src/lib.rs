@@ -2,9 +2,6 @@
 //! stop and restart.
 //!
 //! Managers read services with it, nodes run tasks with it. The crate is `no_std`, so it has no I/O, clocks or randomness.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;

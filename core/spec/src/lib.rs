@@ -2,9 +2,6 @@
 //! these types. The replicated state stores a spec as text, in `swarm_model::ServiceSpec`.
 //!
 //! Durations are in nanoseconds, as in Docker's API.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;

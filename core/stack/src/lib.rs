@@ -2,9 +2,6 @@
 //! deploy the same file in turn without replacing any task. `export` does the reverse: it writes running services as stack files.
 //!
 //! The crate is `no_std`. Files and variables come from functions that the caller gives.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;

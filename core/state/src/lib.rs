@@ -2,9 +2,6 @@
 //!
 //! It also says which nodes a change concerns. The crate is `no_std`, so it has no I/O, clocks or randomness: times, ids and
 //! secrets are chosen before an entry is proposed and travel in it.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;

@@ -227,6 +227,7 @@ async fn run_engine(engine: UnixListener, body: &str) {
 }
 
 #[tokio::test]
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 async fn log_has_the_lines_of_this_host_and_names_the_other_one() {
     let served = Served::new(&cluster(), |dir| dir.join("engine.sock"));
     let engine = served.listen("engine.sock");

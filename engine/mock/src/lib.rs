@@ -1,4 +1,5 @@
 //! A mock engine for tests. It sends exact bytes.
+#![allow(clippy::restriction, reason = "test code may panic")]
 
 use parking_lot::Mutex;
 use std::path::PathBuf;

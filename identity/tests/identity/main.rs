@@ -1,4 +1,5 @@
 //! Tests of this crate's public API, on loopback and in temporary folders.
+#![cfg(test)]
 
 mod address;
 mod ca;

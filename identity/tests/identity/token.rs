@@ -34,6 +34,7 @@ proptest! {
     }
 
     #[test]
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn shortened_token_is_malformed(digest: [u8; 32], keep in 0usize..85) {
         let text = token(digest, SECRET).to_string();
         prop_assert!(text[..keep].parse::<JoinToken>().is_err());
@@ -51,6 +52,7 @@ proptest! {
 }
 
 #[test]
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn each_malformed_part_has_its_own_error() {
     let fault = |text: &str| text.parse::<JoinToken>().expect_err("malformed");
     let digest = "0".repeat(50);

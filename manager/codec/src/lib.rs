@@ -3,9 +3,6 @@
 //! Unknown fields are skipped, so an older release can read what a newer one has written. An unknown command is an
 //! error, because skipping it would make the replicated states differ. So a command newer than the cluster's feature
 //! level must not be proposed.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod backup;
 mod message_pack;

@@ -3,6 +3,7 @@
 //! `cargo run --release -p swarm-raft --example starved [SECONDS] [BUSY THREADS]`. To simulate a slower disk, run it
 //! under `strace --seccomp-bpf -f -qq -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=20000`. The exit
 //! code is 1 if the leader changed.
+#![allow(clippy::restriction, reason = "test code may panic")]
 
 #[path = "support/group.rs"]
 mod group;

@@ -2,6 +2,7 @@
 //!
 //! `cargo run --release -p swarm-raft --example throughput [SECONDS PER STEP]`. To simulate a slower disk, run it under
 //! `strace --seccomp-bpf -f -qq -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=2000`.
+#![allow(clippy::restriction, reason = "test code may panic")]
 
 #[path = "support/group.rs"]
 mod group;

@@ -1,9 +1,6 @@
 //! Replicates an encrypted log of commands between managers and applies it to a [`ReplicatedStateMachine`].
 //!
 //! This crate must not know what a command means, who may propose one, or what a node of the cluster is.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod api;
 mod apply;

@@ -126,8 +126,10 @@ impl Writer {
     }
 }
 
-// New lines do not wake this thread during the pause: waking it costs more than writing them.
-#[allow(clippy::disallowed_methods)]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "New lines do not wake this thread during the pause: waking it costs more than writing them"
+)]
 fn gather() {
     std::thread::sleep(GATHER);
 }

@@ -51,6 +51,7 @@ pub fn read(level: impl Display + Copy) -> Golden {
     }
 }
 
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn from_hex(text: &str) -> Vec<u8> {
     (0..text.len() / 2).map(|i| u8::from_str_radix(&text[2 * i..2 * i + 2], 16).unwrap()).collect()
 }

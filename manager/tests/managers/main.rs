@@ -1,4 +1,5 @@
 //! Runs real managers in one process: Raft on disk, TLS on loopback. Uses only the crate's public API and the wire.
+#![cfg(test)]
 
 mod access;
 mod admission;

@@ -27,6 +27,7 @@ async fn new_cluster_reports_its_only_manager() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 async fn network_is_created_once_and_found_by_every_reference() {
     let host = Host::first().await;
     let mut control = host.control().await;

@@ -2,9 +2,6 @@
 //!
 //! `bpf/forward.c` says which frames the program takes. `swarm-kernel` attaches it to devices. The kernel keeps program and maps as long as
 //! a device uses them, so a daemon that stops changes nothing.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod program;
 mod records;

@@ -1,4 +1,5 @@
 //! Tests the program's maps in the kernel. Needs root.
+#![cfg(test)]
 
 use std::collections::BTreeMap;
 use swarm_fast_path::{Destination, LoadedPrograms, Program};

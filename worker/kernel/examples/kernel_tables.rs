@@ -3,6 +3,7 @@
 //! `fill`: create 100,000 endpoints on two other hosts and two networks. `few`: create only 1,000. `empty`: remove them. `add`, `move`,
 //! `remove`: change one endpoint. `arrive`: add the first endpoint of another host. `raw`: send the messages of `fill`, built beforehand,
 //! as fast as the kernel accepts them.
+#![allow(clippy::restriction, reason = "test code may panic")]
 #![allow(clippy::unwrap_used, reason = "a failed measurement ends the program")]
 
 #[path = "../tests/net/mod.rs"]

@@ -1,4 +1,5 @@
 //! Tests that an operation that fails is explained, changes nothing, and does not block others.
+#![cfg(test)]
 
 mod net;
 

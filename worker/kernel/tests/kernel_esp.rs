@@ -2,6 +2,7 @@
 //!
 //! On a kernel that lacks these, nothing is tested here. `tests/vm/run.sh` runs the same program in a virtual machine whose kernel has
 //! them.
+#![cfg(test)]
 
 mod net;
 

@@ -1,4 +1,5 @@
 //! Tests that facts about the host are read, and followed when they change.
+#![cfg(test)]
 
 mod net;
 

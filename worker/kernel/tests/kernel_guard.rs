@@ -1,5 +1,6 @@
 //! Tests that the guard drops forged VXLAN packets: from an ordinary program on a node, from a host that is not on the network, from a
 //! sandbox through the gateway, and unencrypted ones into an encrypted network (F49).
+#![cfg(test)]
 
 mod net;
 

@@ -1,4 +1,5 @@
 //! Tests local networks in the kernel: bridges and macvlan interfaces.
+#![cfg(test)]
 
 mod net;
 

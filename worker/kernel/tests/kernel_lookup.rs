@@ -1,4 +1,5 @@
 //! Tests the answers to single questions about a namespace: routes, neighbours, and the rule that drops a packet.
+#![cfg(test)]
 
 mod net;
 

@@ -1,4 +1,5 @@
 //! Tests that rules in other programs' tables match exactly the intended interfaces, whatever their names.
+#![cfg(test)]
 
 mod net;
 

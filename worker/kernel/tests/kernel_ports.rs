@@ -1,4 +1,5 @@
 //! Tests published ports in the kernel: nothing but the published port is opened, even if br_netfilter is on, and the rules are repaired.
+#![cfg(test)]
 
 #[path = "net/mod.rs"]
 mod net;

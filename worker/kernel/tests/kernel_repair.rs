@@ -1,4 +1,5 @@
 //! Tests that manual changes are repaired within two seconds, and that a correct state is left alone.
+#![cfg(test)]
 
 mod net;
 

@@ -1,4 +1,5 @@
 //! Tests large numbers: ten thousand table entries, a hundred attaches, and the cost of one more.
+#![cfg(test)]
 
 mod net;
 

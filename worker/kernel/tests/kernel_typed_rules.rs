@@ -1,4 +1,5 @@
 //! Tests the tables that are loaded by netlink. The program `nft` is the reference: it loads the same table from its text.
+#![cfg(test)]
 
 #[path = "net/mod.rs"]
 mod net;

@@ -87,6 +87,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn sandbox_is_found_by_id_name_or_unique_prefix() {
         let all = [sandbox(1, "one"), sandbox(2, "two"), sandbox(3, "three")];
         let find = |reference: &str| select(all.iter(), reference, Purpose::Show).map(|s| s.name.to_string());
@@ -100,6 +101,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn few_letters_change_no_sandbox() {
         let all = [sandbox(1, "one")];
         let find =

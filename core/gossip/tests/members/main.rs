@@ -2,6 +2,7 @@
 //!
 //! Each scenario runs with several seeds (`SIM_SEEDS=1000` for more); a failing seed is printed. A release build also
 //! simulates a thousand and ten thousand members.
+#![cfg(test)]
 
 mod copies;
 mod heartbeat;

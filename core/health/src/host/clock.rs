@@ -5,7 +5,6 @@
 
 use crate::{Finding, NodeRef, Severity};
 use alloc::format;
-use alloc::string::String;
 use swarm_model::duration::approximate_ms;
 
 const FIRES_MS: u64 = 60_000;

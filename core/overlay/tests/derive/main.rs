@@ -1,4 +1,5 @@
 //! The desired state derived from an assignment, and the steps that follow from changes of it.
+#![cfg(test)]
 
 mod announcements;
 mod changes;

@@ -4,6 +4,7 @@
 //! and clocks are models. A seed always gives the same run.
 //!
 //! `SIM_SEEDS=n` runs seeds 0 to n-1 (default 150). `SIM_SEED=s` runs only that seed. A failure prints the events that led to it.
+#![cfg(test)]
 
 mod actions;
 mod app;

@@ -180,7 +180,7 @@ fn deferred_service_gets_new_data_only_with_its_redeploy() {
         deferred: vec![id(1)],
     }));
     assert_eq!((outdated(&log), log.state.service(&id(1)).unwrap().version), ([1, 0], version));
-    let Command::UpdateService(mut update) = change(1, with_secret("job", 5)) else { unreachable!() };
+    let Command::UpdateService(mut update) = change(1, with_secret("job", 5)) else { panic!() };
     update.is_redeploy = true;
     log.ask(Command::UpdateService(update));
     assert_eq!(outdated(&log), [0, 0]);

@@ -102,7 +102,7 @@ impl AsciiChart {
     }
 
     #[must_use]
-    #[allow(clippy::should_implement_trait)] // The replaced crate has this name.
+    #[allow(clippy::should_implement_trait, reason = "The replaced crate has this name")]
     pub fn add(mut self, name: impl Into<String>, histogram: Histogram) -> Self {
         self.lines.push((name.into(), histogram));
         self

@@ -237,8 +237,10 @@ fn open_database(dir: &Path) -> Result<sled::Db, StorageEngineError> {
     }
 }
 
-// There is no event to wait for, and this runs on a blocking thread.
-#[allow(clippy::disallowed_methods)]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "There is no event to wait for, and this runs on a blocking thread"
+)]
 fn pause() {
     std::thread::sleep(Duration::from_millis(5));
 }

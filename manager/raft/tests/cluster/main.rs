@@ -1,4 +1,5 @@
 //! Tests real nodes in one process that talk over gRPC on loopback. Their connections can be cut.
+#![cfg(test)]
 
 mod dials;
 mod disk;

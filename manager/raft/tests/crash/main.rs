@@ -5,6 +5,7 @@
 //!
 //! `CRASH_CONTROL=1` checks the tests themselves: it runs the power cuts with an fdatasync that does nothing (by
 //! strace), and fails if no loss is found.
+#![cfg(test)]
 
 mod child;
 mod disk;

@@ -63,6 +63,7 @@ impl WriterProcess {
         Self::start_with(command, child, dir, seed)
     }
 
+    #[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn start_with(mut command: Command, child: &str, dir: &Path, seed: u64) -> Self {
         let mut process = command
             .args(["--exact", child, "--nocapture", "--test-threads=1"])
@@ -150,7 +151,7 @@ impl Drop for WriterProcess {
 }
 
 /// Polls a condition. Returns false if the condition was not met in time.
-#[allow(clippy::disallowed_methods)] // Another process gives no event to wait for.
+#[allow(clippy::disallowed_methods, reason = "Another process gives no event to wait for")]
 pub fn wait(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let until = Instant::now() + limit;
     loop {

@@ -28,6 +28,7 @@ pub fn send(hex: &str) {
     sendto(socket.as_raw_fd(), &bytes(hex), &eth0, MsgFlags::empty()).unwrap();
 }
 
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 pub fn bytes(hex: &str) -> Vec<u8> {
     let hex = hex.replace(' ', "");
     let byte = |i: usize| u8::from_str_radix(&hex[i..i + 2], 16).unwrap();

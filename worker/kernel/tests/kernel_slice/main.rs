@@ -1,4 +1,5 @@
 //! Tests connections between sandboxes: the first packet arrives, addresses cannot be forged, and nothing is left behind.
+#![cfg(test)]
 
 mod exposed;
 mod fast_path;

@@ -91,7 +91,7 @@ fn records_belong_to_one_version_of_the_contents() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("file");
     let mut file = TwoSlots::new(path.clone());
-    assert!(!file.add_record(|| unreachable!("there are no contents")).unwrap());
+    assert!(!file.add_record(|| panic!("there are no contents")).unwrap());
     for n in 0..6 {
         // The same contents again, so that only the number differs.
         file.write(&[7; 5 * BLOCK]).unwrap();
@@ -112,10 +112,10 @@ fn a_record_without_room_or_after_an_error_needs_the_contents() {
     let added = (0..10).take_while(|_| file.add_record(|| Ok(vec![1])).unwrap()).count();
     assert!((1..10).contains(&added), "{added} records");
     assert_eq!(records(&path).len(), added);
-    assert!(!file.add_record(|| unreachable!("the last one had no room")).unwrap());
+    assert!(!file.add_record(|| panic!("the last one had no room")).unwrap());
     file.write(&[7; 3 * BLOCK]).unwrap();
     assert!(file.add_record(|| Err(io::ErrorKind::Other.into())).is_err());
-    assert!(!file.add_record(|| unreachable!("the last one has failed")).unwrap());
+    assert!(!file.add_record(|| panic!("the last one has failed")).unwrap());
     file.write(&[7; 3 * BLOCK]).unwrap();
     std::fs::remove_file(&path).unwrap();
     assert!(!file.add_record(|| Ok(vec![1])).unwrap());

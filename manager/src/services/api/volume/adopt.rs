@@ -198,6 +198,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn volume_on_two_former_nodes_needs_an_id() {
         let (holders, id) =
             ([holder(5, "h2", None, "a"), holder(6, "h2", None, "a")], node_id(6).to_string());
