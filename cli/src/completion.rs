@@ -1,4 +1,4 @@
-//! Completes command lines in shells. A small script in the shell runs `swarmctl` for each completion, so that it can offer names of the cluster.
+//! Shell completion. A small shell script runs `swarmctl` for each completion, so that it can offer the names of cluster objects.
 
 use crate::args::shell::Shell;
 use crate::args::values::host;
@@ -26,7 +26,7 @@ const DEADLINE: Duration = Duration::from_secs(1);
 /// Characters that have a meaning in a shell.
 const SPECIAL: &str = " \t\n\"'\\$`&|;<>()[]{}*?!#~";
 
-/// Answers a shell that asks for a completion, and ends the process then.
+/// If a shell has requested completions, prints them and exits.
 pub fn answer() {
     CompleteEnv::with_factory(definition).var(VARIABLE).shells(Shells(&[&Bash, &Fish, &Zsh])).complete();
 }
@@ -57,7 +57,7 @@ fn definition() -> Command {
 
 /// Hides the aliases of commands. Otherwise clap_complete would offer `list` and not `ls`.
 fn with_short_names(command: Command) -> Command {
-    // clap needs `'static` names. Leaking them does no harm, because this process ends after its answer.
+    // clap needs `'static` names. Leaking them does no harm, because this process exits right after printing the completions.
     let aliases: Vec<&'static str> =
         command.get_visible_aliases().map(|alias| &*alias.to_owned().leak()).collect();
     let command = if aliases.is_empty() { command } else { command.visible_alias(None).aliases(aliases) };
@@ -144,7 +144,7 @@ fn target() -> Option<Target> {
     Some(Target { host, identity })
 }
 
-/// The completer for bash. Unlike that of clap_complete, it can complete file names that contain blanks.
+/// The completer for bash. Unlike that of clap_complete, it can complete file names that contain spaces.
 struct Bash;
 
 impl EnvCompleter for Bash {
@@ -202,7 +202,7 @@ complete -F _{name} {program}"#
             match (quote, value.strip_prefix("~/")) {
                 (Some('\''), _) => writeln!(answer, "{}", value.replace('\'', "'\\''"))?,
                 (Some(_), _) => writeln!(answer, "{value}")?,
-                // The `~` stays unescaped, so that the shell still replaces it with the home folder.
+                // The `~` stays unescaped, so that the shell still expands it to the home directory.
                 (None, Some(inside)) => writeln!(answer, "~/{}", with_quotes(inside))?,
                 (None, None) => writeln!(answer, "{}", with_quotes(value))?,
             }

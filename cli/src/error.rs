@@ -13,7 +13,7 @@ pub mod exit {
     pub const NOT_PERMITTED: u8 = 5;
     /// `run` or `exec` failed itself, not the command.
     pub const RUN_FAILED: u8 = 125;
-    /// After Ctrl-C, the same that a shell reports.
+    /// After Ctrl-C, as in a shell.
     pub const INTERRUPTED: u8 = 130;
 }
 
@@ -32,8 +32,8 @@ pub enum CliError {
     /// `run` or `exec` failed itself (125), could not start the command (126, 127), or was stopped by signal n before that (128 + n).
     #[error("{message}")]
     RunFailed { code: u8, message: String },
-    /// The command ran and ended with this code. No message is printed.
-    #[error("the command ended with {0}")]
+    /// The command ran and exited with this code. No message is printed.
+    #[error("the command exited with code {0}")]
     Ended(u8),
     /// Several errors, which were already printed. Holds the exit code of the first.
     #[error("several errors")]
@@ -73,6 +73,7 @@ impl CliError {
     pub fn into_run_failed(self) -> Self {
         match self {
             Self::RunFailed { .. } | Self::Ended(_) | Self::Reported(_) | Self::Usage(_) => self,
+            Self::WithHelp { error, help } => (*error).into_run_failed().with_help(help),
             other => Self::RunFailed { code: exit::RUN_FAILED, message: other.to_string() },
         }
     }
@@ -84,8 +85,8 @@ impl From<Status> for CliError {
         if std::error::Error::source(&status).is_some() {
             // A status with a source comes from this side of the connection, not from the daemon.
             return Self::Unavailable(
-                "the connection to swarmd broke before it answered; it is unknown whether the request was carried \
-                 out: check before you repeat it"
+                "lost the connection to swarmd before it responded; the result of the request is unknown, so check \
+                 before you retry"
                     .into(),
             );
         }
@@ -109,10 +110,10 @@ impl From<Status> for CliError {
 /// The message for a status that has none.
 fn default_message(code: Code) -> &'static str {
     match code {
-        Code::Unimplemented => "this swarmd does not know the request: is it older than swarmctl?",
-        Code::Unavailable => "swarmd is not ready to answer",
-        Code::DeadlineExceeded => "swarmd did not answer in time",
-        _ => "swarmd refused without giving a reason; its log may say more",
+        Code::Unimplemented => "swarmd does not support this request; it may be older than swarmctl",
+        Code::Unavailable => "swarmd is not ready",
+        Code::DeadlineExceeded => "timed out waiting for swarmd",
+        _ => "swarmd rejected the request without a reason; check its log",
     }
 }
 
@@ -151,6 +152,8 @@ mod tests {
     #[test]
     fn run_leaves_low_exit_codes_to_the_command() {
         assert_eq!(CliError::Unavailable("x".into()).into_run_failed().exit_code(), 125);
+        let with_help = CliError::Failed("x".into()).with_help("y").into_run_failed();
+        assert!(matches!(with_help, CliError::WithHelp { .. }) && with_help.exit_code() == 125);
         assert_eq!(CliError::Ended(3).into_run_failed().exit_code(), 3);
         assert_eq!(CliError::Usage("x".into()).into_run_failed().exit_code(), 2);
     }

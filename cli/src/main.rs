@@ -1,5 +1,5 @@
 //! `swarmctl`, the command line of swarmd: parses a command, sends a request to the local daemon or to a manager, and prints the
-//! answer.
+//! response.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
@@ -64,7 +64,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints an error of the parser. Its message repeats the command line, which may contain control characters, for example from a file, so
+/// Prints a parser error. Its message repeats the command line, which may contain control characters, for example from a file, so
 /// these are escaped.
 fn exit_after_parser_error(error: &clap::Error) -> ExitCode {
     use render::plain::Printable;

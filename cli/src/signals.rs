@@ -1,11 +1,11 @@
-//! Receives the signals that would end this program.
+//! Receives the signals that would terminate this program.
 
 use crate::error::CliError;
 use nix::sys::signal::Signal;
 use std::fs::File;
 use tokio::signal::unix::{self, SignalKind};
 
-/// Catches SIGINT, SIGQUIT, SIGTERM and SIGHUP until this program ends.
+/// Catches SIGINT, SIGQUIT, SIGTERM and SIGHUP until this program exits.
 pub struct Signals {
     int: unix::Signal,
     quit: unix::Signal,
@@ -15,8 +15,9 @@ pub struct Signals {
 
 impl Signals {
     pub fn catch() -> Result<Self, CliError> {
-        let catch =
-            |kind| unix::signal(kind).map_err(|e| CliError::Failed(format!("cannot watch for signals: {e}")));
+        let catch = |kind| {
+            unix::signal(kind).map_err(|e| CliError::Failed(format!("cannot install a signal handler: {e}")))
+        };
         Ok(Self {
             int: catch(SignalKind::interrupt())?,
             quit: catch(SignalKind::quit())?,

@@ -4,7 +4,7 @@ use crate::error::{CliError, exit};
 use crate::render::plain::{self, Printable};
 use std::io::{ErrorKind, Write};
 
-/// Prints a result on standard output. A closed pipe is no error.
+/// Prints a result on standard output. A closed pipe is not an error.
 pub fn print(text: &(impl Printable + ?Sized)) -> Result<(), CliError> {
     print_unless_closed(text).map(drop)
 }
@@ -15,7 +15,7 @@ pub fn print_unless_closed(text: &(impl Printable + ?Sized)) -> Result<bool, Cli
     match out.write_all(text.plain().as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),
         Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(false),
-        Err(e) => Err(CliError::Failed(format!("cannot write the result: {e}"))),
+        Err(e) => Err(CliError::Failed(format!("cannot write to standard output: {e}"))),
     }
 }
 
@@ -60,7 +60,7 @@ impl ErrorReport {
         }
     }
 
-    /// True if the daemon or manager did not answer. The remaining objects are skipped then, or each would wait for the deadline.
+    /// True if the daemon or manager did not respond. The remaining objects are then skipped, because each would wait for the deadline.
     pub fn should_stop(&self) -> bool {
         self.no_answer
     }

@@ -1,4 +1,4 @@
-//! The flags of `ca`.
+//! Arguments of `ca`.
 
 use super::values::{duration_ms, path};
 use clap::Args;
@@ -6,22 +6,22 @@ use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub struct CaArgs {
-    /// Replace the root CA, and the certificate of every node with it
+    /// Rotate the root CA and reissue all node certificates
     #[arg(long)]
     pub rotate: bool,
-    /// Validity of the new node certificates
-    #[arg(long, value_name = "DUR", value_parser = duration_ms, requires = "rotate")]
+    /// Validity period of the new node certificates
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms, requires = "rotate")]
     pub cert_expiry: Option<u64>,
-    /// The new root CA's certificate (PEM) [default: a new one is made]
+    /// Path to the PEM certificate of the new root CA [default: generate a new CA]
     #[arg(long, value_name = "FILE", value_parser = path(), requires_all = ["rotate", "ca_key"])]
     pub ca_cert: Option<PathBuf>,
-    /// The new root CA's key (PEM, ECDSA P-256)
+    /// Path to the PEM private key of the new root CA (ECDSA P-256)
     #[arg(long, value_name = "FILE", value_parser = path(), requires_all = ["rotate", "ca_cert"])]
     pub ca_key: Option<PathBuf>,
-    /// Do not wait until every node has a new certificate
+    /// Exit immediately instead of waiting for the rotation to finish
     #[arg(short, long, requires = "rotate")]
     pub detach: bool,
-    /// Show no progress
+    /// Suppress progress output
     #[arg(short, long)]
     pub quiet: bool,
 }

@@ -1,4 +1,4 @@
-//! Corrects words that clap refuses although their meaning is certain: `--internal=true`, which Docker's commands accept, and a list that
+//! Rewrites unambiguous arguments that clap rejects: `--internal=true`, which Docker's commands accept, and a list that
 //! ends with a comma.
 
 use super::Cli;
@@ -19,7 +19,7 @@ pub fn parse(mut line: Vec<OsString>) -> Result<ArgMatches, Error> {
     }
 }
 
-/// Changes the word that caused the error. `None` if its meaning is not certain.
+/// Rewrites the argument that caused the error. Returns `None` if it is ambiguous.
 fn correct(line: &mut Vec<OsString>, error: &Error) -> Option<()> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn other_errors_stay() {
+    fn other_errors_are_not_corrected() {
         for line in [
             "network create --internal=maybe n",
             "network create --subnet , n",

@@ -1,99 +1,94 @@
-//! Hints for users of Docker: when a command or flag of Docker does not exist here, the error names what to use instead.
+//! Tips for Docker users: when a Docker command or flag does not exist here, the error says what to use instead.
 
-use clap::Error;
+use super::Cli;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{CommandFactory, Error};
 
-/// Docker's commands, of one or two words, and what to type instead.
-const COMMAND_HINTS: &[(&str, &str)] = &[
-    ("docker", "leave out 'docker': swarmctl node ls, network ls, run"),
-    ("swarm", "leave out 'swarm': swarmctl init, join, join-token, leave, unlock, update, ca"),
-    ("promote", "swarmctl node promote NODE"),
-    ("demote", "swarmctl node demote NODE"),
-    ("drain", "swarmctl node update --availability drain NODE"),
-    ("ls", "swarmctl node ls, network ls or ps"),
-    ("inspect", "swarmctl node inspect NODE or network inspect NETWORK"),
-    ("create", "swarmctl network create NAME"),
-    ("connect", "swarmctl network connect NETWORK SANDBOX"),
-    ("disconnect", "swarmctl network disconnect NETWORK SANDBOX"),
-    ("stop", "swarmctl rm SANDBOX ends a sandbox"),
-    ("kill", "swarmctl rm --force SANDBOX ends a sandbox"),
-    ("start", "swarmctl run starts a new sandbox: one that has ended cannot be started again"),
-    ("restart", RUN_AGAIN),
-    ("rename", RUN_AGAIN),
-    ("logs", LOGS),
-    (
-        "pause",
-        "swarmctl node update --availability pause NODE: only a node can be paused, so that it takes no new endpoints",
-    ),
-    ("unpause", "swarmctl node update --availability active NODE"),
-    ("wait", "swarmctl run without -d waits for its command, and exits with its code"),
-    ("stats", "swarmctl top shows the traffic of nodes, networks and endpoints"),
-    ("list", "swarmctl node ls, network ls or ps"),
-    ("container", "leave out 'container': swarmctl run, ps, exec, rm"),
-    ("compose", "use `docker compose` on each host, with the cluster's networks as 'external: true'"),
-    ("service create", SERVICES),
-    ("service inspect", SERVICES),
-    ("task", SERVICES),
-    ("image", IMAGES),
-    ("images", IMAGES),
-    ("pull", IMAGES),
-    ("build", IMAGES),
-    ("volume create", VOLUMES),
-    ("volume inspect", VOLUMES),
-    ("volume rm", VOLUMES),
-    ("volume prune", VOLUMES),
-    ("cp", FILES),
-    ("system", "swarmctl info, events or network prune"),
-    ("context", "swarmctl -H tcp://HOST:PORT --identity FILE, or SWARM_HOST and SWARM_IDENTITY"),
-    (
-        "port",
-        "swarmctl ps shows what is published on this host, network inspect ingress what is on every node",
-    ),
-    ("version", "swarmctl --version, or swarmctl info for the daemon"),
-    ("help", "swarmctl --help, or swarmctl VERB --help"),
+/// The commands under which the tip applies, the unknown words that trigger it, and its text.
+type Hint = (&'static [&'static str], &'static [&'static str], &'static str);
+
+/// `swarmctl` without a subcommand.
+const TOP: &[&str] = &[""];
+const TOP_OR_SERVICE: &[&str] = &["", "service", "stack"];
+const TOP_OR_NODE: &[&str] = &["", "node"];
+
+#[rustfmt::skip]
+const COMMAND_HINTS: &[Hint] = &[
+    // Services and stacks
+    (TOP, &["deploy", "up", "compose"], DEPLOY),
+    (&["service"], &["deploy", "up"], DEPLOY),
+    (&["stack"], &["create", "update"], DEPLOY),
+    (TOP, &["down"], "use `swarmctl stack rm STACK`"),
+    (&["", "stack"], &["logs", "log"], "use `swarmctl service logs SERVICE`"),
+    (&["", "stack"], &["scale"], "use `swarmctl service scale SERVICE=NUMBER`"),
+    (&["", "stack"], &["rollback"], "use `swarmctl service rollback SERVICE`"),
+    (&["", "stack"], &["services"], "use `swarmctl service ls`"),
+    (&["", "service"], &["task", "tasks"], "use `swarmctl service ps SERVICE`"),
+    (TOP_OR_SERVICE, &["restart"], "to restart a service's tasks, use `swarmctl service update --force SERVICE`"),
+    (TOP_OR_SERVICE, &["start"], "to start a stopped service, use `swarmctl service scale SERVICE=NUMBER`"),
+    (TOP_OR_SERVICE, &["stop", "kill"], "to stop a service, use `swarmctl service scale SERVICE=0`"),
+    (&["service", "stack"], &["exec", "attach"], "find the task's node with `swarmctl service ps SERVICE`, then run `docker exec` on that node"),
+    (&["service"], &["create", "run"], "use `swarmctl stack deploy`, or `docker -H unix:///run/swarmd/docker.sock service create`"),
+    (&["service"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock service inspect`"),
+    (&["secret"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock secret inspect`"),
+    (&["config"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock config inspect`"),
+    (&["volume"], &["create", "inspect", "rm", "prune"], "run `docker volume` on the node that holds the volume; see `swarmctl volume ls`"),
+    // Nodes and networks
+    (TOP, &["promote"], "use `swarmctl node promote NODE`"),
+    (TOP, &["demote"], "use `swarmctl node demote NODE`"),
+    (TOP_OR_NODE, &["drain"], "use `swarmctl node update --availability drain NODE`"),
+    (TOP_OR_NODE, &["pause"], "to pause a node, use `swarmctl node update --availability pause NODE`"),
+    (TOP_OR_NODE, &["unpause"], "to resume a node, use `swarmctl node update --availability active NODE`"),
+    (TOP, &["connect"], "use `swarmctl network connect NETWORK SANDBOX`"),
+    (TOP, &["disconnect"], "use `swarmctl network disconnect NETWORK SANDBOX`"),
+    // Other Docker commands
+    (TOP, &["docker"], "omit `docker`, as in `swarmctl service ls`"),
+    (TOP, &["swarm"], "omit `swarm`, as in `swarmctl init` or `swarmctl join`"),
+    (TOP, &["ls", "list"], "use `swarmctl service ls`, `stack ls`, `node ls` or `network ls`"),
+    (TOP, &["inspect"], "use `swarmctl node inspect`, `network inspect` or `service ps`"),
+    (TOP, &["create"], "use `swarmctl stack deploy`, `network create`, `secret create` or `config create`"),
+    (TOP, &["container", "cp", "rename", "wait"], "use `docker` on the container's node; `swarmctl service ps SERVICE` shows the node"),
+    (TOP, &["image", "images", "pull", "build"], "use `docker` to manage images; nodes pull a service's image when they need it"),
+    (TOP, &["stats"], "use `swarmctl top` for network traffic, or `docker stats` on a node for CPU and memory"),
+    (TOP, &["port"], "use `swarmctl service ls` or `swarmctl network inspect ingress` to see published ports"),
+    (TOP, &["system"], "use `swarmctl info`, `events` or `network prune`"),
+    (TOP, &["context"], "use `swarmctl -H tcp://HOST:PORT --identity FILE`, or set SWARM_HOST and SWARM_IDENTITY"),
+    (TOP, &["version"], "use `swarmctl --version`, or `swarmctl info` for the daemon's version"),
+    (&["", "stack", "service", "secret", "config", "volume", "network", "node", "user"], &["help"], "use `--help`"),
 ];
-const SERVICES: &str = "Docker's own client does this here: docker -H unix:///run/swarmd/docker.sock service create, update, inspect and so on";
-const IMAGES: &str = "there are no images: swarmctl run starts a program of this host";
-const VOLUMES: &str =
-    "run `docker volume` on the node that holds the volume; swarmctl volume ls names that node";
-const FILES: &str = "a command sees the files of its host, so nothing has to be copied or mounted";
-const LOGS: &str =
-    "what a sandbox prints is not kept: let its command write to a file. For services: swarmctl service logs";
-const RUN_AGAIN: &str = "a sandbox is not changed or started again: swarmctl rm --force SANDBOX, then run";
+const DEPLOY: &str = "use `swarmctl stack deploy -c FILE STACK`";
 
-/// Flags of `docker run`, `docker network create` and `docker swarm`, and what to type instead.
-const FLAG_HINTS: &[(&str, &str)] = &[
-    ("--rm", "leave it out: a sandbox ends with its command"),
-    ("-i", TERMINAL),
-    ("-t", TERMINAL),
-    ("--interactive", TERMINAL),
-    ("--tty", TERMINAL),
-    ("--network-alias", "--alias NAME"),
-    ("--mac-address", "--mac, with swarmctl attach"),
-    ("--restart", "let systemd run swarmctl run: a sandbox ends with its command"),
-    ("-v", IMAGE),
-    ("--volume", IMAGE),
-    ("--mount", IMAGE),
-    ("--publish-all", "-p HOST:CONTAINER, once for each port"),
-    ("--expose", "leave it out: sandboxes on one network reach all of each other's ports"),
-    ("--link", "leave it out: sandboxes on one network find each other by name"),
-    ("--env-file", "-e KEY=VALUE, once for each variable"),
-    (
-        "--scope",
-        "leave it out: overlay networks belong to the cluster, bridge and macvlan networks to this host",
-    ),
-    ("--ingress", "leave it out: every cluster has the network ingress"),
-    ("--ipam-driver", "leave it out: give --subnet, --gateway and --ip-range"),
-    (
-        "--task-history-limit",
-        "docker swarm update --task-history-limit N, with DOCKER_HOST set to swarmd's socket",
-    ),
-    ("--external-ca", "swarmctl ca --rotate --ca-cert FILE --ca-key FILE takes a root CA of your own"),
+const RUN: &[&str] = &["run"];
+
+#[rustfmt::skip]
+const FLAG_HINTS: &[Hint] = &[
+    (RUN, &["--rm"], "omit this flag; a sandbox stops when its command exits"),
+    (&["run", "exec"], &["-i", "-t", "--interactive", "--tty"], TERMINAL),
+    (&["run", "attach", "network connect"], &["--network-alias"], "use `--alias NAME`"),
+    (&["run", "attach"], &["--mac-address"], "use `swarmctl attach --mac`"),
+    (RUN, &["--restart"], "sandboxes are not restarted; start `swarmctl run` from a systemd unit, or deploy a service"),
+    (RUN, &["-v", "--volume", "--mount"], "omit this flag; the command runs on the host's filesystem"),
+    (RUN, &["--publish-all"], "use `-p HOST:CONTAINER` for each port"),
+    (RUN, &["--expose"], "omit this flag; all ports are reachable within a network"),
+    (RUN, &["--link"], "omit this flag; sandboxes on the same network resolve each other by name"),
+    (&["run", "exec"], &["--env-file"], "use `-e KEY=VALUE` for each variable"),
+    (&["network create"], &["--scope"], "omit this flag; overlay networks span the cluster, and bridge and macvlan networks are local"),
+    (&["network create"], &["--ingress"], "omit this flag; every cluster already has an `ingress` network"),
+    (&["network create"], &["--ipam-driver"], "use `--subnet`, `--gateway` and `--ip-range`"),
+    (&["init", "update"], &["--task-history-limit"], "use `docker -H unix:///run/swarmd/docker.sock swarm update --task-history-limit N`"),
+    (&["init", "update", "ca"], &["--external-ca"], "to use your own root CA, run `swarmctl ca --rotate --ca-cert FILE --ca-key FILE`"),
+    (&["update"], &["--image", "--replicas", "--force", "--env-add", "--env-rm"], "to update a service, use `swarmctl service update`"),
 ];
-const TERMINAL: &str = "leave it out: the command has your terminal, unless -d is given";
-const IMAGE: &str = "leave it out: the command is a program of this host, and sees its files";
+const TERMINAL: &str = "omit this flag; a foreground command is always attached to your terminal";
 
-/// Adds a hint to an error about an unknown command or flag, in place of clap's suggestion of a similar spelling. `line` is the whole
+/// Tips for any other unknown argument of a command. They apply only if clap finds no flag with a similar spelling.
+#[rustfmt::skip]
+const FALLBACK_HINTS: &[(&[&str], &str)] = &[
+    (&["ps"], "to list a service's tasks, use `swarmctl service ps SERVICE`"),
+    (&["service ls", "service ps", "service logs", "service update"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service`"),
+];
+
+/// Adds a tip to an error about an unknown command or flag, in place of clap's suggestion of a similar spelling. `line` is the whole
 /// command line.
 pub fn with_docker_hint(mut error: Error, line: impl Iterator<Item = String>) -> Error {
     let (kind, suggestion, hints) = match error.kind() {
@@ -104,56 +99,80 @@ pub fn with_docker_hint(mut error: Error, line: impl Iterator<Item = String>) ->
         _ => return error,
     };
     let Some(ContextValue::String(typed)) = error.get(kind) else { return error };
-    let line: Vec<String> = line.collect();
-    let at = line.iter().position(|word| word == typed).unwrap_or_default();
-    let word = |at: usize| line.get(at).map_or("", String::as_str);
-    // Before the first word the index wraps around, which gives an empty word.
-    let (before, next) = (word(at.wrapping_sub(1)), word(at + 1));
-    let hint_for = |words: &str| hints.iter().find(|(known, _)| *known == words);
-    let two_word_hint =
-        hint_for(&format!("{before} {typed}")).or_else(|| hint_for(&format!("{typed} {next}")));
-    if let Some((_, hint)) = two_word_hint.or_else(|| hint_for(typed)) {
+    let path = command_path(line.skip(1).take_while(|word| word != typed));
+    let (path, typed) = (path.as_str(), typed.as_str());
+    let exact = hints.iter().find(|(commands, words, _)| commands.contains(&path) && words.contains(&typed));
+    let fallback = FALLBACK_HINTS.iter().find(|(commands, _)| commands.contains(&path));
+    let fallback = fallback.filter(|_| error.get(suggestion).is_none());
+    if let Some(hint) = exact.map(|hint| hint.2).or(fallback.map(|hint| hint.1)) {
         error.remove(suggestion);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*hint).into()]));
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
     }
     error
+}
+
+/// The subcommands among `words`, such as `service update`, with aliases resolved.
+fn command_path(words: impl Iterator<Item = String>) -> String {
+    let root = Cli::command();
+    let mut command = &root;
+    let mut names = Vec::new();
+    for word in words {
+        if let Some(subcommand) = command.find_subcommand(&word) {
+            names.push(subcommand.get_name());
+            command = subcommand;
+        }
+    }
+    names.join(" ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::Cli;
-    use clap::CommandFactory;
 
-    fn said(words: &[&str]) -> String {
-        let error = Cli::command().try_get_matches_from(words).unwrap_err();
-        with_docker_hint(error, words.iter().map(ToString::to_string)).to_string()
+    fn error_for(line: &str) -> String {
+        let words = || ["swarmctl"].into_iter().chain(line.split_whitespace());
+        let error = Cli::command().try_get_matches_from(words()).unwrap_err();
+        with_docker_hint(error, words().map(String::from)).to_string()
     }
 
     #[test]
-    fn docker_command_gets_a_hint() {
-        let said = said(&["swarmctl", "promote", "n2"]);
-        assert!(said.contains("node promote NODE") && !said.contains("'rm'"), "{said}");
+    fn hint_replaces_claps_suggestion() {
+        let error = error_for("promote n2");
+        assert!(error.contains("node promote NODE") && !error.contains("'rm'"), "{error}");
+        let error = error_for("run -it -- true");
+        assert!(error.contains(TERMINAL) && !error.contains("-- -i"), "{error}");
     }
 
     #[test]
-    fn docker_flags_get_a_hint() {
-        for (flag, hint) in FLAG_HINTS {
-            let said = said(&["swarmctl", "run", flag, "--", "true"]);
-            assert!(said.contains(hint) && !said.contains("-- --"), "{flag}: {said}");
+    fn every_hint_is_reachable() {
+        for (commands, words, hint) in COMMAND_HINTS.iter().chain(FLAG_HINTS) {
+            for command in *commands {
+                for word in *words {
+                    let error = error_for(&format!("{command} {word}"));
+                    assert!(error.contains(hint), "{command} {word}: {error}");
+                }
+            }
         }
-        assert!(said(&["swarmctl", "run", "-it", "--", "true"]).contains(TERMINAL));
     }
 
     #[test]
-    fn hints_exist_only_for_unknown_commands() {
-        let verbs = Cli::command();
-        for (known, hint) in COMMAND_HINTS {
-            let words: Vec<&str> = ["swarmctl"].into_iter().chain(known.split(' ')).collect();
-            let command = words[1..].iter().try_fold(&verbs, |command, word| command.find_subcommand(word));
-            assert!(command.is_none(), "{known}");
-            assert!(said(&words).contains(hint), "{known}");
+    fn service_commands_get_no_hint_about_sandboxes() {
+        for (line, hint) in [
+            ("ps web", "service ps"),
+            ("logs web", "service logs"),
+            ("-H unix:///x.sock service restart web", "service update --force"),
+            ("service exec web sh", "docker exec"),
+            ("service update --mount a web", "docker.sock service"),
+            ("stack up --rm shop", "unexpected argument"),
+        ] {
+            let error = error_for(line);
+            assert!(error.contains(hint) && !error.contains("sandbox"), "{line}: {error}");
         }
-        assert!(said(&["swarmctl", "netwrk"]).contains("'network'"));
+    }
+
+    #[test]
+    fn typo_keeps_claps_suggestion() {
+        assert!(error_for("netwrk").contains("'network'"));
+        assert!(error_for("service update --imag a web").contains("'--image'"));
     }
 }

@@ -1,4 +1,4 @@
-//! The flags of `doctor`.
+//! Arguments of `doctor`.
 
 use super::output::OneOutput;
 use super::values::{path, reference};
@@ -7,15 +7,15 @@ use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub struct DoctorArgs {
-    /// Write an archive (tar) for a bug report instead: problems, states and last log lines of all nodes, without secrets; - is standard output
+    /// Write a support bundle (tar) with the problems, state and recent logs of all nodes, without secrets (`-` for stdout)
     #[arg(long, value_name = "FILE", value_parser = path(), conflicts_with_all = ["nodes", "format"])]
     pub bundle: Option<PathBuf>,
-    /// Replace an existing file
+    /// Overwrite the file if it exists
     #[arg(long, requires = "bundle")]
     pub force: bool,
     #[command(flatten)]
     pub output: OneOutput,
-    /// Examine only these nodes: names or ids; `self` is this node
+    /// Names or IDs of the nodes to check (`self` for this node) [default: all nodes]
     #[arg(value_name = "NODE", value_parser = reference)]
     pub nodes: Vec<String>,
 }

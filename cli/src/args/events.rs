@@ -1,4 +1,4 @@
-//! The flags of `events`.
+//! Arguments of `events`.
 
 use super::output::{Format, format};
 use super::values::filter;
@@ -6,10 +6,10 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct EventsArgs {
-    /// Show only events with type= (node, network, endpoint, service, secret, config, cluster, finding), event=, id=, name=, node= or network= (may be repeated)
+    /// Filter by type, event, id, name, node or network (repeatable). Types: node, network, endpoint, service, secret, config, cluster, finding
     #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
     pub filters: Vec<(String, String)>,
-    /// json (one object per line) or a template of {{.Field}}s
+    /// Output format: json (one object per line) or a template such as '{{.Action}}'
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     pub format: Option<Format>,
 }

@@ -26,21 +26,21 @@ use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
 use std::path::PathBuf;
 use values::Host;
 
-/// Where commands go unless a host is given.
+/// The default for `--host`.
 pub const LOCAL_DAEMON: &str = "unix:///run/swarmd/swarmd.sock";
 
-/// Networks and services across hosts: the command line of swarmd.
+/// Manage a swarmd cluster and its services and networks
 #[derive(Debug, Parser)]
 #[command(name = "swarmctl", version, about, max_term_width = 110)]
-#[command(subcommand_required = true, disable_help_subcommand = true, after_help = EXIT_CODES)]
+#[command(subcommand_required = true, disable_help_subcommand = true, after_help = AFTER_HELP)]
 pub struct Cli {
-    /// The local daemon's socket, or a manager (needs --identity)
+    /// Daemon socket or remote manager to connect to (tcp:// requires `--identity`)
     #[arg(
         short = 'H', long, global = true, env = "SWARM_HOST", value_name = "unix://PATH|tcp://HOST:PORT", hide_env_values = true, display_order = 900,
         default_value = LOCAL_DAEMON, value_parser = values::host
     )]
     pub host: values::Host,
-    /// File with your identity for a manager at tcp://, made by `swarmctl user create`
+    /// Identity file for a remote manager, from `swarmctl user create`
     #[arg(
         long,
         global = true,
@@ -56,7 +56,7 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// The command line as it is parsed. Empty environment variables count as not set.
+    /// The clap definition, adjusted so that empty environment variables count as unset.
     pub fn command_for_environment() -> clap::Command {
         [("host", "SWARM_HOST"), ("identity", "SWARM_IDENTITY")].into_iter().fold(
             Self::command(),
@@ -71,101 +71,112 @@ impl Cli {
     }
 
     /// # Errors
-    /// `--identity` was typed for the local daemon, which uses no identity, so the request would run with other rights than the user
+    /// `--identity` was passed for the local daemon, which ignores identities, so the request would run with different permissions than the user
     /// expects. An identity from the environment is ignored without an error.
     pub fn check(&self, matches: &ArgMatches) -> Result<(), CliError> {
         let typed = matches.value_source("identity") == Some(ValueSource::CommandLine);
         match self.host {
-            Host::Socket(_) if typed => Err(CliError::Usage(
-                "--identity is only for managers at tcp://, not for the local daemon: add -H tcp://HOST:PORT, or \
-                 leave out --identity"
-                    .into(),
-            )),
+            Host::Socket(_) if typed => {
+                Err(CliError::Usage("`--identity` cannot be used with the local daemon".into())
+                    .with_help("add `-H tcp://HOST:PORT` to connect to a manager, or remove `--identity`"))
+            }
             Host::Socket(_) | Host::Manager(_) => Ok(()),
         }
     }
 }
 
-const EXIT_CODES: &str = "\
-Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 unavailable or timed out, 5 not permitted.
-run and exec pass the command's own exit code on; 125: run failed itself, 126: the command cannot be executed, \
-127: it was not found.";
+const AFTER_HELP: &str = "\
+Run `swarmctl COMMAND --help` for more information on a command.
+
+Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable or timed out, 5 permission denied.
+`run` and `exec` exit with the command's exit code, or with 125 if `run` itself fails, 126 if the command cannot be executed, \
+and 127 if it is not found.";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Make this host the first manager of a new cluster
-    Init(swarm::InitArgs),
-    /// Make this host a member of a cluster
-    Join(swarm::JoinArgs),
-    /// Show, rotate, create and revoke join tokens
-    JoinToken(swarm::JoinTokenArgs),
-    /// Manage the people and programs that may use managers over the network
+    /// Deploy and manage stacks from Compose files
     #[command(subcommand)]
-    User(user::UserCommand),
-    /// Leave the cluster; sandboxes of this host end
+    Stack(stack::StackCommand),
+    /// Manage services
+    #[command(subcommand)]
+    Service(service::ServiceCommand),
+    /// Manage secrets
+    #[command(
+        subcommand,
+        mut_subcommand("ls", |ls| ls.about("List secrets")),
+        mut_subcommand("create", |create| create.about("Create a secret from a file or stdin")),
+        mut_subcommand("rm", |rm| rm.about("Remove one or more secrets that no service uses"))
+    )]
+    Secret(service::FileCommand),
+    /// Manage configs
+    #[command(
+        subcommand,
+        mut_subcommand("ls", |ls| ls.about("List configs")),
+        mut_subcommand("create", |create| create.about("Create a config from a file or stdin")),
+        mut_subcommand("rm", |rm| rm.about("Remove one or more configs that no service uses"))
+    )]
+    Config(service::FileCommand),
+    /// Manage the placement of local volumes
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
+    /// Manage networks
+    #[command(subcommand)]
+    Network(network::NetworkCommand),
+    /// Manage nodes
+    #[command(subcommand)]
+    Node(node::NodeCommand),
+    /// Initialize a cluster with this host as its first manager
+    Init(swarm::InitArgs),
+    /// Join a cluster as a worker or manager
+    Join(swarm::JoinArgs),
+    /// Manage join tokens
+    JoinToken(swarm::JoinTokenArgs),
+    /// Leave the cluster and stop this host's sandboxes
     Leave(swarm::LeaveArgs),
     /// Reconnect this node to its cluster after all addresses have changed
     Rejoin(swarm::RejoinArgs),
-    /// Save the cluster's state to an encrypted file, without interrupting the cluster
+    /// Update cluster settings
+    Update(swarm::UpdateArgs),
+    /// Back up the state of the running cluster to an encrypted file
     Backup(swarm::BackupArgs),
     /// Restore a cluster from a backup, with this host as its only manager
     Restore(swarm::RestoreArgs),
     /// Unlock this manager after a restart
     Unlock(swarm::UnlockArgs),
-    /// Show or rotate the key that unlocks managers after a restart
+    /// Display or rotate the unlock key
     UnlockKey(swarm::UnlockKeyArgs),
-    /// Change settings of the cluster
-    Update(swarm::UpdateArgs),
-    /// Show or replace the cluster's root CA
+    /// Display or rotate the root CA
     Ca(ca::CaArgs),
-    /// Show this node, and the cluster as this node sees it
+    /// Manage users for remote access to managers
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// Display information about this node and the cluster
     Info(swarm::InfoArgs),
-    /// Check all nodes, or only some, and list problems and how to mend them; exits with 1 if there are any
+    /// Diagnose problems and suggest fixes; exits with 1 if it finds any
     Doctor(doctor::DoctorArgs),
-    /// Show events of the cluster as they happen
+    /// Stream real-time events from the cluster
     Events(events::EventsArgs),
-    /// Follow packets from a sandbox, and say at which step they are lost, why, and what to do
+    /// Trace a connection and show where and why its packets are dropped
     Trace(trace::TraceArgs),
-    /// Show nodes, networks and endpoints with their traffic, live in the terminal
+    /// Display a live view of nodes, services, networks and their traffic
     Top(top::TopArgs),
-    /// Show the cluster in a browser on this host
+    /// Serve a read-only web UI on localhost
     Ui(ui::UiArgs),
-    /// Nodes of the cluster
-    #[command(subcommand)]
-    Node(node::NodeCommand),
-    /// Networks of the cluster
-    #[command(subcommand)]
-    Network(network::NetworkCommand),
-    /// Stacks: services, networks, secrets and configs that a Compose file describes
-    #[command(subcommand)]
-    Stack(stack::StackCommand),
-    /// Services: containers that the cluster keeps running
-    #[command(subcommand)]
-    Service(service::ServiceCommand),
-    /// Secrets for the containers of services
-    #[command(subcommand)]
-    Secret(service::FileCommand),
-    /// Configuration files for the containers of services
-    #[command(subcommand)]
-    Config(service::FileCommand),
-    /// Local volumes of services, and the nodes that hold them
-    #[command(subcommand)]
-    Volume(volume::VolumeCommand),
-    /// Run a command in network, mount and UTS namespaces of its own
+    /// Run a host command in a new sandbox (its own network, mount and UTS namespaces)
     Run(sandbox::RunArgs),
-    /// Attach an existing network namespace to a network
-    Attach(sandbox::AttachArgs),
-    /// Disconnect an attached namespace from its networks
-    Detach(sandbox::DetachArgs),
-    /// List this host's sandboxes
-    Ps(sandbox::PsArgs),
-    /// Remove a sandbox
-    Rm(sandbox::RmArgs),
-    /// Run another command in a sandbox
+    /// Execute a command in a running sandbox
     Exec(sandbox::ExecArgs),
-    /// Print a completion script for a shell
+    /// List sandboxes on this host (for tasks, see `service ps`)
+    Ps(sandbox::PsArgs),
+    /// Remove one or more sandboxes
+    Rm(sandbox::RmArgs),
+    /// Attach a network namespace or a virtual machine to a network
+    Attach(sandbox::AttachArgs),
+    /// Detach a namespace from its networks
+    Detach(sandbox::DetachArgs),
+    /// Generate a shell completion script
     Completion(shell::CompletionArgs),
-    /// Write the manual pages, for packages
+    /// Generate man pages, for packaging
     #[command(hide = true)]
     Man(shell::ManArgs),
 }

@@ -1,4 +1,4 @@
-//! The flags of `node …`.
+//! Arguments of `node …`.
 
 use super::output::{FORMAT_LONG_NODES, InspectOutput, ListOutput};
 use super::swarm::{AvailabilityArg, RoleArg};
@@ -7,59 +7,59 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// List the nodes of the cluster
+    /// List nodes in the cluster
     #[command(visible_alias = "list")]
     Ls(NodeLsArgs),
-    /// Show nodes in full
+    /// Display detailed information on one or more nodes
     Inspect(NodeInspectArgs),
-    /// Promote workers to managers
+    /// Promote one or more workers to manager
     Promote(NodesArgs),
-    /// Demote managers to workers
+    /// Demote one or more managers to worker
     Demote(NodesArgs),
-    /// Remove nodes that are down, and their endpoints, from the cluster
+    /// Remove one or more down nodes and their endpoints from the cluster
     #[command(visible_alias = "remove")]
     Rm(NodeRmArgs),
-    /// Change a node's availability, labels or role
+    /// Update a node's availability, labels or role
     Update(NodeUpdateArgs),
-    /// List the endpoints on nodes
+    /// List network endpoints on one or more nodes
     Ps(NodePsArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct NodesArgs {
-    /// Names or ids; `self` is this node
+    /// Node names or IDs (`self` for this node)
     #[arg(value_name = "NODE", required = true, value_parser = reference)]
     pub nodes: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct NodeRmArgs {
-    /// Remove a node even if it is not down; its sandboxes lose their networks
+    /// Remove a node even if it is not down, which disconnects its containers and sandboxes
     #[arg(short, long)]
     pub force: bool,
-    /// Names or ids; `self` is this node
+    /// Node names or IDs (`self` for this node)
     #[arg(value_name = "NODE", required = true, value_parser = reference)]
     pub nodes: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct NodeUpdateArgs {
-    /// Whether the node gets new tasks and endpoints; drain also moves its tasks to other nodes
+    /// Availability of the node: pause blocks new tasks and endpoints, drain also moves its tasks to other nodes
     #[arg(long, value_enum, ignore_case = true)]
     pub availability: Option<AvailabilityArg>,
-    /// Add a label, or change its value (may be repeated)
+    /// Add or update a node label (repeatable)
     #[arg(long = "label-add", value_name = "KEY=VALUE", value_parser = label)]
     pub label_add: Vec<(String, String)>,
-    /// Remove a label (may be repeated)
+    /// Remove a node label (repeatable)
     #[arg(long = "label-rm", value_name = "KEY", value_parser = trimmed::<String>)]
     pub label_rm: Vec<String>,
-    /// Promote or demote the node
+    /// Role of the node
     #[arg(long, value_enum, ignore_case = true)]
     pub role: Option<RoleArg>,
-    /// Refuse the change unless the node still has this revision (see `node inspect`)
+    /// Update only if the node is still at this revision (see `node inspect`)
     #[arg(long, value_name = "REVISION")]
     pub if_revision: Option<u64>,
-    /// A name or id; `self` is this node
+    /// Node name or ID (`self` for this node)
     #[arg(value_name = "NODE", value_parser = reference)]
     pub node: String,
 }
@@ -77,7 +77,7 @@ impl NodeUpdateArgs {
 pub struct NodePsArgs {
     #[command(flatten)]
     pub output: ListOutput,
-    /// Names or ids; `self` (the default) is this node
+    /// Node names or IDs [default: `self`, this node]
     #[arg(value_name = "NODE", value_parser = reference)]
     pub nodes: Vec<String>,
 }
@@ -85,7 +85,7 @@ pub struct NodePsArgs {
 #[derive(Debug, Args)]
 #[command(mut_arg("format", |format| format.long_help(FORMAT_LONG_NODES)))]
 pub struct NodeLsArgs {
-    /// Show only nodes with id=, name=, role=, label= or membership= (may be repeated)
+    /// Filter by id, name, role, label or membership (repeatable)
     #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
     pub filters: Vec<(String, String)>,
     #[command(flatten)]
@@ -94,12 +94,12 @@ pub struct NodeLsArgs {
 
 #[derive(Debug, Args)]
 pub struct NodeInspectArgs {
-    /// Show as text instead of JSON
+    /// Print in a human-friendly format instead of JSON
     #[arg(long, conflicts_with_all = ["format", "quiet"])]
     pub pretty: bool,
     #[command(flatten)]
     pub output: InspectOutput,
-    /// Names or ids; `self` is this node
+    /// Node names or IDs (`self` for this node)
     #[arg(value_name = "NODE", required = true, value_parser = reference)]
     pub nodes: Vec<String>,
 }

@@ -5,7 +5,7 @@ use clap::Args;
 /// The value of `--format`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Format {
-    /// A table, or lines with a name and a value.
+    /// A table, or key-value lines.
     Table,
     Json,
     /// Text with fields such as `{{.Field}}`.
@@ -26,29 +26,28 @@ pub fn format(given: &str) -> Result<Format, String> {
     }
 }
 
-const FORMAT_HELP: &str = "table, json (one object per line) or a template of {{.Field}}s";
+const FORMAT_HELP: &str = "Output format: table, json (one object per line) or a template";
 const FORMAT_LONG: &str = "\
-table, json (one object per line) or a template.
+Output format: table, json (one object per line) or a template.
 
-A template is text with fields of the JSON form in it, as in '{{.ID}}\\t{{.Name}}'. '{{.Spec.Role}}' is a field \
-within a field, '{{.Labels.KEY}}' the value of a label, and '{{json .}}' or '{{json .Field}}' gives JSON. \\t and \
-\\n are a tab and a new line. If the template begins with 'table ', its fields become columns with a header. A field \
-that does not exist is an error.";
+Templates use a subset of Go's syntax and the field names of the JSON output, such as '{{.ID}}\\t{{.Name}}'. Use '{{.Spec.Role}}' \
+for a nested field, '{{.Labels.KEY}}' for a label, and '{{json .}}' or '{{json .Field}}' for JSON. \\t is a tab and \\n a newline. \
+Start the template with 'table ' to print aligned columns with a header. An unknown field is an error.";
 
 /// For `node ls`, whose objects have no `Name` and no `Spec`.
 pub const FORMAT_LONG_NODES: &str = "\
-table, json (one object per line) or a template.
+Output format: table, json (one object per line) or a template.
 
-A template is text with fields of the JSON form in it, as in '{{.ID}}\\t{{.Hostname}}'. '{{.Labels.KEY}}' is the value \
-of a label, and '{{json .}}' or '{{json .Field}}' gives JSON. \\t and \\n are a tab and a new line. If the template \
-begins with 'table ', its fields become columns with a header. A field that does not exist is an error.";
+Templates use a subset of Go's syntax and the field names of the JSON output, such as '{{.ID}}\\t{{.Hostname}}'. Use \
+'{{.Labels.KEY}}' for a label, and '{{json .}}' or '{{json .Field}}' for JSON. \\t is a tab and \\n a newline. Start the template \
+with 'table ' to print aligned columns with a header. An unknown field is an error.";
 
 /// For lists.
 #[derive(Debug, Args)]
 pub struct ListOutput {
     #[arg(long, value_name = "FORMAT", value_parser = format, help = FORMAT_HELP, long_help = FORMAT_LONG)]
     pub format: Option<Format>,
-    /// Print ids only
+    /// Only display IDs
     #[arg(short, long, conflicts_with = "format")]
     pub quiet: bool,
 }
@@ -58,7 +57,7 @@ pub struct ListOutput {
 pub struct InspectOutput {
     #[arg(short, long, value_name = "FORMAT", value_parser = format, help = FORMAT_HELP, long_help = FORMAT_LONG)]
     pub format: Option<Format>,
-    /// Print ids only
+    /// Only display IDs
     #[arg(short, long, conflicts_with = "format")]
     pub quiet: bool,
 }

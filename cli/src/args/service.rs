@@ -1,4 +1,4 @@
-//! The flags of `service …`, `secret …` and `config …`.
+//! Arguments of `service …`, `secret …` and `config …`.
 
 use super::output::ListOutput;
 use super::values::{env, label, path, reference, trimmed};
@@ -7,20 +7,20 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
-    /// List the services
+    /// List services
     #[command(visible_alias = "list")]
     Ls(ServiceLsArgs),
-    /// List the containers of services
+    /// List the tasks of one or more services
     Ps(ServicePsArgs),
-    /// Print what the containers of a service have written, on all nodes
+    /// Fetch the logs of a service from all nodes
     Logs(LogsArgs),
-    /// Change how many containers services have, and wait until they run
+    /// Scale one or more services and wait for the replicas to run
     Scale(ScaleArgs),
-    /// Change a service, and wait until it runs so
+    /// Update a service and wait for the rollout
     Update(UpdateArgs),
-    /// Bring the last good version of a service back, and wait until it runs
+    /// Roll a service back to its last stable version and wait for the rollout
     Rollback(ServiceArgs),
-    /// Remove services
+    /// Remove one or more services
     #[command(visible_alias = "remove")]
     Rm(ServicesArgs),
 }
@@ -35,99 +35,98 @@ pub struct ServiceLsArgs {
 pub struct ServicePsArgs {
     #[command(flatten)]
     pub output: ListOutput,
-    /// Show also those that have ended
+    /// Also show tasks that have stopped
     #[arg(short, long)]
     pub all: bool,
-    /// Names or ids
+    /// Service names or IDs
     #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
     pub services: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct LogsArgs {
-    /// Go on with what they write next
+    /// Follow log output
     #[arg(short, long)]
     pub follow: bool,
-    /// Only the last lines of each container
+    /// Number of lines to show from the end of each task's log [default: all]
     #[arg(short = 'n', long, value_name = "LINES")]
     pub tail: Option<u32>,
-    /// Begin each line with its time
+    /// Show timestamps
     #[arg(short, long)]
     pub timestamps: bool,
-    /// Pass control sequences to a terminal instead of escaping all but colors
+    /// Do not escape control sequences on a terminal (colors are always kept)
     #[arg(long)]
     pub raw: bool,
-    /// A name or id
+    /// Service name or ID
     #[arg(value_name = "SERVICE", value_parser = reference)]
     pub service: String,
 }
 
 #[derive(Debug, Args)]
 pub struct ScaleArgs {
-    /// Do not wait
+    /// Exit immediately instead of waiting for the service to converge
     #[arg(short, long)]
     pub detach: bool,
+    /// Service and its number of replicas, such as web=3
     #[arg(value_name = "SERVICE=NUMBER", required = true, value_parser = label)]
     pub services: Vec<(String, String)>,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "Example: swarmctl service update --image nginx:1.27 shop_web")]
 pub struct UpdateArgs {
-    /// The new image
+    /// New container image
     #[arg(long, value_name = "IMAGE", value_parser = trimmed::<String>)]
     pub image: Option<String>,
-    /// How many containers it has
+    /// Number of replicas
     #[arg(long, value_name = "NUMBER")]
     pub replicas: Option<u32>,
-    /// Set an environment variable; without a value, it has that of this shell (may be repeated)
+    /// Add or update an environment variable (repeatable); NAME alone takes the value from your shell
     #[arg(short, long, visible_alias = "env-add", value_name = "NAME[=VALUE]", value_parser = env)]
     pub env: Vec<(String, String)>,
-    /// Remove an environment variable (may be repeated)
+    /// Remove an environment variable (repeatable)
     #[arg(long, value_name = "NAME", value_parser = trimmed::<String>)]
     pub env_rm: Vec<String>,
-    /// Replace all containers, even if nothing else changes
+    /// Replace all tasks even if nothing has changed
     #[arg(short, long)]
     pub force: bool,
-    /// Give the nodes the registry login for the new image from ~/.docker/config.json
+    /// Send the registry credentials for the new image from ~/.docker/config.json to the nodes
     #[arg(long, requires = "image")]
     pub with_registry_auth: bool,
-    /// Do not ask the registry for the new image's digest
+    /// Do not query the registry to resolve the image digest
     #[arg(long, requires = "image")]
     pub no_resolve_image: bool,
-    /// Do not wait
+    /// Exit immediately instead of waiting for the service to converge
     #[arg(short, long)]
     pub detach: bool,
-    /// A name or id
+    /// Service name or ID
     #[arg(value_name = "SERVICE", value_parser = reference)]
     pub service: String,
 }
 
 #[derive(Debug, Args)]
 pub struct ServiceArgs {
-    /// Do not wait
+    /// Exit immediately instead of waiting for the service to converge
     #[arg(short, long)]
     pub detach: bool,
-    /// A name or id
+    /// Service name or ID
     #[arg(value_name = "SERVICE", value_parser = reference)]
     pub service: String,
 }
 
 #[derive(Debug, Args)]
 pub struct ServicesArgs {
-    /// Names or ids
+    /// Service names or IDs
     #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
     pub services: Vec<String>,
 }
 
-/// The same for secrets and configs.
+/// The subcommands of `secret` and `config`. Their descriptions name the kind of object, so they are set in `args::Command`.
 #[derive(Debug, Subcommand)]
 pub enum FileCommand {
-    /// List them
     #[command(visible_alias = "list")]
     Ls(FileLsArgs),
-    /// Create one from a file; - reads standard input
     Create(FileCreateArgs),
-    /// Remove them, if no service uses them
     #[command(visible_alias = "remove")]
     Rm(FileRmArgs),
 }
@@ -140,18 +139,20 @@ pub struct FileLsArgs {
 
 #[derive(Debug, Args)]
 pub struct FileCreateArgs {
-    /// Add a label (may be repeated)
+    /// Set a label (repeatable)
     #[arg(short, long = "label", value_name = "KEY=VALUE", value_parser = label)]
     pub labels: Vec<(String, String)>,
+    /// Name that services refer to it by
     #[arg(value_name = "NAME", value_parser = trimmed::<String>)]
     pub name: String,
+    /// File to read the content from (`-` for stdin)
     #[arg(value_name = "FILE", value_parser = path())]
     pub file: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub struct FileRmArgs {
-    /// Names or ids
+    /// Names or IDs
     #[arg(value_name = "NAME", required = true, value_parser = reference)]
     pub names: Vec<String>,
 }

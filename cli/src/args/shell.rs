@@ -1,11 +1,11 @@
-//! The flags of `completion` and `man`. Both describe the command line itself and need no daemon.
+//! Arguments of `completion` and `man`. Both describe the command line itself and need no daemon.
 
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 
 const COMPLETION_EXAMPLES: &str = "\
 Examples:
-  source <(swarmctl completion bash)    # only for this shell
+  source <(swarmctl completion bash)    # current shell only
   swarmctl completion bash >/etc/bash_completion.d/swarmctl
   swarmctl completion zsh >\"${fpath[1]}/_swarmctl\"
   swarmctl completion fish >~/.config/fish/completions/swarmctl.fish";
@@ -13,6 +13,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = COMPLETION_EXAMPLES)]
 pub struct CompletionArgs {
+    /// Shell to generate the script for
     #[arg(value_enum, ignore_case = true)]
     pub shell: Shell,
 }
@@ -26,7 +27,7 @@ pub enum Shell {
 
 #[derive(Debug, Args)]
 pub struct ManArgs {
-    /// Existing folder for the pages, one for each command
+    /// Existing directory to write the man pages to
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
 }

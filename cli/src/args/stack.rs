@@ -1,4 +1,4 @@
-//! The flags of `stack …`.
+//! Arguments of `stack …`.
 
 use super::output::ListOutput;
 use super::values::{path, trimmed};
@@ -7,79 +7,81 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum StackCommand {
-    /// Create or change a stack, and wait until it runs
+    /// Deploy a new stack or update an existing one, and wait for the rollout
     #[command(visible_alias = "up")]
     Deploy(DeployArgs),
-    /// List the stacks
+    /// List stacks
     #[command(visible_alias = "list")]
     Ls(StackLsArgs),
-    /// List the containers of a stack
+    /// List the tasks in a stack
     Ps(StackPsArgs),
-    /// Remove stacks, and wait until nothing of them is left; volumes stay
+    /// Remove one or more stacks and wait until they are gone; volumes are kept
     #[command(visible_aliases = ["remove", "down"])]
     Rm(StackRmArgs),
-    /// Print the files as they are understood, as JSON
+    /// Print the merged and interpolated stack configuration as JSON
     Config(StackConfigArgs),
-    /// Write the services of a Docker Swarm as stack files, to deploy them here
+    /// Export the services of a Docker Swarm cluster as stack files
     Export(ExportArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct FileArgs {
-    /// A Compose file; - reads standard input. Later files override earlier ones (may be repeated) [default: the files in COMPOSE_FILE, or
-    /// compose.yaml, compose.yml, docker-compose.yml or docker-compose.yaml with its override file]
+    /// Path to a Compose file, or `-` for stdin (repeatable; later files override earlier ones) [default: COMPOSE_FILE, or compose.yaml,
+    /// compose.yml, docker-compose.yml or docker-compose.yaml plus its override file]
     #[arg(short = 'c', long = "compose-file", visible_alias = "file", value_name = "FILE", value_parser = path())]
     pub files: Vec<PathBuf>,
-    /// A file with variables, instead of .env beside the first file (may be repeated)
+    /// Read interpolation variables from a file (repeatable) [default: .env next to the first Compose file]
     #[arg(long = "env-file", value_name = "FILE", value_parser = path())]
     pub env_files: Vec<PathBuf>,
-    /// How to read the env_file of a service [default: x-env-file-format in the file, or docker with a note for each line that differs]
+    /// Syntax of the services' `env_file` files [default: `x-env-file-format` in the Compose file, or docker, with a note for each line that
+    /// compose would read differently]
     #[arg(long, value_name = "FORMAT", value_enum, ignore_case = true)]
     pub env_file_format: Option<EnvFileFormat>,
-    /// Include the services with this profile; * includes all (may be repeated) [default: the profiles in COMPOSE_PROFILES]
+    /// Enable a profile, or `*` for all (repeatable) [default: COMPOSE_PROFILES]
     #[arg(long = "profile", value_name = "PROFILE", value_parser = trimmed::<String>)]
     pub profiles: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum EnvFileFormat {
-    /// As docker stack deploy does: everything after = is the value
+    /// Like `docker stack deploy`: everything after `=` is the value
     Docker,
-    /// As Docker Compose does: with quotes, comments and variables
+    /// Like Docker Compose: supports quotes, comments and variables
     Compose,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "Example: swarmctl stack deploy -c compose.yaml shop")]
 pub struct DeployArgs {
     #[command(flatten)]
     pub files: FileArgs,
-    /// Validate and print the plan, but change nothing
+    /// Validate the stack and print the plan without applying it
     #[arg(long)]
     pub dry_run: bool,
-    /// Remove services that are no longer in the files
+    /// Remove services that are no longer in the Compose files
     #[arg(long)]
     pub prune: bool,
-    /// Do not wait until the services run, except for those that others depend on
+    /// Do not wait for services to converge, except for those that other services depend on
     #[arg(short, long)]
     pub detach: bool,
     /// When to resolve image tags to digests
     #[arg(long, value_enum, ignore_case = true, default_value = "always")]
     pub resolve_image: ResolveImage,
-    /// Give the nodes the registry logins of ~/.docker/config.json
+    /// Send registry credentials from ~/.docker/config.json to the nodes
     #[arg(long)]
     pub with_registry_auth: bool,
-    /// The stack's name, with which the names of its objects begin
+    /// Stack name, used as a prefix for the names of its objects
     #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
     pub stack: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ResolveImage {
-    /// Each time
+    /// On every deploy
     Always,
-    /// Only for images that have changed in the files
+    /// Only for images that changed in the Compose files
     Changed,
-    /// Each node runs what it has, or finds, under the tag
+    /// Never; each node uses its local image for the tag, or pulls it
     Never,
 }
 
@@ -93,15 +95,17 @@ pub struct StackLsArgs {
 pub struct StackPsArgs {
     #[command(flatten)]
     pub output: ListOutput,
-    /// Show also those that have ended
+    /// Also show tasks that have stopped
     #[arg(short, long)]
     pub all: bool,
+    /// Stack name
     #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
     pub stack: String,
 }
 
 #[derive(Debug, Args)]
 pub struct StackRmArgs {
+    /// Stack names
     #[arg(value_name = "STACK", required = true, value_parser = trimmed::<String>)]
     pub stacks: Vec<String>,
 }
@@ -110,19 +114,20 @@ pub struct StackRmArgs {
 pub struct StackConfigArgs {
     #[command(flatten)]
     pub files: FileArgs,
+    /// Stack name, used as a prefix for the names of its objects
     #[arg(value_name = "STACK", default_value = "stack", value_parser = trimmed::<String>)]
     pub stack: String,
 }
 
 #[derive(Debug, Args)]
 pub struct ExportArgs {
-    /// The socket of a Docker engine that is a manager of the swarm
+    /// Docker socket of a manager in the Docker Swarm cluster
     #[arg(long, value_name = "unix://PATH", default_value = "unix:///var/run/docker.sock", value_parser = trimmed::<String>)]
     pub from: String,
-    /// Replace files that exist
+    /// Overwrite existing files
     #[arg(short, long)]
     pub force: bool,
-    /// Where to write the files: one for each stack, and one for each config
-    #[arg(value_name = "FOLDER", default_value = ".", value_parser = path())]
+    /// Output directory; gets one file per stack and one per config
+    #[arg(value_name = "DIR", default_value = ".", value_parser = path())]
     pub folder: PathBuf,
 }

@@ -1,4 +1,4 @@
-//! The flags of `init`, `join`, `join-token`, `leave`, `rejoin`, `backup`, `restore`, `unlock`, `unlock-key`, `update` and `info`.
+//! Arguments of `init`, `join`, `join-token`, `leave`, `rejoin`, `backup`, `restore`, `unlock`, `unlock-key`, `update` and `info`.
 
 use super::output::{ListOutput, OneOutput};
 use super::values::{
@@ -12,23 +12,22 @@ use std::path::PathBuf;
 /// This node's addresses, availability and labels.
 #[derive(Debug, Args)]
 pub struct AddressArgs {
-    /// How other nodes reach this one [default: the only address this host has, port 2377]
+    /// Address to advertise to other nodes [default: the host's only address, port 2377]
     #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address)]
     pub advertise_addr: Option<String>,
-    /// Where a manager listens [default: every address, and the advertised port]
+    /// Address to listen on as a manager [default: all addresses, on the advertised port]
     #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address)]
     pub listen_addr: Option<String>,
-    /// Source address of overlay traffic to other nodes [default: the advertised address]
+    /// Address or interface for overlay traffic [default: the advertised address]
     #[arg(long, value_name = "IP|IFACE", value_parser = address)]
     pub data_path_addr: Option<String>,
-    /// Where other nodes send overlay traffic to this one, if a NAT gateway translates its address [default: the source
-    /// address]
+    /// Address that other nodes send overlay traffic to, if this node is behind NAT [default: the data path address]
     #[arg(long, value_name = "IP", value_parser = address)]
     pub data_path_advertise_addr: Option<String>,
-    /// Whether endpoints may be placed on this node
+    /// Availability of the node for new tasks and endpoints
     #[arg(long, value_enum, ignore_case = true, default_value = "active")]
     pub availability: AvailabilityArg,
-    /// Label of this node (may be repeated)
+    /// Set a node label (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
     pub labels: Vec<(String, String)>,
 }
@@ -44,31 +43,31 @@ pub enum AvailabilityArg {
 pub struct InitArgs {
     #[command(flatten)]
     pub addresses: AddressArgs,
-    /// UDP port of overlay traffic (VXLAN) between nodes, 1024 to 49151 [default: 4789]
+    /// UDP port for overlay (VXLAN) traffic, 1024 to 49151 [default: 4789]
     #[arg(long, value_name = "N", value_parser = udp_port)]
     pub data_path_port: Option<u16>,
-    /// Pool that subnets are cut from (may be repeated) [default: 10.0.0.0/8]
+    /// Address pool to allocate subnets from (repeatable) [default: 10.0.0.0/8]
     #[arg(long = "default-addr-pool", value_name = "CIDR", value_parser = ipv4_subnet, value_delimiter = ',')]
     pub default_addr_pools: Vec<Ipv4Net>,
-    /// Prefix length of the subnets cut from the pools, 16 to 30 [default: 24]
+    /// Prefix length of the subnets allocated from the pools, 16 to 30 [default: 24]
     #[arg(long, value_name = "N", value_parser = prefix_length)]
     pub default_addr_pool_mask_length: Option<u8>,
-    /// Validity of node certificates [default: 2160h]
-    #[arg(long, value_name = "DUR", value_parser = duration_ms)]
+    /// Validity period of node certificates [default: 2160h]
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub cert_expiry: Option<u64>,
-    /// Time between two heartbeats of a node [default: 1500ms]
-    #[arg(long, value_name = "DUR", value_parser = duration_ms)]
+    /// Node heartbeat interval [default: 1500ms]
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub dispatcher_heartbeat: Option<u64>,
-    /// Log entries between two Raft snapshots, 1 to 1000000 [default: 10000]
+    /// Number of log entries between Raft snapshots, 1 to 1000000 [default: 10000]
     #[arg(long, value_name = "N", value_parser = count::<u64>("1 to 1000000"))]
     pub snapshot_interval: Option<u64>,
-    /// Old Raft snapshots kept, 0 to 100 [default: 0]
+    /// Number of old Raft snapshots to retain, 0 to 100 [default: 0]
     #[arg(long, value_name = "N", value_parser = count::<u32>("0 to 100"))]
     pub max_snapshots: Option<u32>,
-    /// Lock the managers' files: after a restart a manager needs the unlock key, which is printed
+    /// Enable manager autolock and print the unlock key, which a manager then requires after a restart
     #[arg(long)]
     pub autolock: bool,
-    /// Continue with this manager alone, if the others are lost for good
+    /// Recover from a permanent loss of quorum by making this node the only manager
     #[arg(long, conflicts_with_all = [
         "listen_addr", "data_path_addr", "data_path_advertise_addr", "labels", "data_path_port", "default_addr_pools",
         "default_addr_pool_mask_length", "cert_expiry", "dispatcher_heartbeat", "snapshot_interval", "max_snapshots",
@@ -83,7 +82,7 @@ pub struct JoinArgs {
     pub token: TokenArgs,
     #[command(flatten)]
     pub addresses: AddressArgs,
-    /// Managers of the cluster, tried in turn
+    /// Manager addresses, tried in order
     #[arg(value_name = "HOST:PORT", required = true, value_parser = manager)]
     pub managers: Vec<String>,
 }
@@ -91,10 +90,10 @@ pub struct JoinArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct TokenArgs {
-    /// The join token, as `swarmctl join-token` on a manager prints it
+    /// Join token (run `swarmctl join-token` on a manager to get one)
     #[arg(long)]
     pub token: Option<String>,
-    /// Read the join token from a file, or from standard input with -
+    /// Read the join token from a file (`-` for stdin)
     #[arg(long, value_name = "FILE|-", value_parser = path())]
     pub token_file: Option<PathBuf>,
 }
@@ -102,13 +101,13 @@ pub struct TokenArgs {
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct JoinTokenArgs {
-    /// Replace the token; nodes can no longer join with the old one
+    /// Rotate the join token, which invalidates the old one
     #[arg(long)]
     pub rotate: bool,
-    /// Print the token only
+    /// Only display the token
     #[arg(short, long)]
     pub quiet: bool,
-    /// Role of the nodes that join with it
+    /// Role of the nodes that join with the token
     #[arg(value_enum, ignore_case = true, required = true)]
     pub role: Option<RoleArg>,
     #[command(subcommand)]
@@ -117,30 +116,30 @@ pub struct JoinTokenArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token that can expire; it is shown only once
+    /// Create a join token with an optional expiry and use limit; it is displayed only once
     Create(TokenCreateArgs),
-    /// List the tokens made by `create`, and who used them
+    /// List tokens from `join-token create` and the nodes that used them
     #[command(visible_alias = "list")]
     Ls(TokenLsArgs),
-    /// Revoke tokens made by `create`; nodes that joined with them stay
+    /// Revoke tokens from `join-token create`; nodes that already joined are not affected
     Revoke(TokenRevokeArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct TokenCreateArgs {
-    /// Role of the nodes that join with it
+    /// Role of the nodes that join with the token
     #[arg(long, value_enum, ignore_case = true)]
     pub role: RoleArg,
-    /// How long it admits nodes, 10s to 10 years [default: until it is used up or revoked]
-    #[arg(long, value_name = "DUR", value_parser = duration_ms)]
+    /// Lifetime of the token, 10s to 10 years [default: no expiry]
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub ttl: Option<u64>,
-    /// How many nodes it admits [default: any number]
+    /// Maximum number of nodes that can join with the token [default: unlimited]
     #[arg(long, value_name = "N", value_parser = positive(u32::MAX))]
     pub uses: Option<u32>,
-    /// Label of every node that joins with it (may be repeated)
+    /// Set a label on every node that joins with the token (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
     pub labels: Vec<(String, String)>,
-    /// Print the token only
+    /// Only display the token
     #[arg(short, long)]
     pub quiet: bool,
 }
@@ -153,7 +152,7 @@ pub struct TokenLsArgs {
 
 #[derive(Debug, Args)]
 pub struct TokenRevokeArgs {
-    /// Ids, as `join-token ls` lists them
+    /// Token IDs, as shown by `join-token ls`
     #[arg(value_name = "ID", required = true, value_parser = reference)]
     pub tokens: Vec<String>,
 }
@@ -166,34 +165,33 @@ pub enum RoleArg {
 
 #[derive(Debug, Args)]
 pub struct LeaveArgs {
-    /// Leave even when this loses the cluster's state or its quorum
+    /// Leave even if the cluster would lose its state or its quorum
     #[arg(short, long)]
     pub force: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct RejoinArgs {
-    /// How other nodes reach this one from now on [default: as given before]
+    /// New address to advertise to other nodes [default: unchanged]
     #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address)]
     pub advertise_addr: Option<String>,
-    /// Where a manager listens from now on [default: as given before]
+    /// New address to listen on as a manager [default: unchanged]
     #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address)]
     pub listen_addr: Option<String>,
-    /// Source address of overlay traffic to other nodes from now on [default: as given before]
+    /// New address or interface for overlay traffic [default: unchanged]
     #[arg(long, value_name = "IP|IFACE", value_parser = address)]
     pub data_path_addr: Option<String>,
-    /// Where other nodes send overlay traffic to this one, if a NAT gateway translates its address [default: as given
-    /// before]
+    /// New address that other nodes send overlay traffic to, if this node is behind NAT [default: unchanged]
     #[arg(long, value_name = "IP", value_parser = address)]
     pub data_path_advertise_addr: Option<String>,
-    /// Current addresses of other managers; one that answers is enough. The only manager names its own
+    /// Current addresses of other managers (one reachable manager is enough); on the only manager, its own address
     #[arg(value_name = "HOST:PORT", required = true, value_parser = manager)]
     pub managers: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct PassphraseArgs {
-    /// Read the passphrase from a file, or from standard input with - [default: ask for it]
+    /// Read the passphrase from a file (`-` for stdin) [default: prompt]
     #[arg(long, value_name = "FILE|-", value_parser = path())]
     pub passphrase_file: Option<PathBuf>,
 }
@@ -202,10 +200,10 @@ pub struct PassphraseArgs {
 pub struct BackupArgs {
     #[command(flatten)]
     pub passphrase: PassphraseArgs,
-    /// Replace the file if it exists
+    /// Overwrite the file if it exists
     #[arg(short, long)]
     pub force: bool,
-    /// File to write; - is standard output
+    /// Backup file to write (`-` for stdout)
     #[arg(value_name = "FILE|-", value_parser = path())]
     pub file: PathBuf,
 }
@@ -216,24 +214,24 @@ pub struct RestoreArgs {
     pub addresses: AddressArgs,
     #[command(flatten)]
     pub passphrase: PassphraseArgs,
-    /// The backup; - is standard input
+    /// Backup file to read (`-` for stdin)
     #[arg(value_name = "FILE|-", value_parser = path())]
     pub file: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub struct UnlockArgs {
-    /// Read the unlock key from a file, or from standard input with - [default: ask for it]
+    /// Read the unlock key from a file (`-` for stdin) [default: prompt]
     #[arg(long, value_name = "FILE|-", value_parser = path())]
     pub key_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct UnlockKeyArgs {
-    /// Replace the key; a manager that is down meanwhile still needs the old key to start
+    /// Rotate the unlock key; a manager that is down during the rotation still needs the old key
     #[arg(long)]
     pub rotate: bool,
-    /// Print the key only
+    /// Only display the key
     #[arg(short, long)]
     pub quiet: bool,
 }
@@ -241,28 +239,28 @@ pub struct UnlockKeyArgs {
 #[derive(Debug, Args)]
 #[group(id = "setting", required = true, multiple = true)]
 pub struct UpdateArgs {
-    /// Whether a manager needs the unlock key after a restart
+    /// Require the unlock key after a manager restarts
     #[arg(long, value_name = "true|false", value_parser = yes_or_no, action = ArgAction::Set)]
     pub autolock: Option<bool>,
-    /// Validity of node certificates, 1h to 10 years; applies from each node's next renewal
-    #[arg(long, value_name = "DUR", value_parser = duration_ms)]
+    /// Validity period of node certificates, 1h to 10 years; applies at each node's next renewal
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub cert_expiry: Option<u64>,
-    /// How long after its expiry a node certificate can still be renewed, 0s to 10 years; a new cluster has 30d
-    #[arg(long, value_name = "DUR", value_parser = duration_ms)]
+    /// Grace period for renewing an expired node certificate, 0s to 10 years (initially 30d)
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub cert_grace: Option<u64>,
-    /// Time between two heartbeats of a node, 100ms to 60s; with thousands of nodes it is longer
-    #[arg(long, value_name = "DUR", value_parser = duration_ms)]
+    /// Node heartbeat interval, 100ms to 60s; increases automatically with thousands of nodes
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub dispatcher_heartbeat: Option<u64>,
-    /// How often the secrets of encrypted networks and of gossip are renewed, 10s to 30 days; a new cluster has 12h
-    #[arg(long, value_name = "DUR", value_parser = duration_ms)]
+    /// Rotation interval of the keys for encrypted networks and gossip, 10s to 30 days (initially 12h)
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub key_rotation: Option<u64>,
-    /// Log entries between two Raft snapshots on each manager, 1 to 1000000; a new cluster has 10000 by default
+    /// Number of log entries between Raft snapshots, 1 to 1000000 (initially 10000)
     #[arg(long, value_name = "N", value_parser = count::<u64>("1 to 1000000"))]
     pub snapshot_interval: Option<u64>,
-    /// Old Raft snapshots kept on each manager, 0 to 100; a new cluster has 0 by default
+    /// Number of old Raft snapshots to retain on each manager, 0 to 100 (initially 0)
     #[arg(long, value_name = "N", value_parser = count::<u32>("0 to 100"))]
     pub max_snapshots: Option<u32>,
-    /// Pause or resume scheduling; while it is paused, running containers keep running and no task is started or replaced
+    /// Pause or resume scheduling; while paused, containers keep running but no tasks are started or replaced
     #[arg(long, value_name = "pause|resume", value_enum, ignore_case = true, hide_possible_values = true)]
     pub scheduling: Option<SchedulingArg>,
 }

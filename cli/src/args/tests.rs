@@ -1,4 +1,4 @@
-//! Tests which command lines are accepted and which are refused.
+//! Tests which command lines are accepted and which are rejected.
 
 use super::network::NetworkCommand;
 use super::{Cli, Command};

@@ -1,11 +1,11 @@
-//! The flags of `top`.
+//! Arguments of `top`.
 
 use super::output::OneOutput;
 use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct TopArgs {
-    /// Print the cluster once and exit. This is the default with --format, or if the output is not a terminal
+    /// Print one snapshot and exit (implied by `--format`, or when stdout is not a terminal)
     #[arg(long)]
     pub once: bool,
     #[command(flatten)]

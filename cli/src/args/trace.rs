@@ -1,4 +1,4 @@
-//! The flags of `trace`.
+//! Arguments of `trace`.
 
 use super::output::OneOutput;
 use super::values::reference;
@@ -8,17 +8,18 @@ use std::net::IpAddr;
 use swarm_model::{HostPort, Protocol, typed};
 
 #[derive(Debug, Args)]
-#[command(after_help = "Examples: swarmctl trace web db:5432
-          swarmctl trace web 192.0.2.7
-          swarmctl trace --from-outside h2:8080")]
+#[command(after_help = "Examples:
+  swarmctl trace web db:5432
+  swarmctl trace web 192.0.2.7
+  swarmctl trace --from-outside h2:8080")]
 pub struct TraceArgs {
-    /// Name or id of a sandbox or container, on any node
+    /// Name or ID of the source container or sandbox, on any node
     #[arg(value_name = "FROM", value_parser = reference, required_unless_present = "from_outside")]
     pub from: Option<String>,
-    /// Name or address, and the port to connect to [default: no port, but pings]
+    /// Destination name or IP address, and port; without a port, the trace uses ping
     #[arg(value_name = "TO[:PORT[/udp]]", value_parser = destination, required_unless_present = "from_outside")]
     pub to: Option<TracedTo>,
-    /// Connect from this host to a port that a node publishes
+    /// Trace a connection from this host to a published port on a node
     #[arg(long, value_name = "NODE:PORT[/udp]", value_parser = published, conflicts_with_all = ["from", "to"])]
     pub from_outside: Option<TracedTo>,
     #[command(flatten)]
@@ -33,7 +34,7 @@ pub struct TracedTo {
     pub port: Option<HostPort>,
 }
 
-const EXPECTED: &str = "expected a name or an address, with or without a port from 1 to 65535, as in db:5432, 10.0.1.5 or [fd00::5]:53/udp";
+const EXPECTED: &str = "expected a name or IP address with an optional port from 1 to 65535, such as db:5432, 10.0.1.5 or [fd00::5]:53/udp";
 
 fn destination(given: &str) -> Result<TracedTo, String> {
     let text = given.trim();
@@ -69,7 +70,7 @@ fn destination(given: &str) -> Result<TracedTo, String> {
 }
 
 fn published(given: &str) -> Result<TracedTo, String> {
-    let wrong = "expected a node and a port from 1 to 65535 that it publishes, as in h2:8080";
+    let wrong = "expected a node and a published port from 1 to 65535, such as h2:8080";
     destination(given).ok().filter(|to| to.port.is_some()).ok_or_else(|| wrong.to_owned())
 }
 

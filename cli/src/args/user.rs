@@ -1,4 +1,4 @@
-//! The flags of `user …`.
+//! Arguments of `user …`.
 
 use super::output::ListOutput;
 use super::values::{duration_ms, path, reference};
@@ -7,31 +7,31 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
-    /// Create a user, and the identity file with which it can use managers over the network
+    /// Create a user and an identity file for remote access to managers
     Create(UserCreateArgs),
-    /// List the users
+    /// List users
     #[command(visible_alias = "list")]
     Ls(UserLsArgs),
-    /// Remove users: every manager refuses them at once
+    /// Remove one or more users and revoke their access immediately
     #[command(visible_alias = "remove")]
     Rm(UserRmArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct UserCreateArgs {
-    /// Permissions: viewers read; operators also change networks and nodes' availability and labels; admins do everything
+    /// Role of the user: a viewer has read-only access, an operator can also manage networks and drain and label nodes, an admin has full access
     #[arg(long, value_enum, ignore_case = true)]
     pub role: UserRoleArg,
-    /// How long its certificate is valid, 1m to 10 years [default: the same as for nodes]
-    #[arg(long, value_name = "DUR", value_parser = duration_ms)]
+    /// Validity period of the user's certificate, 1m to 10 years [default: same as node certificates]
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub expiry: Option<u64>,
-    /// File for its identity; - is standard output [default: NAME.swarm-identity in this folder]
+    /// Write the identity to this file (`-` for stdout) [default: ./NAME.swarm-identity]
     #[arg(short, long, value_name = "FILE|-", value_parser = path())]
     pub output: Option<PathBuf>,
-    /// Replace the file if it exists
+    /// Overwrite the file if it exists
     #[arg(short, long)]
     pub force: bool,
-    /// Its name: letters, digits and . _ @ -
+    /// User name (letters, digits, '.', '_', '@' and '-')
     #[arg(value_name = "NAME", value_parser = reference)]
     pub name: String,
 }
@@ -51,7 +51,7 @@ pub struct UserLsArgs {
 
 #[derive(Debug, Args)]
 pub struct UserRmArgs {
-    /// Names or ids
+    /// User names or IDs
     #[arg(value_name = "USER", required = true, value_parser = reference)]
     pub users: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Parsers for single values on the command line. Those that are also used elsewhere are in `swarm_model::typed`.
+//! Parsers for command-line values. Parsers shared with other crates are in `swarm_model::typed`.
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use ipnet::{IpNet, Ipv4Net};
@@ -32,10 +32,7 @@ pub fn host(given: &str) -> Result<Host, String> {
         "" | "unix" if is_path => Ok(Host::Socket(typed_path(rest.into()))),
         "tcp" | "http" | "https" => manager(rest).map(|addr| Host::Manager(with_port(&addr))),
         "" if is_address => manager(rest).map(|addr| Host::Manager(with_port(&addr))),
-        _ => Err(
-            "expected unix:// and an absolute path, as in unix:///run/swarmd/swarmd.sock, or tcp://HOST:PORT"
-                .into(),
-        ),
+        _ => Err("expected unix://PATH with an absolute path, or tcp://HOST:PORT".into()),
     }
 }
 
@@ -47,12 +44,12 @@ fn with_port(addr: &str) -> String {
     }
 }
 
-/// A file or folder. Shells do not replace the `~` in `--flag=~/file`.
+/// A file or directory. Shells do not expand the `~` in `--flag=~/file`.
 pub fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(typed_path)
 }
 
-/// Parses a value of the model after removing surrounding blanks.
+/// Parses a value of the model after removing surrounding whitespace.
 pub fn trimmed<T: FromStr>(given: &str) -> Result<T, T::Err> {
     given.trim().parse()
 }
@@ -79,7 +76,7 @@ pub fn yes_or_no(given: &str) -> Result<bool, String> {
 
 /// A duration as `90m`, `1h30m`, `2160h0m0s`, `1.5s` or `500ms`, in milliseconds. Units: d, h, m, s, ms.
 pub fn duration_ms(given: &str) -> Result<u64, String> {
-    let wrong = || "expected a duration as in 90s, 1h30m or 30d (units: d, h, m, s, ms)".to_owned();
+    let wrong = || "expected a duration such as 90s, 1h30m or 30d (units: d, h, m, s, ms)".to_owned();
     let text: String = given.split_whitespace().collect();
     let mut rest = text.as_str();
     let mut total = 0f64;
@@ -117,7 +114,7 @@ fn unit_ms(unit: &str) -> Option<f64> {
 pub fn label(given: &str) -> Result<(String, String), String> {
     let (key, value) = typed::pair(given).unwrap_or((given.trim(), ""));
     match key.is_empty() {
-        true => Err("a key must not be empty: write KEY=VALUE".into()),
+        true => Err("expected KEY=VALUE with a non-empty key".into()),
         false => Ok((key.to_owned(), value.to_owned())),
     }
 }
@@ -134,12 +131,12 @@ pub fn filter(given: &str) -> Result<(String, String), String> {
     })
 }
 
-/// An environment variable as `KEY=VALUE`, or as `KEY` with the value that it has here, as in Docker.
+/// An environment variable as `KEY=VALUE`, or as `KEY` with its value from this process's environment, as in Docker.
 pub fn env(given: &str) -> Result<(String, String), String> {
     match (typed::pair(given), std::env::var(given.trim())) {
         (Some((key, value)), _) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         (None, Ok(value)) => Ok((given.trim().to_owned(), value)),
-        _ => Err("expected KEY=VALUE, or a variable that is set here".into()),
+        _ => Err("expected KEY=VALUE, or the name of a variable that is set in your environment".into()),
     }
 }
 
@@ -147,7 +144,7 @@ pub fn env(given: &str) -> Result<(String, String), String> {
 pub fn aux_address(given: &str) -> Result<(String, IpAddr), String> {
     match typed::pair(given) {
         Some((name, address)) if !name.is_empty() => Ok((name.to_owned(), typed::address(address)?)),
-        _ => Err("expected NAME=IP as in router=10.0.1.5".to_owned()),
+        _ => Err("expected NAME=IP, such as router=10.0.1.5".to_owned()),
     }
 }
 
@@ -157,32 +154,34 @@ pub fn hostname(given: &str) -> Result<String, String> {
     let name = name.strip_suffix('.').unwrap_or(name);
     match name.len() <= 64 && name.split('.').all(swarm_model::is_dns_label) {
         true => Ok(name.to_owned()),
-        false => Err("expected letters, digits, '-' and '.', 64 characters at most".into()),
+        false => Err("expected at most 64 letters, digits, '-' and '.'".into()),
     }
 }
 
 pub fn ipv6(given: &str) -> Result<Ipv6Addr, String> {
     match typed::address(given)? {
         IpAddr::V6(address) => Ok(address),
-        IpAddr::V4(address) => Err(format!("{address} is an IPv4 address: expected IPv6, as in fd00::5")),
+        IpAddr::V4(address) => {
+            Err(format!("{address} is an IPv4 address; expected an IPv6 address such as fd00::5"))
+        }
     }
 }
 
 pub fn ipv4_subnet(given: &str) -> Result<Ipv4Net, String> {
     match typed::subnet(given)? {
         IpNet::V4(net) => Ok(net),
-        IpNet::V6(net) => Err(format!("{net} is IPv6: expected an IPv4 subnet, as in 10.0.0.0/8")),
+        IpNet::V6(net) => Err(format!("{net} is an IPv6 subnet; expected an IPv4 subnet such as 10.0.0.0/8")),
     }
 }
 
 pub fn udp_port(given: &str) -> Result<u16, String> {
     let port = given.trim();
     let port = port.strip_suffix("/udp").unwrap_or(port);
-    typed::number(port).ok_or_else(|| "expected a port from 1024 to 49151, as in 4789".to_owned())
+    typed::number(port).ok_or_else(|| "expected a port from 1024 to 49151, such as 4789".to_owned())
 }
 
 pub fn prefix_length(given: &str) -> Result<u8, String> {
-    typed::prefix_length(given).ok_or_else(|| "expected a prefix length from 16 to 30, as in 24".to_owned())
+    typed::prefix_length(given).ok_or_else(|| "expected a prefix length from 16 to 30, such as 24".to_owned())
 }
 
 /// The text of an address flag. The daemon interprets it, because it knows this host's interfaces.
@@ -215,14 +214,14 @@ pub fn manager(given: &str) -> Result<String, String> {
     };
     match is_valid {
         true => Ok(text),
-        false => Err("expected HOST:PORT, an IPv6 address in brackets, as in [2001:db8::1]:2377".into()),
+        false => Err("expected HOST:PORT; put an IPv6 address in brackets, as in [2001:db8::1]:2377".into()),
     }
 }
 
-/// A name or id. A trailing comma, left from copying a list, is removed.
+/// A name or ID. A trailing comma, left from copying a list, is removed.
 pub fn reference(given: &str) -> Result<String, String> {
     match given.trim().trim_end_matches(',') {
-        "" => Err("a name or id must not be empty".into()),
+        "" => Err("a name or ID must not be empty".into()),
         text => Ok(text.to_owned()),
     }
 }
@@ -247,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_an_error_that_says_what_is_expected() {
+    fn invalid_number_error_names_the_range() {
         assert_eq!((positive(u16::MAX)(" 65535 "), positive(i32::MAX)("1")), (Ok(65535), Ok(1)));
         assert_eq!(count::<u32>("0 to 100")("0"), Ok(0));
         for bad in ["", "0", "-1", "+1", "three", "70000"] {
@@ -298,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn address_flag_refuses_a_subnet() {
+    fn address_flag_rejects_a_subnet() {
         assert_eq!(address("10.0.0.5/24").as_deref(), Ok("10.0.0.5"));
         assert_eq!(address("eth0:2377").as_deref(), Ok("eth0:2377"));
         assert!(address("10.0.0.0/24").unwrap_err().contains("is a subnet"));

@@ -1,4 +1,4 @@
-//! The flags of `volume …`.
+//! Arguments of `volume …`.
 
 use super::output::ListOutput;
 use super::values::reference;
@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
-    /// List the local volumes of services, and the nodes that hold them
+    /// List the local volumes of services and the nodes that hold them
     #[command(visible_alias = "list")]
     Ls(VolumeLsArgs),
-    /// Give a node the volumes of a node that has left or was removed
+    /// Reassign the volumes of a node that left or was removed to another node
     ///
-    /// Use this after a host has rejoined under a new node id. No data is copied: the node's Docker engine must have the volumes.
+    /// Use this after a host has rejoined with a new node ID. No data is copied: the node's Docker engine must already have the volumes.
     Adopt(VolumeAdoptArgs),
     /// Forget which node holds a volume, so that the next task can start on any node
     ///
@@ -20,7 +20,7 @@ pub enum VolumeCommand {
 }
 
 #[derive(Debug, Args)]
-#[command(mut_arg("quiet", |arg| arg.help("Print names only")))]
+#[command(mut_arg("quiet", |arg| arg.help("Only display volume names")))]
 pub struct VolumeLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
@@ -28,10 +28,10 @@ pub struct VolumeLsArgs {
 
 #[derive(Debug, Args)]
 pub struct VolumeAdoptArgs {
-    /// The former node [default: former nodes with the same hostname as NODE]
+    /// Former node that held the volumes [default: former nodes with the same hostname as NODE]
     #[arg(long, value_name = "HOSTNAME|ID", value_parser = reference)]
     pub from: Option<String>,
-    /// The node that has the data now
+    /// Node that now has the data
     #[arg(value_name = "NODE", value_parser = reference)]
     pub node: String,
 }
@@ -41,7 +41,7 @@ pub struct VolumeForgetArgs {
     /// Forget only the copy on this current or former node [default: all nodes]
     #[arg(long, value_name = "NODE", value_parser = reference)]
     pub node: Option<String>,
-    /// The volume's name, as `volume ls` prints it
+    /// Volume name, as shown by `volume ls`
     #[arg(value_name = "NAME", value_parser = reference)]
     pub name: String,
 }

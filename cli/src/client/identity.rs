@@ -1,7 +1,7 @@
 //! Connects to a manager with a user's identity from a file.
 //!
 //! The file holds a certificate and its private key. `swarmctl user create` creates the key on the host where it runs, and never sends it.
-//! A file that others can read is refused.
+//! A file that others can read is rejected.
 
 use crate::error::CliError;
 use crate::render::time::rfc3339;
@@ -30,7 +30,7 @@ fn expiry_warning(validity: Validity, now_ms: u64) -> Option<String> {
     // Nodes renew at a random time. `u32::MAX` in place of the random number gives the latest of these times.
     (renew_at(validity, u32::MAX)..validity.until_ms).contains(&now_ms).then(|| {
         format!(
-            "warning: this identity expires at {}: ask an admin for a new one before then (`swarmctl user rm` and \
+            "warning: this identity expires at {}; ask an admin for a new one before then (`swarmctl user rm` and \
              `user create`)",
             rfc3339(validity.until_ms)
         )
@@ -39,13 +39,13 @@ fn expiry_warning(validity: Validity, now_ms: u64) -> Option<String> {
 
 fn load(path: &Path) -> Result<UserIdentity, CliError> {
     let failed = |e: &dyn std::fmt::Display| {
-        CliError::Failed(format!("cannot use the identity in {}: {e}", path.display()))
+        CliError::Failed(format!("cannot use identity file \"{}\": {e}", path.display()))
     };
     let file = GivenFile::open(path).map_err(|e| failed(&e))?;
     if let Some(mode) = file.exposed_mode() {
         return Err(CliError::NotPermitted(format!(
-            "the identity in {} can be read by other users than its owner (mode {mode:04o}): set mode 0600 if you \
-             are sure that nobody has read it, otherwise remove that user and create another",
+            "identity file \"{}\" is accessible by other users (mode {mode:04o}); run `chmod 0600` on it if you \
+             are sure that nobody has read it, otherwise remove the user and create a new one",
             path.display()
         )));
     }
@@ -57,15 +57,17 @@ fn load(path: &Path) -> Result<UserIdentity, CliError> {
 fn failed(addr: &str, error: &DialError) -> CliError {
     let said = match error {
         other if other.has_other_root() => format!(
-            "the manager at {addr} and this identity have different root CAs: the cluster's was replaced since the \
-             identity was issued, or the manager belongs to another cluster; ask an admin for a new one \
+            "the manager at {addr} and this identity have different root CAs: either the cluster's root CA was replaced since the \
+             identity was issued, or the manager belongs to another cluster; ask an admin for a new identity \
              (`swarmctl user rm` and `user create`)"
         ),
         DialError::OwnExpired { since_s } => format!(
-            "the identity's certificate expired {since_s} s ago by this host's clock: ask an admin for another one"
+            "the identity's certificate expired {since_s} s ago according to this host's clock; ask an admin for a new one"
         ),
         DialError::ExpiredThere { .. } => {
-            format!("{addr} refused the identity's certificate: it has expired by that manager's clock")
+            format!(
+                "the manager at {addr} rejected the identity's certificate: it has expired according to the manager's clock"
+            )
         }
         other => other.to_string(),
     };

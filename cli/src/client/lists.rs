@@ -1,4 +1,4 @@
-//! Reads the lists that come in pages. Each page has its own deadline.
+//! Fetches paginated lists. Each page has its own deadline.
 
 use super::{Client, call};
 use crate::error::CliError;

@@ -1,4 +1,4 @@
-//! Connects to the local daemon, or to a manager over the network, and waits for answers with a deadline.
+//! Connects to the local daemon, or to a manager over the network, and waits for responses with a deadline.
 
 mod identity;
 mod lists;
@@ -14,7 +14,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
-use swarm_proto::{ACCEPT_STALE, MAX_WHOLE_BYTES, STALE};
+use swarm_proto::{ACCEPT_STALE, ErrorHelp, MAX_WHOLE_BYTES, STALE};
 use tokio::net::UnixStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
@@ -25,11 +25,11 @@ use tonic::{Code, Request, Response, Status};
 pub const DEADLINE: Duration = Duration::from_secs(25);
 /// Deadline for `run` until its command can start.
 pub const RUN_DEADLINE: Duration = Duration::from_secs(30);
-/// Deadline for `leave`, which may have to end a thousand sandboxes.
+/// Deadline for `leave`, which may have to stop a thousand sandboxes.
 pub const LEAVE_DEADLINE: Duration = Duration::from_secs(120);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 pub const STALE_WARNING: &str =
-    "warning: this may be out of date: the managers have no quorum, or the one that answered is behind";
+    "warning: this data may be out of date; the cluster has no quorum, or this manager is lagging behind";
 
 /// The daemon or manager to connect to, as typed.
 #[derive(Debug, Clone)]
@@ -68,11 +68,10 @@ impl Client {
                 let channel = identity::channel(addr, file).await?;
                 Ok(Self { channel, manager: Some(addr.clone()) })
             }
-            (Host::Manager(_), None) => Err(CliError::Usage(
-                "a manager at tcp:// requires a certificate: give --identity FILE, with a file made by \
-                 `swarmctl user create`"
-                    .into(),
-            )),
+            (Host::Manager(_), None) => {
+                Err(CliError::Usage("connecting to a manager at tcp:// requires a certificate".into())
+                    .with_help("pass `--identity FILE` with a file from `swarmctl user create`"))
+            }
         }
     }
 
@@ -97,9 +96,9 @@ impl Client {
 /// The error for a request that only the local daemon can answer, sent to a manager.
 pub fn local_only_error(addr: &str) -> CliError {
     CliError::Usage(format!(
-        "only the daemon of the host itself can do this, not the manager at {addr}: run it on that host, without -H \
-         tcp://"
+        "this command needs a host's local daemon and cannot be sent to the manager at {addr}"
     ))
+    .with_help("run it on that host, without `-H tcp://`")
 }
 
 async fn local(socket: &Path) -> Result<Channel, CliError> {
@@ -113,7 +112,7 @@ async fn local(socket: &Path) -> Result<Channel, CliError> {
     });
     let endpoint = Endpoint::from_static("http://swarmd.sock").connect_timeout(CONNECT_DEADLINE);
     endpoint.connect_with_connector(connector).await.map_err(|_| {
-        CliError::Unavailable(format!("the program that listens at {} is not swarmd", socket.display()))
+        CliError::Unavailable(format!("the process listening on {} is not swarmd", socket.display()))
     })
 }
 
@@ -121,9 +120,9 @@ fn unreachable(socket: &Path, error: &io::Error) -> CliError {
     let at = socket.display();
     match error.kind() {
         io::ErrorKind::PermissionDenied => CliError::NotPermitted(format!(
-            "not permitted to use swarmd at {at}: this needs root or membership of the group swarm"
+            "not permitted to use swarmd at {at}; run as root or as a member of the \"swarm\" group"
         )),
-        _ => CliError::Unavailable(format!("cannot reach swarmd at {at}: is the daemon running? ({error})")),
+        _ => CliError::Unavailable(format!("cannot reach swarmd at {at}: {error}; is the daemon running?")),
     }
 }
 
@@ -133,26 +132,30 @@ pub async fn call_as_typed<T>(
 ) -> Result<T, CliError> {
     match tokio::time::timeout(DEADLINE, answer).await {
         Ok(Err(status)) if status.code() == Code::InvalidArgument => {
-            Err(CliError::Usage(status.message().to_owned()))
+            let error = CliError::Usage(status.message().to_owned());
+            Err(match status.help() {
+                Some(help) => error.with_help(help),
+                None => error,
+            })
         }
         Ok(answer) => Ok(answer.map_err(CliError::from)?.into_inner()),
         Err(_) => Err(no_answer(DEADLINE)),
     }
 }
 
-/// Waits for one answer for at most [`DEADLINE`].
+/// Waits for one response for at most [`DEADLINE`].
 pub async fn call<T>(answer: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, CliError> {
     within(DEADLINE, answer).await.map(Response::into_inner)
 }
 
-/// A request that accepts an outdated answer if the managers have no quorum; see [`call_allowing_stale`].
+/// A request that accepts a stale response if the managers have no quorum; see [`call_allowing_stale`].
 pub fn allowing_stale<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(ACCEPT_STALE, MetadataValue::from_static("1"));
     request
 }
 
-/// Like [`call`], for a request made by [`allowing_stale`]. Prints a warning if the answer may be outdated.
+/// Like [`call`], for a request made by [`allowing_stale`]. Prints a warning if the response may be stale.
 pub async fn call_allowing_stale<T>(
     answer: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, CliError> {
@@ -163,7 +166,7 @@ pub async fn call_allowing_stale<T>(
     Ok(response.into_inner())
 }
 
-/// Waits for one answer for at most `deadline`.
+/// Waits for one response for at most `deadline`.
 pub async fn within<T>(
     deadline: Duration,
     answer: impl Future<Output = Result<T, Status>>,
@@ -190,13 +193,12 @@ pub async fn call_if_known<T>(
 
 fn no_answer(deadline: Duration) -> CliError {
     CliError::Unavailable(format!(
-        "swarmd did not answer within {} s; it is unknown whether the request was carried out: check before you \
-         repeat it",
+        "swarmd did not respond within {} s; the result of the request is unknown, so check before you retry",
         deadline.as_secs()
     ))
 }
 
-/// A new id for a change, so that a repeated request does not change anything twice.
+/// A new request ID, which makes retries of a change idempotent.
 pub fn request_id() -> Result<String, CliError> {
     use std::io::Read;
     let mut bytes = [0u8; 16];
@@ -210,18 +212,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn missing_answer_ends_at_the_deadline() {
+    async fn request_times_out_at_the_deadline() {
         let never = std::future::pending::<Result<(), Status>>();
         let error = within(Duration::from_millis(5), never).await.unwrap_err();
         assert_eq!(error.exit_code(), 4);
     }
 
     #[test]
-    fn refused_and_missing_sockets_have_different_exit_codes() {
+    fn forbidden_and_missing_sockets_have_different_exit_codes() {
         let said = |kind: io::ErrorKind| unreachable(Path::new("/x.sock"), &kind.into());
         let refused = said(io::ErrorKind::PermissionDenied);
         assert_eq!(refused.exit_code(), 5);
-        assert!(refused.to_string().contains("group swarm"));
+        assert!(refused.to_string().contains("\"swarm\" group"));
         for kind in [io::ErrorKind::NotFound, io::ErrorKind::ConnectionRefused, io::ErrorKind::TimedOut] {
             assert_eq!(said(kind).exit_code(), 4);
             assert!(said(kind).to_string().contains("/x.sock"));

@@ -1,6 +1,6 @@
-//! Keeps the model current: reads everything once, then follows the cluster's events and asks again for what they concern.
+//! Keeps the model current: reads everything once, then watches the cluster's events and refetches the affected objects.
 //!
-//! States of nodes also change without an event, for example who reaches whom. So they are asked for at intervals, too.
+//! Node state such as reachability also changes without an event, so nodes are polled as well.
 
 use super::model::{Link, Model};
 use super::questions::{Endpoints, Questions};
@@ -18,11 +18,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Response, Status, Streaming};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Events that arrive within this time are answered by one round of questions.
+/// Events that arrive within this time are batched into one round of requests.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(250);
 /// A pause lasts this many times as long as the last round took, so that a large cluster is not kept busy.
 const PAUSE_FACTOR: u32 = 10;
-/// Users are told if a request has no answer after this time.
+/// Users are told if a request has no response after this time.
 const PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -45,7 +45,7 @@ impl Follower {
         Ok(follower)
     }
 
-    /// Follows the cluster for ever. Connects again whenever the connection fails.
+    /// Follows the cluster forever. Reconnects whenever the connection fails.
     pub async fn run(mut self, target: &Target) -> Infallible {
         loop {
             let mut failed = self.follow().await;
@@ -69,7 +69,7 @@ impl Follower {
             tokio::select! {
                 received = self.events.message() => match received {
                     Ok(Some(message)) => self.handle_event(message.event, &mut pending),
-                    Ok(None) => return CliError::Unavailable("the manager has ended the stream of events".into()),
+                    Ok(None) => return CliError::Unavailable("the manager closed the event stream".into()),
                     Err(status) => return failure(status),
                 },
                 () = sleep_until(due) => {
@@ -93,7 +93,7 @@ impl Follower {
         }
     }
 
-    /// Records an event, and adds the questions that it raises. `None` means that events were missed, so everything is asked again.
+    /// Records an event, and marks what to refetch. `None` means that events were missed, so everything is refetched.
     fn handle_event(&self, event: Option<v1::ClusterEvent>, pending: &mut Questions) {
         let Some(event) = event else {
             *pending = Questions::everything();
@@ -103,7 +103,7 @@ impl Follower {
         self.model.change(|model| Some(model.add_event(event)));
     }
 
-    /// Asks, and puts the answers into the model. Returns whether they are current.
+    /// Sends the requests and updates the model. Returns whether the responses are current.
     async fn ask(&self, questions: Questions) -> Result<Link, CliError> {
         let mut asking = pin!(self.ask_each(questions));
         let is_stale = match timeout(PATIENCE, &mut asking).await {
@@ -118,7 +118,7 @@ impl Follower {
         Ok(link)
     }
 
-    /// Returns true if an answer may be out of date.
+    /// Returns true if a response may be out of date.
     async fn ask_each(&self, questions: Questions) -> Result<bool, CliError> {
         let (mut control, model) = (self.client.control(), &self.model);
         let mut is_stale = false;
@@ -129,7 +129,7 @@ impl Follower {
             is_stale |= nodes.metadata().contains_key(STALE);
             model.change(|model| model.set_nodes(nodes.into_inner().nodes));
             if is_stale && model.read(Model::has_leader) {
-                // The first answer may be from before the managers noticed that they have no quorum.
+                // The first response may be from before the managers noticed that they have no quorum.
                 self.ask_cluster().await?;
             }
         }
@@ -156,7 +156,7 @@ impl Follower {
         Ok(is_stale)
     }
 
-    /// Returns true if the answer may be out of date.
+    /// Returns true if the response may be out of date.
     async fn ask_services(&self) -> Result<bool, CliError> {
         let is_stale = AtomicBool::new(false);
         let services = all_pages(v1::ListServicesRequest::default(), async |page| {
@@ -189,7 +189,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Returns true if the answer may be out of date.
+    /// Returns true if the response may be out of date.
     async fn ask_endpoints(&self, node: &str) -> Result<bool, CliError> {
         let request = allowing_stale(v1::GetNodeRequest { reference: node.to_owned() });
         let (endpoints, is_stale) = match answer(self.client.control().get_node(request)).await {
@@ -197,7 +197,7 @@ impl Follower {
                 let is_stale = of_node.metadata().contains_key(STALE);
                 (of_node.into_inner().endpoints, is_stale)
             }
-            // The node was removed meanwhile.
+            // The node was removed in the meantime.
             Err(CliError::NotFound(_)) => (Vec::new(), false),
             Err(error) => return Err(error),
         };
@@ -212,7 +212,7 @@ async fn answer<T>(
     match timeout(DEADLINE, asked).await {
         Ok(answer) => answer.map_err(failure),
         Err(_) => {
-            Err(CliError::Unavailable(format!("swarmd did not answer within {} s", DEADLINE.as_secs())))
+            Err(CliError::Unavailable(format!("swarmd did not respond within {} s", DEADLINE.as_secs())))
         }
     }
 }
@@ -220,7 +220,7 @@ async fn answer<T>(
 /// Like `CliError::from`, but a broken connection gets no advice to check the outcome, because these requests only read.
 fn failure(status: Status) -> CliError {
     match status.source() {
-        Some(_) => CliError::Unavailable("the connection to swarmd broke".into()),
+        Some(_) => CliError::Unavailable("lost the connection to swarmd".into()),
         None => status.into(),
     }
 }

@@ -25,15 +25,15 @@ pub enum Link {
     Live,
     /// A request takes unusually long.
     Slow,
-    /// The managers have no quorum, or the one that answers is behind.
+    /// The managers have no quorum, or the responding manager is lagging behind.
     Stale,
     Lost(String),
 }
 
-/// Nodes, networks and endpoints are kept by their ids.
+/// Nodes, networks and endpoints are keyed by ID.
 #[derive(Default)]
 pub struct Model {
-    /// The host or manager that answers.
+    /// The host or manager that responds.
     pub source: String,
     pub link: Link,
     pub cluster: v1::GetClusterResponse,
@@ -48,7 +48,7 @@ pub struct Model {
     traffic: Traffic,
 }
 
-/// The bytes that endpoints receive and send in a second, by their ids. Those without traffic are missing.
+/// Bytes per second received and sent, by endpoint ID. Idle endpoints are omitted.
 pub type Traffic = BTreeMap<String, [u64; 2]>;
 
 /// Changes of a model. What has not changed is left out. In the maps, `None` stands for a removed object.

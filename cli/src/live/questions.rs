@@ -1,9 +1,9 @@
-//! Decides what to ask the cluster again after an event.
+//! Decides what to refetch after an event.
 
 use std::collections::BTreeSet;
 use swarm_proto::v1;
 
-/// If endpoints of more nodes have changed, it is cheaper to ask for all endpoints at once.
+/// Above this number of changed nodes, it is cheaper to fetch all endpoints at once.
 const MOST_SINGLE_NODES: usize = 16;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Questions {
         *self == Self::default()
     }
 
-    /// Adds the questions that an event raises. `nodes_named` returns the ids of the nodes with a host name.
+    /// Marks the objects that an event affects. `nodes_named` returns the ids of the nodes with a host name.
     pub fn add(&mut self, event: &v1::ClusterEvent, nodes_named: impl Fn(&str) -> Vec<String>) {
         match event.r#type.as_str() {
             "endpoint" => {
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_an_event_concerns_is_asked_again() {
+    fn only_affected_objects_are_refetched() {
         assert!(after(&[]).is_empty());
         assert_eq!(after(&[("network", "")]), Questions { networks: true, ..Questions::default() });
         assert_eq!(after(&[("service", "")]), Questions { services: true, ..Questions::default() });
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn all_endpoints_are_asked_for_if_many_nodes_or_an_unknown_one_changed() {
+    fn all_endpoints_are_refetched_if_many_nodes_or_an_unknown_one_changed() {
         assert_eq!(after(&[("endpoint", "unknown"), ("endpoint", "h1")]).endpoints, Endpoints::All);
         let hosts: Vec<String> = (0..=MOST_SINGLE_NODES).map(|number| format!("h{number}")).collect();
         let events: Vec<(&str, &str)> = hosts.iter().map(|host| ("endpoint", host.as_str())).collect();

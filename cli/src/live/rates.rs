@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use swarm_proto::v1;
 
 /// The time between two readings is measured twice: by this program's clock and by the node's. If this program measures more than this
-/// much longer, the node's host was restarted, and its clock has begun again.
+/// much longer, the node's host was restarted, and its clock was reset.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// The last reading of each node, by the node's id.
@@ -24,7 +24,7 @@ struct Reading {
 type Counters = [v1::PacketCounters; 2];
 
 impl Rates {
-    /// Records a node's reading. `traffic` is `None` if the node did not answer. Its next answer counts as a first reading.
+    /// Records a node's reading. `traffic` is `None` if the node did not respond. Its next response counts as a first reading.
     pub fn add(&mut self, node: String, traffic: Option<v1::Traffic>, read_at: Instant) {
         let before = self.0.remove(&node);
         let Some(traffic) = traffic else { return };
@@ -111,12 +111,12 @@ mod tests {
         assert_eq!(after(&[(0, 100, GIGABYTE), (1, 101, GIGABYTE + 500)]), Some(500));
         assert_eq!(after(&[(0, 100, GIGABYTE), (4, 104, GIGABYTE + 2000)]), Some(500));
         assert_eq!(after(&[(0, 100, GIGABYTE), (4, 104, GIGABYTE + 1)]), Some(1), "little is not nothing");
-        // The answer was late, and the host's clock says when the counters were read.
+        // The response was late, and the host's clock says when the counters were read.
         assert_eq!(after(&[(0, 100, 0), (3, 101, 500)]), Some(500));
     }
 
     #[test]
-    fn counters_that_begin_again_give_no_rate() {
+    fn reset_counters_give_no_rate() {
         let restarted = [(0, 100, GIGABYTE), (1, 101, 70)];
         assert_eq!(after(&restarted), None);
         assert_eq!(after(&[&restarted[..], &[(2, 102, 90)]].concat()), Some(20));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn node_that_did_not_answer_has_no_rate() {
+    fn unresponsive_node_has_no_rate() {
         let mut rates = Rates::default();
         let traffic = |clock_ms, bytes| {
             let counted = Some(v1::PacketCounters { bytes, ..Default::default() });

@@ -48,7 +48,7 @@ impl SharedModel {
         (json(&model.whole()), self.patches.subscribe())
     }
 
-    /// Tells only that something has changed.
+    /// Signals a change, without the patch.
     pub fn watch(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
@@ -62,7 +62,7 @@ impl SharedModel {
         *self.client.lock().unwrap_or_else(PoisonError::into_inner) = Some(client);
     }
 
-    /// The follower's connection, for further requests to the cluster. They fail while the follower is connecting again.
+    /// The follower's connection, for further requests to the cluster. They fail while the follower is reconnecting.
     pub fn client(&self) -> Option<Client> {
         self.client.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -72,7 +72,7 @@ impl SharedModel {
     }
 }
 
-/// Never fails, because a patch has only texts as keys.
+/// Never fails, because a patch has only string keys.
 fn json(patch: &Patch) -> Arc<str> {
     serde_json::to_string(patch).unwrap_or_default().into()
 }

@@ -1,4 +1,4 @@
-//! Asks nodes for the traffic counters of their endpoints.
+//! Polls nodes for the traffic counters of their endpoints.
 
 use super::rates::Rates;
 use crate::client::Client;
@@ -8,9 +8,9 @@ use swarm_proto::v1::{self, answer, question};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// The limit of questions per second. If there are more nodes, those that have waited longest are asked.
+/// The limit of requests per second. If there are more nodes, the least recently polled go first.
 const MOST_PER_SECOND: usize = 64;
-/// The time between two rounds of questions, and so the shortest time between two questions to one node.
+/// The time between polling rounds, and so the minimum time between requests to one node.
 pub const INTERVAL: Duration = Duration::from_secs(1);
 const NODE_DEADLINE_MS: u64 = 1_000;
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -21,7 +21,7 @@ struct Turns {
     round: u64,
     /// The round in which each node was asked last.
     asked: BTreeMap<String, u64>,
-    /// The nodes that were asked and have not answered yet.
+    /// The nodes with a request in flight.
     waiting: BTreeSet<String>,
 }
 
@@ -57,9 +57,9 @@ impl TrafficReader {
         }
     }
 
-    /// Waits for the next answer. `None` if no question is open.
+    /// Waits for the next response. `None` if no request is in flight.
     pub async fn next(&mut self) -> Option<()> {
-        // The tasks that ask are never aborted and do not panic.
+        // The polling tasks are never aborted and do not panic.
         let (node, traffic) = self.questions.join_next().await?.ok()?;
         self.turns.answered(&node);
         self.rates.add(node, traffic, Instant::now());
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn all_nodes_have_their_turn() {
+    fn every_node_is_polled_in_turn() {
         let (mut turns, nodes) = (Turns::default(), nodes(300));
         let mut asked = Vec::new();
         for _ in 0..5 {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn node_is_not_asked_again_before_it_has_answered() {
+    fn node_with_a_request_in_flight_is_not_polled() {
         let mut turns = Turns::default();
         assert_eq!(turns.next(nodes(2)), ["h000", "h001"]);
         turns.answered("h001");

@@ -65,7 +65,7 @@ impl FindingObject {
 }
 
 impl FindingObject {
-    /// The cure, and where to carry it out if it does not say so itself.
+    /// The cure, prefixed with the host to apply it on unless it already names one.
     fn cure_with_host(&self) -> String {
         let is_name_character = |c: char| c.is_alphanumeric() || "-_.".contains(c);
         let words = || self.cure.split(|c| !is_name_character(c)).map(|word| word.trim_matches('.'));
@@ -95,7 +95,7 @@ impl Object for FindingObject {
         let mut lines = Lines::default();
         lines.put(&capital(&self.severity), &self.what);
         lines.indented(1, "Details", &self.details);
-        lines.indented(1, "Breaks", &self.breaks).indented(1, "Cure", self.cure_with_host());
+        lines.indented(1, "Impact", &self.breaks).indented(1, "Fix", self.cure_with_host());
         lines.indented(1, "Since", &self.since).finish()
     }
 }
@@ -110,7 +110,7 @@ pub fn add_findings(lines: &mut Lines, depth: usize, findings: &[FindingObject])
         0 => "see `swarmctl doctor`".to_owned(),
         more => format!("see `swarmctl doctor`, which also shows {more} more"),
     };
-    lines.indented(depth, "Cure", cure);
+    lines.indented(depth, "Fix", cure);
 }
 
 #[cfg(test)]

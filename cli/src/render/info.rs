@@ -58,7 +58,7 @@ pub struct InfoObject {
     docker: bool,
     /// State of encryption with each node that shares an encrypted network with this one.
     encryption: Vec<EncryptedTo>,
-    /// The cluster's data, if this node is a manager and the manager answered.
+    /// The cluster's data, if this node is a manager and the manager responded.
     cluster: Option<ClusterView>,
     /// Why `cluster` is missing, if this node is a manager.
     cluster_error: String,
@@ -142,13 +142,13 @@ struct RotationView {
 }
 
 impl InfoObject {
-    /// The answer of a manager over the network. It contains only the cluster's data, so the fields about a node stay empty.
+    /// The response of a remote manager. It contains only the cluster's data, so the fields about a node stay empty.
     pub fn of_cluster(cluster: v1::GetClusterResponse) -> Self {
         let cluster = cluster_view(cluster);
         Self { cluster_id: cluster.id.clone(), cluster: Some(cluster), ..Self::default() }
     }
 
-    /// `cluster` is the manager's answer; `None` if this host is not a manager.
+    /// `cluster` is the manager's response; `None` if this host is not a manager.
     pub fn new(info: v1::InfoResponse, cluster: Option<Result<v1::GetClusterResponse, String>>) -> Self {
         let is_member = !info.node.is_empty();
         let only_for_member = |word: &str| if is_member { word.to_owned() } else { String::new() };
@@ -309,7 +309,7 @@ impl InfoObject {
         lines.put("Manager addresses", managers.join(", "));
         let session = match self.session_manager.as_str() {
             "" if self.local_node_state == "locked" => "none until it is unlocked".to_owned(),
-            "" if self.session_error.is_empty() => "none: no manager answers now".to_owned(),
+            "" if self.session_error.is_empty() => "none (no manager is reachable)".to_owned(),
             "" => format!("none: {}", self.session_error),
             manager => format!("with manager {manager}, at revision {}", self.revision),
         };
@@ -324,7 +324,9 @@ impl InfoObject {
             },
         );
         lines.put("Certificate", self.certificate());
-        lines.put("Suspects", self.gossip_suspects.join(", ")).put("Not alive", self.gossip_down.join(", "));
+        lines
+            .put("Suspect peers", self.gossip_suspects.join(", "))
+            .put("Down peers", self.gossip_down.join(", "));
         for to in &self.encryption {
             let name = if to.hostname.is_empty() { &to.node_id } else { &to.hostname };
             lines.put("Encryption", format!("{name}: {}", words::encryption(&to.state, &to.reason)));
@@ -348,7 +350,7 @@ impl ClusterView {
         add_findings(lines, 1, &self.findings);
         lines.indented(1, "Leader", leader);
         let applied = match self.raft_applied {
-            0 => "how much is applied is not known yet".to_owned(),
+            0 => "applied index not known yet".to_owned(),
             applied => format!("applied {applied}"),
         };
         lines.indented(1, "Raft", format!("term {}, {applied}", self.raft_term));
@@ -374,7 +376,7 @@ impl ClusterView {
         }
         let kept = match self.max_snapshots {
             0 => String::new(),
-            kept => format!(", {kept} old ones kept"),
+            kept => format!(", {kept} retained"),
         };
         lines.indented(1, "Snapshots", format!("every {} entries{kept}", self.snapshot_interval));
     }
@@ -382,7 +384,9 @@ impl ClusterView {
     fn tolerated_losses(&self) -> String {
         let majority = self.managers / 2 + 1;
         match (self.reachable_managers >= majority, self.survives) {
-            (false, _) => "quorum is lost: nothing can be changed until a majority is back".to_owned(),
+            (false, _) => {
+                "quorum is lost; no changes are possible until a majority of managers is back".to_owned()
+            }
             (true, 0) => "the loss of no manager".to_owned(),
             (true, 1) => "the loss of 1 more manager".to_owned(),
             (true, n) => format!("the loss of {n} more managers"),

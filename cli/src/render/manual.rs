@@ -27,7 +27,7 @@ fn page(command: Command) -> io::Result<(String, String)> {
     let page = Man::new(command)
         .date(NO_DATE)
         .source(concat!("swarmd ", env!("CARGO_PKG_VERSION")))
-        .manual("Networks across hosts");
+        .manual("swarmd Manual");
     let mut text = Vec::new();
     page.render(&mut text)?;
     // The text after the options in the help (exit codes and examples) gets a better heading.

@@ -1,4 +1,4 @@
-//! Prints answers as tables, JSON or by a template.
+//! Prints responses as tables, as JSON or with a template.
 
 pub mod access;
 pub mod event;
@@ -47,7 +47,7 @@ pub trait Row: View {
 /// An object that is shown in full.
 pub trait Object: View {
     fn id(&self) -> &str;
-    /// The object as lines with a name and a value.
+    /// The object as key-value lines.
     fn pretty(&self) -> String;
 }
 
@@ -124,12 +124,12 @@ impl<O: Object> Printer<O> {
         }
     }
 
-    /// The objects, each as lines with names and values by default.
+    /// The objects, each as key-value lines by default.
     pub fn each(&self, objects: &[O]) -> Result<Rendered, CliError> {
         self.shown(objects)
     }
 
-    /// The object, as lines with names and values by default.
+    /// The object, as key-value lines by default.
     pub fn object(&self, object: O) -> Result<Rendered, CliError> {
         self.shown(&[object])
     }

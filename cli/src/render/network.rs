@@ -81,7 +81,7 @@ pub struct NetworkObject {
     vni: u32,
     /// Endpoints by sandbox id: those of this host and those with published ports, or all with `-v`.
     containers: BTreeMap<String, Container>,
-    /// The virtual address of each alias that has one.
+    /// The virtual IP of each alias that has one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     virtual_addresses: BTreeMap<String, String>,
     options: BTreeMap<String, String>,
@@ -160,7 +160,7 @@ impl NetworkObject {
             answer.peers.iter().map(|peer| (peer.node.as_str(), peer.hostname.as_str())).collect();
         let virtuals = answer.endpoints.iter().flat_map(|endpoint| &endpoint.virtuals);
         let virtuals = virtuals.map(|one| (one.alias.to_lowercase(), one.ip.clone())).collect();
-        // Endpoints with published ports are always shown, because every node passes connections on to them.
+        // Endpoints with published ports are always shown, because every node forwards connections to them.
         let shown = |endpoint: &v1::Endpoint| {
             only_on.is_none_or(|node| endpoint.node == node) || !endpoint.ports.is_empty()
         };
@@ -293,7 +293,7 @@ impl Object for NetworkObject {
             lines.indented(1, &container.name, format!("{addresses} on {on}{ports}{readiness}"));
         }
         if !self.virtual_addresses.is_empty() {
-            lines.heading("Virtual addresses");
+            lines.heading("Virtual IPs");
         }
         for (alias, ip) in &self.virtual_addresses {
             lines.indented(1, alias, ip);

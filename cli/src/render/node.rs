@@ -22,7 +22,7 @@ pub struct NodeRow {
     pub availability: String,
     /// Leader, Reachable, Unreachable or empty.
     pub manager_status: String,
-    /// Why a manager counts as unreachable although it answers, or why the leader accepts no changes, for example because its disk is full.
+    /// Why a manager counts as unreachable although it responds, or why the leader accepts no changes, for example because its disk is full.
     /// Shown beside the manager's status.
     #[serde(skip)]
     pub trouble: String,
@@ -89,13 +89,13 @@ impl Row for NodeRow {
     }
 }
 
-/// Whether a node is alive, as far as the manager that answers knows.
+/// Whether a node is alive, as far as the responding manager knows.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct LivenessSigns {
     /// alive, suspect, down or self; unknown if the manager's gossip does not know the node.
     pub gossip: String,
-    /// Round-trip time of the node's last answer to the manager's gossip; empty if there is none.
+    /// Round-trip time of the node's last response to the manager's gossip; empty if there is none.
     pub round_trip: String,
     /// held, none or unknown.
     pub session: String,
@@ -161,9 +161,9 @@ struct Status {
 #[serde(rename_all = "PascalCase")]
 struct ManagerStatus {
     leader: bool,
-    /// reachable or unreachable; empty if the manager that answers does not know.
+    /// reachable or unreachable; empty if the responding manager does not know.
     reachability: String,
-    /// Why the manager counts as unreachable although it answers, or why it accepts no changes although it is the leader.
+    /// Why the manager counts as unreachable although it responds, or why it accepts no changes although it is the leader.
     trouble: String,
     addr: String,
     member: String,

@@ -10,7 +10,7 @@ use std::ops::Add;
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct OverviewObject {
-    /// The host or manager that answered.
+    /// The host or manager that responded.
     pub source: String,
     /// The leader's host name; empty if there is none.
     pub leader: String,
@@ -53,7 +53,7 @@ pub struct NodeEntry {
     /// Number of problems that `swarmctl doctor` explains.
     pub problems: usize,
     pub endpoints: usize,
-    /// `null` if the node does not answer.
+    /// `null` if the node does not respond.
     pub per_second: Option<Rate>,
     /// The node's labels. The filter searches them.
     #[serde(skip)]
@@ -288,7 +288,7 @@ pub fn short(number: u64) -> String {
 }
 
 impl EndpointEntry {
-    /// All that is known of it, as lines with a name and a value.
+    /// Its details, as key-value lines.
     pub fn details(&self) -> String {
         let mut lines = Lines::default();
         lines.put("Endpoint", &self.name).put("ID", &self.id).put("Node", &self.node);
@@ -297,9 +297,9 @@ impl EndpointEntry {
         lines.put("Published", self.ports.join(", ")).put("Sandbox", &self.sandbox_id);
         lines.put("Created at", &self.created_at);
         let Some(rate) = self.per_second else {
-            return lines.put("Traffic", "unknown: the node does not answer").finish();
+            return lines.put("Traffic", "unknown (the node is not responding)").finish();
         };
-        lines.heading("Each second");
+        lines.heading("Per second");
         let traffic = |bytes, packets| format!("{}B in {} packets", short(bytes), short(packets));
         lines.indented(1, "Received", traffic(rate.bytes_in, rate.packets_in));
         lines.indented(1, "Sent", traffic(rate.bytes_out, rate.packets_out));

@@ -18,7 +18,7 @@ fn lines(text: &str) -> Cow<'_, str> {
     text.split('\n').map(with_tabs).collect::<Vec<_>>().join("\n").into()
 }
 
-/// The output of a `Printer`. Its values are escaped. The text of a template is not, so it can contain colour codes.
+/// The output of a `Printer`. Its values are escaped. The text of a template is not, so it can contain color codes.
 #[derive(Debug)]
 pub struct Rendered(pub(super) String);
 

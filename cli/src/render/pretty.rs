@@ -1,4 +1,4 @@
-//! Formats lines with a name and a value.
+//! Formats aligned key-value lines.
 
 use super::plain;
 use std::collections::BTreeMap;

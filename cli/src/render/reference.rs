@@ -1,41 +1,42 @@
 //! Renders docs/reference/cli.md from the definitions that also parse the command line, and checks that the page in the repository is current.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p swarmctl` writes the page again. Read the difference before you commit it.
+//! `UPDATE_GOLDEN=1 cargo test -p swarmctl` regenerates the page. Review the diff before you commit it.
 
 use crate::args::Cli;
 use clap::builder::StyledStr;
 use clap::{Arg, ArgAction, ArgGroup, Command, CommandFactory};
 
-/// The sections of the page: title, pages with more about it, and commands in the order of the page.
+/// The sections of the page: title, related pages, and commands in the order of the page.
 const TOPICS: [(&str, &str, &[&str]); 7] = [
     (
         "Cluster",
-        "[Installation](install.md), [Configuration](configuration.md#cluster-settings), [Managers](managers.md), \
-         [Backup](backup.md), [Operations](operations.md), [Find faults](doctor.md)",
+        "[Installation](../getting-started/install.md), [Configuration](configuration.md#cluster-settings), \
+         [Managers](../concepts/managers.md), [Backup](../guides/backup.md), \
+         [Operations](../guides/operations.md), [Diagnose problems](../guides/doctor.md)",
         &[
             "init", "join", "leave", "rejoin", "info", "doctor", "top", "ui", "events", "update", "backup",
             "restore",
         ],
     ),
-    ("Nodes", "[Operations](operations.md), [Managers](managers.md)", &["node"]),
-    ("Networks", "[Networks](networks.md)", &["network"]),
+    ("Nodes", "[Operations](../guides/operations.md), [Managers](../concepts/managers.md)", &["node"]),
+    ("Networks", "[Networks](../concepts/networks.md)", &["network"]),
     (
         "Services",
-        "[Services](services.md), [Stack files](stack-files.md)",
+        "[Services](../concepts/services.md), [Stack files](stack-files.md)",
         &["stack", "service", "secret", "config", "volume"],
     ),
     (
         "Sandboxes",
-        "[Networks](networks.md#run-a-command-on-a-network), [Published ports](published-ports.md), \
-         [Virtual machines](virtual-machines.md), [Follow packets](trace.md)",
+        "[Networks](../concepts/networks.md#run-a-command-on-a-network), [Published ports](../concepts/published-ports.md), \
+         [Virtual machines](../guides/virtual-machines.md), [Trace packets](../guides/trace.md)",
         &["run", "exec", "ps", "rm", "attach", "detach", "trace"],
     ),
     (
         "Tokens, users and keys",
-        "[Security](security.md)",
+        "[Security](../guides/security.md)",
         &["join-token", "user", "unlock", "unlock-key", "ca"],
     ),
-    ("Shell", "[Installation](install.md)", &["completion"]),
+    ("Shell", "[Installation](../getting-started/install.md)", &["completion"]),
 ];
 
 const HEAD: &str = "\
@@ -43,7 +44,7 @@ const HEAD: &str = "\
 
 # Commands
 
-`swarmctl COMMAND --help` and the manual pages (`man swarmctl-network-create`) say the same as this page.
+`swarmctl COMMAND --help` and the man pages (`man swarmctl-network-create`) contain the same information.
 
 ";
 
@@ -52,11 +53,11 @@ const LONGEST_USAGE: usize = 120;
 const NODE_OPTIONS: &str = "Node options";
 
 const NAMES: &str = "\
-## Names and ids
+## Names and IDs
 
-Commands take an object's name, its id, or the beginning of its id. Commands that only show something take any beginning that only
-one object has. Commands that change or remove something, or that run in a sandbox, need at least the first 12 characters, which is
-what lists show. So a mistyped name never changes another object. These commands print the name and the id of what they have changed.
+Commands accept an object's name, its ID, or a prefix of its ID. Read-only commands accept any unique prefix. Commands that change or
+remove an object, or that run in a sandbox, require at least the 12 characters that lists show, so a mistyped name cannot match another
+object. These commands print the name and ID of the object that they changed.
 ";
 
 const EXIT_CODES: &str = "\
@@ -64,16 +65,16 @@ const EXIT_CODES: &str = "\
 
 | code | meaning |
 | --- | --- |
-| 0 | done |
-| 1 | failed, or refused by the daemon or the cluster |
-| 2 | usage: `swarmctl` itself found a wrong value |
+| 0 | success |
+| 1 | failure, or rejected by the daemon or the cluster |
+| 2 | usage error: an invalid command, flag or value |
 | 3 | not found |
 | 4 | unavailable or timed out |
-| 5 | not permitted, or a bad token |
-| 130 | ended by Ctrl-C |
+| 5 | permission denied, or an invalid token |
+| 130 | interrupted by Ctrl-C |
 
-`run` and `exec` exit with the code of their command. `run` exits with 125 if it failed itself, 126 if the command cannot be
-executed, and 127 if it was not found.
+`run` and `exec` exit with the command's exit code. `run` exits with 125 if it fails itself, 126 if the command cannot be
+executed, and 127 if it is not found.
 ";
 
 fn page() -> String {
@@ -94,18 +95,18 @@ fn page() -> String {
         page += &format!("| {} | {} |\n", link(title), links.join(", "));
     }
     page += &format!(
-        "\nAlso: {}, {}, {}, {}, {}.\n",
+        "\nFor all commands: {}, {}, {}, {}, {}.\n",
         link("Global options"),
         link(NODE_OPTIONS),
-        link("Names and ids"),
+        link("Names and IDs"),
         link("Output formats"),
         link("Exit codes")
     );
-    page += "\n## Global options\n\nEvery command takes these options. `swarmctl --version` prints the version.\n\n";
+    page += "\n## Global options\n\nEvery command accepts these options. `swarmctl --version` prints the version.\n\n";
     page += &table("option", root.get_arguments().filter(|arg| arg.is_global_set() || is_help(arg)));
     page = page + &node_options(&root) + "\n" + NAMES;
     for (title, more, commands) in sections {
-        page += &format!("\n## {title}\n\nMore: {more}.\n");
+        page += &format!("\n## {title}\n\nSee also: {more}.\n");
         page.extend(commands.into_iter().map(section));
     }
     page + &output_formats(&root) + "\n" + EXIT_CODES
@@ -136,7 +137,7 @@ fn section(mut command: Command) -> String {
     let mut text = format!("\n### {}\n\n{}.", name(&command), plain(command.get_about()));
     let aliases: Vec<String> = command.get_visible_aliases().map(|alias| format!("`{alias}`")).collect();
     if !aliases.is_empty() {
-        text += &format!(" Also called {}.", aliases.join(", "));
+        text += &format!(" Aliases: {}.", aliases.join(", "));
     }
     text += &format!("\n\n```\n{}\n```\n", usage.join("\n"));
     let own =
@@ -149,7 +150,7 @@ fn section(mut command: Command) -> String {
         }
     }
     if own().any(|arg| is_node_option(&command, arg)) {
-        text += &format!("\nIt also takes the {}.\n", link(&NODE_OPTIONS.to_lowercase()));
+        text += &format!("\nAlso accepts the {}.\n", link(&NODE_OPTIONS.to_lowercase()));
     }
     let examples = plain(command.get_after_help());
     if !examples.is_empty() {
@@ -170,7 +171,7 @@ fn node_options(root: &Command) -> String {
     let init = root.find_subcommand("init").expect("init");
     let options = table("option", init.get_arguments().filter(|arg| is_node_option(init, arg)));
     format!(
-        "\n## {NODE_OPTIONS}\n\n`init`, `join` and `restore` take these options. [Configuration](configuration.md#node-settings) says how to \
+        "\n## {NODE_OPTIONS}\n\n`init`, `join` and `restore` accept these options. See [Configuration](configuration.md#node-settings) to \
          change them later.\n\n{options}"
     )
 }
@@ -189,7 +190,7 @@ fn table<'a>(heading: &str, args: impl Iterator<Item = &'a Arg>) -> String {
     // Most commands have no defaults.
     let has_default = rows.iter().any(|[_, _, default]| !default.is_empty());
     let columns = if has_default { 3 } else { 2 };
-    let header = [heading.to_owned(), "meaning".to_owned(), "default".to_owned()];
+    let header = [heading.to_owned(), "description".to_owned(), "default".to_owned()];
     let line = |cells: &[String; 3]| format!("| {} |\n", cells[..columns].join(" | ")).replace("|  |", "| |");
     let rule = format!("|{}\n", " --- |".repeat(columns));
     [line(&header), rule].into_iter().chain(rows.iter().map(line)).collect()
@@ -215,7 +216,7 @@ fn row(arg: &Arg) -> [String; 3] {
         values => meaning += &format!(" ({values})"),
     }
     if let Some(variable) = arg.get_env() {
-        meaning += &format!("; the variable `{}` sets it too", variable.to_string_lossy());
+        meaning += &format!(" (env: `{}`)", variable.to_string_lossy());
     }
     let short = arg.get_short().filter(|_| !arg.is_positional()).map(|short| format!("`-{short}`, "));
     let name = format!("{}`{}`", short.unwrap_or_default(), without_short(arg));
@@ -244,7 +245,7 @@ fn output_formats(root: &Command) -> String {
     let format = info.get_arguments().find(|arg| arg.get_id() == "format").expect("info --format");
     // Shows templates as code, including the quotes that a shell needs.
     let text = plain(format.get_long_help()).replace("'{{", "`'{{").replace("}}'", "}}'`");
-    format!("\n## Output formats\n\n`--format` takes {text}\n")
+    format!("\n## Output formats\n\n`--format` accepts {}\n", text.trim_start_matches("Output format: "))
 }
 
 #[test]
@@ -268,7 +269,7 @@ fn page_in_the_repository_is_current() {
     if kept != page {
         let (nth, (kept, page)) = lines.find(|(_, (kept, page))| kept != page).unwrap_or_default();
         panic!(
-            "docs/reference/cli.md is not current: `UPDATE_GOLDEN=1 cargo test -p swarmctl` writes it again\n\
+            "docs/reference/cli.md is out of date; regenerate it with `UPDATE_GOLDEN=1 cargo test -p swarmctl`\n\
              line {}:\n  page: {kept}\n  now:  {page}",
             nth + 1
         );

@@ -95,7 +95,7 @@ pub fn tap(sandbox: &v1::Sandbox) -> String {
     for endpoint in &sandbox.endpoints {
         lines.put("Network", &endpoint.network_name).put("Tap", &endpoint.ifname).put("MAC", &endpoint.mac);
         lines.put("Address", endpoint.addresses.join(", ")).put("MTU", endpoint.mtu);
-        lines.put("Gateway", "none: a network has no router");
+        lines.put("Gateway", "none (the network has no router)");
     }
     lines.finish()
 }

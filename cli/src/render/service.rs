@@ -164,8 +164,8 @@ impl TaskRow {
     /// Says why the task does not run, or that it runs only after failures. Empty if nothing went wrong.
     fn trouble(&self) -> String {
         let message = match (self.message.as_str(), self.state.as_str(), self.failures) {
-            ("", "running", 1) => "started again after a failure".to_owned(),
-            ("", "running", failures @ 2..) => format!("started again after {failures} failures"),
+            ("", "running", 1) => "restarted after a failure".to_owned(),
+            ("", "running", failures @ 2..) => format!("restarted after {failures} failures"),
             (message, ..) => message.to_owned(),
         };
         if message.is_empty() || self.output.is_empty() {
@@ -286,8 +286,8 @@ mod tests {
     #[test]
     fn running_task_shows_that_it_has_failed_before() {
         assert_eq!(trouble(TaskState::Running, "", 0), "");
-        assert_eq!(trouble(TaskState::Running, "", 1), "started again after a failure: no licence");
-        assert_eq!(trouble(TaskState::Running, "", 3), "started again after 3 failures: no licence");
+        assert_eq!(trouble(TaskState::Running, "", 1), "restarted after a failure: no licence");
+        assert_eq!(trouble(TaskState::Running, "", 3), "restarted after 3 failures: no licence");
         assert_eq!(trouble(TaskState::Starting, "unhealthy container", 3), "unhealthy container: no licence");
         assert_eq!(trouble(TaskState::Complete, "", 3), "");
     }

@@ -3,10 +3,10 @@
 use super::plain;
 use comfy_table::{Table, presets};
 
-/// Blanks between two columns.
+/// Spaces between two columns.
 const GAP: u16 = 3;
 
-/// A header line and one line for each row, without blanks at the end of lines.
+/// A header line and one line for each row, without trailing spaces.
 pub fn grid(headers: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_header(headers);

@@ -31,20 +31,17 @@ pub enum TemplateError {
 impl fmt::Display for TemplateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unclosed => f.write_str("the template has {{ without }}"),
+            Self::Unclosed => f.write_str("invalid template: `{{` has no matching `}}`"),
             Self::NotKnown { action } => write!(
                 f,
-                "the template has {{{{{action}}}}}: expected {{{{.Field}}}}, {{{{json .Field}}}} or {{{{index .Field \"key\"}}}}"
+                "invalid template: unsupported action `{{{{{action}}}}}`; expected `{{{{.Field}}}}`, `{{{{json .Field}}}}` or \
+                 `{{{{index .Field \"key\"}}}}`"
             ),
             Self::NoSuchField { field, known } => {
-                write!(
-                    f,
-                    "the template names {field}, which does not exist: expected one of {}",
-                    known.join(", ")
-                )
+                write!(f, "invalid template: unknown field `{field}`; expected one of {}", known.join(", "))
             }
             Self::NoFieldsInside { field } => {
-                write!(f, "the template names {field}, but what stands before its last name has no fields")
+                write!(f, "invalid template: cannot access `{field}` because its parent is not an object")
             }
         }
     }
@@ -232,7 +229,7 @@ mod tests {
         let error = fill("{{.Id}}").unwrap_err().to_string();
         assert_eq!(
             error,
-            "the template names .Id, which does not exist: expected one of .ID, .N, .Nothing, .Self, .Spec"
+            "invalid template: unknown field `.Id`; expected one of .ID, .N, .Nothing, .Self, .Spec"
         );
         assert!(fill("{{.ID.Name}}").unwrap_err().to_string().contains(".ID.Name"));
         for bad in [

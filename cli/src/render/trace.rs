@@ -59,7 +59,7 @@ impl Object for TraceObject {
         };
         let mut text: String = self.steps.iter().map(line).collect();
         for step in self.steps.iter().filter(|step| !step.passed) {
-            text += &format!("\nCause:  {}\nCure:   {}\n", plain::line(&step.cause), plain::line(&step.cure));
+            text += &format!("\nCause:  {}\nFix:    {}\n", plain::line(&step.cause), plain::line(&step.cure));
         }
         text
     }

@@ -23,7 +23,7 @@ pub fn member(number: i32) -> &'static str {
     swarm_proto::enum_field::<MemberState>("member", number).map_or(UNKNOWN, MemberState::as_str)
 }
 
-/// Empty if the manager that answers does not know.
+/// Empty if the responding manager does not know.
 pub fn reachability(number: i32) -> &'static str {
     match v1::Reachability::try_from(number) {
         Ok(v1::Reachability::Leader) => "leader",
@@ -166,7 +166,7 @@ pub fn rotation_progress(rotation: &v1::RootRotation) -> String {
     format!("in progress: {} of {} nodes{missing}", rotation.renewed, rotation.nodes)
 }
 
-/// Most names listed in one line.
+/// Maximum number of names in one line.
 const MAX_NAMED: usize = 8;
 
 /// The first few names, and how many more there are.
@@ -178,7 +178,7 @@ pub fn some_of(names: &[String]) -> String {
     }
 }
 
-/// A published port as `ps` shows it; empty if this release does not understand the daemon's answer.
+/// A published port as `ps` shows it; empty if this release does not understand the daemon's response.
 pub fn publication(given: v1::Publication) -> String {
     Publication::try_from(given).map(|publication| publication.to_string()).unwrap_or_default()
 }

@@ -27,24 +27,24 @@ pub enum Mode {
     List,
     /// The user types a filter.
     Filter,
-    /// The chosen entry is shown in full.
+    /// The selected entry is shown in full.
     Details,
     Help,
 }
 
-/// A list with a chosen entry.
+/// A list with a selected entry.
 #[derive(Debug, Default)]
 pub struct Page {
     pub query: Query,
-    /// The id of the chosen entry. `None`: the first one, whichever that is.
+    /// The id of the selected entry. `None`: the first one, whichever that is.
     chosen: Option<String>,
-    /// The position of the chosen entry in the list.
+    /// The position of the selected entry in the list.
     pub at: usize,
     /// The first entry that is on the screen.
     pub first: usize,
 }
 
-/// Whether to go on after a key.
+/// Whether to keep running after a key.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next {
     Stay,
@@ -65,7 +65,7 @@ impl App {
         self.opened.as_ref().map(|(name, _)| name.as_str())
     }
 
-    /// The list that the user has chosen, even if an entry of it was opened.
+    /// The list that the user has selected, even if an entry of it was opened.
     pub fn tab(&self) -> List {
         self.list.query.list
     }
@@ -74,7 +74,7 @@ impl App {
         self.page().query.items(&self.overview)
     }
 
-    /// The chosen entry; `None` if it does not exist any more.
+    /// The selected entry; `None` if it does not exist any more.
     pub fn chosen(&self) -> Option<Item<'_>> {
         let (page, items) = (self.page(), self.items());
         match &page.chosen {
@@ -87,12 +87,12 @@ impl App {
         (self.overview, self.link) = (overview, link);
     }
 
-    /// Finds the chosen entry again, and scrolls to it. `height`: lines for the list.
+    /// Finds the selected entry again, and scrolls to it. `height`: lines for the list.
     pub fn settle(&mut self, height: usize) {
         self.height = height;
         let (page, items) = (self.page(), self.items());
         let last = items.len().saturating_sub(1);
-        // `None`: no entry is chosen. `Some(None)`: the chosen entry is no longer in the list.
+        // `None`: no entry is selected. `Some(None)`: the selected entry is no longer in the list.
         let found = page.chosen.as_ref().map(|id| items.iter().position(|item| item.id() == id.as_str()));
         let (at, chosen) = match found {
             None => (0, None),
@@ -104,7 +104,7 @@ impl App {
                 (at, items.get(at).map(|item| item.id().into_owned()))
             }
         };
-        // Scroll just far enough to show the chosen entry, and never beyond the end of the list.
+        // Scroll just far enough to show the selected entry, and never beyond the end of the list.
         let first_showing_chosen = page.first.min(at).max((at + 1).saturating_sub(height));
         let first = first_showing_chosen.min((last + 1).saturating_sub(height));
         let page = self.page_mut();
@@ -166,7 +166,7 @@ impl App {
         }
     }
 
-    /// Chooses the entry at this place, or the last one.
+    /// Selects the entry at this index, or the last one.
     fn choose(&mut self, at: usize) {
         let items = self.items();
         let at = at.min(items.len().saturating_sub(1));
@@ -215,7 +215,7 @@ impl App {
         (self.list, self.opened, self.mode) = (Page { query, ..Page::default() }, None, Mode::List);
     }
 
-    /// The nodes whose traffic is on the screen. Those that are down cannot answer.
+    /// The nodes whose traffic is on the screen. Nodes that are down are skipped.
     pub fn nodes_with_traffic(&self) -> BTreeSet<String> {
         let items = match self.mode {
             Mode::Details => self.chosen().into_iter().collect(),

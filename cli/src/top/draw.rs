@@ -22,18 +22,18 @@ const KEYS: &str = "q quit  ? help  / filter  s sort  Enter open  Esc back  Tab 
 const HELP: &str = "\
 Tab, Left, Right   next or previous list
 Up, Down, Page Up, Page Down, Home, End
-                   choose an entry
-Enter              the endpoints of a node, service or network, or all about another entry
-Esc                back
-/                  only entries with all these words: names, addresses, labels, …
-s                  sort by traffic, packets, drops or name; what is not well comes first, except by name
+                   select an entry
+Enter              show the endpoints of a node, service or network, or an entry's details
+Esc                go back
+/                  filter by name, address, label or state; all words must match
+s                  sort by traffic, packets, drops or name; problems come first, except by name
 q, Ctrl-C          quit
 
 IN/S, OUT/S        bytes per second that endpoints receive and send
 PACKETS, DROPS     packets per second, in both directions
--                  not known yet, or the node does not answer";
+-                  not known yet, or the node is not responding";
 
-/// Colour only repeats what the text says, so nothing is lost without it.
+/// Color only repeats what the text says, so nothing is lost without it.
 #[derive(Debug, Clone, Copy)]
 pub struct Theme {
     pub has_colour: bool,
@@ -81,14 +81,14 @@ pub fn draw(frame: &mut Frame<'_>, app: &mut App, theme: Theme) {
         Mode::Help => frame.render_widget(Paragraph::new(HELP).wrap(Wrap { trim: false }), body),
         Mode::Details => {
             let details = app.chosen().and_then(Item::details);
-            let text = details.unwrap_or_else(|| "This does not exist any more.".to_owned());
+            let text = details.unwrap_or_else(|| "This entry no longer exists.".to_owned());
             frame.render_widget(Paragraph::new(text).wrap(Wrap { trim: false }), body);
         }
     }
     draw_events(frame, &app.overview.events, events);
     let keys_text = match app.mode {
         Mode::Filter => {
-            format!("Filter: {}_   (Enter keeps it, Esc clears it)", plain::line(&app.page().query.filter))
+            format!("Filter: {}_   (Enter to apply, Esc to clear)", plain::line(&app.page().query.filter))
         }
         _ => KEYS.to_owned(),
     };
@@ -99,13 +99,13 @@ pub fn draw(frame: &mut Frame<'_>, app: &mut App, theme: Theme) {
 fn trouble_line(app: &App) -> (String, Condition) {
     match &app.link {
         Link::Live => {}
-        Link::Slow => return ("Waiting for an answer of the managers.".into(), Condition::AtRisk),
+        Link::Slow => return ("Waiting for the managers to respond.".into(), Condition::AtRisk),
         Link::Stale => {
-            let text = "Out of date: the managers have no quorum, or the one that answers is behind.";
+            let text = "Out of date: the cluster has no quorum, or this manager is lagging behind.";
             return (text.into(), Condition::AtRisk);
         }
         Link::Lost(reason) => {
-            return (plain::line(&format!("Not connected, trying again: {reason}")), Condition::Broken);
+            return (plain::line(&format!("Disconnected, retrying: {reason}")), Condition::Broken);
         }
     }
     let problems = &app.overview.problems;
@@ -167,7 +167,7 @@ fn draw_list(frame: &mut Frame<'_>, app: &App, theme: Theme, area: Rect) {
 fn fitting(columns: &[Column], total: u16) -> &[Column] {
     let mut used = 0;
     let fits = |column: &&Column| {
-        // Each column is counted with a blank after it. The last one needs none, hence `total + 1`.
+        // Each column is counted with a space after it. The last one needs none, hence `total + 1`.
         used += column.width + 1;
         used <= total + 1 || column.kind == ColumnKind::Text
     };
@@ -175,7 +175,7 @@ fn fitting(columns: &[Column], total: u16) -> &[Column] {
     columns.get(..count.max(1)).unwrap_or(columns)
 }
 
-/// Divides the width among the columns, with a blank between two.
+/// Divides the width among the columns, with a space between two.
 fn widths(columns: &[Column], total: u16) -> Vec<u16> {
     let fixed: u16 = columns.iter().map(|column| column.width + 1).sum();
     let free = (total + 1).saturating_sub(fixed);
@@ -197,7 +197,7 @@ fn draw_events(frame: &mut Frame<'_>, events: &[EventObject], area: Rect) {
     frame.render_widget(Text::from_iter([title].into_iter().chain(lines)), area);
 }
 
-/// Cuts a text without line breaks off, so that it fits.
+/// Truncates a single line to fit.
 fn shortened(text: &str, width: usize) -> String {
     let is_too_wide = |text: &str, width: usize| Span::raw(text).width() > width;
     if !is_too_wide(text, width) {

@@ -202,7 +202,7 @@ impl<'a> Item<'a> {
         match self {
             Self::Node(node) if node.status == "down" => Condition::Broken,
             Self::Node(node) if node.problems > 0 || node.status == "unknown" => Condition::AtRisk,
-            // A job that has done its work has no container left.
+            // A completed job has no container left.
             Self::Service(service) if service.is_job => Condition::Well,
             Self::Service(service) if service.running >= service.wanted => Condition::Well,
             Self::Service(service) if service.running == 0 => Condition::Broken,

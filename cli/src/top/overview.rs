@@ -1,4 +1,4 @@
-//! Makes the lists that are shown, from the model of the cluster and its traffic.
+//! Builds the displayed lists from the model of the cluster and its traffic.
 
 use crate::live::{Model, Rates};
 use crate::render::event::EventObject;

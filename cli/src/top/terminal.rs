@@ -1,4 +1,4 @@
-//! Takes the terminal over, and gives it back as it was.
+//! Puts the terminal into full-screen raw mode, and restores it afterward.
 
 use crate::error::CliError;
 use ratatui::DefaultTerminal;
@@ -20,15 +20,14 @@ impl Screen {
     pub fn check() -> Result<(), CliError> {
         let kind = std::env::var("TERM").unwrap_or_default();
         if ["", "dumb", "unknown"].contains(&kind.as_str()) {
-            return Err(CliError::Usage(format!(
-                "this terminal (TERM={kind}) cannot show a live view: `swarmctl top --once` prints the cluster once"
-            )));
+            return Err(CliError::Usage(format!("this terminal (TERM={kind}) does not support a live view"))
+                .with_help("use `swarmctl top --once` to print a snapshot"));
         }
         Ok(())
     }
 
     pub fn open() -> Result<Self, CliError> {
-        // A release build aborts after a panic, without running destructors. ratatui's own hook gives the terminal back, but leaves the
+        // A release build aborts after a panic, without running destructors. ratatui's own hook restores the terminal, but leaves the
         // cursor hidden.
         let report = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
@@ -85,7 +84,7 @@ mod tests {
 
     /// The process aborts after the panic, as a release build does, so no destructor helps.
     #[test]
-    fn panic_gives_the_terminal_back() {
+    fn panic_restores_the_terminal() {
         if std::env::var_os(PANICS).is_some() {
             std::panic::set_hook(Box::new(|_| std::process::abort()));
             let mut screen = Screen::open().unwrap();
@@ -97,7 +96,7 @@ mod tests {
         let before = tcgetattr(&pty.slave).unwrap();
         let stdio = || pty.slave.try_clone().unwrap();
         let ended = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "top::terminal::tests::panic_gives_the_terminal_back", "--nocapture"])
+            .args(["--exact", "top::terminal::tests::panic_restores_the_terminal", "--nocapture"])
             .env(PANICS, "1")
             .stdin(stdio())
             .stdout(stdio())

@@ -123,7 +123,7 @@ fn rates(nodes: usize, endpoints: usize) -> Rates {
     rates
 }
 
-/// The screen as text, without blanks at the end of lines.
+/// The screen as text, without trailing spaces.
 fn screen(app: &mut App, (width, height): (u16, u16), has_colour: bool) -> String {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
     terminal.draw(|frame| draw(frame, app, Theme { has_colour })).unwrap();
@@ -206,7 +206,7 @@ fn large_cluster_is_sorted_by_traffic_and_can_be_scrolled() {
 }
 
 #[test]
-fn chosen_entry_is_followed_while_the_order_changes() {
+fn selected_entry_is_followed_while_the_order_changes() {
     let mut app = app(300, 40, 5_000);
     press(&mut app, &[KeyCode::Down, KeyCode::Char('s'), KeyCode::Char('s'), KeyCode::Char('s')]);
     let marked = |app: &mut App| {
@@ -263,12 +263,11 @@ fn lost_connection_and_removed_entries_are_reported() {
     press(&mut app, &[KeyCode::Tab, KeyCode::Tab, KeyCode::Tab, KeyCode::Down, KeyCode::Enter]);
     app.refresh(Default::default(), Link::Lost("the daemon\u{1b}[2J stops".into()));
     let shown = screen(&mut app, (80, 24), true);
-    assert!(shown.contains(r"Not connected, trying again: the daemon\u{1b}[2J stops"), "{shown}");
-    assert!(shown.contains("does not exist any more"), "{shown}");
+    assert!(shown.contains(r"Disconnected, retrying: the daemon\u{1b}[2J stops"), "{shown}");
+    assert!(shown.contains("no longer exists"), "{shown}");
     press(&mut app, &[KeyCode::Esc, KeyCode::Down, KeyCode::PageDown, KeyCode::End, KeyCode::Enter]);
 }
 
-/// Regression: the list had no line for entries, and nine columns of one letter each.
 #[test]
 fn tiny_terminal_shows_entries_with_the_columns_that_fit() {
     let expected = "\

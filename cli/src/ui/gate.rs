@@ -1,24 +1,24 @@
-//! Decides which requests get an answer.
+//! Authorizes HTTP requests.
 //!
 //! The page shows the whole cluster, and every program on this host can connect to 127.0.0.1. So the address that the terminal shows
 //! works once, and gives the browser a cookie. Everything else needs the cookie. It is valid only below a random path, because browsers
 //! send cookies to all ports of a host: without that path, a server of another user on another port would get it too.
 //!
-//! A web site in the same browser cannot read the page either. If it makes its own name point to 127.0.0.1, the request is refused for the name in
-//! `Host`. Requests that the site starts itself are refused for their `Sec-Fetch-Site` header.
+//! A web site in the same browser cannot read the page either. If it makes its own name point to 127.0.0.1, the request is rejected for the name in
+//! `Host`. Requests that the site starts itself are rejected for their `Sec-Fetch-Site` header.
 
 use http::header::{COOKIE, HOST};
 use http::{HeaderMap, Method, StatusCode, Uri};
 use swarm_identity::{random, secrets_equal};
 
 const COOKIE_NAME: &str = "swarmctl";
-const FROM_ANOTHER_PAGE: &str = "Other pages cannot open this address. Enter it in the address bar.";
+const FROM_ANOTHER_PAGE: &str = "Cross-site requests are not allowed. Enter the URL in the address bar.";
 
 pub struct Gate {
     /// The first part of every path.
     folder: String,
     cookie: String,
-    /// The last part of the address that works once.
+    /// The last part of the one-time URL.
     key: String,
 }
 
@@ -30,7 +30,7 @@ pub enum Verdict {
     },
     /// The browser has the cookie, and goes to the page.
     Known,
-    /// The browser has the cookie. Contains the path below the folder; empty for the page itself.
+    /// The browser has the cookie. Contains the path below the random prefix; empty for the page itself.
     Permitted(String),
     Refused(StatusCode, &'static str),
 }
@@ -40,7 +40,7 @@ impl Gate {
         Self { folder: random::secret(), cookie: random::secret(), key: random::secret() }
     }
 
-    /// The path that works once.
+    /// The path of the one-time URL.
     pub fn path(&self) -> String {
         format!("{}{}", self.folder(), self.key)
     }
@@ -52,14 +52,14 @@ impl Gate {
 
     pub fn judge(&mut self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Verdict {
         if !names_this_host(headers) {
-            return Verdict::Refused(StatusCode::FORBIDDEN, "This page is only at 127.0.0.1.");
+            return Verdict::Refused(StatusCode::FORBIDDEN, "This page is only available at 127.0.0.1.");
         }
         if method != Method::GET {
-            return Verdict::Refused(StatusCode::METHOD_NOT_ALLOWED, "This page only shows things.");
+            return Verdict::Refused(StatusCode::METHOD_NOT_ALLOWED, "This page is read-only.");
         }
         let folder = self.folder();
         let Some(rest) = uri.path().strip_prefix(&folder) else {
-            return Verdict::Refused(StatusCode::NOT_FOUND, "Open the address that `swarmctl ui` printed.");
+            return Verdict::Refused(StatusCode::NOT_FOUND, "Open the URL that `swarmctl ui` printed.");
         };
         let has_cookie = self.has_cookie(headers);
         if secrets_equal(rest, &self.key) {
@@ -83,7 +83,7 @@ impl Gate {
         if !has_cookie {
             return Verdict::Refused(
                 StatusCode::FORBIDDEN,
-                "This address was used already. `swarmctl ui` has printed another one.",
+                "This URL has already been used. `swarmctl ui` has printed a new one.",
             );
         }
         Verdict::Permitted(rest.to_owned())
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn other_host_names_are_refused() {
+    fn other_host_names_are_rejected() {
         let mut gate = Gate::new();
         let path = gate.path();
         for host in [
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_other_pages_are_refused() {
+    fn requests_of_other_pages_are_rejected() {
         let mut gate = Gate::new();
         let cookie = admit(&mut gate);
         let cookie = cookie.split(';').next().unwrap();

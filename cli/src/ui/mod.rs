@@ -1,6 +1,6 @@
 //! `ui`: a page that shows the cluster in a browser on this host.
 //!
-//! The page reads the cluster through this command, with the connection and the rights that the command has. Managers need no port for it.
+//! The page reads the cluster through this command, with the connection and the permissions that the command has. Managers need no port for it.
 
 mod gate;
 mod site;
@@ -22,7 +22,7 @@ pub async fn run(target: &Target, args: &UiArgs) -> Result<(), CliError> {
     let follower = Follower::start(target, &model).await?;
     let site = Site::bind(args.port, model.clone()).await?;
     print(&format!(
-        "Open this address in a browser on this host. It works once.\n    {}\nCtrl-C ends the page.\n",
+        "Open this URL in a browser on this host. It works once.\n    {}\nPress Ctrl-C to stop.\n",
         site.address()
     ))?;
     tokio::select! {
@@ -32,7 +32,7 @@ pub async fn run(target: &Target, args: &UiArgs) -> Result<(), CliError> {
     }
 }
 
-/// Asks the nodes for their traffic while somebody looks at it.
+/// Polls the nodes for their traffic while a page is open.
 async fn read_traffic(model: &SharedModel) -> Infallible {
     let (mut traffic, mut seconds) = (TrafficReader::default(), interval(INTERVAL));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -40,7 +40,7 @@ async fn read_traffic(model: &SharedModel) -> Infallible {
         tokio::select! {
             Some(()) = traffic.next() => {}
             _ = seconds.tick() => {
-                // While no page is open, nothing is asked, and earlier readings are dropped.
+                // While no page is open, nothing is polled, and earlier readings are dropped.
                 let Some(client) = model.client().filter(|_| model.is_seen()) else {
                     traffic = TrafficReader::default();
                     continue;

@@ -50,10 +50,10 @@ const FILES: [(&str, &str, &str); 9] = [
 ];
 const LEADS_TO_PAGE: &str = "<!doctype html><meta http-equiv=refresh content='0; url=./'><link rel=icon href=icon.svg>\
                              <title>swarmctl</title><a href=./>Show the cluster</a>";
-/// The browser requests the stream by this name, from the same folder as the files.
+/// The browser requests the stream by this name, from the same directory as the files.
 const LIVE: &str = "live";
 
-/// The browser loads only what is served here, and refuses to make HTML or scripts of texts.
+/// The browser loads only what is served here, and never turns strings into HTML or scripts.
 const CONTENT_POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
      form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
@@ -83,13 +83,13 @@ struct Shared {
 impl Site {
     pub async fn bind(port: Option<u16>, model: Arc<SharedModel>) -> Result<Self, CliError> {
         let wanted = SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(0)));
-        let failed = |e: std::io::Error| CliError::Failed(format!("cannot listen at {wanted}: {e}"));
+        let failed = |e: std::io::Error| CliError::Failed(format!("cannot listen on {wanted}: {e}"));
         let listener = TcpListener::bind(wanted).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         Ok(Self { listener, shared: Arc::new(Shared { address, gate: Mutex::new(Gate::new()), model }) })
     }
 
-    /// The address that works once.
+    /// The one-time URL.
     pub fn address(&self) -> String {
         self.shared.url(&self.shared.gate.lock().unwrap_or_else(PoisonError::into_inner).path())
     }
@@ -119,7 +119,7 @@ async fn serve_connection(stream: TcpStream, shared: Arc<Shared>, slot: PendingC
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(REQUEST_DEADLINE).max_buf_size(MOST_REQUEST_BYTES);
-    // Fails if the browser closes the connection, which is no error.
+    // Fails if the browser closes the connection, which is not an error.
     let serving = http.serve_connection(TokioIo::new(stream), service);
     let _ = slot.ended.run_until_cancelled(serving).await;
 }
@@ -129,7 +129,7 @@ impl Shared {
         format!("http://{}{path}", self.address)
     }
 
-    /// The answer, and whether the caller is permitted to use the page.
+    /// The response, and whether the caller is permitted to use the page.
     fn answer<B>(&self, request: &Request<B>) -> (Answer, bool) {
         let mut gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
         let verdict = gate.judge(request.method(), request.uri(), request.headers());
@@ -167,12 +167,12 @@ impl Shared {
 fn file(path: &str) -> Answer {
     match FILES.iter().find(|(name, ..)| *name == path) {
         Some((_, kind, content)) => response(StatusCode::OK, kind, Full::<Bytes>::from(*content)),
-        None => text(StatusCode::NOT_FOUND, "There is no such file."),
+        None => text(StatusCode::NOT_FOUND, "Not found."),
     }
 }
 
 /// Sends the browser to the page. If a link on another site led here, the browser would mark a redirected request as cross-site too, and
-/// the gate would refuse it. So such a browser gets a document of ours instead of a redirect, and that document forwards it.
+/// the gate would reject it. So such a browser gets a document of ours instead of a redirect, and that document forwards it.
 fn go_to_page(gate: &Gate, headers: &HeaderMap) -> Answer {
     if is_from_another_page(headers) {
         return response(StatusCode::OK, HTML, Full::<Bytes>::from(LEADS_TO_PAGE));

@@ -19,7 +19,7 @@ impl BackupTest {
         self.dir.path().join(name)
     }
 
-    /// `swarmctl VERB … --passphrase-file P FILE`, with this passphrase in P. The fake daemon's answer to `backup` depends on the passphrase.
+    /// `swarmctl VERB … --passphrase-file P FILE`, with this passphrase in P. The fake daemon's response to `backup` depends on the passphrase.
     async fn run(&self, verb: &str, passphrase: &str, file: &Path) -> Outcome {
         let secret = self.daemon.dir.path().join("passphrase");
         fs::write(&secret, format!("{passphrase}\n")).unwrap();
@@ -118,7 +118,7 @@ async fn restore_sends_the_file_and_prints_the_result() {
 }
 
 #[tokio::test]
-async fn restore_refuses_missing_file_and_double_use_of_stdin() {
+async fn restore_rejects_missing_file_and_double_use_of_stdin() {
     let test = BackupTest::new();
     let outcome = test.run("restore", "right one", &test.path("nope")).await;
     assert!(outcome.code == 3 && outcome.err.contains("nope not found"), "{outcome:?}");

@@ -30,7 +30,7 @@ pub struct Browser {
     messages: BufReader<ChildStdout>,
     session: String,
     number: u64,
-    /// Messages that were not answers.
+    /// Messages that were not responses.
     events: Vec<Value>,
     _profile: tempfile::TempDir,
 }
@@ -39,7 +39,7 @@ impl Browser {
     pub async fn start() -> Self {
         let profile = tempfile::tempdir().unwrap();
         let mut command = Command::new("sh");
-        // Chromium reads commands from descriptor 3 and answers at 4.
+        // Chromium reads commands from descriptor 3 and writes responses to 4.
         command.args(["-c", "exec \"$0\" \"$@\" 3<&0 4>&1 0</dev/null 1>&2"]).arg(program()).args(FLAGS);
         if nix::unistd::geteuid().is_root() {
             command.arg("--no-sandbox");
@@ -168,7 +168,7 @@ impl Browser {
         self.call("Emulation.setEmulatedMedia", json!({ "features": [feature] })).await;
     }
 
-    /// Saves a picture of the page in the folder that the variable `SCREENSHOTS` names. Does nothing if the variable is not set.
+    /// Saves a screenshot in the directory that the variable `SCREENSHOTS` names. Does nothing if the variable is not set.
     pub async fn picture(&mut self, name: &str) {
         let Some(folder) = std::env::var_os("SCREENSHOTS") else { return };
         let png = self.call("Page.captureScreenshot", json!({})).await;

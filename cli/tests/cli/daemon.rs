@@ -1,4 +1,4 @@
-//! A fake daemon, which gives fixed answers or the same error to every request. It records the requests.
+//! A fake daemon, which gives fixed responses or the same error to every request. It records the requests.
 
 use crate::{data, service_data};
 use std::path::PathBuf;
@@ -25,15 +25,15 @@ pub struct Daemon {
 struct FakeState {
     /// The error that every request gets.
     refusal: Option<Status>,
-    /// The error that every request of the control API gets, because this host is no manager, or a locked one.
+    /// The error that every request of the control API gets, because this host is not a manager, or a locked one.
     control_refusal: Option<Status>,
     info: v1::InfoResponse,
     sandbox: Option<v1::Sandbox>,
     asked: Vec<String>,
     cluster: data::Cluster,
-    /// Answers are marked as out of date.
+    /// Responses are marked as out of date.
     is_stale: bool,
-    /// Set if the stream of events goes on until the test ends it.
+    /// Set if the event stream stays open until the test ends it.
     events: Option<broadcast::Sender<EventItem>>,
 }
 
@@ -103,12 +103,12 @@ impl Daemon {
         let _ = events.send(Ok(v1::WatchEventsResponse { event, history: Vec::new() }));
     }
 
-    /// Answers as managers do that have just lost their quorum: only the next answer about the cluster still names a leader.
+    /// Simulates a recent loss of quorum: only the next response about the cluster still names a leader.
     pub fn lose_quorum(&self) {
         self.state.lock().unwrap().is_stale = true;
     }
 
-    /// The answer about the cluster. After `lose_quorum`, all later answers have no leader.
+    /// The response about the cluster. After `lose_quorum`, all later responses have no leader.
     fn cluster_once(&self) -> v1::GetClusterResponse {
         let mut state = self.state.lock().unwrap();
         let answer = state.cluster.cluster.clone();
@@ -224,7 +224,7 @@ pub fn swarmctl() -> tokio::process::Command {
     command
 }
 
-/// Splits a line into words at blanks. Single quotes keep words together.
+/// Splits a line into words at spaces. Single quotes keep words together.
 pub fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     for (nth, part) in line.split('\'').enumerate() {
@@ -269,7 +269,7 @@ macro_rules! answers {
     };
 }
 
-/// The answer to a request of the control API, or the error of a host that cannot answer it.
+/// The response to a request of the control API, or the error of a host that cannot answer it.
 fn control_answer<T>(daemon: &Daemon, answer: T) -> Result<T, Status> {
     daemon.state.lock().unwrap().control_refusal.clone().map_or(Ok(answer), Err)
 }
@@ -367,7 +367,7 @@ answers! {
         reference => Ok(v1::RemoveSandboxResponse { id: data::sandboxes(false).remove(0).id, name: reference.into() }),
     };
     connect_network(ConnectRequest) -> SandboxResponse = |daemon, _| Ok(v1::SandboxResponse { sandbox: Some(daemon.sandbox()) });
-    // The answer has no name and no id, like that of a daemon of an earlier release.
+    // The response has no name and no id, like that of a daemon of an earlier release.
     disconnect_network(DisconnectRequest) -> DisconnectResponse = |_, _| Ok(v1::DisconnectResponse::default());
     list_local_networks(ListLocalNetworksRequest) -> ListLocalNetworksResponse =
         |_, request| {
@@ -436,7 +436,7 @@ answers! {
     }
     examine(ExamineRequest) -> ExamineResponse = |daemon, _| control_answer(daemon, v1::ExamineResponse::default());
     ask_node(AskNodeRequest) -> AskNodeResponse = |daemon, request| {
-        // Each question to a node counts as one more second of traffic. This request has been recorded already, so the first count is 1.
+        // Each request to a node counts as one more second of traffic. This request has been recorded already, so the first count is 1.
         let asked = daemon.asked().iter().filter(|asked| **asked == format!("{request:?}")).count();
         let traffic = data::traffic(&daemon.cluster(), &request.reference, asked as u64);
         let kind = Some(v1::answer::Kind::Traffic(traffic));

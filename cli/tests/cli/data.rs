@@ -7,13 +7,13 @@ pub const OWN: &str = "0own0node0000000000000001";
 const WEB: &str = "1web0node0000000000000002";
 const DOWN: &str = "2down0node000000000000003";
 const NETWORK: &str = "5network00000000000000001";
-/// The answer to every question to the host.
+/// The response to every request to the host.
 pub const UNTRACEABLE: &str = "sandbox web has just ended";
 pub const WARNING: &str = "the loss of zone a would lose the quorum: promote a worker";
-/// The time to which all times in the answers refer.
+/// The time to which all times in the responses refer.
 const EPOCH_MS: u64 = 1_790_000_000_000;
 
-/// What the control API answers about the cluster.
+/// The control API's response about the cluster.
 #[derive(Clone)]
 pub struct Cluster {
     pub cluster: v1::GetClusterResponse,
@@ -360,7 +360,7 @@ fn summary(file_bytes: u64) -> v1::BackupSummary {
     }
 }
 
-/// The answer to `backup`. The passphrase selects what goes wrong.
+/// The response to `backup`. The passphrase selects what goes wrong.
 pub fn backup(passphrase: &str) -> Vec<Result<v1::BackupPart, tonic::Status>> {
     use v1::backup_part::Part;
     let part = |part| Ok(v1::BackupPart { part: Some(part) });
@@ -377,7 +377,7 @@ pub fn backup(passphrase: &str) -> Vec<Result<v1::BackupPart, tonic::Status>> {
     parts
 }
 
-/// The answer to `restore`. After a file of more than 10 bytes, a former manager still runs, and the managers are locked.
+/// The response to `restore`. After a file of more than 10 bytes, a former manager still runs, and the managers are locked.
 pub fn restored(file_bytes: usize) -> v1::RestoreResponse {
     let still_there = if file_bytes > 10 { vec!["n2 (192.0.2.2:2377)".into()] } else { vec![] };
     v1::RestoreResponse {

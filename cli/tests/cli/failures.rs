@@ -44,9 +44,9 @@ async fn error_of_the_daemon_is_printed_and_sets_the_exit_code() {
     }
 }
 
-/// Only the daemon can check some flags. If it refuses one, `swarmctl` still reports a usage error.
+/// Only the daemon can check some flags. If it rejects one, `swarmctl` still reports a usage error.
 #[tokio::test]
-async fn address_refused_by_the_daemon_is_a_usage_error() {
+async fn address_rejected_by_the_daemon_is_a_usage_error() {
     let daemon = Daemon::manager();
     daemon.refuse(Code::InvalidArgument, "--advertise-addr \"foo\" is not an address");
     for line in
@@ -145,8 +145,8 @@ async fn bad_input_fails_before_any_request() {
         ("init --dispatcher-heartbeat 1ms", 2, "heartbeat"),
         ("join-token create --role worker --ttl 5s", 2, "10s to 10 years"),
         ("user create --role admin --expiry 1s anna", 2, "1m to 10 years"),
-        ("--identity /nowhere node ls", 2, "--identity is only for managers at tcp://"),
-        ("node ls --identity /nowhere", 2, "--identity is only for managers at tcp://"),
+        ("--identity /nowhere node ls", 2, "`--identity` cannot be used with the local daemon"),
+        ("node ls --identity /nowhere", 2, "`--identity` cannot be used with the local daemon"),
         ("-H tcp://192.0.2.1 join --token-file /nowhere 192.0.2.1", 2, "on that host"),
         ("-H tcp://192.0.2.1 --identity /nowhere restore /nowhere", 2, "on that host"),
         ("-H tcp://192.0.2.1 attach --network n --name a --netns /nowhere", 2, "on that host"),
@@ -206,9 +206,9 @@ async fn flags_arrive_in_the_request() {
 }
 
 #[tokio::test]
-async fn info_works_without_an_answer_from_the_cluster() {
+async fn info_works_without_a_response_from_the_cluster() {
     let daemon = Daemon::worker();
-    // The node reports the role manager, but the control API refuses.
+    // The node reports the role manager, but the control API rejects the request.
     daemon.set_info(|info| info.role = swarm_proto::v1::Role::Manager.into());
     let outcome = daemon.run("info").await;
     assert_eq!(outcome.code, 0, "{outcome:?}");

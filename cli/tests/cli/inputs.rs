@@ -43,7 +43,7 @@ async fn unlock_key_is_found_in_its_instructions() {
 }
 
 #[tokio::test]
-async fn folders_devices_and_large_files_are_refused_at_once() {
+async fn directories_devices_and_large_files_are_rejected_at_once() {
     let daemon = Daemon::manager();
     let path = |name: &str| daemon.dir.path().join(name);
     File::create(path("large")).unwrap().set_len(100 << 20).unwrap();

@@ -26,7 +26,7 @@ async fn names_are_escaped_in_every_format() {
         let read: serde_json::Value = serde_json::from_str(&seen).unwrap();
         assert_eq!(read["Hostname"], GIVEN, "{format}");
     }
-    // The text of a template may contain colour codes.
+    // The text of a template may contain color codes.
     let seen = daemon.run("info --format '\u{1b}[1m{{.NodeID}}\u{1b}[0m'").await.out;
     assert!(seen.starts_with("\u{1b}[1m") && seen.ends_with("\u{1b}[0m\n"), "{seen:?}");
 }

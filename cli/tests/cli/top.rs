@@ -20,7 +20,7 @@ const LEAVE_SCREEN: &str = "\u{1b}[?1049l";
 const SHOW_CURSOR: &str = "\u{1b}[?25h";
 
 #[tokio::test]
-async fn snapshot_is_printed_if_the_output_is_no_terminal() {
+async fn snapshot_is_printed_if_the_output_is_not_a_terminal() {
     let daemon = Daemon::manager();
     let seen = daemon.run("top").await;
     assert_eq!((seen.code, seen.err.as_str()), (0, ""), "{seen:?}");
@@ -38,7 +38,7 @@ async fn snapshot_is_printed_if_the_output_is_no_terminal() {
     assert_eq!(overview["Endpoints"][0]["PerSecond"], rate);
 }
 
-/// The first answer about the cluster still says `3 of 3 managers`, so `top` has to ask again.
+/// The first response about the cluster still says `3 of 3 managers`, so `top` has to ask again.
 #[tokio::test]
 async fn managers_are_counted_again_if_they_have_just_lost_their_quorum() {
     let daemon = Daemon::manager();
@@ -132,7 +132,7 @@ async fn terminal_shows_the_cluster_until_the_user_quits() {
 }
 
 #[tokio::test]
-async fn terminal_shows_a_lost_connection_and_goes_on_after_it() {
+async fn terminal_shows_a_lost_connection_and_recovers() {
     let daemon = Daemon::manager();
     // After any change, the fake daemon keeps its stream of events open.
     daemon.change(|_| (), None);
@@ -160,7 +160,7 @@ async fn signal_ends_the_view_and_restores_the_terminal() {
 }
 
 #[tokio::test]
-async fn terminal_that_can_only_print_is_refused() {
+async fn dumb_terminal_is_rejected() {
     let mut terminal = Terminal::start(&Daemon::manager(), "dumb");
     terminal.until("swarmctl top --once").await;
     let status = timeout(DEADLINE, terminal.command.wait()).await.expect("it did not end").unwrap();

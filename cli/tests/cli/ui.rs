@@ -20,7 +20,7 @@ const HOSTILE: &str = "<img src=x onerror=alert(1)>";
 struct Page {
     _process: Child,
     lines: Lines<BufReader<ChildStdout>>,
-    /// The address that works once.
+    /// The one-time URL.
     address: String,
 }
 
@@ -222,7 +222,7 @@ fn cluster(hosts: usize, endpoints: usize, networks: &[&str]) -> Cluster {
         created_ms: EPOCH_MS,
         ..Default::default()
     };
-    // Neighbouring hosts share most networks, as in real clusters.
+    // Neighboring hosts share most networks, as in real clusters.
     let endpoint = |number: usize| {
         let (host, network) = (number % hosts, (number % hosts / 8 + number / hosts) % networks.len());
         let kind = ["web", "api", "db", "cache", "worker"][number / hosts % 5];
@@ -281,7 +281,7 @@ async fn page_works_in_a_browser() {
     browser.until("document.querySelector('.host .rate').textContent.endsWith('/s')").await;
     browser.picture("three-hosts").await;
 
-    // On a telephone, names may be shortened, but addresses are whole.
+    // On a phone, names may be shortened, but addresses are whole.
     daemon.change(|now| now.nodes[1].addr = "2001:db8:aaaa:bbbb::100:2377".into(), None);
     browser.resize(400, 900).await;
     browser.until("document.querySelector('#map').textContent.includes('bbbb::100')").await;

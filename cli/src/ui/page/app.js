@@ -13,7 +13,7 @@ const map = new HostMap(find('#map'), title => {
   drawMap();
 });
 
-// The chosen object, which is also in the address: `host/ID` and so on.
+// The selected object, which is also in the URL fragment: `host/ID` and so on.
 const chosen = () => location.hash.slice(1);
 
 function draw() {
@@ -28,13 +28,13 @@ function draw() {
 
 function drawLink() {
   const { State, Reason } = cluster.link;
-  const words = { live: 'live', slow: 'waiting for an answer', stale: 'out of date', lost: 'not connected', ended: 'ended' };
+  const words = { live: 'live', slow: 'waiting for a response', stale: 'out of date', lost: 'not connected', ended: 'stopped' };
   find('#source').textContent = plain(cluster.source || 'Swarm');
   show(find('#link'), h('span', { class: State }, words[State]));
   const trouble = {
-    stale: 'The managers have no quorum, or this one is behind. What you see is what it knew last.',
-    lost: `No connection to the cluster: ${Reason}. This page tries again, and shows the last state until then.`,
-    ended: '`swarmctl ui` does not answer. If it has ended, start it again and open its new address.',
+    stale: 'The cluster has no quorum, or this manager is lagging behind. Showing its last known state.',
+    lost: `No connection to the cluster: ${Reason}. Retrying; showing the last known state.`,
+    ended: '`swarmctl ui` is not responding. If it has exited, restart it and open the new URL.',
   }[State];
   const box = find('#trouble');
   box.hidden = !trouble;
@@ -67,7 +67,7 @@ function drawProblems() {
   document.title = plain(`${findings.length ? `(${findings.length}) ` : ''}${cluster.source || 'Swarm'}`);
 }
 
-// What lacks containers comes first.
+// Services with missing replicas come first.
 function drawServices() {
   const rank = service => ({ broken: 0, risk: 1 }[shortage(service)] ?? 2);
   const services = [...cluster.services.values()].sort((a, b) => rank(a) - rank(b));
@@ -92,7 +92,7 @@ function drawGroups() {
 function drawMap() {
   map.update(cluster, view, location.hash);
   const { hosts, endpoints } = map.plan;
-  const hint = cluster.networks.size ? '' : 'There are no networks yet: `swarmctl network create` makes one.';
+  const hint = cluster.networks.size ? '' : 'No networks yet. Create one with `swarmctl network create`.';
   find('#found').textContent = view.search.trim() ? `Found ${count(endpoints, 'endpoint')} on ${count(hosts, 'host')}` : hint;
 }
 

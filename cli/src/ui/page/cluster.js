@@ -83,7 +83,7 @@ function change(objects, changes = {}) {
   }
 }
 
-// Without the differences that nobody sees or types: case, blanks at the ends, and how letters with accents are encoded.
+// Normalizes case, surrounding whitespace and the encoding of accented letters.
 export const folded = text => String(text).trim().normalize('NFKC').toLowerCase();
 
 const texts = new WeakMap();
@@ -114,7 +114,7 @@ export function shortage({ Mode, Running, Wanted }) {
   return Running ? 'risk' : 'broken';
 }
 
-// How ill each node is, by id: `broken` or `risk`. Nodes that are well are missing.
+// The worst severity of each node, by ID: `broken` or `risk`. Healthy nodes are omitted.
 export function illness(cluster) {
   const ill = new Map();
   const note = (id, severity) => {
@@ -125,7 +125,7 @@ export function illness(cluster) {
     if (node.Status.State === 'unknown' || node.Status.Message && node.Status.State === 'ready') note(id, 'risk');
     if (node.ManagerStatus?.Reachability === 'unreachable') note(id, 'broken');
   }
-  // Only the node at which the cure helps: the others would hide it.
+  // Mark only the node that needs the fix, so that it stands out.
   for (const { NodeID, Severity } of cluster.findings) note(NodeID, Severity);
   return ill;
 }

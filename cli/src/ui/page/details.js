@@ -1,4 +1,4 @@
-// What stands beside the map: the chosen object, or the cluster itself, and the problems and events.
+// Renders the side panel: the selected object or the cluster overview, and the problems and events.
 
 import { byName, hostname } from './cluster.js';
 import { h, perSecond } from './dom.js';
@@ -38,7 +38,7 @@ function list(title, links) {
   return [
     h('h3', {}, title, ' ', h('small', {}, links.length)),
     h('ul', { class: 'links' }, links.slice(0, MOST_LISTED).map(link => h('li', {}, link)),
-      rest > 0 && h('li', {}, `and ${rest} more: search for them`)),
+      rest > 0 && h('li', {}, `and ${rest} more; use the search to find them`)),
   ];
 }
 
@@ -55,7 +55,7 @@ export function details(cluster, place) {
   return { host: hostDetails, network: networkDetails, endpoint: endpointDetails, service: serviceDetails }[kind](cluster, id, object);
 }
 
-// Nothing if nothing moves.
+// Empty if there is no traffic.
 const traffic = ([received, sent]) => received + sent > 0 && `${perSecond(received)} in, ${perSecond(sent)} out`;
 
 const endpointLink = ([id, { Name, Addresses }], where) => h('a', { href: `#endpoint/${id}` }, h('b', {}, Name),
@@ -81,7 +81,7 @@ function hostDetails(cluster, id, node) {
       ['Data path', Status.DataPathAddr !== Status.Addr && Status.DataPathAddr],
       ['Gossip', [Liveness.Gossip, Liveness.RoundTrip].filter(Boolean).join(', ')],
       ['Session', Liveness.Session === 'held' ? `with ${cluster.hostnameOf(Liveness.SessionManagerID)}` : Liveness.Session],
-      ['Certificate', node.TLSStatus === 'Needs Rotation' ? 'of the old root CA: waits for a new one' : 'of the current root CA'],
+      ['Certificate', node.TLSStatus === 'Needs Rotation' ? 'issued by the old root CA, renewal pending' : 'issued by the current root CA'],
       ['Labels', labels(Spec.Labels)],
       ['Version', Description.Version],
       ['Joined', when(node.CreatedAt)],
@@ -104,7 +104,7 @@ function networkDetails(cluster, id, network) {
       ['Subnets', network.IPAM.Config.map(({ Subnet, Gateway }) => `${Subnet}, gateway ${Gateway}`)],
       ['Traffic', traffic(cluster.trafficWhere(({ NetworkID }) => NetworkID === id))],
       ['VNI', network.VNI],
-      ['Virtual addresses', [...virtual].map(([alias, ip]) => `${alias} ${ip}`)],
+      ['Virtual IPs', [...virtual].map(([alias, ip]) => `${alias} ${ip}`)],
       ['Options', labels(network.Options)],
       ['Labels', labels(network.Labels)],
       ['Created', when(network.Created)],
@@ -126,8 +126,8 @@ function endpointDetails(cluster, id, endpoint) {
       ['Addresses', endpoint.Addresses],
       ['Traffic', traffic(cluster.traffic[id] ?? [0, 0])],
       ['Published', endpoint.Ports],
-      ['Other names', endpoint.Aliases],
-      ['Virtual addresses', Object.entries(endpoint.VirtualAddresses).map(([alias, ip]) => `${alias} ${ip}`)],
+      ['Aliases', endpoint.Aliases],
+      ['Virtual IPs', Object.entries(endpoint.VirtualAddresses).map(([alias, ip]) => `${alias} ${ip}`)],
       ['MAC', endpoint.MacAddress],
       ['Sandbox', h('code', {}, endpoint.SandboxID)],
       ['Created', when(endpoint.CreatedAt)],
@@ -149,7 +149,7 @@ function serviceDetails(cluster, id, service) {
   return [
     heading('Service', Name),
     facts([
-      ['Containers', Mode.endsWith('job') ? `${Completed} of ${Wanted} completed` : `${Running} of ${Wanted} run`],
+      ['Containers', Mode.endsWith('job') ? `${Completed} of ${Wanted} completed` : `${Running} of ${Wanted} running`],
       ['Mode', Mode],
       ['Image', Image],
       ['Traffic', traffic(cluster.trafficWhere(({ SandboxID }) => own.has(SandboxID)))],
@@ -189,13 +189,13 @@ function overview(cluster) {
     h('ul', { class: 'links' }, managers.map(([id, { ManagerStatus: status, ...node }]) => h('li', {},
       h('a', { href: `#host/${id}` }, h('b', {}, hostname(node)),
         h('small', { class: status.Reachability === 'unreachable' ? 'broken' : null },
-          [status.Leader ? 'leader' : status.Reachability || 'not known', status.Member !== 'voter' && status.Member, status.Trouble]
+          [status.Leader ? 'leader' : status.Reachability || 'unknown', status.Member !== 'voter' && status.Member, status.Trouble]
             .filter(Boolean).join(', ')))))),
     h('h2', {}, 'Certificates'),
     facts([
       ['Root CA', RootExpiresAt && h('span', {}, 'valid until ', day(RootExpiresAt))],
       ['Root rotation', rotation && `${rotation.Renewed} of ${rotation.Nodes} nodes have the new root`],
-      ['Nodes', waiting ? `${waiting} wait for a certificate of the new root` : 'all have one of the current root'],
+      ['Nodes', waiting ? `${waiting} waiting for a certificate from the new root CA` : 'all have a certificate from the current root CA'],
       ['Valid for', info.CertExpiry],
       ['Key rotation', info.KeyRotation && `every ${info.KeyRotation}`],
       ['Autolock', info.Autolock ? 'on' : 'off'],
@@ -205,7 +205,7 @@ function overview(cluster) {
 
 export function quorum({ Managers, ReachableManagers, Survives }) {
   if (ReachableManagers < Math.floor(Managers / 2) + 1) {
-    return `Lost: ${ReachableManagers} of ${Managers} managers are reachable. Nothing can be changed until a majority is back.`;
+    return `Lost: ${ReachableManagers} of ${Managers} managers are reachable. No changes are possible until a majority is back.`;
   }
   const more = Survives === 1 ? '1 more manager' : `${Survives} more managers`;
   return `${ReachableManagers} of ${Managers} managers are reachable; the cluster survives the loss of ${Survives ? more : 'none'}.`;
@@ -218,15 +218,15 @@ export function problem(cluster, finding) {
   return h('li', { class: Severity },
     h('p', { class: 'where' }, hosts, Since && ['since ', when(Since)]),
     h('p', {}, h('strong', {}, Severity === 'broken' ? 'Broken' : 'At risk'), ' ', What),
-    Breaks && h('p', { class: 'breaks' }, Breaks),
+    Breaks && h('p', { class: 'breaks' }, 'Impact: ', Breaks),
     Cure && cure(Cure));
 }
 
 // A command, or sentences with commands in backticks.
 function cure(text) {
-  if (!text.includes('`') && !text.endsWith('.')) return command(text);
+  if (!text.includes('`') && !text.endsWith('.')) return [h('p', {}, 'Fix:'), command(text)];
   const parts = text.split('`').map((part, index) => index % 2 ? [h('code', {}, part), ' ', copier(part)] : part);
-  return h('p', {}, parts);
+  return h('p', {}, 'Fix: ', parts);
 }
 
 const SENTENCES = {
@@ -239,9 +239,9 @@ const SENTENCES = {
   'node update': attributes => changes(attributes).join(', '),
   'node remove': () => 'was removed from the cluster',
   'node trouble': ({ message }) => message,
-  'node trouble-over': () => 'has no trouble any more',
-  'cluster leader': () => 'leads the managers now',
-  'cluster no-leader': () => 'No manager leads: nothing can be changed',
+  'node trouble-over': () => 'has recovered',
+  'cluster leader': () => 'is the new leader',
+  'cluster no-leader': () => 'The cluster has no leader; no changes are possible',
 };
 
 // Shows unknown events, too, with everything they say.

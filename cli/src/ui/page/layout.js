@@ -1,4 +1,4 @@
-// Decides what the map shows, and where: a row for each host, a column for each network. Touches no element.
+// Decides what the map shows, and where: a row for each host, a column for each network. Does not touch the DOM.
 
 import { byName, folded, hostname, illness, searchText } from './cluster.js';
 
@@ -10,7 +10,7 @@ const MOST_NAMED_HOSTS = 24;
 // With more hosts than this, they are in groups, and those with problems come first.
 const MOST_UNGROUPED_HOSTS = 40;
 const MOST_NAMED_IN_CELL = 8;
-// Of the width of a host, this much stands beside its address. One letter of it is as wide as this.
+// The width of a host's column that is not available for its address, and the width of one character.
 const BESIDE_ADDRESS = 34;
 const LETTER = 7.3;
 const NAMES = { column: 132, widest: 320, head: 46, row: 56, line: 20, margin: 22 };

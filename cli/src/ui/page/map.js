@@ -219,7 +219,7 @@ export class HostMap {
     this.paths.replaceChildren(svg);
   }
 
-  // How many links a cell has. `row` is undefined for the heads of the columns.
+  // The number of links in a cell. `row` is undefined for column headers.
   items(row, column) {
     if (column === 'host') return row ? 1 : 0;
     if (!row) return 1;
