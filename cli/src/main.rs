@@ -1,5 +1,5 @@
 //! `swarmctl`, the command line of swarmd: parses a command, sends a request to the local daemon or to a manager, and prints the
-//! answer.
+//! response.
 
 // Each module uses only modules above it.
 mod error;
@@ -61,7 +61,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints an error of the parser. Its message repeats the command line, which may contain control characters, for example from a file, so
+/// Prints a parser error. Its message repeats the command line, which may contain control characters, for example from a file, so
 /// these are escaped.
 fn exit_after_parser_error(error: &clap::Error) -> ExitCode {
     use render::plain::Printable;
