@@ -7,7 +7,7 @@ use swarm_model::{Alias, DnsName, MacAddr, Publication, check_new_name};
 const SHORT_ID_CHARS: usize = 12;
 /// Longest label in DNS.
 const MAX_LABEL_CHARS: usize = 63;
-/// For pods in this namespace of Kubernetes, the sandbox's name does not contain the namespace.
+/// For pods in this Kubernetes namespace, the sandbox's name does not contain the namespace.
 const DEFAULT_NAMESPACE: &str = "default";
 
 /// A container, as the daemon will know it.
@@ -39,13 +39,13 @@ pub struct AttachmentRequest {
     pub is_exposed: bool,
 }
 
-/// Refuses two addresses of the same family.
+/// Rejects two addresses of the same family.
 pub fn check_one_per_family(ips: &[IpAddr]) -> Result<(), String> {
     match ips {
         [] | [_] => Ok(()),
         [one, other] if one.is_ipv4() != other.is_ipv4() => Ok(()),
         several => Err(format!(
-            "{} addresses were asked for: a container can choose one of each family on a network",
+            "{} addresses were requested, but a container can have only one IPv4 and one IPv6 address per network",
             several.len()
         )),
     }

@@ -23,7 +23,7 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// The errors that runtimes distinguish. Each contains its message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DaemonError {
-    /// The daemon did not answer or is not ready. The same request may succeed later.
+    /// The daemon did not respond or is not ready. The same request may succeed later.
     #[error("{0}")]
     Unreachable(String),
     /// The request has an invalid value or names something that does not exist.
@@ -31,7 +31,7 @@ pub enum DaemonError {
     Invalid(String),
     #[error("{0}")]
     NoNamespace(String),
-    /// The daemon or the cluster refused the request.
+    /// The daemon or the cluster rejected the request.
     #[error("{0}")]
     Refused(String),
 }
@@ -39,7 +39,7 @@ pub enum DaemonError {
 impl From<Status> for DaemonError {
     fn from(status: Status) -> Self {
         let message = match status.message() {
-            "" => format!("swarmd refused without giving a reason ({})", status.code()),
+            "" => format!("swarmd rejected the request without giving a reason ({})", status.code()),
             message => message.to_owned(),
         };
         match status.code() {
@@ -56,14 +56,14 @@ impl Daemon {
     pub async fn connect(socket: &Path) -> Result<Self, DaemonError> {
         let unreachable = |why: String| {
             let at = socket.display();
-            DaemonError::Unreachable(format!("cannot reach swarmd at {at}: is the daemon running? ({why})"))
+            DaemonError::Unreachable(format!("cannot reach swarmd at {at}: {why}; is the daemon running?"))
         };
         let endpoint = Endpoint::from_shared(format!("unix:{}", socket.display()));
         let endpoint = endpoint.map_err(|e| DaemonError::Invalid(format!("{}: {e}", socket.display())))?;
         match tokio::time::timeout(CONNECT_DEADLINE, endpoint.connect()).await {
             Ok(Ok(channel)) => Ok(Self(LocalClient::new(channel))),
             Ok(Err(e)) => Err(unreachable(root_cause(&e))),
-            Err(_) => Err(unreachable(format!("no answer within {} s", CONNECT_DEADLINE.as_secs()))),
+            Err(_) => Err(unreachable(format!("no response within {} s", CONNECT_DEADLINE.as_secs()))),
         }
     }
 
@@ -101,7 +101,7 @@ impl Daemon {
         let mut endpoints = sandbox.endpoints.into_iter();
         endpoints.find(|endpoint| endpoint.ifname == ifname).ok_or_else(|| {
             DaemonError::Refused(format!(
-                "swarmd attached the container, but lists no interface {ifname} of it"
+                "swarmd attached the container, but does not list its interface {ifname}"
             ))
         })
     }
@@ -119,7 +119,7 @@ impl Daemon {
         Ok(self.attached(owner_prefix).await?.into_iter().find(|sandbox| sandbox.owner == owner))
     }
 
-    /// Removes an interface of a container, if it exists. Removing the last interface ends the sandbox.
+    /// Removes an interface of a container, if it exists. Removing the last interface removes the sandbox.
     pub async fn detach(&mut self, owner: &str, ifname: &str) -> Result<(), DaemonError> {
         let Some(request) =
             self.sandbox_of(owner).await?.and_then(|sandbox| detach_request(&sandbox, ifname))
@@ -127,7 +127,7 @@ impl Daemon {
             return Ok(());
         };
         let Err(error) = call(self.0.detach(request)).await else { return Ok(()) };
-        // The namespace and the sandbox may have ended in the meantime. If the interface is gone, the error
+        // The namespace and the sandbox may be gone by now. If the interface is gone, the error
         // does not matter.
         match self.sandbox_of(owner).await?.and_then(|sandbox| detach_request(&sandbox, ifname)) {
             None => Ok(()),
@@ -147,7 +147,7 @@ impl Daemon {
 /// The request that removes this interface. `None` if it does not exist.
 fn detach_request(sandbox: &v1::Sandbox, ifname: &str) -> Option<v1::DetachRequest> {
     let endpoint = sandbox.endpoints.iter().find(|endpoint| endpoint.ifname == ifname)?;
-    // For the last interface the request names no network, which ends the sandbox. An endpoint that is still
+    // For the last interface the request names no network, which removes the sandbox. An endpoint that is still
     // being created can be removed only in this way.
     let network = match sandbox.endpoints.len() {
         1 => String::new(),
@@ -161,7 +161,7 @@ async fn call<T>(answer: impl Future<Output = Result<Response<T>, Status>>) -> R
     match tokio::time::timeout(DEADLINE, answer).await {
         Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => {
-            Err(DaemonError::Unreachable(format!("swarmd did not answer within {} s", DEADLINE.as_secs())))
+            Err(DaemonError::Unreachable(format!("swarmd did not respond within {} s", DEADLINE.as_secs())))
         }
     }
 }
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn detaching_the_last_interface_ends_the_sandbox() {
+    fn detaching_the_last_interface_removes_the_sandbox() {
         let mut sandbox = v1::Sandbox {
             id: "s".into(),
             endpoints: vec![on("eth0", "n"), on("eth1", "m")],

@@ -16,7 +16,7 @@ use std::io::{self, Read, Write};
 use std::process::ExitCode;
 use swarm_model::escape_json;
 
-/// A configuration has some hundred bytes, or some thousand with the results of many plugins.
+/// A configuration has a few hundred bytes, or a few thousand with the results of many plugins.
 const MOST_INPUT_BYTES: u64 = 1 << 20;
 
 const USAGE: &str = "\

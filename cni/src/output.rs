@@ -1,4 +1,4 @@
-//! Holds the plugin's output for the runtime that has called it.
+//! The plugin's output to the calling runtime.
 
 use serde_json::Value;
 use std::io;

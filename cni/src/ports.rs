@@ -26,7 +26,7 @@ pub struct Mapping {
 
 /// The ports are published on this host only, because runtimes expect that.
 pub fn publications(mappings: &[Mapping]) -> Result<Vec<Publication>, String> {
-    // At most one port more than the limit is sent. The daemon then refuses the request with its own error.
+    // At most one port more than the limit is sent. The daemon then rejects the request with its own error.
     let all = mappings.iter().flat_map(Mapping::publish_texts).take(MAX_PORTS + 1);
     all.map(|one| one.parse::<Publication>().map_err(|e| e.to_string())).collect()
 }
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_port_mappings_are_refused() {
+    fn invalid_port_mappings_are_rejected() {
         for (mapping, said) in [
             (r#"{"hostPort":8080,"containerPort":80,"protocol":"sctp"}"#, "tcp or udp"),
             (r#"{"hostPort":8080,"containerPort":80,"hostIP":"::1"}"#, "IPv4"),

@@ -13,11 +13,11 @@ pub const NODE_KEYS: [&str; 5] = ["id", "name", "role", "label", "membership"];
 pub const EVENT_KEYS: [&str; 6] = ["type", "event", "id", "name", "node", "network"];
 pub const NETWORK_KEYS: [&str; 5] = ["id", "name", "driver", "scope", "label"];
 
-/// Refuses keys that are not in `known`. Called before any request is sent.
+/// Rejects keys that are not in `known`. Called before any request is sent.
 pub fn check(filters: &Filters, known: &[&str]) -> Result<(), CliError> {
     match filters.iter().find(|(key, _)| !known.contains(&key.as_str())) {
         Some((key, _)) => Err(CliError::Usage(format!(
-            "there is no filter {key:?}: expected one of {}, as in -f {}=VALUE",
+            "invalid filter {key:?}: expected one of {}, as in `-f {}=VALUE`",
             known.join(", "),
             known.first().unwrap_or(&"id"),
         ))),
@@ -25,7 +25,7 @@ pub fn check(filters: &Filters, known: &[&str]) -> Result<(), CliError> {
     }
 }
 
-/// Refuses values that no node can have. Otherwise a spelling mistake would show an empty list.
+/// Rejects values that no node can have. Otherwise a typo would show an empty list.
 pub fn check_node_values(filters: &Filters) -> Result<(), CliError> {
     let allowed: [(&str, &[&str]); 2] =
         [("role", &["worker", "manager"]), ("membership", &["accepted", "pending"])];
@@ -38,7 +38,7 @@ pub fn check_network_values(filters: &Filters) -> Result<(), CliError> {
     check_values("network", filters, &allowed)
 }
 
-/// Refuses values that no event can have. Otherwise `swarmctl` would wait for ever after a spelling mistake.
+/// Rejects values that no event can have. Otherwise `swarmctl` would wait forever after a typo.
 pub fn check_event_values(filters: &Filters) -> Result<(), CliError> {
     let actions = &[
         "create",
@@ -68,7 +68,7 @@ fn check_values(what: &str, filters: &Filters, allowed: &[(&str, &[&str])]) -> R
         let Some((_, allowed)) = allowed.iter().find(|(known, _)| known == key) else { continue };
         if !allowed.contains(&value.as_str()) {
             return Err(CliError::Usage(format!(
-                "no {what} has the {key} {value:?}: expected one of {}",
+                "invalid value {value:?} for {what} filter `{key}`: expected one of {}",
                 allowed.join(", ")
             )));
         }
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_values_are_refused() {
+    fn impossible_values_are_rejected() {
         for (key, value) in [("role", "nope"), ("role", ""), ("membership", "x")] {
             let error = check_node_values(&filters(&[("name", "a"), (key, value)])).unwrap_err();
             assert_eq!(error.exit_code(), 2);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_key_is_refused_by_name() {
+    fn unknown_key_is_rejected_by_name() {
         let error = check(&filters(&[("driver", "overlay")]), &NODE_KEYS).unwrap_err();
         assert_eq!(error.exit_code(), 2);
         assert!(error.to_string().contains("\"driver\"") && error.to_string().contains("membership"));

@@ -1,4 +1,4 @@
-//! Runs the commands: each sends its requests and prints the answer.
+//! Runs the commands: each sends its requests and prints the response.
 
 mod doctor;
 mod filter;
@@ -25,7 +25,7 @@ use crate::error::CliError;
 use swarm_model::Driver;
 use swarm_proto::v1::FileKind;
 
-/// True for commands that only the local daemon can answer.
+/// True for commands that only the local daemon can serve.
 fn needs_local_daemon(command: &Command) -> bool {
     if let Command::Network(NetworkCommand::Create(args)) = command {
         return args.driver != Driver::Overlay;

@@ -23,13 +23,13 @@ impl NewFile {
         let failed = |e: io::Error| CliError::Failed(format!("cannot write {}: {e}", path.display()));
         match fs::symlink_metadata(path) {
             Ok(there) if !there.is_file() => {
-                return Err(failed(io::Error::other("it exists and is not a file")));
+                return Err(failed(io::Error::other("it exists and is not a regular file")));
             }
             Ok(_) if !replace => return Err(already_exists(path)),
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(failed(e)),
             _ => {}
         }
-        let name = path.file_name().ok_or_else(|| failed(io::Error::other("it does not name a file")))?;
+        let name = path.file_name().ok_or_else(|| failed(io::Error::other("the path has no file name")))?;
         let name = format!(".{}.{}.partial", name.to_string_lossy(), std::process::id());
         let temporary = path.with_file_name(name);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary);
@@ -50,7 +50,7 @@ impl NewFile {
         let dir = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         File::open(dir).and_then(|dir| dir.sync_all()).map_err(|e| {
             CliError::Failed(format!(
-                "{} is written, but may be lost if this host crashes now: {e}",
+                "{} was written, but may be lost if this host crashes now: {e}",
                 self.path.display()
             ))
         })?;
@@ -82,10 +82,8 @@ impl Drop for NewFile {
 }
 
 fn already_exists(path: &Path) -> CliError {
-    CliError::Failed(format!(
-        "{} exists already: choose another name, or replace it with --force",
-        path.display()
-    ))
+    CliError::Failed(format!("{} already exists", path.display()))
+        .with_help("choose another name, or use `--force` to replace it")
 }
 
 #[cfg(test)]
@@ -122,13 +120,13 @@ mod tests {
         let late = NewFile::create(&path, false).unwrap();
         fs::write(&path, "old").unwrap();
         for refused in [late.finish().err(), NewFile::create(&path, false).err()] {
-            assert!(refused.unwrap().to_string().contains("--force"));
+            assert_eq!(refused, Some(already_exists(&path)));
         }
         let mut file = NewFile::create(&path, true).unwrap();
         file.write(b"new").unwrap();
         file.finish().unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"new");
-        assert!(NewFile::create(dir.path(), true).is_err(), "a folder was accepted as the file");
+        assert!(NewFile::create(dir.path(), true).is_err(), "a directory was accepted as the file");
         assert!(NewFile::create(Path::new("/dev/null"), true).is_err(), "a device was accepted as the file");
     }
 }

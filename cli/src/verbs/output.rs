@@ -15,7 +15,8 @@ impl Output {
     pub fn open(path: &Path, replace: bool) -> Result<Self, CliError> {
         match path.as_os_str() == "-" {
             true if std::io::stdout().is_terminal() => {
-                Err(CliError::Usage("an archive is not text: write it to a file or a pipe".into()))
+                Err(CliError::Usage("cannot write an archive to a terminal".into())
+                    .with_help("write it to a file or a pipe"))
             }
             true => Ok(Self::Stdout),
             false => NewFile::create(path, replace).map(Self::File),

@@ -1,4 +1,4 @@
-//! Reads a passphrase or key from a file, from standard input, or from a terminal without showing it.
+//! Reads a passphrase or key from a file, from standard input, or from a terminal without echoing it.
 
 use crate::error::CliError;
 use crate::error::exit::INTERRUPTED;
@@ -42,9 +42,9 @@ pub async fn new(secret: &Secret, file: Option<&Path>) -> Result<String, CliErro
         return from_file(secret, path);
     }
     let first = ask(secret, secret.question).await?;
-    match ask(secret, "The same again: ").await? == first {
+    match ask(secret, "Repeat the passphrase: ").await? == first {
         true => Ok(first),
-        false => Err(CliError::Failed(format!("the two {}s differ; nothing was done", secret.name))),
+        false => Err(CliError::Failed(format!("the {}s do not match", secret.name))),
     }
 }
 
@@ -84,16 +84,16 @@ fn line(text: &str) -> Result<String, CliError> {
 }
 
 fn unlock_key(text: &str) -> Result<String, CliError> {
-    pasted::UNLOCK_KEY
-        .find(text)
-        .map_err(|e| CliError::NotPermitted(format!("this is not an unlock key: {e}")))
+    pasted::UNLOCK_KEY.find(text).map_err(|e| CliError::NotPermitted(format!("not an unlock key: {e}")))
 }
 
 async fn ask(secret: &Secret, question: &str) -> Result<String, CliError> {
     let Secret { name, flag, .. } = secret;
-    let no_terminal =
-        |_| CliError::Usage(format!("there is no terminal to ask for the {name}: use {flag} FILE or -"));
-    let failed = |error: io::Error| CliError::Failed(format!("cannot ask for the {name}: {error}"));
+    let no_terminal = |_| {
+        CliError::Usage(format!("cannot prompt for the {name}: no terminal"))
+            .with_help(format!("use `{flag} FILE`, or `{flag} -` for standard input"))
+    };
+    let failed = |error: io::Error| CliError::Failed(format!("cannot prompt for the {name}: {error}"));
     let mut terminal = File::options().read(true).write(true).open("/dev/tty").map_err(no_terminal)?;
     let reader = terminal.try_clone().map_err(failed)?;
     let _hidden = HiddenInput::new(terminal.try_clone().map_err(failed)?).map_err(failed)?;

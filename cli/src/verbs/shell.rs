@@ -7,7 +7,7 @@ use crate::render::manual;
 use crate::stdio::print;
 
 pub fn completion(args: &CompletionArgs) -> Result<(), CliError> {
-    let failed = |e: std::io::Error| CliError::Failed(format!("cannot write the script: {e}"));
+    let failed = |e: std::io::Error| CliError::Failed(format!("cannot write the completion script: {e}"));
     print(&completion::script(args.shell).map_err(failed)?)
 }
 

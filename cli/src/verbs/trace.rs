@@ -18,9 +18,9 @@ use swarm_proto::v1::{self, answer, question};
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::time::timeout;
 
-/// The time that a host may take for a trace. Most traces take less than a second, but each step may wait for an answer.
+/// The time that a host may take for a trace. Most traces take less than a second, but each step may wait for a reply.
 const TRACE_WITHIN: Duration = Duration::from_secs(20);
-/// Longer than the second after which the kernel repeats the first segment of a connection.
+/// Longer than the 1 s after which the kernel retransmits a SYN.
 const CONNECT_WITHIN: Duration = Duration::from_millis(2500);
 /// Programs that get this datagram may write it to their logs.
 const GREETING: &[u8] = b"swarmctl trace\n";
@@ -40,7 +40,7 @@ pub async fn run(target: &Target, args: TraceArgs) -> Result<(), CliError> {
     if passed { Ok(()) } else { Err(CliError::Reported(exit::FAILED)) }
 }
 
-/// The node that answers a question.
+/// The node that a request is sent to.
 enum Asked {
     /// The host of the local daemon.
     Here,
@@ -62,7 +62,7 @@ async fn ask(client: &Client, asked: &Asked, kind: question::Kind) -> Result<ans
 }
 
 fn unexpected() -> CliError {
-    CliError::Failed("the host does not know this question: its swarmd is older than swarmctl".into())
+    CliError::Failed("the node does not support this request: its swarmd is older than swarmctl".into())
 }
 
 fn steps(answer: answer::Kind) -> Result<Vec<v1::TraceStep>, CliError> {
@@ -92,7 +92,7 @@ fn is_udp(port: Option<HostPort>) -> bool {
 /// Finds the host of a sandbox, and the sandbox's id. The reference is tried in this order:
 /// 1. as a name or full id, first on the local daemon's host, then on all nodes;
 /// 2. as the name of a service or task;
-/// 3. as the beginning of an id, first on the local daemon's host, then on all nodes.
+/// 3. as an id prefix, first on the local daemon's host, then on all nodes.
 async fn locate(client: &Client, reference: &str) -> Result<(Asked, String), CliError> {
     let here = match client.manager() {
         Some(_) => None,
@@ -116,37 +116,38 @@ async fn locate(client: &Client, reference: &str) -> Result<(Asked, String), Cli
         return Ok(container);
     }
     if found.is_empty() {
+        let is_not_found = |error: &CliError| error.exit_code() == exit::NOT_FOUND;
         match (here, listed.as_ref().err()) {
             (Some(Ok(sandbox)), _) => return Ok((Asked::Here, sandbox.id)),
             // A worker knows its own sandboxes only.
-            (Some(Err(CliError::NotFound(_))), Some(CliError::Unavailable(said))) => {
+            (Some(Err(local)), Some(said))
+                if is_not_found(&local) && said.exit_code() == exit::UNAVAILABLE =>
+            {
                 return Err(CliError::NotFound(format!(
-                    "sandbox {reference} is not on this host, and {said}"
+                    "sandbox \"{reference}\" is not on this host, and {said}"
                 )));
             }
-            (Some(Err(CliError::NotFound(_))) | None, _) => {}
-            (Some(Err(error)), _) => return Err(error),
+            (Some(Err(error)), _) if !is_not_found(&error) => return Err(error),
+            (Some(Err(_)) | None, _) => {}
         }
         found =
             sandboxes(endpoints, |endpoint| endpoint.sandbox.starts_with(&reference.to_ascii_lowercase()));
     }
     match found.into_iter().collect::<Vec<_>>().as_slice() {
         [] => Err(listed.err().unwrap_or_else(|| {
-            CliError::NotFound(format!(
-                "no node has a sandbox {reference:?}: `swarmctl node ps NODE` lists them"
-            ))
+            CliError::NotFound(format!("sandbox {reference:?} not found on any node"))
+                .with_help("`swarmctl node ps NODE` lists the sandboxes of a node")
         })),
         [(node, sandbox)] => Ok((Asked::Node((*node).to_owned()), (*sandbox).to_owned())),
         several => {
             let ids = several.iter().map(|(_, sandbox)| *sandbox).collect::<Vec<_>>().join(", ");
-            Err(CliError::Failed(format!(
-                "{reference:?} is ambiguous: give the id of the one you mean: {ids}"
-            )))
+            Err(CliError::Failed(format!("sandbox {reference:?} is ambiguous"))
+                .with_help(format!("use one of these IDs: {ids}")))
         }
     }
 }
 
-/// A container that runs, by the name of its service, or by its own as `service ps` shows it. `None` also if no manager can be asked.
+/// Finds a running task by its service's name, or by its own name as `service ps` shows it. `None` also if no manager can be asked.
 async fn container_of_service(client: &Client, reference: &str) -> Option<(Asked, String)> {
     let tasks = client.tasks("").await.ok()?;
     if tasks.is_empty() {
@@ -163,7 +164,7 @@ async fn container_of_service(client: &Client, reference: &str) -> Option<(Asked
 }
 
 fn is_named(endpoint: &v1::Endpoint, reference: &str) -> bool {
-    // A container whose name has dots is known by the beginning of its id, and has its name as an alias.
+    // A container whose name has dots is named after its short id, and has its name as an alias.
     let is_alias = |alias: &String| reference.contains('.') && alias.eq_ignore_ascii_case(reference);
     let has_name = endpoint.name.eq_ignore_ascii_case(reference) || endpoint.aliases.iter().any(is_alias);
     // An endpoint on `ingress` has a longer name, and the sandbox's own name as an alias. It is found only by its sandbox's id.
@@ -186,7 +187,7 @@ fn explain_missing_network(from: &str, to: &str, network: &v1::Network) -> (Stri
             "trace a published port instead: swarmctl trace --from-outside NODE:PORT (only swarmd uses this network)".into()
         }
         (false, false) => format!(
-            "connect both to a network that allows it: {} was created with --attachable=false",
+            "connect both to a network that allows it: \"{}\" was created with `--attachable=false`",
             spec.name
         ),
     };
@@ -254,9 +255,9 @@ async fn find_node(client: &Client, host: &str) -> Result<Asked, CliError> {
         |node: &&v1::Node| [&node.hostname, &node.id, &node.addr, &node.data_path_addr].iter().any(is_it);
     match nodes.iter().find(is_node) {
         Some(node) => Ok(Asked::Node(node.id.clone())),
-        None => Err(CliError::NotFound(format!(
-            "{host} is no node of the cluster: name a node or its address, as `swarmctl node ls` and `node inspect` show them"
-        ))),
+        None => Err(CliError::NotFound(format!("node \"{host}\" not found")).with_help(
+            "use a node's name or address, as `swarmctl node ls` and `swarmctl node inspect` show them",
+        )),
     }
 }
 
@@ -349,9 +350,9 @@ mod tests {
         assert_eq!(unshared_network(&all, "8a", "10.0.2.4"), None, "nobody has this address");
     }
 
-    /// Regression: the cure for a name on `ingress` was a command that is refused.
+    /// The suggested command must be one that the daemon accepts.
     #[test]
-    fn network_is_to_be_connected_only_if_that_is_allowed() {
+    fn network_connect_is_suggested_only_for_attachable_networks() {
         let cure = |attachable, predefined| {
             let spec = v1::NetworkSpec { name: "x".into(), attachable, ..Default::default() };
             let network = v1::Network { spec: Some(spec), predefined, ..Default::default() };

@@ -17,7 +17,7 @@ pub async fn check(config: &Config, environment: &Environment) -> Result<(), Cni
     let previous = config.previous.as_ref().ok_or_else(|| {
         CniError::new(
             Code::Config,
-            "CHECK needs \"prevResult\" in the configuration: what ADD answered".into(),
+            "CHECK needs \"prevResult\" (the result of ADD) in the configuration".into(),
         )
     })?;
     let (ifname, owner) = (&environment.ifname, environment.container(&Default::default()).owner);
@@ -26,7 +26,10 @@ pub async fn check(config: &Config, environment: &Environment) -> Result<(), Cni
     let endpoint =
         sandbox.iter().flat_map(|sandbox| &sandbox.endpoints).find(|endpoint| endpoint.ifname == *ifname);
     let endpoint = endpoint.filter(|endpoint| super::is_on(endpoint, &config.network)).ok_or_else(|| {
-        changed(format!("swarmd knows no interface {ifname} of this container on network {}", config.network))
+        changed(format!(
+            "swarmd has no record of interface {ifname} of this container on network \"{}\"",
+            config.network
+        ))
     })?;
     let held: BTreeSet<IpAddr> = endpoint.addresses.iter().filter_map(|text| address(text)).collect();
     let expected = expected(previous, ifname);
@@ -39,9 +42,9 @@ pub async fn check(config: &Config, environment: &Environment) -> Result<(), Cni
         NetNs::open(Path::new(&environment.netns)).map_err(|e| DaemonError::NoNamespace(e.to_string()))?;
     let there = netns.run(|| addresses_of(ifname)).map_err(|e| DaemonError::NoNamespace(e.to_string()))?;
     match (there, held) {
-        (None, _) => Err(changed(format!("the interface {ifname} is not there, or down"))),
+        (None, _) => Err(changed(format!("interface {ifname} is missing or down"))),
         (Some(there), held) => match held.iter().find(|ip| !there.contains(ip)) {
-            Some(lost) => Err(changed(format!("the interface {ifname} has lost its address {lost}"))),
+            Some(lost) => Err(changed(format!("interface {ifname} has lost its address {lost}"))),
             None => Ok(()),
         },
     }

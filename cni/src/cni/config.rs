@@ -57,7 +57,7 @@ struct ConfigFile {
     args: CommonArgs,
     #[serde(default)]
     prev_result: Option<Map<String, Value>>,
-    /// `None` if the configuration has no such list. Programs in Go write an empty one as `null`.
+    /// `None` if the configuration has no such list. Go programs write an empty one as `null`.
     #[serde(default, rename = "cni.dev/valid-attachments", deserialize_with = "null_is_empty")]
     valid: Option<Vec<Attachment>>,
 }
@@ -121,9 +121,8 @@ impl Default for Aliases {
 
 impl Config {
     pub fn read(bytes: &[u8]) -> Result<Self, CniError> {
-        let decode_error = |e: serde_json::Error| {
-            CniError::new(Code::Decode, format!("the configuration cannot be read: {e}"))
-        };
+        let decode_error =
+            |e: serde_json::Error| CniError::new(Code::Decode, format!("invalid configuration: {e}"));
         let head: VersionOnly = serde_json::from_slice(bytes).map_err(decode_error)?;
         let version = Version::of(&head.cni_version)?;
         let file: ConfigFile = serde_json::from_slice(bytes).map_err(decode_error)?;
@@ -131,7 +130,7 @@ impl Config {
         if network.is_empty() {
             return Err(CniError::new(
                 Code::Config,
-                "the configuration names no network: set \"network\"".into(),
+                "the configuration names no network; set \"network\"".into(),
             ));
         }
         let for_this_network = |mut settings: Settings| {
@@ -208,7 +207,7 @@ fn config_error(message: String) -> CniError {
 fn addresses(given: &[String]) -> Result<Vec<IpAddr>, CniError> {
     let bare = |given: &String| given.split('/').next().unwrap_or_default().parse::<IpAddr>();
     let read = |given| {
-        bare(given).map_err(|_| config_error(format!("{given:?} is not an IP address, as in 10.0.1.5")))
+        bare(given).map_err(|_| config_error(format!("{given:?} is not an IP address such as 10.0.1.5")))
     };
     let ips: Vec<IpAddr> = given.iter().map(read).collect::<Result<_, _>>()?;
     check_one_per_family(&ips).map_err(config_error)?;

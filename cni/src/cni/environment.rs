@@ -53,13 +53,14 @@ impl Environment {
             [] => Ok(environment),
             names => Err(CniError::new(
                 Code::Environment,
-                format!("missing or not valid in the environment: {}", names.join(", ")),
+                format!("missing or invalid environment variables: {}", names.join(", ")),
             )),
         }
     }
 
     pub fn args(&self) -> Result<Args, CniError> {
-        let wrong = |message: String| CniError::new(Code::Environment, format!("CNI_ARGS: {message}"));
+        let wrong =
+            |message: String| CniError::new(Code::Environment, format!("invalid CNI_ARGS: {message}"));
         let mut args = Args::new();
         for pair in self.args.split(';').filter(|pair| !pair.is_empty()) {
             let (key, value) =
@@ -72,7 +73,7 @@ impl Environment {
         let is_known = |key: &str| KNOWN.contains(&key) || key.starts_with(KUBERNETES);
         match args.keys().find(|key| !is_known(key)) {
             Some(unknown) if !ignores => Err(wrong(format!(
-                "{unknown} is not known: use IP, MAC, NAME or ALIASES, or add IgnoreUnknown=1"
+                "unknown key \"{unknown}\"; use `IP`, `MAC`, `NAME` or `ALIASES`, or add `IgnoreUnknown=1`"
             ))),
             _ => Ok(args),
         }
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_argument_is_refused_unless_ignored() {
+    fn unknown_argument_is_rejected_unless_ignored() {
         assert!(environment("IPS=10.0.0.1").args().unwrap_err().message.contains("IPS"));
         assert!(environment("IPS=10.0.0.1;IgnoreUnknown=1").args().is_ok());
         assert!(environment("IP").args().is_err());

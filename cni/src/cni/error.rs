@@ -16,7 +16,7 @@ pub enum Code {
     TryAgain = 11,
     /// For STATUS: an ADD would fail.
     Unavailable = 50,
-    /// The daemon or the cluster refused the request.
+    /// The daemon or the cluster rejected the request.
     Refused = 100,
     /// For CHECK: something differs from the result of ADD.
     Changed = 101,

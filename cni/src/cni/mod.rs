@@ -67,7 +67,7 @@ async fn add(config: &Config, environment: Environment) -> Result<serde_json::Va
 /// Removes one interface of a container. Succeeds if there is no such interface, even if the namespace is
 /// gone or the interface was never added.
 ///
-/// If the daemon does not run, DEL succeeds only if the namespace is gone. The daemon removes the rest when
+/// If the daemon is down, DEL succeeds only if the namespace is gone. The daemon removes the rest when
 /// it starts. If the namespace still exists, only the daemon can remove the interface, so the runtime must
 /// try again.
 async fn del(config: &Config, environment: &Environment) -> Result<(), CniError> {
@@ -116,14 +116,15 @@ async fn status(config: &Config) -> Result<(), CniError> {
     let info = asked.await.map_err(|error| unavailable(error.to_string()))?;
     match info.state() {
         v1::MembershipState::Active => Ok(()),
-        v1::MembershipState::Inactive => {
-            Err(unavailable("this host belongs to no cluster: use `swarmctl init` or `swarmctl join`".into()))
-        }
+        v1::MembershipState::Inactive => Err(unavailable(
+            "this host is not part of a cluster; run `swarmctl init` or `swarmctl join`".into(),
+        )),
         v1::MembershipState::Pending | v1::MembershipState::Error | v1::MembershipState::Locked => {
-            Err(unavailable(format!(
-                "this host is not an active member of its cluster (see `swarmctl info`): {}",
-                info.join_error
-            )))
+            let problem = "this host is not an active member of its cluster (see `swarmctl info`)";
+            Err(unavailable(match info.join_error.as_str() {
+                "" => problem.to_owned(),
+                cause => format!("{problem}: {cause}"),
+            }))
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Formats the result of ADD for each version of CNI.
 //!
-//! A container also has a second interface, which leads to the outside. The result does not contain that
+//! A container also has a second interface, which is for egress. The result does not contain that
 //! interface, because runtimes treat every address in the result as the container's own, and Kubernetes
-//! refuses a pod with two addresses of the same family. If the other end of the first interface is in the
+//! rejects a pod with two addresses of the same family. If the other end of the first interface is in the
 //! host's namespace, the result lists that end first, as the standard plugins do.
 
 use super::version::Version;

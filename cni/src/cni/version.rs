@@ -30,7 +30,7 @@ impl Version {
             let given = if given.is_empty() { "missing" } else { given };
             CniError::new(
                 Code::Version,
-                format!("cniVersion is {given}: this plugin speaks {}", all.join(", ")),
+                format!("cniVersion is {given}, but this plugin supports only {}", all.join(", ")),
             )
         })
     }
@@ -55,7 +55,7 @@ impl Version {
         }
         Err(CniError::new(
             Code::Version,
-            format!("cniVersion is {}: {command} exists from {} on", self.text(), since.text()),
+            format!("cniVersion is {}, but {command} requires {} or later", self.text(), since.text()),
         ))
     }
 
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn supported_versions_are_parsed_and_others_refused() {
+    fn supported_versions_are_parsed_and_others_rejected() {
         for text in ["0.3.1", "0.4.0", "1.0.0", "1.1.0"] {
             assert_eq!(Version::of(text).unwrap().text(), text);
         }

@@ -23,9 +23,9 @@ pub async fn answer((verb, netns): (&str, &str), input: impl FnOnce() -> io::Res
             "create" => create(read_json(input)?).await.map(Some),
             "setup" => setup(&read_json(input)?, Path::new(netns)).await.map(Some),
             "teardown" => teardown(&read_json(input)?, Path::new(netns)).await.map(|()| None),
-            other => Err(format!(
-                "{other:?} is not a command of this interface: expected create, setup, teardown or info"
-            )),
+            other => {
+                Err(format!("unknown netavark command {other:?}: expected create, setup, teardown or info"))
+            }
         }
     };
     done.await.map_err(error_json)
@@ -47,13 +47,13 @@ fn read_json<T: serde::de::DeserializeOwned>(
 }
 
 /// Returns the network as Podman will store it. The cluster assigns the addresses, so Podman's own assignment
-/// is turned off. The subnets are included because Podman refuses a `--ip` outside of them.
+/// is turned off. The subnets are included because Podman rejects an `--ip` outside them.
 async fn create(mut network: Map<String, Value>) -> Result<Value, String> {
     let options: Options = parse_field(&network, "options")?;
     let subnets: Vec<Subnet> = parse_field(&network, "subnets")?;
     let name = network.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
     if !subnets.is_empty() {
-        return Err("the cluster assigns the subnets of its networks: leave out --subnet".into());
+        return Err("the cluster assigns the subnets of its networks; remove `--subnet`".into());
     }
     options.check()?;
     let wanted = options.network.as_deref().unwrap_or(&name);
@@ -67,19 +67,18 @@ async fn create(mut network: Map<String, Value>) -> Result<Value, String> {
     match &found {
         Some(local) if local.network.is_none() => {
             return Err(format!(
-                "network {wanted} belongs to this host, and containers cannot use it: name a network of the cluster"
+                "network \"{wanted}\" is local to this host, so containers cannot use it; use an overlay network"
             ));
         }
         Some(_) => {}
         None if role == v1::Role::Manager => {
             return Err(format!(
-                "the cluster has no network {wanted}: create it first, with \
-                 `swarmctl network create --attachable {wanted}`"
+                "network \"{wanted}\" not found in the cluster; create it with `swarmctl network create --attachable {wanted}`"
             ));
         }
         // Workers only know the networks of their own endpoints.
         None => crate::output::warn(&format!(
-            "this host does not know a network {wanted}: containers will fail to start if the cluster has none"
+            "network \"{wanted}\" is unknown on this host; containers will fail to start if it does not exist in the cluster"
         )),
     }
     let cluster = found.and_then(|one| one.network).unwrap_or_default();
@@ -99,9 +98,7 @@ fn parse_field<T: serde::de::DeserializeOwned + Default>(
 ) -> Result<T, String> {
     match network.get(field) {
         None | Some(Value::Null) => Ok(T::default()),
-        Some(value) => {
-            T::deserialize(value).map_err(|e| format!("{field} of the network cannot be read: {e}"))
-        }
+        Some(value) => T::deserialize(value).map_err(|e| format!("invalid network field `{field}`: {e}")),
     }
 }
 

@@ -56,7 +56,7 @@ impl Options {
     pub fn check(&self) -> Result<(), String> {
         match self.others.keys().next() {
             None => Ok(()),
-            Some(other) => Err(format!("option {other:?} is not known: use network=NAME or socket=PATH")),
+            Some(other) => Err(format!("unknown option {other:?}; use `network=NAME` or `socket=PATH`")),
         }
     }
 }

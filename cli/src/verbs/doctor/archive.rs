@@ -1,4 +1,4 @@
-//! Writes an archive of texts in the format of POSIX `tar` (ustar): for each file a header of 512 bytes, then the text.
+//! Writes text files to a POSIX `tar` (ustar) archive. Each file is a 512-byte header followed by its contents.
 
 use crate::error::CliError;
 use crate::verbs::output::Output;
@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const BLOCK: usize = 512;
 
-/// An archive is written piece by piece, so that it need not fit into memory.
+/// The archive is streamed, so it does not have to fit in memory.
 pub struct Archive {
     file: Output,
     now_s: u64,
@@ -37,16 +37,16 @@ impl Archive {
 fn header(folder: &str, name: &str, size: usize, time_s: u64) -> Vec<u8> {
     let (root, mode) = (octal(0, 8), octal(0o600, 8));
     let size = octal(u64::try_from(size).unwrap_or(u64::MAX), 12);
-    // Name, mode, the ids of owner and group, size, and the time of the last change.
+    // Name, mode, UID, GID, size and modification time.
     let before = [text(name, 100), mode, root.clone(), root, size, octal(time_s, 12)].concat();
-    // An ordinary file without a link, the version of the format, and empty fields for the names of owner and group and for a device.
+    // Type flag (regular file) and empty link name; magic and version; empty owner, group and device fields; path prefix.
     let after = [text("0", 101), b"ustar\x0000".to_vec(), text("", 80), text(folder, 167)].concat();
-    // The checksum counts as eight blanks in its own sum.
+    // The checksum field itself counts as eight spaces.
     let sum = before.iter().chain(&after).map(|byte| u32::from(*byte)).sum::<u32>() + 8 * u32::from(b' ');
     [before, format!("{sum:06o}\0 ").into_bytes(), after].concat()
 }
 
-/// A text that is filled up with zeros, and ends with at least one.
+/// A NUL-terminated, NUL-padded field.
 fn text(text: &str, width: usize) -> Vec<u8> {
     let mut bytes: Vec<u8> = text.bytes().take(width - 1).collect();
     bytes.resize(width, 0);

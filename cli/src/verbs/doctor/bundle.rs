@@ -1,10 +1,10 @@
 //! `doctor --bundle`: packs findings, states and log lines of all nodes into one archive for a bug report.
 //!
-//! Only answers that contain no secrets may go into the archive.
+//! Only responses that contain no secrets may go into the archive.
 
 use super::archive::Archive;
 use crate::client::{Client, call};
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use crate::render::finding::FindingObject;
 use crate::render::info::InfoObject;
 use crate::render::network::NetworkRow;
@@ -16,9 +16,9 @@ use std::path::PathBuf;
 use swarm_proto::v1::{self, answer, question};
 use tokio::task::JoinSet;
 
-/// Time for a node to describe itself. Reading large tables of the kernel takes long.
+/// Time for a node to describe itself. Reading large kernel tables is slow.
 const DEADLINE_MS: u64 = 10_000;
-/// Nodes that are asked at a time.
+/// How many nodes are queried concurrently.
 const AT_ONCE: usize = 16;
 
 pub struct Bundle(Archive);
@@ -39,7 +39,7 @@ impl Bundle {
         self.0.add("", "notes.txt", &(notes.join("\n") + "\n"))
     }
 
-    /// Adds what a manager knows of the cluster, and what each node says about itself. Returns the number of nodes that answered.
+    /// Adds the manager's view of the cluster and each node's own report. Returns the number of nodes that responded.
     pub async fn add_cluster(&mut self, client: &Client) -> Result<usize, CliError> {
         let cluster = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
         self.add_views("cluster.json", &[InfoObject::of_cluster(cluster)])?;
@@ -73,7 +73,7 @@ impl Bundle {
         }
     }
 
-    /// Adds the files of one node, or the reason why there are none. Returns whether the node answered.
+    /// Adds the files of one node, or the reason why there are none. Returns whether the node responded.
     pub fn add_node(
         &mut self,
         hostname: &str,
@@ -89,9 +89,9 @@ impl Bundle {
                 }
                 return Ok(true);
             }
-            Ok(_) => "the node answered another question".to_owned(),
-            // No other node would answer either.
-            Err(error @ CliError::NotPermitted(_)) => return Err(error),
+            Ok(_) => "unexpected response from the node".to_owned(),
+            // The same request would be denied for every other node.
+            Err(error) if error.exit_code() == exit::NOT_PERMITTED => return Err(error),
             Err(error) => error.to_string(),
         };
         self.0.add(&folder, "error.txt", &(error + "\n"))?;
@@ -103,13 +103,13 @@ impl Bundle {
     }
 }
 
-/// The question that each node gets.
+/// The request that is sent to each node.
 pub fn describe() -> v1::Question {
     let kind = Some(question::Kind::Describe(v1::Describe {}));
     v1::Question { deadline_ms: DEADLINE_MS, kind, ..v1::Question::default() }
 }
 
-/// A file name that cannot lead out of its folder: at most 70 letters, digits, `-`, `_`, and dots in the middle.
+/// A file name that cannot escape its directory: at most 70 letters, digits, `-`, `_`, and dots in the middle.
 fn plain_name(name: &str) -> String {
     let allowed = |c: char| if c.is_ascii_alphanumeric() || ".-_".contains(c) { c } else { '_' };
     let name: String = name.chars().take(70).map(allowed).collect();
@@ -123,7 +123,7 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn files_of_a_node_stay_in_its_folder() {
+    fn files_of_a_node_stay_in_its_directory() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("report.tar");
         let mut bundle = Bundle::new(Output::open(&path, false).unwrap());

@@ -1,4 +1,4 @@
-//! `doctor`: runs all checks and lists what is wrong. On a manager: in the whole cluster.
+//! `doctor`: runs all checks and lists the problems. On a manager, it checks the whole cluster.
 
 mod archive;
 mod bundle;
@@ -16,8 +16,9 @@ use bundle::{Bundle, describe};
 use std::path::Path;
 use swarm_proto::v1::{self, answer, question};
 
-/// Some causes show only on the way between two sandboxes, such as a firewall inside of one, or the order of rules.
-const HINT: &str = "If A does not reach B, `swarmctl trace A B[:PORT]` shows where packets stop, and why.";
+/// Some problems are visible only on the path between two sandboxes, such as a firewall inside a sandbox or the order of rules.
+const HINT: &str =
+    "If A cannot reach B, `swarmctl trace A B[:PORT]` shows where packets are dropped and why.";
 
 struct Examination {
     findings: Vec<v1::Finding>,
@@ -51,7 +52,7 @@ async fn write_bundle(target: &Target, path: &Path, force: bool) -> Result<(), C
     let file = Output::open(path, force)?;
     let client = Client::connect(target).await?;
     let Examination { mut findings, notes, .. } = examine(&client, Vec::new()).await?;
-    // Details may have passwords, and a bug report is meant to be published.
+    // Details may contain passwords, and a bug report is meant to be published.
     findings.iter_mut().for_each(|finding| finding.details.clear());
     let mut bundle = Bundle::new(file);
     bundle.add_findings(&FindingObject::all(findings), &notes)?;
@@ -59,7 +60,7 @@ async fn write_bundle(target: &Target, path: &Path, force: bool) -> Result<(), C
         Some(_) => None,
         None => Some(call(client.local()?.info(v1::InfoRequest {})).await?),
     };
-    // A host that is no manager can describe only itself.
+    // A host that is not a manager can describe only itself.
     let count = match local_info.filter(|info| !is_manager(info.state, info.role)) {
         None => bundle.add_cluster(&client).await?,
         Some(info) => {
@@ -70,11 +71,11 @@ async fn write_bundle(target: &Target, path: &Path, force: bool) -> Result<(), C
     let nodes = if count == 1 { "node" } else { "nodes" };
     match bundle.finish()? {
         Some(path) => print(&format!(
-            "Report of {count} {nodes} in {}. Read it before you publish it.\n",
+            "Wrote a report of {count} {nodes} to {}. Review it before you publish it.\n",
             path.display()
         )),
         None => {
-            say(&format!("Report of {count} {nodes}. Read it before you publish it."));
+            say(&format!("Wrote a report of {count} {nodes}. Review it before you publish it."));
             Ok(())
         }
     }
@@ -112,14 +113,16 @@ async fn examine_host(client: &Client, info: v1::InfoResponse) -> Result<Examina
     let question = v1::Question { kind: Some(question::Kind::Examine(v1::Examine {})), ..Default::default() };
     let answer = ask_host(client, question).await?;
     let answer::Kind::Findings(v1::Findings { findings }) = answer.into_result()? else {
-        return Err(CliError::Failed("swarmd answered another question: its log may say more".into()));
+        return Err(
+            CliError::Failed("unexpected response from swarmd".into()).with_help("check the swarmd log")
+        );
     };
     let is_locked = info.state() == v1::MembershipState::Locked;
     let managers: Vec<String> = info.managers.into_iter().map(|manager| manager.addr).collect();
     let note = match is_locked {
-        true => "only this host is examined, and it reaches no manager, because it is locked: run `swarmctl unlock`".to_owned(),
+        true => "only this host is checked, because it is locked and cannot reach a manager; run `swarmctl unlock`".to_owned(),
         false => format!(
-            "only this host is examined, because it is no manager; for the whole cluster, run this on a manager: {}",
+            "only this host is checked, because it is not a manager; to check the whole cluster, run this command on a manager: {}",
             managers.join(", ")
         ),
     };

@@ -1,4 +1,4 @@
-//! `network cni-config`: writes the configuration with which a container runtime uses a network through the CNI plugin `swarm`.
+//! `network cni-config`: writes the CNI configuration that lets a container runtime use a network through the `swarm` plugin.
 
 use super::inspect::{Match, ambiguous, known_networks, match_network};
 use crate::args::network::CniConfigArgs;
@@ -43,16 +43,16 @@ async fn name(client: &Client, reference: String) -> Result<String, CliError> {
     match match_network(known_networks(client, all).await, &reference) {
         Match::Cluster(network) => Ok(network.name),
         Match::Host(network) => Err(CliError::Failed(format!(
-            "network {} belongs to this host, and containers cannot use it: name one made by \
-             `swarmctl network create -d overlay`",
+            "network \"{}\" is local to this host, so containers cannot use it",
             network.name
-        ))),
+        ))
+        .with_help("use a network created with `swarmctl network create -d overlay`")),
         Match::Ambiguous(matches) => Err(ambiguous(&reference, matches)),
         Match::None => match call(client.local()?.info(v1::InfoRequest {})).await?.role() {
-            v1::Role::Manager => Err(CliError::NotFound(format!("network {reference} does not exist"))),
+            v1::Role::Manager => Err(CliError::NotFound(format!("network \"{reference}\" not found"))),
             _ => {
                 say(&format!(
-                    "warning: this host has no sandbox on a network {reference} yet, so the name is taken as typed"
+                    "warning: cannot verify the name of network \"{reference}\", because this host has no sandbox on it yet; using it as typed"
                 ));
                 Ok(reference)
             }
@@ -62,9 +62,7 @@ async fn name(client: &Client, reference: String) -> Result<String, CliError> {
 
 /// The configuration as JSON. A runtime passes a container's settings to a plugin only if the plugin's `capabilities` list them.
 ///
-/// The plugin `bandwidth` needs an interface with an end on the host (`exposeInterface`). The plugin `swarm` does not see which other
-/// plugins are in the list, so `exposeInterface` tells it to create such an interface. It also does so if the runtime passes it a
-/// container's bandwidth limits.
+/// With `bandwidth`, the standard `bandwidth` plugin is chained after the `swarm` plugin.
 fn list(name: &str, socket: Option<&Path>, bandwidth: bool) -> Value {
     let mut plugin = json!({
         "type": "swarm",
@@ -72,11 +70,19 @@ fn list(name: &str, socket: Option<&Path>, bandwidth: bool) -> Value {
         "capabilities": { "aliases": true, "bandwidth": true, "ips": true, "mac": true, "portMappings": true },
     });
     if let Value::Object(fields) = &mut plugin {
-        fields.extend(socket.map(|socket| ("socket".into(), socket.to_string_lossy().into())));
-        fields.extend(bandwidth.then(|| ("exposeInterface".into(), true.into())));
+        if let Some(socket) = socket {
+            fields.insert("socket".into(), socket.to_string_lossy().into());
+        }
+        if bandwidth {
+            // The `bandwidth` plugin shapes traffic on the host end of a veth pair. The `swarm` plugin cannot see the rest of
+            // the chain, so it has to be told to create that end.
+            fields.insert("exposeInterface".into(), true.into());
+        }
     }
-    let limiter = bandwidth.then(|| json!({ "type": "bandwidth", "capabilities": { "bandwidth": true } }));
-    let plugins: Vec<Value> = std::iter::once(plugin).chain(limiter).collect();
+    let mut plugins = vec![plugin];
+    if bandwidth {
+        plugins.push(json!({ "type": "bandwidth", "capabilities": { "bandwidth": true } }));
+    }
     json!({ "cniVersion": VERSION, "cniVersions": VERSIONS, "name": name, "plugins": plugins })
 }
 

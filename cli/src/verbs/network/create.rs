@@ -19,8 +19,8 @@ pub async fn run(target: &Target, args: NetworkCreateArgs) -> Result<(), CliErro
     }
     if let Some(mtu) = spec.mtu.filter(|mtu| *mtu > ETHERNET_MTU) {
         say(&format!(
-            "note: mtu={mtu} is an upper bound: endpoints get a smaller MTU on a host whose path to the other nodes carries less; \
-             `swarmctl ps --format json` shows their MTU"
+            "note: mtu={mtu} is an upper bound; endpoints get a smaller MTU on hosts with a smaller path MTU to the other nodes (see `swarmctl ps \
+             --format json`)"
         ));
     }
     let client = Client::connect(target).await?;
@@ -31,7 +31,7 @@ pub async fn run(target: &Target, args: NetworkCreateArgs) -> Result<(), CliErro
     print(&format!("{}\n", answer.network.unwrap_or_default().id))
 }
 
-/// Creates a network of this host only.
+/// Creates a network that is local to this host.
 async fn create_on_host(target: &Target, spec: &NetworkSpec) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let request = v1::CreateLocalNetworkRequest { spec: Some(spec.into()) };
@@ -54,7 +54,7 @@ fn spec(args: NetworkCreateArgs) -> Result<NetworkSpec, CliError> {
         spec.set_option(option, value).map_err(refused)?;
         // The number of options does not grow if this one was set before. It would be unclear which of its two values counts.
         if spec.options.len() == nth {
-            return Err(CliError::Usage(format!("option {option} is given twice: give it once")));
+            return Err(CliError::Usage(format!("option `{option}` is given twice")));
         }
     }
     if args.vip {
@@ -94,7 +94,7 @@ impl Ipam {
                     None => SpecError::GatewayWithoutSubnet { gateway: *gateway },
                 })
             })?;
-            only_one(config.gateway.replace(*gateway), "--gateway")?;
+            only_one(config.gateway.replace(*gateway), "`--gateway`")?;
         }
         Ok(self)
     }
@@ -103,7 +103,7 @@ impl Ipam {
         for range in ranges {
             let config = self.subnet_containing(range.network());
             let config = config.ok_or_else(|| refused(SpecError::RangeWithoutSubnet { range: *range }))?;
-            only_one(config.ip_range.replace(*range), "--ip-range")?;
+            only_one(config.ip_range.replace(*range), "`--ip-range`")?;
         }
         Ok(self)
     }
@@ -112,7 +112,10 @@ impl Ipam {
         for (name, address) in addresses {
             let outside = || SpecError::AuxOutside { name: name.clone(), address: *address };
             let config = self.subnet_containing(*address).ok_or_else(|| refused(outside()))?;
-            only_one(config.aux_addresses.insert(name.clone(), *address), "--aux-address of that name")?;
+            only_one(
+                config.aux_addresses.insert(name.clone(), *address),
+                &format!("`--aux-address` named \"{name}\""),
+            )?;
         }
         Ok(self.0)
     }
@@ -122,7 +125,7 @@ fn only_one<T: ToString>(before: Option<T>, flag: &str) -> Result<(), CliError> 
     match before {
         Some(before) => {
             let before = before.to_string();
-            Err(CliError::Usage(format!("one subnet takes one {flag}: {before} was given before")))
+            Err(CliError::Usage(format!("a subnet can have only one {flag}, and {before} was already given")))
         }
         None => Ok(()),
     }
@@ -162,13 +165,13 @@ mod tests {
     }
 
     #[test]
-    fn invalid_specs_are_refused_with_a_reason() {
+    fn invalid_specs_are_rejected_with_a_reason() {
         for (line, said) in [
             ("--gateway 10.1.0.1 net", "none of the subnets"),
             ("--subnet 10.1.0.0/24 --gateway 10.2.0.1 net", "not in subnet 10.1.0.0/24"),
             ("--subnet 10.1.0.0/24 --ip-range 10.2.0.0/25 net", "none of the subnets"),
             ("--subnet 10.1.0.0/24 --aux-address a=10.2.0.1 net", "a=10.2.0.1"),
-            ("--subnet 10.1.0.0/24 --gateway 10.1.0.1 --gateway 10.1.0.2 net", "one --gateway"),
+            ("--subnet 10.1.0.0/24 --gateway 10.1.0.1 --gateway 10.1.0.2 net", "one `--gateway`"),
             ("--subnet 10.1.0.1/24 net", "did you mean 10.1.0.0/24"),
             ("--subnet 10.1.0.0/24 --subnet 10.1.0.0/25 net", "overlap"),
             ("--opt mtu=abc net", "mtu"),

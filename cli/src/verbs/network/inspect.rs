@@ -2,7 +2,7 @@
 
 use crate::args::network::NetworkInspectArgs;
 use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use crate::render::{Printer, network::NetworkObject};
 use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
@@ -43,8 +43,8 @@ async fn get(client: &Client, reference: String, verbose: bool) -> Result<Networ
         let all = v1::ListLocalNetworksRequest { own: false };
         match match_network(known_networks(client, all).await, &reference) {
             Match::Host(own) => return host_network(client, *own).await,
-            // No manager answers, so show what this host knows: the network from its last assignment, and its own endpoints.
-            Match::Cluster(known) if matches!(network, Err(CliError::Unavailable(_))) => {
+            // No manager is reachable, so show what this host knows: the network from its last assignment, and its own endpoints.
+            Match::Cluster(known) if network.as_ref().is_err_and(|e| e.exit_code() == exit::UNAVAILABLE) => {
                 let info = info?;
                 let endpoints = endpoints_on_host(client, &known.id, &info.node).await?;
                 let answer =
@@ -70,7 +70,7 @@ fn may_be_of_host(answer: &Result<v1::GetNetworkResponse, CliError>, reference: 
             let name = network.and_then(|n| n.spec.as_ref()).map(|spec| spec.name.as_str());
             !is_exactly(network.map_or("", |n| &n.id), name.unwrap_or_default(), reference)
         }
-        Err(error) => matches!(error, CliError::NotFound(_) | CliError::Unavailable(_)),
+        Err(error) => matches!(error.exit_code(), exit::NOT_FOUND | exit::UNAVAILABLE),
     }
 }
 
@@ -84,7 +84,7 @@ async fn host_network(client: &Client, own: v1::LocalNetwork) -> Result<NetworkO
     Ok(NetworkObject::of_host(own, endpoints).with_hostname(&info.hostname))
 }
 
-/// The networks that this host knows; none if the daemon does not answer.
+/// The networks that this host knows; none if the daemon does not respond.
 pub(super) async fn known_networks(
     client: &Client,
     request: v1::ListLocalNetworksRequest,
@@ -123,7 +123,7 @@ async fn endpoints_on_host(
 /// The network that a reference means on this host.
 #[derive(Debug, PartialEq)]
 pub(super) enum Match {
-    /// A network of this host only.
+    /// A network that is local to this host.
     Host(Box<v1::LocalNetwork>),
     Ambiguous(usize),
     /// A network of the cluster that is in this host's last assignment.
@@ -148,7 +148,8 @@ pub(super) fn match_network(networks: Vec<v1::LocalNetwork>, reference: &str) ->
 }
 
 pub(super) fn ambiguous(reference: &str, matches: usize) -> CliError {
-    CliError::NotFound(format!("network {reference} is ambiguous ({matches} matches): use the full id"))
+    CliError::NotFound(format!("network \"{reference}\" is ambiguous ({matches} matches)"))
+        .with_help("use the full ID")
 }
 
 #[cfg(test)]

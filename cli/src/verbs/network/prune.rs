@@ -1,4 +1,4 @@
-//! `network prune`: removes unused networks, after a question unless `--force` is given.
+//! `network prune`: removes unused networks, after confirmation unless `--force` is given.
 
 use crate::args::network::NetworkPruneArgs;
 use crate::client::{Client, Target, call, request_id};
@@ -8,7 +8,8 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NetworkPruneArgs) -> Result<(), CliError> {
     if !args.force && !confirmed() {
-        return Err(CliError::Failed("nothing was removed: answer y, or give --force".into()));
+        return Err(CliError::Failed("nothing was removed".into())
+            .with_help("answer `y` to confirm, or use `--force`"));
     }
     let client = Client::connect(target).await?;
     let (mut names, is_worker) = prune_host(&client).await?;
@@ -39,8 +40,10 @@ async fn prune_cluster(client: &Client, request: v1::PruneNetworksRequest) -> Re
 }
 
 fn confirmed() -> bool {
-    say("WARNING! This will remove all networks that nothing uses.");
-    say("Stopped containers do not count: they cannot start until their networks are created again.");
+    say("WARNING! This will remove all unused networks.");
+    say(
+        "This includes networks of stopped containers, which cannot start until their networks are recreated.",
+    );
     say("Are you sure you want to continue? [y/N]");
     let mut answer = String::new();
     // If reading fails, the answer stays empty, which means no.

@@ -3,7 +3,7 @@
 use super::inspect::known_networks;
 use crate::args::network::NetworkRmArgs;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use crate::render::words::changed;
 use crate::stdio::{ErrorReport, print};
 use swarm_model::Purpose;
@@ -17,7 +17,7 @@ pub async fn run(target: &Target, args: NetworkRmArgs) -> Result<(), CliError> {
             break;
         }
         match remove(&client, reference).await {
-            Err(CliError::NotFound(_)) if args.force => {}
+            Err(error) if args.force && error.exit_code() == exit::NOT_FOUND => {}
             result => {
                 if let Some((name, id)) = errors.ok(result) {
                     print(&format!("{}\n", changed(&name, &id, reference)))?;
@@ -33,7 +33,7 @@ async fn remove(client: &Client, reference: &str) -> Result<(String, String), Cl
     if client.manager().is_none() {
         let request = v1::RemoveLocalNetworkRequest { reference: reference.to_owned() };
         match call(client.local()?.remove_local_network(request)).await {
-            Err(CliError::NotFound(_)) => {}
+            Err(error) if error.exit_code() == exit::NOT_FOUND => {}
             answer => return answer.map(|removed| (removed.name, removed.id)),
         }
     }
@@ -48,7 +48,7 @@ async fn remove(client: &Client, reference: &str) -> Result<(String, String), Cl
     }
 }
 
-/// The error if the reference is the beginning of the id of a network of this host, and too short for a change.
+/// Returns an error if the reference is an ID prefix of a local network, but too short to be accepted for a removal.
 async fn short_id_of_host_network(client: &Client, reference: &str) -> Option<CliError> {
     let too_short = Purpose::Change.check_prefix(reference).err().filter(|_| !reference.is_empty())?;
     let own = known_networks(client, v1::ListLocalNetworksRequest { own: true }).await;

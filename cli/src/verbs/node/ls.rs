@@ -31,7 +31,7 @@ pub async fn run(target: &Target, args: NodeLsArgs) -> Result<(), CliError> {
     let with_problems: Vec<&str> =
         rows.iter().filter(|row| row.problems > 0).map(|row| row.hostname.as_str()).collect();
     if !with_problems.is_empty() && !args.output.quiet {
-        say(&format!("! problems on {}: `swarmctl doctor` explains them", with_problems.join(", ")));
+        say(&format!("! problems on {}; run `swarmctl doctor` for details", with_problems.join(", ")));
     }
     Ok(())
 }
@@ -58,8 +58,8 @@ fn shared_address_warnings(nodes: &[v1::Node]) -> Vec<String> {
     let warning = |(address, mut owners): (&str, Vec<&str>)| {
         owners.sort_by(|a, b| natural(a, b));
         format!(
-            "warning: nodes {} advertise the same data-path address {address}, and traffic to one of them goes to another: \
-             let all but one leave and join again, each with its own --data-path-addr",
+            "warning: nodes {} advertise the same data-path address {address}, so traffic for one of them goes to another; on all but one, leave \
+             the swarm and join again with a unique `--data-path-addr`",
             owners.join(", ")
         )
     };

@@ -36,7 +36,7 @@ pub async fn resolve(client: &Client, reference: &str) -> Result<String, CliErro
     }
     let info = call(client.local()?.info(v1::InfoRequest {})).await?;
     match info.node.is_empty() {
-        true => Err(CliError::NotFound("this host is not a node: it belongs to no swarm".into())),
+        true => Err(CliError::NotFound("this host is not part of a swarm".into())),
         false => Ok(info.node),
     }
 }

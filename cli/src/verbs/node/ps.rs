@@ -3,7 +3,7 @@
 use super::resolve;
 use crate::args::node::NodePsArgs;
 use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use crate::render::{Printer, node::EndpointRow, sort::natural};
 use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
@@ -33,13 +33,15 @@ pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> 
     errors.finish()
 }
 
-/// Adds a hint about `swarmctl ps` if no manager answers and only this node was asked for.
+/// Adds a hint about `swarmctl ps` if no manager is reachable and only this node was asked for.
 fn with_ps_hint(error: CliError, nodes: &[String]) -> CliError {
+    const HINT: &str = "`swarmctl ps` lists what runs on this host";
+    if error.exit_code() != exit::UNAVAILABLE || nodes.iter().any(|node| node != "self") {
+        return error;
+    }
     match error {
-        CliError::Unavailable(said) if nodes.iter().all(|node| node == "self") => {
-            CliError::Unavailable(format!("{said}; `swarmctl ps` lists what runs on this host"))
-        }
-        other => other,
+        CliError::WithHelp { error, help } => (*error).with_help(format!("{help}; {HINT}")),
+        other => other.with_help(HINT),
     }
 }
 

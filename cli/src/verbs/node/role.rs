@@ -65,7 +65,7 @@ async fn change(client: &Client, reference: &str, role: Role) -> Result<String, 
     let node = call(client.control().update_node(request)).await?.node.unwrap_or_default();
     let shown = changed(&node.hostname, &node.id, &reference);
     if role == v1::Role::Manager && !becomes_ready(client, node).await {
-        say(&format!("warning: node {shown} is not ready: it becomes a manager when it comes back"));
+        say(&format!("warning: node \"{shown}\" is not ready; it becomes a manager when it reconnects"));
     }
     Ok(match role {
         v1::Role::Manager => format!("Node {shown} promoted to a manager in the swarm.\n"),

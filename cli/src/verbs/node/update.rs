@@ -11,9 +11,8 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> {
     if args.changes_nothing() {
-        return Err(CliError::Usage(
-            "nothing to change was given: use --availability, --label-add, --label-rm or --role".into(),
-        ));
+        return Err(CliError::Usage("nothing to change".into())
+            .with_help("use `--availability`, `--label-add`, `--label-rm` or `--role`"));
     }
     let client = Client::connect(target).await?;
     let request = v1::UpdateNodeRequest {
@@ -32,13 +31,9 @@ pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> 
         warn_about_remaining_endpoints(&answer.endpoints);
     }
     if args.availability == Some(AvailabilityArg::Drain) && answer.tasks > 0 {
-        let what = if answer.tasks == 1 {
-            "one container".to_owned()
-        } else {
-            format!("{} containers", answer.tasks)
-        };
+        let what = if answer.tasks == 1 { "1 task".to_owned() } else { format!("{} tasks", answer.tasks) };
         say(&format!(
-            "{what} of services will leave it: docker node ps {} shows which are left",
+            "{what} will be drained from this node; `docker node ps {}` shows the remaining tasks",
             node.hostname
         ));
     }
@@ -59,5 +54,5 @@ fn warn_about_remaining_endpoints(endpoints: &[v1::Endpoint]) {
     let mut names: Vec<&str> = endpoints.iter().map(sandbox_name).collect();
     names.sort_unstable();
     names.dedup();
-    say(&format!("warning: still on this node, and reachable there: {}", names.join(", ")));
+    say(&format!("warning: these sandboxes stay on this node and remain reachable: {}", names.join(", ")));
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use swarm_netns::{NetNs, NsError};
 use swarm_proto::v1;
 
-/// The folder in which `ip netns add` creates names.
+/// The directory in which `ip netns add` creates named namespaces.
 const NAMED: &str = "/run/netns";
 
 pub async fn run(target: &Target, args: AttachArgs) -> Result<(), CliError> {
@@ -61,14 +61,13 @@ fn path(args: &NamespaceArgs) -> Result<PathBuf, CliError> {
         return Ok(PathBuf::new());
     };
     if netns.as_os_str().is_empty() {
-        return Err(CliError::Usage(
-            "--netns must not be empty: give a path or a name under /run/netns".into(),
-        ));
+        return Err(CliError::Usage("`--netns` must not be empty".into())
+            .with_help("specify a path, or a name under /run/netns"));
     }
     let bare = netns.components().count() == 1 && netns.file_name() == Some(netns.as_os_str());
     let path = if bare { Path::new(NAMED).join(netns) } else { netns.clone() };
     std::path::absolute(&path)
-        .map_err(|e| CliError::Failed(format!("{} is not a usable path: {e}", path.display())))
+        .map_err(|e| CliError::Failed(format!("invalid path \"{}\": {e}", path.display())))
 }
 
 fn open(args: &NamespaceArgs, path: &Path) -> Result<NetNs, CliError> {
@@ -90,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn name_without_a_path_is_one_of_ip_netns() {
+    fn bare_name_is_looked_up_in_run_netns() {
         let path = |netns: &str| path(&NamespaceArgs { netns: Some(netns.into()), pid: None, tap: None });
         assert_eq!(path("blue"), Ok("/run/netns/blue".into()));
         assert_eq!(path("/proc/1/ns/net"), Ok("/proc/1/ns/net".into()));

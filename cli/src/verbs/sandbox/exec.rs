@@ -41,19 +41,17 @@ fn enter(args: ExecArgs, sandbox: &v1::Sandbox) -> Result<Spawned, CliError> {
     }
     if kind == Ok(v1::SandboxKind::Container) {
         let name = &sandbox.name;
-        return Err(CliError::Failed(format!(
-            "{name} is a container of Docker: use `docker exec {name} CMD`"
-        )));
+        return Err(CliError::Failed(format!("\"{name}\" is a Docker container"))
+            .with_help(format!("use `docker exec {name} CMD`")));
     }
     if kind == Ok(v1::SandboxKind::Tap) {
         let name = &sandbox.name;
-        return Err(CliError::Failed(format!(
-            "{name} is a virtual machine: swarmctl cannot run commands in it"
-        )));
+        return Err(CliError::Failed(format!("cannot run a command in \"{name}\": it is a virtual machine")));
     }
     if sandbox.pid == 0 {
         let name = &sandbox.name;
-        return Err(CliError::Failed(format!("sandbox {name} does not run: see swarmctl ps -a")));
+        return Err(CliError::Failed(format!("sandbox \"{name}\" is not running"))
+            .with_help("`swarmctl ps -a` shows its status"));
     }
     exec_in(&ExecSpec { pid: sandbox.pid, start_ticks: None, command, env }).map_err(spawn_failed)
 }

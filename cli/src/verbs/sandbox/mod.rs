@@ -27,14 +27,14 @@ fn check_may_enter_namespaces() -> Result<(), CliError> {
     match lacks_sys_admin(&status) {
         true => Err(CliError::RunFailed {
             code: crate::error::exit::RUN_FAILED,
-            message: "run and exec enter namespaces, which needs root: use sudo".into(),
+            message: "`run` and `exec` need root to enter namespaces; use `sudo`".into(),
         }),
         false => Ok(()),
     }
 }
 
 /// Reads `/proc/PID/status`. Returns false if the text has no line about effective capabilities. If this program lacks the capability after
-/// all, the kernel refuses later.
+/// all, the kernel denies the call later.
 fn lacks_sys_admin(status: &str) -> bool {
     status
         .lines()

@@ -2,7 +2,7 @@
 //!
 //! The daemon creates the namespaces. This program, not the daemon, starts the command and is its parent. So the kernel connects the
 //! terminal, signals and exit code directly, and a killed daemon interrupts no output. The daemon watches the process through a pidfd
-//! and releases the endpoint when it ends. It then kills the processes that the command left in the network namespace. A PID
+//! and releases the endpoint when it exits. It then kills the processes that the command left in the network namespace. A PID
 //! namespace would do that by itself, but the command is meant to see the host's processes and `/proc`.
 
 use super::foreground::wait_in_foreground;
@@ -23,7 +23,7 @@ use tonic::Streaming;
 use v1::run_event::Event;
 use v1::run_step::Step;
 
-/// How long to wait until the daemon has released the endpoints of an ended command. The daemon continues the release if this program ends
+/// How long to wait until the daemon has released the endpoints of an exited command. The daemon finishes the release if swarmctl exits
 /// first.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(5);
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -35,19 +35,19 @@ pub async fn run(target: &Target, args: RunArgs) -> Result<(), CliError> {
 async fn start(target: &Target, args: RunArgs) -> Result<(), CliError> {
     check_may_enter_namespaces()?;
     let mut signals = Signals::catch()?;
-    // Prepare the start of the command now, so that this overlaps with the time in which the daemon makes the sandbox.
+    // Prepare the start of the command now, while the daemon is still creating the sandbox.
     let prepared = PreparedSpawn::begin();
     let mut call = tokio::select! {
         call = RunCall::begin(target, create(&args)) => call?,
-        // The stream ends with this program, and the daemon then removes everything it made.
+        // The stream ends with this program, and the daemon then removes everything it created.
         signal = signals.next() => return Err(interrupted(signal)),
     };
     let id = call.sandbox.id.clone();
     let spec = spawn_spec(args, &call.sandbox);
     if spec.binds.iter().any(|bind| bind.target == Path::new(RESOLV_CONF) && !bind.target.exists()) {
         crate::stdio::say(
-            "warning: this host has no /etc/resolv.conf, so the command cannot look up names: create the file, which \
-             may be empty, and run the command again",
+            "warning: this host has no /etc/resolv.conf, so the command cannot resolve names; create the file (it may be empty) and run the command \
+             again",
         );
     }
     let spawned = prepared.spawn(spec).map_err(spawn_failed)?;
@@ -108,7 +108,7 @@ async fn next(events: &mut Streaming<v1::RunEvent>) -> Result<Option<Event>, Cli
 }
 
 fn ended_early() -> CliError {
-    CliError::Unavailable("swarmd ended the connection early: its log may say why".into())
+    CliError::Unavailable("swarmd closed the connection unexpectedly; check its log".into())
 }
 
 fn interrupted(signal: Signal) -> CliError {

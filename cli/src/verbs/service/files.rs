@@ -1,4 +1,4 @@
-//! `secret …` and `config …`.
+//! `secret` and `config`: list, create and remove secrets and configs.
 
 use crate::args::service::{FileCommand, FileCreateArgs, FileLsArgs, FileRmArgs};
 use crate::client::{Client, Target, call, request_id};

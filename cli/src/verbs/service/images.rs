@@ -1,4 +1,4 @@
-//! Resolves image tags to digests, so that all nodes run the same image, also later.
+//! Resolves image tags to digests, so that all nodes run the same image even if the tag moves.
 
 use super::docker_socket;
 use crate::client::{Client, call_if_known};
@@ -23,7 +23,7 @@ const MAX_PARALLEL_LOOKUPS: usize = 8;
 pub struct Lookup {
     /// As in `X-Registry-Auth`. `None` without `--with-registry-auth`, and empty if Docker's client has no login for the registry.
     pub login: Option<String>,
-    /// The ID of a service that exists. Its stored login is used if there is no other.
+    /// The ID of an existing service, whose stored login is the fallback.
     pub service: String,
     /// A service runs a digest of this tag, and would keep it if the lookup fails.
     pub is_pinned: bool,
@@ -59,14 +59,14 @@ impl Images {
                 resolved.insert(image, resolution);
                 continue;
             }
-            let problem = format!("cannot resolve image {image} to a digest: {}", resolution.error);
+            let problem = format!("cannot resolve image \"{image}\" to a digest: {}", resolution.error);
             let login_help = resolution.needs_login.then(|| login_help(&image, &lookup));
             if must_resolve(&image, &lookup, client.manager().is_some()) {
-                let skip = format!("use {skip_flag} to continue without the registry");
+                let skip = format!("use `{skip_flag}` to continue without the registry");
                 return Err(CliError::Failed(problem).with_help(login_help.unwrap_or(skip)));
             }
             say(&format!(
-                "warning: {problem}; each node runs the image that it has under this name, or tries to pull it"
+                "warning: {problem}; each node uses its local image of that name, or tries to pull it"
             ));
             login_help.inspect(|help| say(&format!("help: {help}")));
         }
@@ -93,13 +93,13 @@ fn login_help(image: &str, lookup: &Lookup) -> String {
     let registry = Registry::of_image(image);
     match lookup.login.as_deref() {
         None => {
-            format!("if the image is private, run `docker login {registry}` and add --with-registry-auth")
+            format!("if the image is private, run `docker login {registry}` and add `--with-registry-auth`")
         }
         Some("") => {
-            format!("--with-registry-auth found no login for {registry}: run `docker login {registry}`")
+            format!("`--with-registry-auth` found no login for {registry}; run `docker login {registry}`")
         }
         Some(_) => format!(
-            "{registry} rejected the login that --with-registry-auth sent: run `docker login {registry}` again"
+            "{registry} rejected the login that `--with-registry-auth` sent; run `docker login {registry}` again"
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the registry logins of Docker's client for the nodes: in its file, or in the credential store that the file names.
+//! Reads registry logins from the Docker client's `config.json`, or from the credential helper that it names.
 
 use crate::error::CliError;
 use serde_json::{Value, json};
@@ -19,9 +19,13 @@ impl Logins {
         let folder = folder.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker")));
         let file = folder.unwrap_or_default().join("config.json");
         let failed = |error: &dyn ToString| {
-            CliError::Failed(format!("cannot read the logins in {}: {}", file.display(), error.to_string()))
+            CliError::Failed(format!(
+                "cannot read registry logins from {}: {}",
+                file.display(),
+                error.to_string()
+            ))
         };
-        let help = "--with-registry-auth sends the logins that `docker login` has stored";
+        let help = "`--with-registry-auth` sends the logins that `docker login` has stored";
         let text = std::fs::read_to_string(&file).map_err(|e| failed(&e).with_help(help))?;
         serde_json::from_str(&text).map(Self).map_err(|e| failed(&e))
     }
@@ -60,7 +64,7 @@ impl Logins {
     }
 }
 
-/// Asks the program that Docker's client asks, too.
+/// Runs the credential helper, as the Docker client does.
 fn stored_login(store: &str, registry: &str) -> Result<String, CliError> {
     let program = format!("docker-credential-{store}");
     let failed = |error: &dyn ToString| {

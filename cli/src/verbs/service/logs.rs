@@ -1,4 +1,4 @@
-//! `service logs`: prints what the containers of a service have written, from all nodes.
+//! `service logs`: prints the logs of a service's tasks from all nodes.
 
 use super::ps::hosts;
 use super::{docker_socket, spec_of};
@@ -20,12 +20,12 @@ pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
     // Logs need the local daemon. This fails with the usual error if the client talks to a manager over the network.
     client.local()?;
     let transport = docker_socket(&client).await?.ok_or_else(|| {
-        CliError::Failed(
-            "logs come over the socket for Docker's clients, which is off here: see the setting docker-api-socket".into(),
-        )
+        CliError::Failed("cannot read logs: the Docker API socket is disabled on this host".into())
+            .with_help("enable it with the `docker-api-socket` setting")
     })?;
     let service = client.services(&args.service).await?.into_iter().next();
-    let service = service.ok_or_else(|| CliError::NotFound(format!("no service {}", args.service)))?;
+    let service =
+        service.ok_or_else(|| CliError::NotFound(format!("service \"{}\" not found", args.service)))?;
     let has_terminal = spec_of(&service)?.task.container.tty;
     let path = format!(
         "/services/{}/logs?stdout=1&stderr=1&details=1&follow={}&timestamps={}&tail={}",
@@ -74,7 +74,7 @@ impl Names<'_> {
         let (details, text) = split_word(rest);
         let details = String::from_utf8_lossy(details);
         let Some(task) = details.split(',').find_map(|pair| pair.strip_prefix(TASK)) else {
-            // A message of the server.
+            // A message from the server.
             return Ok(line.to_vec());
         };
         if !self.known.contains_key(task) {
@@ -100,13 +100,13 @@ impl Names<'_> {
     }
 }
 
-/// Prints a line. False if nobody reads any more.
+/// Prints a line. Returns false if the pipe is closed.
 fn print_line(channel: Channel, line: &[u8], is_raw: bool) -> Result<bool, CliError> {
     let written = match channel {
         Channel::Stdout => write_line(std::io::stdout().lock(), line, is_raw),
         Channel::Stderr => write_line(std::io::stderr().lock(), line, is_raw),
         Channel::Server => {
-            // The socket uses Docker's words, which call this error a warning.
+            // The Docker API labels this error a warning, as Docker does.
             let message = String::from_utf8_lossy(line);
             return Err(CliError::Failed(message.trim_start_matches("warning: ").to_owned()));
         }

@@ -34,10 +34,10 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
 
 pub fn spec_of(service: &v1::Service) -> Result<ServiceSpec, CliError> {
     let parsed = ServiceSpec::parse(&service.document);
-    parsed.map_err(|e| CliError::Failed(format!("cannot read the spec of service {}: {e}", service.name)))
+    parsed.map_err(|e| CliError::Failed(format!("cannot read the spec of service \"{}\": {e}", service.name)))
 }
 
-/// The local daemon's socket for Docker's clients. `None` if there is none, or if the command talks to another host.
+/// The local daemon's Docker API socket. `None` if there is none, or if the command talks to another host.
 pub async fn docker_socket(client: &Client) -> Result<Option<Transport>, CliError> {
     let Ok(mut local) = client.local() else { return Ok(None) };
     let socket = call(local.info(v1::InfoRequest {})).await?.docker_api_socket;

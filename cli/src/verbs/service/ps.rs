@@ -1,4 +1,4 @@
-//! `service ps`: lists the containers of services.
+//! `service ps`: lists the tasks of services.
 
 use super::scale::find;
 use crate::args::output::ListOutput;

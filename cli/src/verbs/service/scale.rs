@@ -12,7 +12,8 @@ use swarm_spec::Mode;
 pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
     let numbers = args.services.iter().map(|(name, number)| match number.trim().parse::<u32>() {
         Ok(number) => Ok((name, number)),
-        Err(_) => Err(CliError::Usage(format!("{name}={number} has no number: write {name}=3"))),
+        Err(_) => Err(CliError::Usage(format!("invalid replica count \"{number}\" for service \"{name}\""))
+            .with_help(format!("use a whole number, as in `{name}=3`"))),
     });
     let numbers = numbers.collect::<Result<Vec<_>, _>>()?;
     let client = Client::connect(target).await?;
@@ -21,11 +22,11 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
     for (reference, number) in numbers {
         let service = find(&client, reference).await?;
         if services.iter().any(|other: &v1::Service| other.id == service.id) {
-            return Err(CliError::Usage(format!("service {} is named twice", service.name)));
+            return Err(CliError::Usage(format!("service \"{}\" is given twice", service.name)));
         }
         let mut spec = spec_of(&service)?;
         set_replicas(&mut spec.mode, number)
-            .map_err(|reason| CliError::Failed(format!("service {} {reason}", service.name)))?;
+            .map_err(|reason| CliError::Failed(format!("service \"{}\" {reason}", service.name)))?;
         let (document, if_revision) = (spec.to_json().to_string(), Some(service.revision));
         let update = v1::UpdateServiceRequest { document, if_revision, ..request(&service)? };
         updates.push(update);
@@ -38,12 +39,12 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
     wait(watch, &services, args.detach).await
 }
 
-/// Sets the number of containers, or of a job's completions. The error text is printed after "service NAME".
+/// Sets the number of replicas, or of a job's completions. The error text is printed after "service NAME".
 pub fn set_replicas(mode: &mut Mode, number: u32) -> Result<(), &'static str> {
     match (&mut mode.replicated, &mut mode.replicated_job) {
         (Some(replicated), _) => replicated.replicas = Some(number),
         (_, Some(job)) => job.total_completions = Some(number),
-        (None, None) => return Err("has no number of containers to change"),
+        (None, None) => return Err("cannot be scaled: it runs in global mode"),
     }
     Ok(())
 }
@@ -68,14 +69,14 @@ pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliErr
 
 pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliError> {
     let found = client.services(reference).await?;
-    found.into_iter().next().ok_or_else(|| CliError::NotFound(format!("there is no service {reference}")))
+    found.into_iter().next().ok_or_else(|| CliError::NotFound(format!("service \"{reference}\" not found")))
 }
 
 /// Waits until the services have converged, unless `detach` is set.
 pub async fn wait(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
-    let mut are_good = true;
+    let mut all_converged = true;
     for service in services.iter().filter(|_| !detach) {
-        are_good &= matches!(watch.until(&service.name, false).await?, Outcome::Converged);
+        all_converged &= matches!(watch.until(&service.name, false).await?, Outcome::Converged);
     }
-    if are_good { Ok(()) } else { Err(CliError::Reported(exit::FAILED)) }
+    if all_converged { Ok(()) } else { Err(CliError::Reported(exit::FAILED)) }
 }

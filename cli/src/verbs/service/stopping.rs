@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The list of nodes can be long, so it is read less often than tasks are.
 const NODES_MAX_AGE: Duration = Duration::from_secs(2);
-/// How often to say which containers are left.
+/// How often to report which containers are left.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// How long containers may take to exit, on top of their `stop_grace_period`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
@@ -74,7 +74,7 @@ pub fn grace_period(service: &v1::Service) -> Duration {
     Duration::from_nanos(nanos.unwrap_or_default())
 }
 
-/// Says whether a command waits for containers on nodes that are down.
+/// Whether a command waits for containers on nodes that are down.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum DownNodes {
     Wait,

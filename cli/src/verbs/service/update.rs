@@ -1,4 +1,4 @@
-//! `service update`: changes what scripts change most often. Files describe the rest, and Docker's own client can change everything.
+//! `service update`: changes the settings that scripts change most often. Stack files and `docker service update` cover the rest.
 
 use super::images::{Images, Lookup};
 use super::logins::Logins;
@@ -16,22 +16,24 @@ use swarm_spec::{ServiceSpec, image};
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     let has_changes = args.image.is_some() || args.replicas.is_some() || args.force;
     if !has_changes && args.env.is_empty() && args.env_rm.is_empty() {
-        let flags = "--image, --replicas, --env, --env-rm or --force";
-        return Err(CliError::Usage(format!("nothing is to be changed: give {flags}")));
+        return Err(CliError::Usage("nothing to change".into())
+            .with_help("use `--image`, `--replicas`, `--env`, `--env-rm` or `--force`"));
     }
     if let Some(pair) = args.env_rm.iter().find(|name| name.contains('=')) {
-        return Err(CliError::Usage(format!("--env-rm {pair}: give only the name of the variable")));
+        return Err(CliError::Usage(format!(
+            "invalid value \"{pair}\" for `--env-rm`: expected only the name of the variable"
+        )));
     }
     let client = Client::connect(target).await?;
     let service = find(&client, &args.service).await?;
     let mut spec = spec_of(&service)?;
     let running = spec.task.container.image.clone();
     change(&mut spec, &args)
-        .map_err(|reason| CliError::Failed(format!("service {} {reason}", service.name)))?;
+        .map_err(|reason| CliError::Failed(format!("service \"{}\" {reason}", service.name)))?;
     let mut login = None;
     if let Some(image) = &args.image {
         login = args.with_registry_auth.then(|| Logins::read()?.of(image)).transpose()?;
-        // They came with the old image's digest.
+        // The platforms were resolved together with the old image's digest.
         if image::digest(&running).is_some() {
             spec.task.placement.platforms.clear();
         }

@@ -27,11 +27,11 @@ pub async fn run(args: &ExportArgs) -> Result<(), CliError> {
         return Err(CliError::NotFound(format!("the swarm at {} has no services", args.from)));
     }
     let made = std::fs::create_dir_all(&args.folder);
-    made.map_err(|e| CliError::Failed(format!("cannot make the folder {}: {e}", args.folder.display())))?;
+    made.map_err(|e| CliError::Failed(format!("cannot create directory {}: {e}", args.folder.display())))?;
     for stack in stacks {
         for (name, data) in &stack.files {
             let data = BASE64_STANDARD.decode(data);
-            let data = data.map_err(|e| CliError::Failed(format!("config {name} cannot be read: {e}")))?;
+            let data = data.map_err(|e| CliError::Failed(format!("cannot decode config \"{name}\": {e}")))?;
             write(&args.folder.join(name), &data, args.force)?;
         }
         write(&args.folder.join(format!("{}.yml", stack.stack)), stack.text.as_bytes(), args.force)?;
@@ -47,7 +47,7 @@ async fn list(transport: &Transport, path: &str) -> Result<Vec<Value>, CliError>
         other => CliError::Unavailable(other.to_string()),
     })?;
     serde_json::from_slice(&answer)
-        .map_err(|e| CliError::Failed(format!("the answer to {path} is not the expected JSON: {e}")))
+        .map_err(|e| CliError::Failed(format!("invalid JSON in the response to {path}: {e}")))
 }
 
 fn service_spec(service: &Value) -> Result<ServiceSpec, CliError> {

@@ -12,6 +12,11 @@ use crate::args::stack::StackCommand;
 use crate::client::Target;
 use crate::error::CliError;
 
+fn not_found(stack: &str) -> CliError {
+    CliError::NotFound(format!("stack \"{stack}\" not found"))
+        .with_help("`swarmctl stack ls` lists the stacks")
+}
+
 pub async fn dispatch(target: &Target, command: StackCommand) -> Result<(), CliError> {
     match command {
         StackCommand::Deploy(args) => deploy::run(target, args).await,

@@ -1,4 +1,4 @@
-//! `stack ps`: lists the containers of a stack.
+//! `stack ps`: lists the tasks of a stack.
 
 use super::cluster::stack_of;
 use crate::args::stack::StackPsArgs;
@@ -12,10 +12,7 @@ pub async fn run(target: &Target, args: StackPsArgs) -> Result<(), CliError> {
     let of_stack = services.iter().filter(|one| stack_of(&one.document).as_ref() == Some(&args.stack));
     let ids: Vec<String> = of_stack.map(|service| service.id.clone()).collect();
     if ids.is_empty() {
-        return Err(CliError::NotFound(format!(
-            "there is no stack {}: `swarmctl stack ls` lists them",
-            args.stack
-        )));
+        return Err(super::not_found(&args.stack));
     }
     print_tasks(&client, &ids, args.all, &args.output).await
 }

@@ -50,7 +50,7 @@ pub fn read(args: &FileArgs, stack: &str, is_remote: bool) -> Result<Stack, CliE
             others.iter().for_each(|problem| say(&format!("error: {problem}")));
             return CliError::Failed(last.clone());
         }
-        CliError::Failed("the files cannot be used".into())
+        CliError::Failed("invalid stack files".into())
     })?;
     stack.notes.iter().for_each(|note| say(&format!("note: {}", Stack::show(&stack.sources, note))));
     Ok(stack)
@@ -77,7 +77,7 @@ fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, EnvVariables), 
         .get("COMPOSE_DISABLE_ENV_FILE")
         .is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
     let uses_default = named.is_empty() && !is_disabled;
-    // A directory with this name is a virtual environment of Python.
+    // A directory with this name is a Python virtual environment.
     let default_in = |directory: &Path| {
         Some(directory.join(".env")).filter(|path| uses_default && path.exists() && !path.is_dir())
     };
@@ -117,17 +117,16 @@ fn default_paths(variables: &Variables) -> Result<Vec<PathBuf>, CliError> {
     let named = split_paths(variables.get("COMPOSE_FILE"), separator.map_or(":", String::as_str));
     if !named.is_empty() {
         let names: Vec<_> = named.iter().map(|path| path.to_string_lossy()).collect();
-        say(&format!("note: reading {}, as COMPOSE_FILE says", names.join(", ")));
+        say(&format!("note: reading {} (set by `COMPOSE_FILE`)", names.join(", ")));
         return Ok(named);
     }
     let Some(main) = first_existing(&DEFAULT_NAMES) else {
-        return Err(CliError::Usage(
-            "there is no compose.yml in this directory: name the files of the stack with -c FILE".into(),
-        ));
+        return Err(CliError::Usage("no compose.yml in this directory".into())
+            .with_help("specify the stack files with `-c FILE`"));
     };
     let overrides = first_existing(&OVERRIDE_NAMES);
     if let Some(name) = overrides {
-        say(&format!("note: {name} is merged into {main}; use -c {main} to leave it out"));
+        say(&format!("note: {name} is merged into {main}; use `-c {main}` to leave it out"));
     }
     Ok([main].into_iter().chain(overrides).map(PathBuf::from).collect())
 }
@@ -136,7 +135,7 @@ fn first_existing(names: &[&'static str]) -> Option<&'static str> {
     let found: Vec<&str> = names.iter().copied().filter(|name| Path::new(name).exists()).collect();
     let (first, others) = found.split_first()?;
     if !others.is_empty() {
-        say(&format!("note: reading {first} and not {}; choose with -c FILE", others.join(" or ")));
+        say(&format!("note: reading {first} and not {}; choose with `-c FILE`", others.join(" or ")));
     }
     Some(first)
 }
@@ -149,7 +148,7 @@ fn split_paths(list: Option<&String>, separator: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The directory of the first file, where the relative paths in all files begin.
+/// The directory of the first file, against which the relative paths in all files are resolved.
 fn directory_of(paths: &[PathBuf]) -> &Path {
     let parent = paths.first().and_then(|path| path.parent());
     parent.filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))

@@ -37,7 +37,7 @@ async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
     }
     wait_until_removed(client, stack, &services, DownNodes::Wait).await?;
     if services.is_empty() && networks.is_empty() && files.is_empty() {
-        return Err(CliError::NotFound(format!("there is no stack {stack}: `swarmctl stack ls` lists them")));
+        return Err(super::not_found(stack));
     }
     for (kind, file) in files {
         let request = v1::RemoveFileRequest {

@@ -49,7 +49,7 @@ async fn receive(
     }
     if written != summary.file_bytes || written == 0 {
         return Err(CliError::Failed(format!(
-            "the backup is incomplete and cannot be restored: {written} of {} bytes arrived",
+            "the backup is incomplete and cannot be restored: received {written} of {} bytes",
             summary.file_bytes
         )));
     }

@@ -30,7 +30,9 @@ pub async fn run(target: &Target, args: CaArgs) -> Result<(), CliError> {
         };
         call(client.control().rotate_root(request)).await?;
         if args.detach {
-            say("The rotation continues by itself: `swarmctl ca` and `swarmctl info` show its progress.");
+            say(
+                "The rotation continues in the background. `swarmctl ca` and `swarmctl info` show its progress.",
+            );
             return Ok(());
         }
         follow(&client, args.quiet).await?;
@@ -55,20 +57,17 @@ async fn describe_invalidated(client: &Client) -> Result<String, CliError> {
 }
 
 fn invalidated_message(tokens: usize, users: usize) -> String {
-    let all = "The old root CA is gone: join commands that were printed before no longer work, `swarmctl join-token` \
-               prints new ones.";
+    let all = "The old root CA was removed, so earlier join commands no longer work. Run `swarmctl join-token` to print new ones.";
     let made = match tokens {
         0 => String::new(),
         count => format!(
-            "\nJoin tokens that no longer work: {count}; see `join-token ls`, `join-token revoke` them and \
-             `join-token create` others."
+            "\nJoin tokens that no longer work: {count}; see `join-token ls`, then replace them with `join-token revoke` and `join-token create`."
         ),
     };
     let known = match users {
         0 => String::new(),
         count => format!(
-            "\nUsers whose identities are refused from now on: {count}; see `user ls`, `user rm` them and \
-             `user create` them again."
+            "\nUsers whose identities are rejected from now on: {count}; see `user ls`, then recreate them with `user rm` and `user create`."
         ),
     };
     format!("{all}{made}{known}")

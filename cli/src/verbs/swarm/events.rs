@@ -16,7 +16,9 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
     filter::check(&args.filters, &filter::EVENT_KEYS)?;
     filter::check_event_values(&args.filters)?;
     if let Some(Format::TableTemplate(_)) = args.format {
-        return Err(CliError::Usage("events cannot be shown as a table: expected json or a template".into()));
+        return Err(CliError::Usage(
+            "events cannot be shown as a table; use `--format json` or a template".into(),
+        ));
     }
     let printer = Printer::<EventObject>::one(&OneOutput { format: args.format })?;
     let client = Client::connect(target).await?;
@@ -25,8 +27,7 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
     while let Some(message) = stream.message().await.map_err(ended)? {
         let Some(event) = message.event else {
             say(
-                "warning: some events are missing here: they came faster than they were read, or the manager had to \
-                 catch up",
+                "warning: some events were dropped, because they arrived faster than they were read or the manager had to catch up",
             );
             continue;
         };
@@ -35,7 +36,7 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
             return Ok(());
         }
     }
-    Err(CliError::Unavailable("the manager has ended the stream of events".into()))
+    Err(CliError::Unavailable("the manager closed the event stream".into()))
 }
 
 /// Events of endpoints have the names of their node and network. So a filter by an id, or by `self`, gets the name as an alternative.
@@ -70,10 +71,8 @@ async fn with_names(
 
 fn ended(status: Status) -> CliError {
     match status.source() {
-        Some(_) => CliError::Unavailable(
-            "the connection broke: run the command again to see new events; those since the break are not shown"
-                .into(),
-        ),
+        Some(_) => CliError::Unavailable("the connection was lost".into())
+            .with_help("run the command again to see new events; missed events are not replayed"),
         None => status.into(),
     }
 }

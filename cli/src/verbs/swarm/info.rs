@@ -9,7 +9,7 @@ use crate::stdio::print;
 use std::time::Duration;
 use swarm_proto::v1;
 
-/// Time for the cluster's part. A manager without a quorum answers late, and this node's own part must not wait for it.
+/// Time for the cluster's part. A manager without a quorum responds late, and this node's own part must not wait for it.
 const CLUSTER_DEADLINE: Duration = Duration::from_secs(3);
 
 pub async fn run(target: &Target, args: InfoArgs) -> Result<(), CliError> {

@@ -24,8 +24,8 @@ pub async fn run(target: &Target, args: InitArgs) -> Result<(), CliError> {
 
 fn recovery_message(answer: &v1::InitResponse) -> String {
     format!(
-        "Swarm recovered: current node ({}) is its only manager now, with all nodes, networks and tokens it knew.\n\n\
-         Former managers become workers when they reach it; to make one a manager again, run 'swarmctl node promote'.\n\
+        "Swarm recovered: current node ({}) is now its only manager, with all nodes, networks and tokens that it knew.\n\n\
+         Former managers become workers when they reconnect. To make one a manager again, run `swarmctl node promote`.\n\
          To add a worker to this swarm, run the following command:\n\n{}",
         answer.node,
         join_command(&answer.join_token_worker, &answer.advertise_addr),
@@ -60,14 +60,14 @@ fn request(args: InitArgs) -> Result<v1::InitRequest, CliError> {
         max_snapshots: args.max_snapshots.unwrap_or(0),
         labels: addresses.labels.into_iter().collect(),
         force_new_cluster: args.force_new_cluster,
-        // The lock is requested separately afterwards. If the unlock key came with the answer to `init` and that answer were lost, nobody
+        // The lock is requested separately afterwards. If the unlock key came in the response to `init` and that response were lost, nobody
         // would know the key.
         autolock: false,
         ..Default::default()
     })
 }
 
-/// Checks the settings by the same rules as the daemon. This must happen here too, because the daemon cannot refuse a typed zero: in the
+/// Checks the settings by the same rules as the daemon. This must happen here too, because the daemon cannot reject an explicit zero: in the
 /// request, zero means "not set".
 fn check(args: &InitArgs) -> Result<(), CliError> {
     let defaults = super::default_settings();

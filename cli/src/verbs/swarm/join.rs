@@ -28,7 +28,7 @@ pub async fn run(target: &Target, args: JoinArgs) -> Result<(), CliError> {
     let mut local = client.local()?;
     let answer = wait_with_notice(call_as_typed(local.join(request))).await?;
     if answer.pending {
-        return Err(CliError::Unavailable(pending(&answer.message)));
+        return Err(pending(&answer.message));
     }
     print_warnings(&answer.warnings);
     match v1::Role::try_from(answer.role) {
@@ -37,12 +37,10 @@ pub async fn run(target: &Target, args: JoinArgs) -> Result<(), CliError> {
     }
 }
 
-fn pending(so_far: &str) -> String {
-    let why = if so_far.is_empty() { "no manager answered in time" } else { so_far.trim_end_matches('.') };
-    format!(
-        "{why}. The attempt to join continues in the background: 'swarmctl info' shows its status, \
-         'swarmctl leave' cancels it"
-    )
+fn pending(so_far: &str) -> CliError {
+    let why = if so_far.is_empty() { "no manager responded in time" } else { so_far.trim_end_matches('.') };
+    CliError::Unavailable(format!("{why}. The attempt to join continues in the background"))
+        .with_help("`swarmctl info` shows its status, and `swarmctl leave` cancels it")
 }
 
 fn token(args: TokenArgs) -> Result<String, CliError> {
@@ -65,23 +63,23 @@ fn read(path: &Path) -> Result<String, FileError> {
     Ok(decode(&file.read()?)?.into_owned())
 }
 
-/// The warning about a token file that others can read. Unlike an identity file, such a token file is not refused, because a token can be
+/// The warning about a token file that others can read. Unlike an identity file, such a token file is not rejected, because a token can be
 /// rotated or revoked.
 fn exposed(path: &Path, mode: u32) -> String {
     format!(
-        "warning: the token in {} can be read by other users than its owner (mode {mode:04o}): give the file mode \
-         0600, and rotate or revoke the token if you are not sure who has read it",
+        "warning: the token in {} can be read by other users (mode {mode:04o}); set the mode to 0600, and rotate or revoke the token if someone \
+         else may have read it",
         path.display()
     )
 }
 
-/// Waits for the answer, and prints a message at a terminal if that takes more than a second.
+/// Waits for the response, and prints a message at a terminal if that takes more than a second.
 async fn wait_with_notice<T>(answer: impl Future<Output = T>) -> T {
     let mut answer = std::pin::pin!(answer);
     if std::io::stderr().is_terminal() {
         match tokio::time::timeout(Duration::from_secs(1), &mut answer).await {
             Ok(answer) => return answer,
-            Err(_) => say("waiting for a manager to answer…"),
+            Err(_) => say("waiting for a manager to respond…"),
         }
     }
     answer.await

@@ -17,7 +17,7 @@ pub async fn run(target: &Target, mut args: JoinTokenArgs) -> Result<(), CliErro
         (Some(TokenCommand::Ls(args)), _) => list(target, args).await,
         (Some(TokenCommand::Revoke(args)), _) => revoke(target, args).await,
         (None, Some(role)) => show_role_token(target, role, &args).await,
-        (None, None) => Err(CliError::Usage("say which role: worker or manager".into())),
+        (None, None) => Err(CliError::Usage("missing role: expected `worker` or `manager`".into())),
     }
 }
 
@@ -46,7 +46,7 @@ async fn token(client: &Client, role: RoleArg, rotate: bool) -> Result<String, C
     Ok(answer.token)
 }
 
-/// The address for the `join` command: that of the manager that answers.
+/// The address for the `join` command: that of the manager that serves this request.
 async fn address(client: &Client) -> Result<String, CliError> {
     if let Some(manager) = client.manager() {
         return Ok(manager.to_owned());
@@ -70,7 +70,7 @@ fn instructions(role: RoleArg, token: &str, address: &str) -> String {
 
 async fn create(target: &Target, args: TokenCreateArgs) -> Result<(), CliError> {
     if args.ttl.is_some_and(|ttl| !IssuedToken::TTL_MS.contains(&ttl)) {
-        return Err(CliError::Usage("--ttl is out of range: 10s to 10 years".into()));
+        return Err(CliError::Usage("`--ttl` is out of range: expected 10s to 10 years".into()));
     }
     let client = Client::connect(target).await?;
     let request = v1::CreateJoinTokenRequest {

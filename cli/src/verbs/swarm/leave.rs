@@ -13,7 +13,7 @@ pub async fn run(target: &Target, args: LeaveArgs) -> Result<(), CliError> {
     let left = within(LEAVE_DEADLINE, client.local()?.leave(request)).await?.into_inner();
     if left.farewell() == LeaveNotice::NotTold {
         say(&format!(
-            "warning: the cluster could not be told, and lists this node as Down until `swarmctl node rm` removes it: {}",
+            "warning: could not notify the cluster ({}); it lists this node as Down until you remove it with `swarmctl node rm`",
             left.reason
         ));
     }
@@ -25,18 +25,18 @@ pub async fn run(target: &Target, args: LeaveArgs) -> Result<(), CliError> {
 fn ended_sandboxes(sandboxes: &[String]) -> String {
     match sandboxes {
         [] => String::new(),
-        [one] => format!("Ended 1 sandbox: {one}\n"),
-        more => format!("Ended {} sandboxes: {}\n", more.len(), some_of(more)),
+        [one] => format!("Removed 1 sandbox: {one}\n"),
+        more => format!("Removed {} sandboxes: {}\n", more.len(), some_of(more)),
     }
 }
 
 fn disconnected_containers(containers: &[String]) -> String {
     match containers {
         [] => String::new(),
-        [one] => format!("Took 1 container of Docker off the cluster's networks: {one}\n"),
+        [one] => format!("Disconnected 1 Docker container from the cluster's networks: {one}\n"),
         more => {
             format!(
-                "Took {} containers of Docker off the cluster's networks: {}\n",
+                "Disconnected {} Docker containers from the cluster's networks: {}\n",
                 more.len(),
                 some_of(more)
             )
@@ -47,10 +47,10 @@ fn disconnected_containers(containers: &[String]) -> String {
 fn sentence(notice: LeaveNotice) -> &'static str {
     match notice {
         LeaveNotice::Unspecified | LeaveNotice::Told | LeaveNotice::NotTold => "Node left the swarm.",
-        LeaveNotice::RemovedBefore => "Node left the swarm, which had removed it before.",
-        LeaveNotice::JoinCancelled => "The attempt to join was cancelled: this host is part of no swarm.",
+        LeaveNotice::RemovedBefore => "Node left the swarm, which had already removed it.",
+        LeaveNotice::JoinCancelled => "The attempt to join was canceled. This host is not part of a swarm.",
         LeaveNotice::NotOurs => {
-            "Another host runs under this node's identity: only the files here were removed, and that node stays in the swarm."
+            "Another host is using this node's identity. Only the local files were removed, and that node stays in the swarm."
         }
     }
 }

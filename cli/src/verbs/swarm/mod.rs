@@ -47,7 +47,7 @@ fn default_settings() -> ClusterSettings {
     ClusterSettings::with_defaults(pool.into_iter().collect(), Ipv6Net::from(Ipv6Addr::UNSPECIFIED))
 }
 
-/// Refuses settings that no cluster can have, as a usage error.
+/// Rejects settings that no cluster can have, as a usage error.
 pub fn check(change: &SettingsChange) -> Result<(), CliError> {
     change.applied_to(&default_settings()).check_requested().map_err(|e| CliError::Usage(e.to_string()))
 }

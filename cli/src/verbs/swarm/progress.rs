@@ -37,19 +37,22 @@ impl Progress {
         self.write(format!("Root rotation {}", rotation_progress(rotation)));
         match self.terminal || self.changed_at.elapsed() < max_stall(rotation) {
             true => Ok(()),
-            false => Err(CliError::Unavailable(stall_message(rotation))),
+            false => {
+                Err(CliError::Unavailable(stall_message(rotation))
+                    .with_help("`swarmctl ca` shows its progress"))
+            }
         }
     }
 
     pub fn done(&mut self) {
-        self.write("rotated: every node has a certificate of the new root CA".to_owned());
+        self.write("rotated: every node has a certificate from the new root CA".to_owned());
         self.end_line();
     }
 
     /// Called after Ctrl-C, which ends the wait but not the rotation.
     pub fn interrupted(&self) {
         self.end_line();
-        say("The rotation continues by itself: `swarmctl ca` and `swarmctl info` show its progress.");
+        say("The rotation continues in the background. `swarmctl ca` and `swarmctl info` show its progress.");
     }
 
     fn write(&mut self, line: String) {
@@ -90,8 +93,7 @@ fn stall_message(rotation: &RootRotation) -> String {
         ));
     }
     format!(
-        "the rotation continues by itself, and both root CAs are valid until it ends: {} of {} nodes have a new \
-         certificate; {}. `swarmctl ca` shows its progress",
+        "the rotation continues in the background, and both root CAs are valid until it finishes. {} of {} nodes have a new certificate; {}",
         rotation.renewed,
         rotation.nodes,
         why.join("; ")

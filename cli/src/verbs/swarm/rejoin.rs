@@ -18,14 +18,13 @@ pub async fn run(target: &Target, args: RejoinArgs) -> Result<(), CliError> {
     let found = call_as_typed(client.local()?.rejoin(request)).await?;
     let manager = if found.hostname.is_empty() { &found.manager } else { &found.hostname };
     print(&format!(
-        "Manager {manager} answers at {}; other nodes reach this one at {}.\n",
+        "Manager {manager} is reachable at {}; other nodes reach this node at {}.\n",
         found.addr, found.advertise_addr
     ))?;
     print_warnings(&found.warnings);
     if !found.quorum {
         say(
-            "the managers have no quorum yet: run 'swarmctl rejoin' on the others too, with the address of one that \
-             answers",
+            "note: the managers have no quorum yet; run `swarmctl rejoin` on the other managers too, with the address of a reachable manager",
         );
     }
     Ok(())

@@ -16,13 +16,13 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// Time to read, check and start from the largest possible state.
 const DEADLINE: Duration = Duration::from_secs(180);
-/// The most bytes that are read of a backup. This is more than the daemon accepts, so a longer file is refused there.
+/// The read limit for a backup. It exceeds the daemon's limit, so the daemon rejects a longer file.
 const MAX_BYTES: u64 = (1 << 30) + (2 << 20);
 /// Every backup begins with this.
 const BEGIN: &[u8] = b"SWARMBAK";
 /// The bytes of the backup in one message.
 const PIECE: usize = 1 << 20;
-/// Pieces that are read before the previous ones are sent.
+/// How many pieces are read ahead.
 const AHEAD: usize = 2;
 
 pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
@@ -57,17 +57,19 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     }
     if answer.autolock {
         say(
-            "This swarm's managers are locked, as they were when it was saved: after a restart this one needs the unlock key, \
-             which `swarmctl unlock-key` shows while it runs.",
+            "Autolock is on, as it was when the backup was made. After a restart this manager needs the unlock key, which `swarmctl unlock-key` \
+             shows while it runs.",
         );
     }
     if !answer.still_there.is_empty() {
         say(&format!(
-            "warning: managers of this swarm still answer: {}. There are now two swarms with the same identity, \
-             which change independently: stop swarmd on those hosts, or run 'swarmctl leave --force' there; or, to \
-             give this one up, run 'swarmctl leave --force' here",
+            "warning: managers of this swarm are still running: {}. There are now two independent swarms with the same identity",
             answer.still_there.join(", ")
         ));
+        say(
+            "help: stop swarmd on those hosts, or run `swarmctl leave --force` there; to discard the restored swarm instead, run `swarmctl leave \
+             --force` here",
+        );
     }
     Ok(())
 }
@@ -75,15 +77,14 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
 fn open(args: &RestoreArgs) -> Result<Box<dyn Read + Send>, CliError> {
     let stdin = args.file.as_os_str() == "-";
     if stdin && args.passphrase.passphrase_file.as_ref().is_some_and(|file| file.as_os_str() == "-") {
-        return Err(CliError::Usage(
-            "standard input can be the backup or the passphrase, not both: give one of them as a file".into(),
-        ));
+        return Err(CliError::Usage("standard input can be the backup or the passphrase, not both".into())
+            .with_help("read one of them from a file"));
     }
     if stdin {
         // Standard input is read completely first. It may be slow, and the daemon waits only 30 s for each piece.
         let mut bytes = Vec::new();
         let mut read = std::io::stdin().take(BEGIN.len() as u64).read_to_end(&mut bytes);
-        // The daemon refuses anything else by these first bytes, however much would follow.
+        // The daemon rejects any other input by its first bytes, so the rest is not read.
         if bytes == BEGIN {
             read = std::io::stdin().take(MAX_BYTES).read_to_end(&mut bytes);
         }
@@ -99,7 +100,7 @@ fn open(args: &RestoreArgs) -> Result<Box<dyn Read + Send>, CliError> {
     }
 }
 
-/// Sends the file in pieces while it is read, so that the daemon can refuse it after the first piece. If reading fails, the returned
+/// Sends the file in pieces while it is read, so that the daemon can reject it after the first piece. If reading fails, the returned
 /// `Receiver` gets the error.
 fn parts(
     begin: v1::RestoreBegin,
@@ -129,9 +130,9 @@ fn parts(
 fn restore_message(answer: &v1::RestoreResponse) -> String {
     let backup = answer.backup.clone().unwrap_or_default();
     format!(
-        "Swarm restored: current node ({}) is its only manager now, with {} as of {}.\n\nEarlier nodes keep their \
-         names, addresses and certificates, and are Down until they connect to this manager: run 'swarmctl rejoin \
-         {}' on each.\nTo add a worker to this swarm, run the following command:\n\n{}",
+        "Swarm restored: current node ({}) is now its only manager, with {} as of {}.\n\nEarlier nodes keep their \
+         names, addresses and certificates, and are Down until they connect to this manager. Run `swarmctl rejoin {}` on each.\n\
+         To add a worker to this swarm, run the following command:\n\n{}",
         answer.node,
         contents(&backup),
         rfc3339(backup.made_ms),

@@ -1,4 +1,4 @@
-//! `unlock`: opens a locked manager.
+//! `unlock`: unlocks a locked manager.
 
 use crate::args::swarm::UnlockArgs;
 use crate::client::{Client, Target, call};

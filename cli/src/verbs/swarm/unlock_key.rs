@@ -11,10 +11,10 @@ pub async fn run(target: &Target, args: UnlockKeyArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let key = current(&client).await?;
     if key.is_empty() {
-        return Err(CliError::Failed(
-            "the managers are not locked: `swarmctl update --autolock=true` locks them and makes an unlock key (a \
-             manager that was down when the lock was removed still needs the key from that time)"
-                .into(),
+        let error = CliError::Failed("there is no unlock key: the managers are not locked".into());
+        return Err(error.with_help(
+            "`swarmctl update --autolock=true` locks them and creates a key; a manager that was down when \
+             autolock was turned off still needs the old key",
         ));
     }
     match (args.rotate, args.quiet) {
@@ -38,7 +38,7 @@ async fn current(client: &Client) -> Result<String, CliError> {
     Ok(call(client.control().get_unlock_key(v1::GetUnlockKeyRequest {})).await?.key)
 }
 
-/// Turns the lock on and shows its key. If the lock is already on, its key stays.
+/// Turns autolock on and prints the unlock key. If autolock is already on, the key does not change.
 pub async fn lock(client: &Client, shown: impl Fn(&str) -> String) -> Result<(), CliError> {
     match current(client).await?.as_str() {
         "" => lock_with(client, v1::Lock::On, shown).await,
@@ -61,8 +61,8 @@ async fn lock_with(client: &Client, lock: v1::Lock, shown: impl Fn(&str) -> Stri
         }
         Err(error) => {
             say(
-                "note: it is not known whether the key above is in use: keep it, and the one before it, until \
-                 `swarmctl unlock-key` shows which one is",
+                "note: the key above may or may not be in use; keep both it and the previous key until `swarmctl unlock-key` shows which one is \
+                 current",
             );
             Err(error)
         }
@@ -71,8 +71,7 @@ async fn lock_with(client: &Client, lock: v1::Lock, shown: impl Fn(&str) -> Stri
 
 pub fn instructions(key: &str) -> String {
     format!(
-        "To unlock a swarm manager after it restarts, run 'swarmctl unlock' there and provide the following key:\n\n    \
-         {key}\n\nKeep it in a safe place: without it no manager starts again. 'swarmctl unlock-key' shows it while \
-         a manager runs.\n"
+        "To unlock a swarm manager after it restarts, run `swarmctl unlock` there and provide the following key:\n\n    \
+         {key}\n\nKeep it in a safe place: managers cannot restart without it. `swarmctl unlock-key` shows it while a manager is running.\n"
     )
 }

@@ -9,44 +9,43 @@ use swarm_model::SettingsChange;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
-    let wanted = wanted(&args);
+    let wanted = settings_change(&args);
     super::check(&wanted)?;
     let client = Client::connect(target).await?;
-    change(&client, wanted).await?;
+    update_settings(&client, wanted).await?;
     match args.autolock {
         Some(true) => {
             unlock_key::lock(&client, |key| format!("{}\n", unlock_key::instructions(key))).await?;
         }
-        Some(false) => unlock(&client).await?,
+        Some(false) => disable_autolock(&client).await?,
         None => {}
     }
     print("Swarm updated.\n")
 }
 
-/// Turns the lock off, and warns of managers that are away. Their files stay locked until they are back, and they need the present key to
-/// start. By then no manager can show that key any more.
-async fn unlock(client: &Client) -> Result<(), CliError> {
+/// Also warns about unreachable managers. Their files stay encrypted with the current key, which no manager can show afterwards.
+async fn disable_autolock(client: &Client) -> Result<(), CliError> {
     let request =
         v1::SetLockRequest { lock: v1::Lock::Off.into(), request_id: request_id()?, key: String::new() };
     call(client.control().set_lock(request)).await?;
     let nodes = call(client.control().list_nodes(v1::ListNodesRequest::default())).await?.nodes;
-    let away: Vec<String> = nodes.into_iter().filter(is_away).map(|node| node.hostname).collect();
+    let away: Vec<String> =
+        nodes.into_iter().filter(is_unreachable_manager).map(|node| node.hostname).collect();
     if !away.is_empty() {
         say(&format!(
-            "warning: managers that are down stay locked until they are back, and start only with the present key: \
-             keep it for {}",
+            "warning: managers that are down stay locked, and need the current unlock key to start; keep it for {}",
             away.join(", ")
         ));
     }
     Ok(())
 }
 
-fn is_away(node: &v1::Node) -> bool {
+fn is_unreachable_manager(node: &v1::Node) -> bool {
     node.manager.as_ref().is_some_and(|manager| manager.reachability() == v1::Reachability::Unreachable)
 }
 
-/// All settings except the lock, which has its own request.
-fn wanted(args: &UpdateArgs) -> SettingsChange {
+/// All settings except autolock, which has its own request.
+fn settings_change(args: &UpdateArgs) -> SettingsChange {
     SettingsChange {
         cert_expiry_ms: args.cert_expiry,
         cert_grace_ms: args.cert_grace,
@@ -60,7 +59,7 @@ fn wanted(args: &UpdateArgs) -> SettingsChange {
 }
 
 /// Changes the settings, if any was given.
-async fn change(client: &Client, wanted: SettingsChange) -> Result<(), CliError> {
+async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), CliError> {
     if wanted == SettingsChange::default() {
         return Ok(());
     }

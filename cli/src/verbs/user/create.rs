@@ -13,7 +13,7 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UserCreateArgs) -> Result<(), CliError> {
     if args.expiry.is_some_and(|expiry| !User::EXPIRY_MS.contains(&expiry)) {
-        return Err(CliError::Usage("--expiry is out of range: 1m to 10 years".into()));
+        return Err(CliError::Usage("`--expiry` is out of range: expected 1m to 10 years".into()));
     }
     // The file is created first. If that fails, no user is created.
     let path = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("{}.swarm-identity", args.name)));
@@ -29,7 +29,7 @@ pub async fn run(target: &Target, args: UserCreateArgs) -> Result<(), CliError> 
     };
     let answer = call(client.control().create_user(request)).await?;
     let unusable =
-        |e: &dyn std::fmt::Display| CliError::Failed(format!("the manager's answer cannot be used: {e}"));
+        |e: &dyn std::fmt::Display| CliError::Failed(format!("invalid response from the manager: {e}"));
     let identity = UserIdentity::new(key, &answer.certificate_chain).map_err(|e| unusable(&e))?;
     let pem = identity.to_pem().map_err(|e| unusable(&e))?;
     out.put(&pem, &answer.user.map(|user| user.id).unwrap_or_default())
@@ -48,10 +48,9 @@ impl Output {
         }
         match std::io::stdout().is_terminal() {
             true => Err(CliError::Usage(
-                "an identity contains a private key, which is not printed to a terminal: write it to a file or a \
-                 pipe"
-                    .into(),
-            )),
+                "cannot print an identity to a terminal: it contains a private key".into(),
+            )
+            .with_help("write it to a file or a pipe")),
             false => Ok(Self::Stdout),
         }
     }
@@ -60,7 +59,7 @@ impl Output {
         match self {
             Self::Stdout => {
                 print(pem)?;
-                say(&format!("User {user} was made."));
+                say(&format!("Created user {user}."));
                 Ok(())
             }
             Self::File(mut file) => {
@@ -68,7 +67,7 @@ impl Output {
                 let path = file.finish()?;
                 print(&format!("{user}\n"))?;
                 say(&format!(
-                    "The identity is in {}. From outside: swarmctl -H tcp://HOST:2377 --identity {} node ls",
+                    "The identity is in {}. To use it from another host, run: swarmctl -H tcp://HOST:2377 --identity {} node ls",
                     path.display(),
                     path.display()
                 ));

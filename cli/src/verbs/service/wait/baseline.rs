@@ -8,7 +8,7 @@ use swarm_proto::v1::{self, TaskState};
 #[derive(Default)]
 pub struct Baseline {
     update: Option<v1::ServiceUpdate>,
-    /// If the command leaves it with 0 replicas, an exit that cannot be confirmed is a failure.
+    /// If the command leaves the service with 0 replicas, an exit that cannot be confirmed is a failure.
     pub must_confirm_stop: bool,
     /// The state and the number of failures of each task, by its ID. Empty for a stable service.
     tasks: BTreeMap<String, (TaskState, u32)>,

@@ -27,7 +27,7 @@ pub struct Watch<'c> {
     client: &'c Client,
     /// The last line printed for each service.
     said: BTreeMap<String, String>,
-    /// The services that have failed, so that this is said once.
+    /// The services that have failed, so that each failure is reported once.
     failed: BTreeSet<String>,
     nodes: Nodes,
     /// By the name of the service.
@@ -83,7 +83,9 @@ impl<'c> Watch<'c> {
         loop {
             let found = self.client.services(name).await?;
             let Some(mut service) = found.into_iter().next() else {
-                return Err(CliError::NotFound(format!("service {name} was removed during the wait")));
+                return Err(CliError::NotFound(format!(
+                    "service \"{name}\" was removed before it converged"
+                )));
             };
             let mut tasks = self.client.tasks(&service.id).await?;
             self.nodes.refresh(self.client).await?;

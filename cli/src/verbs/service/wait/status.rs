@@ -1,4 +1,4 @@
-//! Decides whether a service has converged. The cluster says when a version is stable: its tasks have run, and been healthy, for `monitor`.
+//! Decides whether a service has converged. The manager marks a version as stable once its tasks have been healthy for `monitor`.
 
 use super::baseline::Baseline;
 use crate::verbs::service::spec_of;
@@ -26,7 +26,7 @@ pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: 
         status => status,
     };
     match status {
-        // As with `--detach`. So a stack can be stored completely before scheduling resumes.
+        // Do not wait, as with `--detach`, so that a whole stack can be stored before scheduling resumes.
         Status::Waiting(_) if service.is_scheduling_paused => {
             Status::Converged("stored; takes effect after `swarmctl update --scheduling resume`".to_owned())
         }
@@ -96,7 +96,7 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
         .map(|status| format!(": {}", failure_reason(status)));
     let progress =
         |verb| format!("{running} of {} {verb}{}", service.wanted, delay.as_deref().unwrap_or_default());
-    // The cluster judges a rollout.
+    // The manager decides the result of a rollout.
     if let Some(update) = &service.update {
         let has_failed = !matches!(update.cause(), RolloutCause::Requested | RolloutCause::Unspecified);
         return match update.rollout_phase() {
@@ -118,37 +118,32 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
     };
     if let Some((task, status)) = current.iter().filter(will_not_run).max_by_key(|(task, _)| task.revision) {
         return Status::Failed(format!(
-            "a container on {} does not run: {}",
+            "task failed on {}: {}",
             nodes.hostname(&task.node),
             failure_reason(status)
         ));
     }
-    match is_job(service) {
-        _ if service.given_up.is_some_and(|slots| slots > 0) => {
-            Status::Failed("a task has failed, and its restart policy allows no further attempt".to_owned())
-        }
+    if service.given_up.is_some_and(|slots| slots > 0) {
+        return Status::Failed(
+            "a task has failed, and its restart policy allows no further attempt".to_owned(),
+        );
+    }
+    if is_job(service) {
         // A global job that no node can run has a pending task.
-        true if service.completed >= service.wanted && (service.wanted > 0 || current.is_empty()) => {
-            Status::Converged(format!("{} of {} completed", service.completed, service.wanted))
-        }
-        true => Status::Waiting(format!(
-            "{} of {} completed{}",
-            service.completed,
-            service.wanted,
-            delay.as_deref().unwrap_or_default()
-        )),
-        false
-            if (service.is_good || service.wanted == 0)
-                && running + between_runs + service.completed as usize >= service.wanted as usize =>
-        {
-            let completed = (service.completed > 0).then(|| format!(", {} completed", service.completed));
-            Status::Converged(format!(
-                "{running} of {} running{}",
-                service.wanted,
-                completed.unwrap_or_default()
-            ))
-        }
-        false => Status::Waiting(progress("running")),
+        let is_done = service.completed >= service.wanted && (service.wanted > 0 || current.is_empty());
+        let text = format!("{} of {} completed", service.completed, service.wanted);
+        return match is_done {
+            true => Status::Converged(text),
+            false => Status::Waiting(format!("{text}{}", delay.as_deref().unwrap_or_default())),
+        };
+    }
+    let is_stable = service.is_good || service.wanted == 0;
+    let has_all_tasks = running + between_runs + service.completed as usize >= service.wanted as usize;
+    if is_stable && has_all_tasks {
+        let completed = (service.completed > 0).then(|| format!(", {} completed", service.completed));
+        Status::Converged(format!("{running} of {} running{}", service.wanted, completed.unwrap_or_default()))
+    } else {
+        Status::Waiting(progress("running"))
     }
 }
 
@@ -157,9 +152,11 @@ fn is_between_runs(status: &v1::TaskStatus) -> bool {
     status.state() == TaskState::Starting && status.last_attempt.as_ref().is_some_and(|end| end.is_periodic)
 }
 
+/// The task's error and its last log lines.
 fn failure_reason(status: &v1::TaskStatus) -> String {
+    let message = if status.message.is_empty() { "no reason was reported" } else { status.message.as_str() };
     match status.output.as_str() {
-        "" => status.message.clone(),
-        output => format!("{}: {output}", status.message),
+        "" => message.to_owned(),
+        output => format!("{message}: {output}"),
     }
 }

@@ -27,7 +27,7 @@ fn of(service: &v1::Service, tasks: &[v1::Task]) -> Status {
 }
 
 #[test]
-fn service_is_good_when_the_cluster_says_so_and_all_run() {
+fn service_converges_when_it_is_stable_and_all_tasks_run() {
     let both = [task(TaskState::Running, 0), task(TaskState::Running, 0)];
     let good = v1::Service { is_good: true, ..service() };
     assert_eq!(of(&service(), &both), Status::Waiting("2 of 2 running".into()));
@@ -36,7 +36,7 @@ fn service_is_good_when_the_cluster_says_so_and_all_run() {
 }
 
 #[test]
-fn periodic_program_is_good_between_its_runs() {
+fn periodic_task_counts_as_converged_between_runs() {
     let mut idle = task(TaskState::Starting, 0);
     idle.status.as_mut().unwrap().last_attempt =
         Some(v1::AttemptEnd { is_periodic: true, ..Default::default() });
@@ -45,7 +45,7 @@ fn periodic_program_is_good_between_its_runs() {
 }
 
 #[test]
-fn container_of_the_last_version_is_no_start() {
+fn task_of_the_previous_version_does_not_count_as_started() {
     let old = v1::Task { version: 4, ..task(TaskState::Running, 0) };
     assert!(!has_started(&service(), &[old.clone(), task(TaskState::Starting, 0)]));
     assert!(has_started(&service(), &[old, task(TaskState::Running, 0)]));
@@ -100,10 +100,10 @@ fn job_is_known_by_its_mode() {
 }
 
 #[test]
-fn failure_names_the_host_and_the_last_words() {
-    let ill = [task(TaskState::Starting, MAX_FAILURES)];
-    let expected = "a container on h1 does not run: task: non-zero exit (3): no licence";
-    assert_eq!(of(&service(), &ill), Status::Failed(expected.into()));
+fn failure_names_the_node_and_the_last_log_lines() {
+    let failing = [task(TaskState::Starting, MAX_FAILURES)];
+    let expected = "task failed on h1: task: non-zero exit (3): no licence";
+    assert_eq!(of(&service(), &failing), Status::Failed(expected.into()));
     let first = of(&service(), &[task(TaskState::Starting, 1)]);
     assert_eq!(first, Status::Waiting("0 of 2 running: task: non-zero exit (3): no licence".into()));
 }

@@ -1,4 +1,4 @@
-//! Has a manager try changes on a copy of its state.
+//! Validates changes with a dry run on a manager.
 
 use super::requests::Requests;
 use crate::client::{Client, call_if_known, request_id};
@@ -11,7 +11,7 @@ use swarm_stack::plan::{Action, Plan, Step};
 use swarm_stack::{Problem, Stack};
 use tonic::Code;
 
-/// Longer than a manager gives a check.
+/// Longer than the manager's own timeout for a dry run.
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Returns one result for each change, or `None` if the manager is too old to check.

@@ -55,10 +55,11 @@ pub async fn check_unchanged(client: &Client, stack: &Stack) -> Result<(), CliEr
     let services = services(&Cluster::read(client).await?)?;
     for service in &stack.services {
         let name = &service.name;
-        let removed = || CliError::NotFound(format!("service {name} was removed during the deploy"));
+        let removed = || CliError::NotFound(format!("service \"{name}\" was removed during the deploy"));
         let changes = spec_changes(&services.get(name).ok_or_else(removed)?.spec, &service.spec);
         if !changes.is_empty() {
-            let error = CliError::Failed(format!("another command changed {name} during the deploy"));
+            let error =
+                CliError::Failed(format!("another command changed service \"{name}\" during the deploy"));
             return Err(error.with_help(format!("deploying again would change: {}", Change::list(&changes))));
         }
     }
@@ -161,7 +162,7 @@ async fn compare_logins(
     Ok(())
 }
 
-/// Asks a manager which of the requests carry other data than it has stored.
+/// Asks a manager which of the requests carry data that differs from what it has stored.
 async fn compare<K>(client: &Client, requests: Vec<(K, Request)>) -> Result<Vec<(K, Comparison)>, CliError> {
     let change = |(key, request)| (key, v1::PlannedChange { request: Some(request), ..Default::default() });
     let (keys, changes): (Vec<K>, Vec<_>) = requests.into_iter().map(change).unzip();

@@ -18,7 +18,7 @@ pub struct Execution<'e> {
     plan: &'e Plan,
     requests: Requests<'e>,
     watch: Watch<'e>,
-    /// The manager's warnings that validation has printed already.
+    /// The manager's warnings that were already printed during validation.
     printed: BTreeSet<String>,
     /// The services whose steps were skipped, each with the service that failed first.
     skipped: BTreeMap<&'e str, &'e str>,
@@ -72,7 +72,7 @@ impl<'e> Execution<'e> {
         }
         for name in &self.released {
             say(&format!(
-                "warning: {name} has released its ports, and they stay closed until a deploy succeeds"
+                "warning: service \"{name}\" has released its ports, and they stay closed until a deploy succeeds"
             ));
         }
         if !detach {
@@ -82,7 +82,7 @@ impl<'e> Execution<'e> {
         }
         for step in &self.plan.cleanup {
             match self.watch.has_failed() {
-                true => say(&format!("{} was not removed, because the deploy has failed", step.name)),
+                true => say(&format!("service \"{}\" was not removed, because the deploy failed", step.name)),
                 false => self.execute(step).await?,
             }
         }
@@ -132,12 +132,12 @@ impl<'e> Execution<'e> {
         Ok(())
     }
 
-    /// Stops a deploy that another one has overtaken, before it updates a service behind the other one's migration.
+    /// Fails if a concurrent deploy has changed this dependency. Continuing could roll out older code after the other deploy's migration.
     async fn check_not_overtaken(&self, name: &str) -> Result<(), CliError> {
         match self.versions.get(name) == Some(&self.version(name).await?) {
             true => Ok(()),
             false => Err(CliError::Failed(format!(
-                "another command changed {name} during the deploy, so this one stops"
+                "another command changed service \"{name}\" during the deploy, so this deploy stops"
             ))),
         }
     }
@@ -149,7 +149,7 @@ impl<'e> Execution<'e> {
     fn skip(&mut self, step: &'e Step, failed: &'e str) {
         if self.skipped.insert(&step.name, failed).is_none() && step.action != Action::KeepService {
             let verb = if self.released.contains(step.name.as_str()) { "updated further" } else { "changed" };
-            say(&format!("{} was not {verb}, because {failed} has failed", step.name));
+            say(&format!("\"{}\" was not {verb}, because service \"{failed}\" failed", step.name));
         }
     }
 
@@ -161,7 +161,7 @@ impl<'e> Execution<'e> {
         let warnings = self.send(step, request).await.map_err(|error| {
             print_error(&error);
             say(&format!(
-                "note: the deploy stopped at {}; running the same command again continues it",
+                "note: the deploy stopped at {}; run the same command again to continue",
                 step.object()
             ));
             CliError::Reported(error.exit_code())

@@ -47,15 +47,15 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
         .for_each(|warning| say(&format!("warning: {}", Stack::show(&stack.sources, warning))));
     if plan.has_updates() && !deployed.can_redeploy() {
         say(&format!(
-            "warning: the cluster is at feature level {}, where every update may replace containers and rerun jobs, and new data of a \
-             secret or config updates its services first, also those that the plan does not list",
+            "warning: the cluster is at feature level {}, so any update may replace containers and rerun jobs; a changed secret or config first \
+             updates all services that use it, even those that are not in the plan",
             deployed.feature_level
         ));
         say("help: upgrade all managers to avoid that");
     }
     for name in &plan.inactive {
         say(&format!(
-            "note: service {name} keeps running unchanged, because its profile is not active; `swarmctl service rm {name}` removes it"
+            "note: service \"{name}\" keeps running unchanged, because its profile is not active; `swarmctl service rm {name}` removes it"
         ));
     }
     plan.lines().iter().try_for_each(|line| print(&format!("{line}\n")))?;
@@ -69,7 +69,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
 
 fn read_logins(stack: &Stack) -> Result<ServiceLogins, CliError> {
     let logins = Logins::read()?;
-    // A credential store is a program, so it is asked once for each image.
+    // A credential helper is a separate process, so it is run only once per image.
     let mut by_image: BTreeMap<&str, String> = BTreeMap::new();
     let mut by_service = ServiceLogins::new();
     for service in &stack.services {
