@@ -19,7 +19,7 @@ pub enum Area {
 }
 
 impl Area {
-    /// The words that follow "the check of" in a sentence.
+    /// The words that follow "the check of" in a sentence. Nodes also send them as the object of a finding, and managers compare them.
     pub fn phrase(self) -> &'static str {
         match self {
             Self::DataPath => "the data path",

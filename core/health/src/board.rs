@@ -6,7 +6,7 @@ use crate::merge::consequences::without_consequences;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// The most findings kept for each check, so that a host with a thousand broken sandboxes does not flood the managers.
+/// The maximum number of findings kept for each check, so that a host with a thousand broken sandboxes does not flood the managers.
 const MOST_OF_ONE_AREA: usize = 32;
 
 #[derive(Debug, Clone, Default)]
@@ -31,7 +31,7 @@ impl Board {
         changed
     }
 
-    /// The findings of all checks, worst first, without those that follow from others.
+    /// The findings of all checks, worst first, except consequences of other findings.
     pub fn findings(&self) -> Vec<Finding> {
         let mut all = without_consequences(self.areas.values().flatten().cloned().collect());
         all.sort_by_key(|finding| (finding.severity, finding.since_ms));

@@ -10,7 +10,7 @@ use core::fmt;
 use core::net::IpAddr;
 use ipnet::IpNet;
 
-/// Quotes a word for a shell. Names of interfaces, folders and chains may have characters that are special to
+/// Quotes a word for a shell. Names of interfaces, directories and chains may have characters that are special to
 /// the shell.
 fn quote(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+=,".contains(c);
@@ -203,8 +203,7 @@ fn for_each(addresses: &[IpNet], command: impl Fn(&str) -> String) -> String {
     }
 }
 
-/// Lets a chain of an unknown table pass what sandboxes send, the answers, and connections to published
-/// ports. This lets no other traffic reach the sandboxes.
+/// Makes a chain of an unknown table accept only outbound sandbox traffic, its replies, and connections to published ports.
 pub fn let_sandboxes_pass(table: &str, chain: &str) -> String {
     let insert = |matches: &str| format!("insert rule {table} {chain} {matches} accept");
     let rules = [
@@ -231,12 +230,12 @@ pub fn show_publishers() -> String {
     "swarmctl network inspect ingress".into()
 }
 
-/// Gives a host another name for good. swarmd reads it when it starts.
+/// Renames a host permanently. swarmd reads it when it starts.
 pub fn rename_host() -> String {
     "hostname NAME && hostname >/etc/hostname && systemctl restart swarmd".into()
 }
 
-/// `node`: its id, or its name if no other node has that.
+/// `node`: its ID, or its name if no other node has that.
 pub fn remove_node(node: &str) -> String {
     format!("swarmctl node rm {node}")
 }
@@ -246,7 +245,7 @@ pub fn remove_pending_node(node: &str) -> String {
     format!("swarmctl node rm --force {node}")
 }
 
-/// A demoted manager is a worker a moment later, and only then it can be removed.
+/// Demotion takes a moment, and the node can be removed only afterward.
 pub fn remove_manager(node: &str) -> String {
     format!("swarmctl node demote {node} && sleep 5 && swarmctl node rm {node}")
 }
@@ -312,7 +311,7 @@ pub enum Place<'a> {
     Container(&'a str),
 }
 
-/// The images of containers need not have `ip`, so the host's is used.
+/// A container image may lack `ip`, so the command uses the host's binary.
 pub fn remove_foreign_address(place: Place<'_>, address: IpNet, interface: &str) -> String {
     let command = format!("ip address del {address} dev {}", quote(interface));
     match place {

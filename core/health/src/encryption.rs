@@ -1,4 +1,4 @@
-//! Reports nodes that encrypted packets do not reach. The probes that test each key find it out.
+//! Reports nodes that encrypted packets do not reach. The probes that test each key detect this.
 
 use crate::firewall::accept_esp;
 use crate::{Finding, NodeRef, Severity};
@@ -13,7 +13,7 @@ pub fn encrypted_lost(node: &NodeRef, addr: IpAddr, other: NodeRef, other_addr: 
     let (host, there) = (&node.hostname, &other.hostname);
     Finding {
         what: format!("Encrypted packets (ESP) between {host} and {there} are lost."),
-        breaks: format!("Containers on {host} and {there} do not reach each other on encrypted networks."),
+        breaks: format!("Containers on {host} and {there} cannot reach each other on encrypted networks."),
         cure: accept_esp((host, addr), (there, other_addr)),
         other: Some(other.clone()),
         ..Finding::on(node, ESP_LOST, Severity::Broken)

@@ -1,6 +1,6 @@
 //! Reports problems that keep containers of this host's Docker engine off the cluster's networks.
 //!
-//! swarmd asks the engine at least every minute. Its answers are certain, so each problem is reported at once.
+//! swarmd asks the engine at least every minute. Its responses are definitive, so each problem is reported at once.
 
 use crate::commands::{leave_docker_swarm, remove_docker_network};
 use crate::host::NEEDS_MODULES;
@@ -10,8 +10,8 @@ use alloc::string::String;
 use core::fmt;
 
 /// The instructions for an operator about an engine in swarm mode.
-pub const IN_SWARM_MODE: &str = "the Docker engine on this host is in its own swarm mode, which uses the same ports as swarmd (2377, 7946 \
-                                 and 4789). It has to leave that swarm, which ends its services here";
+pub const IN_SWARM_MODE: &str = "the Docker engine on this host is in its own swarm mode, which uses the same ports as swarmd (2377, 7946 and \
+    4789). It must leave that swarm, which stops the swarm's tasks on this host";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EngineTrouble {
@@ -53,14 +53,13 @@ impl EngineTrouble {
             object: object.into(),
             ..Finding::on(node, code, Severity::Broken)
         };
-        let cannot_join = |network: &str| {
-            format!("Docker containers on {host} cannot join the cluster's network {network}.")
-        };
+        let cannot_join =
+            |network: &str| format!("Docker containers on {host} cannot join cluster network \"{network}\".");
         match self {
             Self::NoAnswer => Finding {
-                what: format!("The Docker engine on {host} does not answer."),
+                what: format!("The Docker engine on {host} is not responding."),
                 breaks: format!(
-                    "No container starts or stops on {host}. Those of services move if another node can run them."
+                    "No containers can start or stop on {host}. Service tasks are rescheduled if another node can run them."
                 ),
                 cure: "Start the engine, or restart it if it hangs.".into(),
                 ..finding("docker-no-answer", "")
@@ -69,35 +68,35 @@ impl EngineTrouble {
                 what: format!(
                     "The Docker engine on {host} is in its own swarm mode, which uses the same ports as swarmd."
                 ),
-                breaks: format!("Docker containers on {host} cannot join the cluster's networks."),
+                breaks: format!("Docker containers on {host} cannot join cluster networks."),
                 cure: match (leave_docker_swarm(*is_manager), is_manager) {
                     (command, false) => command,
                     (command, true) => format!(
-                        "If nobody needs the services, secrets and configs of Docker's own swarm, which are gone with its last manager: \
-                         `{command}`"
+                        "The services, secrets and configs of Docker's own swarm are lost when its last manager leaves. If you no longer need \
+                         them, run `{command}`"
                     ),
                 },
                 ..finding("docker-swarm-mode", "")
             },
             Self::NoPlugin { reason } => Finding {
                 what: format!("The Docker engine on {host} cannot use swarmd's plugin: {reason}."),
-                breaks: format!("Docker containers on {host} cannot join the cluster's networks."),
-                cure: "Correct what the message names. swarmd tries again by itself.".into(),
+                breaks: format!("Docker containers on {host} cannot join cluster networks."),
+                cure: "Fix the reported error. swarmd retries automatically.".into(),
                 ..finding("docker-plugin", "")
             },
             Self::NameTaken { network } => Finding {
-                what: format!("The Docker engine on {host} has a network {network} of its own."),
+                what: format!("The Docker engine on {host} already has a local network named \"{network}\"."),
                 breaks: cannot_join(network),
                 cure: format!(
-                    "If no container needs Docker's own network, also no stopped one: `{}`. Otherwise give the cluster's network another \
-                     name: create a new one",
+                    "If no running or stopped container needs the local network, run `{}`. Otherwise create a cluster network with a different \
+                     name",
                     remove_docker_network(network)
                 ),
                 ..finding("docker-network-name", network)
             },
             Self::CannotEncrypt { network, lacks } => Finding {
                 what: format!(
-                    "The Docker engine on {host} does not get network {network}, which is encrypted: {lacks}."
+                    "The Docker engine on {host} cannot use encrypted network \"{network}\": {lacks}."
                 ),
                 breaks: cannot_join(network),
                 cure: NEEDS_MODULES.into(),
@@ -105,17 +104,17 @@ impl EngineTrouble {
                 ..finding("no-encryption", network)
             },
             Self::NetworkRefused { network, reason } => Finding {
-                what: format!("The Docker engine on {host} did not take network {network}: {reason}."),
+                what: format!("The Docker engine on {host} rejected network \"{network}\": {reason}."),
                 breaks: cannot_join(network),
-                cure: "Correct what the message names. swarmd tries again by itself.".into(),
+                cure: "Fix the reported error. swarmd retries automatically.".into(),
                 ..finding("docker-network-refused", network)
             },
             Self::LabelIgnored { label, container, reason } => Finding {
                 what: format!(
-                    "The label {label} of container {container} on {host} has no effect: {reason}."
+                    "The label {label} of container \"{container}\" on {host} has no effect: {reason}."
                 ),
-                breaks: format!("The ports of {container} are not published on every node."),
-                cure: format!("Create {container} again with a correct label."),
+                breaks: format!("The ports of \"{container}\" are not published on every node."),
+                cure: format!("Recreate container \"{container}\" with a valid label."),
                 ..finding("docker-label", container)
             },
         }
@@ -128,34 +127,31 @@ impl fmt::Display for EngineTrouble {
         match self {
             Self::NoAnswer => write!(
                 f,
-                "the Docker engine on this host does not answer: start it, or restart it if it hangs"
+                "the Docker engine on this host is not responding; start it, or restart it if it hangs"
             ),
             Self::InSwarmMode { is_manager } => write!(
                 f,
-                "{IN_SWARM_MODE}: `{}`. Until then its containers cannot join the cluster's networks",
+                "{IN_SWARM_MODE}: `{}`. Until then its containers cannot join cluster networks",
                 leave_docker_swarm(*is_manager)
             ),
             Self::NoPlugin { reason } => {
-                write!(
-                    f,
-                    "containers of the Docker engine on this host cannot join the cluster's networks: {reason}"
-                )
+                write!(f, "Docker containers on this host cannot join cluster networks: {reason}")
             }
             Self::NameTaken { network } => write!(
                 f,
-                "the Docker engine on this host has a network {network} of its own, so its containers cannot \
-                 join the cluster's: remove it with `{}`, or give the cluster's another name",
+                "the Docker engine on this host already has a local network named \"{network}\", so its containers cannot join the cluster \
+                 network of that name; remove the local network with `{}`, or use a different name for the cluster network",
                 remove_docker_network(network)
             ),
             Self::CannotEncrypt { network, lacks } => write!(
                 f,
-                "the Docker engine on this host does not get network {network}, which is encrypted: {lacks}"
+                "the Docker engine on this host cannot use encrypted network \"{network}\": {lacks}"
             ),
             Self::NetworkRefused { network, reason } => {
-                write!(f, "the Docker engine on this host did not take network {network}: {reason}")
+                write!(f, "the Docker engine on this host rejected network \"{network}\": {reason}")
             }
             Self::LabelIgnored { label, container, reason } => {
-                write!(f, "the label {label} of container {container} has no effect: {reason}")
+                write!(f, "the label {label} of container \"{container}\" has no effect: {reason}")
             }
         }
     }

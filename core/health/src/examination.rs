@@ -23,7 +23,7 @@ const ALIVE_MS: u64 = 6_000;
 /// The facts about a node that did not answer an attempt.
 #[derive(Debug, Clone, Copy)]
 pub struct Unanswered {
-    /// Its state on record; `None` if it has been removed.
+    /// Its recorded state; `None` if it has been removed.
     pub state: Option<NodeState>,
     pub is_manager: bool,
     /// It was already found to be dead before it was asked.
@@ -36,7 +36,7 @@ pub struct Unanswered {
     pub asked_ms: u64,
 }
 
-/// The verdict on a node that did not answer.
+/// The decision about a node that did not answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AfterSilence {
     AskAgain,
@@ -75,7 +75,7 @@ impl Unanswered {
 mod tests {
     use super::*;
 
-    /// How long a question to a dead host takes, or by way of a dead manager.
+    /// How long a request takes to time out if it goes to a dead host or through a dead manager.
     const TIMEOUT_MS: u64 = PRESENCE_MS + 800;
 
     fn unanswered(asked_ms: u64) -> Unanswered {

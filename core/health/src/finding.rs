@@ -1,4 +1,4 @@
-//! One finding: what is wrong, where, what it breaks and how to mend it.
+//! One finding: what is wrong, where, its impact, and how to fix it.
 
 use alloc::string::String;
 use swarm_model::NodeId;
@@ -43,9 +43,9 @@ pub struct Finding {
     pub what: String,
     /// The consequence of the problem, as a sentence.
     pub breaks: String,
-    /// The command that mends it, or a sentence if no command can.
+    /// The command that fixes it, or a sentence if no command can.
     pub cure: String,
-    /// When the problem was first seen, in milliseconds since 1970.
+    /// When the problem was first seen, in milliseconds since the Unix epoch.
     pub since_ms: u64,
 }
 
@@ -75,7 +75,7 @@ impl Finding {
         self.identity() == other.identity()
     }
 
-    /// The problem's sentence without its full stop, for use as the cause of something else.
+    /// The problem's sentence without its period, for use as the cause of something else.
     pub(crate) fn cause(&self) -> &str {
         self.what.trim_end_matches('.')
     }

@@ -1,6 +1,6 @@
 //! Says how to let packets between nodes pass a host's firewall, whichever one it has.
 //!
-//! VXLAN and gossip authenticate nobody by themselves, so a rule names the nodes' addresses and never opens a port to
+//! VXLAN and gossip do not authenticate their senders, so a rule names the nodes' addresses and never opens a port to
 //! everybody. A manager parses the words before the colon of such a cure, and writes the commands again. That lets it
 //! join the findings of several nodes, and replace commands of older releases, which open the port to everybody.
 
@@ -17,7 +17,7 @@ use ipnet::IpNet;
 
 /// A text names at most this many nodes. Its commands have the addresses of all.
 const NAMED: usize = 4;
-/// The most addresses in a command. Once these are let through, the next examination names the others.
+/// The maximum number of addresses in a command. Once these are let through, the next examination names the others.
 const MOST_ADDRESSES: usize = 32;
 
 /// Another node, by its name and address.
@@ -114,8 +114,9 @@ fn commands(direction: Direction, traffic: Traffic, addresses: &[IpNet]) -> Stri
         rules.collect::<Vec<_>>().join(" and ")
     };
     let (iptables, nft) = (rules(iptables_accept), rules(nft_accept));
-    let others =
-        format!("{iptables} (iptables), or {nft} (nftables); save the rules of these two for the next start");
+    let others = format!(
+        "{iptables} (iptables), or {nft} (nftables); save iptables and nftables rules so that they survive a reboot"
+    );
     match direction {
         Direction::In => {
             let firewalld = firewalld_accept(traffic, addresses);
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn harmful_cure_of_an_older_release_is_written_anew() {
+    fn harmful_cure_of_an_older_release_is_rewritten() {
         let old = "Accept UDP 4789 on h2 from h1 (10.0.0.1): `firewall-cmd --add-port=4789/udp`, `ufw allow 4789/udp`, or in \
                    nftables `udp dport 4789 accept`. If that does not help, the sending host or something between the hosts drops them";
         assert_eq!(join(&[old]), Some(accept_from("h2", 1)));

@@ -1,4 +1,4 @@
-//! Finds problems on a node and between nodes, each with its consequence and the command that mends it.
+//! Finds problems on a node and between nodes, each with its impact and the command that fixes it.
 //!
 //! Nodes check themselves and each other, and keep what they find on a [`Board`]. A manager collects the findings of
 //! all nodes.
@@ -56,5 +56,5 @@ pub use merge::unknown::{NotExamined, unfinished};
 pub use misconfiguration::{Misconfiguration, MisconfigurationKind};
 pub use report::accept_report;
 
-/// The first feature level at which nodes check themselves, and answer questions of managers.
+/// The first feature level at which nodes check themselves, and respond to requests from managers.
 pub const QUESTIONS_LEVEL: u32 = 8;

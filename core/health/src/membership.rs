@@ -43,13 +43,13 @@ fn without_session(node: &NodeRef, missing: &NoSession<'_>) -> Finding {
     Finding {
         what: format!("{host} has no session with a manager: {}.", missing.reason.trim_end_matches('.')),
         breaks: format!(
-            "Nothing new can be attached to the cluster's networks on {host}. What runs there goes on."
+            "No new containers on {host} can attach to cluster networks. Running containers are not affected."
         ),
         cure: match missing.is_refused {
-            true => "Do what the manager says.".into(),
+            true => "Follow the instructions in the manager's error message.".into(),
             false => format!(
-                "Start the managers, and let their TCP port 2377 through from {host}. If their addresses have changed, run on \
-                 {host}, with the address of one of them: `{}`",
+                "Start the managers, and allow TCP port 2377 on them from {host}. If their addresses have changed, run on {host}, with the \
+                 address of one of them: `{}`",
                 rejoin()
             ),
         },
@@ -62,8 +62,8 @@ pub(crate) fn node_trouble(node: &NodeRef, sentence: &str) -> Option<Finding> {
     let host = &node.hostname;
     (!sentence.is_empty()).then(|| Finding {
         what: format!("{host} reports: {}.", sentence.trim_end_matches('.')),
-        breaks: format!("Once its certificate has expired, {host} loses its session with the managers."),
-        cure: format!("Correct what {host} reports. It then renews its certificate by itself."),
+        breaks: format!("When its certificate expires, {host} loses its session with the managers."),
+        cure: format!("Fix the error that {host} reports. It then renews its certificate automatically."),
         ..Finding::on(node, "certificate", Severity::Risk)
     })
 }
@@ -74,11 +74,11 @@ pub fn certificate_too_old(node: &NodeRef) -> Finding {
     Finding {
         what: format!("{host} is running, but its certificate expired too long ago to be renewed."),
         breaks: format!(
-            "No manager accepts {host}, so nothing new can be attached to the cluster's networks there."
+            "The managers reject {host}, so no new containers there can attach to cluster networks."
         ),
-        // The cure names the node by its id, because the host's new node will have the same name.
+        // The cure names the node by its ID, because the host's new node will have the same name.
         cure: format!(
-            "Run `{}` on {host}, which ends its sandboxes, and let it join again. Then remove its old record on a manager: `{}`",
+            "Run `{}` on {host}, which stops its sandboxes, and join it to the cluster again. Then remove the old node on a manager: `{}`",
             leave_cluster(),
             remove_node(&node.id.to_string())
         ),

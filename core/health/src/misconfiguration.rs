@@ -1,4 +1,4 @@
-//! Settings that lose packets although no firewall drops them, each with the command that mends it.
+//! Settings that lose packets although no firewall drops them, each with the command that fixes it.
 //!
 //! The worker looks for them only after packets were lost. So a strange setting that does no harm is never reported.
 
@@ -11,9 +11,9 @@ use swarm_model::MacAddr;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Misconfiguration {
     pub kind: MisconfigurationKind,
-    /// Says what the setting does to the packets, and ends a sentence that begins with the place.
+    /// Says what the setting does to the packets, and ends a sentence that begins with the host or sandbox.
     pub text: String,
-    /// The command that mends it, on the host or inside of the sandbox that has the setting.
+    /// The command that fixes it, on the host or inside the sandbox that has the setting.
     pub command: String,
 }
 
@@ -32,7 +32,7 @@ pub enum MisconfigurationKind {
 impl Misconfiguration {
     /// `what`: the rule or route. `command` deletes it.
     pub fn refusal(what: &str, command: String) -> Self {
-        Self { kind: MisconfigurationKind::Refusal, text: format!("{what} refuses the packets"), command }
+        Self { kind: MisconfigurationKind::Refusal, text: format!("{what} rejects the packets"), command }
     }
 
     /// `macs`: the entry's MAC, and the right MAC.
@@ -40,11 +40,11 @@ impl Misconfiguration {
         Self { kind: MisconfigurationKind::NextHop, ..Self::neighbour(ip, interface, macs) }
     }
 
-    /// Like [`Misconfiguration::next_hop`], inside of a sandbox.
+    /// Like [`Misconfiguration::next_hop`], inside a sandbox.
     pub fn neighbour(ip: IpAddr, interface: &str, (mac, right): (MacAddr, MacAddr)) -> Self {
         Self {
             kind: MisconfigurationKind::Neighbour,
-            text: format!("a neighbour entry sends the packets to the MAC {mac}, but {ip} has {right}"),
+            text: format!("a neighbor entry sends the packets to the MAC {mac}, but {ip} has {right}"),
             command: remove_neighbour(ip, interface),
         }
     }
@@ -54,7 +54,7 @@ impl Misconfiguration {
         Self {
             kind: MisconfigurationKind::ReversePath,
             text: format!(
-                "rp_filter drops the packets at {interface}, because the route back to {sender} leads through {back}"
+                "rp_filter drops the packets at {interface}, because the route back to {sender} goes through {back}"
             ),
             // The kernel uses the larger one of this and the setting for all interfaces.
             command: loosen_reverse_path(interface),
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_mend_exactly_the_setting() {
+    fn commands_fix_exactly_the_setting() {
         let macs = (MacAddr([2, 0, 0, 0, 0, 0x99]), MacAddr([2, 0, 0, 0, 0, 4]));
         let entry = Misconfiguration::next_hop([10, 77, 0, 4].into(), "eth0", macs);
         assert_eq!(entry.command, "ip neigh del 10.77.0.4 dev eth0");

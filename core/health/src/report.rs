@@ -4,7 +4,7 @@ use crate::{Finding, NodeRef};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The most findings kept for each node.
+/// The maximum number of findings kept for each node.
 const MOST_OF_ONE_NODE: usize = 160;
 /// Enough for the commands of three firewalls.
 const MOST_CHARACTERS: usize = 1_000;

@@ -279,7 +279,7 @@ fn check_findings(passes: Passes, expected: &[(String, usize, usize)]) {
 }
 
 #[test]
-fn examination_begins_anew_and_names_the_host_that_drops_its_packets() {
+fn examination_starts_over_and_names_the_host_that_drops_its_packets() {
     for seed in 0..40 {
         let mut cluster = Cluster::new(3, seed, 0);
         cluster.run(60 * SECOND + seed * 777, |_| false);
@@ -348,7 +348,7 @@ fn lost_large_packets_are_found_with_the_size_that_passes() {
         let finding = cluster.findings().remove(0);
         assert_eq!(finding.code, "data-path-size");
         assert!(
-            finding.what.contains("more than 1350 bytes") && finding.cure.contains("mtu 1400"),
+            finding.what.contains("larger than 1350 bytes") && finding.cure.contains("mtu 1400"),
             "{finding:?}"
         );
         cluster.passes = |_, _, _| true;
@@ -400,7 +400,7 @@ fn healthy_cluster_with_lost_packets_has_no_finding_for_an_hour() {
 }
 
 #[test]
-fn considerable_loss_is_found_within_a_minute_and_gone_when_mended() {
+fn considerable_loss_is_found_within_a_minute_and_gone_when_fixed() {
     let mut times = Vec::new();
     for seed in 0..40 {
         let mut cluster = Cluster::new(3, seed, 0);
@@ -476,11 +476,11 @@ fn bytes_stay_within_the_bound_in_a_small_and_in_a_large_cluster() {
 }
 
 #[test]
-fn paused_and_restarted_nodes_are_no_finding() {
+fn paused_and_restarted_nodes_are_not_reported() {
     for seed in 0..40 {
         let mut cluster = Cluster::new(3, seed, 0);
         cluster.run(60 * SECOND + seed * 777, |_| false);
-        // The node is paused for a while, and then runs on.
+        // The node is paused for a while, and then resumes.
         for pause in [500, 2 * SECOND, 30 * SECOND] {
             cluster.nodes[1].is_running = false;
             cluster.schedule(1);

@@ -17,19 +17,18 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{NodeId, NodeState};
 
-/// The most nodes that a sentence names.
+/// The maximum number of nodes that a sentence names.
 const NAMED: usize = 5;
 
-const FREE_SPACE: &str = "Delete files that nobody needs from these disks.";
-const KERNEL_LOG: &str = "The kernel's log on these hosts shows what is wrong with their disks.";
-const FIND_MANAGERS: &str =
-    "Start the managers that do not answer, and let TCP port 2377 of each through from the others.";
+const FREE_SPACE: &str = "Free up space on these disks.";
+const KERNEL_LOG: &str = "Check the kernel log on these hosts for disk errors.";
+const FIND_MANAGERS: &str = "Start the managers that are down, and allow TCP port 2377 between all managers.";
 
 /// A forced recovery makes the manager that runs it the only one. The command refuses if another manager has
 /// newer data.
 fn start_managers() -> String {
     format!(
-        "Start these hosts, or run `{}` there. Only if they are gone for good, run on one of the managers that are left: `{}`",
+        "Start these hosts, or run `{}` there. Only if they are permanently lost, run on one of the remaining managers: `{}`",
         restart_daemon(),
         force_new_cluster()
     )
@@ -39,9 +38,9 @@ impl ClusterFacts {
     pub(super) fn dead_node(&self, node: &NodeFacts) -> Finding {
         let (host, reference) = (self.name(&node.node), self.reference(&node.node));
         let mut breaks = match node.endpoints {
-            0 => "Nothing can run on the cluster's networks there.".to_string(),
-            1 => "The endpoint there answers only if the host itself is still up.".to_string(),
-            many => format!("The {many} endpoints there answer only if the host itself is still up."),
+            0 => "No containers on this node can use cluster networks.".to_string(),
+            1 => "Its endpoint is reachable only if the host itself is still up.".to_string(),
+            many => format!("Its {many} endpoints are reachable only if the host itself is still up."),
         };
         let (moved, remove) = match node.is_manager {
             true => {
@@ -49,23 +48,23 @@ impl ClusterFacts {
                 // Nodes do not find a manager at a new address if an operator gave the old one explicitly.
                 let rejoin = rejoin_with_address();
                 let moved = format!(
-                    " If its address has changed, run there, with the addresses of both: `{rejoin}`."
+                    " If its address has changed, run there, with its new address and the address of another manager: `{rejoin}`."
                 );
                 (moved, remove_manager(&reference))
             }
             false => (String::new(), remove_node(&reference)),
         };
         if node.has_old_certificate {
-            breaks += " The replacement of the root CA waits for it.";
+            breaks += " The root CA rotation is waiting for this node.";
         }
         Finding {
-            what: format!("{host} does not answer."),
+            what: format!("{host} is not responding."),
             breaks,
             cure: format!(
-                "Start the host, or run `{}` there.{moved} If it is gone for good, run on a manager: `{remove}`",
+                "Start the host, or run `{}` there.{moved} If it is permanently lost, run on a manager: `{remove}`",
                 restart_daemon()
             ),
-            // A record that still says Ready does not have the time of the death. `ClusterCheck::check` replaces 0 with the time at which
+            // A record that still says Ready does not show when the node went down. `ClusterCheck::check` replaces 0 with the time at which
             // it first had this finding.
             since_ms: if node.state == NodeState::Ready { 0 } else { node.since_ms },
             ..Finding::on(&node.node, NODE_DOWN, Severity::Broken)
@@ -77,12 +76,12 @@ impl ClusterFacts {
         let host = self.name(&node.node);
         Finding {
             what: format!(
-                "The manager on {host} does not answer the other managers, although the host is up."
+                "The manager on {host} is not responding to the other managers, although the host is up."
             ),
             breaks: self.tolerated_losses(),
             cure: format!(
-                "Let TCP port 2377 of {host} through from the other managers. If its address has changed, run there, with the \
-                 addresses of both: `{}`",
+                "Allow TCP port 2377 on {host} from the other managers. If its address has changed, run there, with its new address and the \
+                 address of another manager: `{}`",
                 rejoin_with_address()
             ),
             ..Finding::on(&node.node, SILENT_MANAGER, Severity::Risk)
@@ -108,15 +107,10 @@ impl ClusterFacts {
 
     fn tolerated_losses(&self) -> String {
         match self.managers.survives() {
-            None => "The quorum is lost.".to_string(),
-            Some(0) => "If one more manager is lost, nothing can be changed any more.".to_string(),
-            Some(1) => {
-                "Changes are still possible if one more manager is lost, but not if two are.".to_string()
-            }
-            Some(more) => format!(
-                "Changes are still possible if {more} more managers are lost, but not if {} are.",
-                more + 1
-            ),
+            None => "The cluster has lost quorum.".to_string(),
+            Some(0) => "If one more manager fails, the cluster loses quorum.".to_string(),
+            Some(1) => "The cluster can tolerate the loss of one more manager.".to_string(),
+            Some(more) => format!("The cluster can tolerate the loss of {more} more managers."),
         }
     }
 
@@ -133,16 +127,20 @@ impl ClusterFacts {
         };
         let mut why = Vec::new();
         if !away.is_empty() {
-            why.push(format!("{} of {voters} do not answer ({})", away.len(), hosts(away.iter().copied())));
+            why.push(format!(
+                "no response from {} of {voters} ({})",
+                away.len(),
+                hosts(away.iter().copied())
+            ));
         }
         if !full.is_empty() {
-            why.push(format!("the disks of {} are full", named(full)));
+            why.push(format!("the disk is full on {}", named(full)));
         }
         if !hanging.is_empty() {
-            why.push(format!("the disks of {} do not answer", named(hanging)));
+            why.push(format!("the disk is not responding on {}", named(hanging)));
         }
         if !outdated.is_empty() {
-            why.push(format!("{} went back to an earlier state and cannot vote", named(outdated)));
+            why.push(format!("{} cannot vote after being restored to an earlier state", named(outdated)));
         }
         let cure = match (away.is_empty(), full.is_empty(), hanging.is_empty()) {
             (true, false, _) => FREE_SPACE.to_string(),
@@ -152,21 +150,21 @@ impl ClusterFacts {
         Some(quorum_lost(&why.join(", and "), &cure))
     }
 
-    /// The manager answers, but others cannot count on it.
+    /// The manager responds, but does not count toward the quorum.
     pub(super) fn unable_manager(&self, node: &NodeFacts) -> Option<Finding> {
         let (id, host) = (&node.node.id, self.name(&node.node));
         let (what, cure, code, severity) = if self.managers.outdated.contains(id) {
-            let what = format!("The disk of the manager {host} was set back to an earlier state.");
-            let cure = "None is needed: the manager joins the others again as soon as they have a quorum without it.";
+            let what = format!("The disk of manager {host} was restored to an earlier state.");
+            let cure = "No action is needed. The manager rejoins as soon as the other managers have quorum without it.";
             (what, cure.to_string(), "manager-outdated", Severity::Risk)
         } else if self.managers.hanging.contains(id) {
-            let what = format!("The disk of the manager {host} does not answer.");
-            let cure = format!("The kernel's log on {host} shows what is wrong with it.");
+            let what = format!("The disk of manager {host} is not responding.");
+            let cure = format!("Check the kernel log on {host} for disk errors.");
             (what, cure, "manager-disk-hangs", Severity::Broken)
         } else {
             return None;
         };
-        let breaks = format!("The manager stores no changes. {}", self.tolerated_losses());
+        let breaks = format!("The manager cannot store changes. {}", self.tolerated_losses());
         Some(Finding { what, breaks, cure, ..Finding::on(&node.node, code, severity) })
     }
 
@@ -175,9 +173,9 @@ impl ClusterFacts {
         let (host, reference) = (self.name(&node.node), self.reference(&node.node));
         (node.state == NodeState::Pending && waits).then(|| Finding {
             what: format!("{host} has joined the cluster, but never connected to a manager."),
-            breaks: "Nothing can run on the cluster's networks there.".into(),
+            breaks: "No containers on this node can use cluster networks.".into(),
             cure: format!(
-                "`{}` on {host} says why. If it is gone for good, run on a manager: `{}`",
+                "Run `{}` on {host} to see why. If it is permanently lost, run on a manager: `{}`",
                 show_node(),
                 remove_pending_node(&reference)
             ),
@@ -193,9 +191,12 @@ impl ClusterFacts {
         let waits = |node: &&NodeFacts| node.has_old_certificate && !dead.contains(&node.node.id);
         let waiting = hosts(self.nodes.iter().filter(waits));
         (!waiting.is_empty()).then(|| Finding {
-            what: format!("The replacement of the root CA still waits for {waiting}."),
-            breaks: "Until then certificates of the old root CA are accepted too.".into(),
-            cure: format!("`{}` on these hosts says why they have no new certificate.", show_node()),
+            what: format!("The root CA rotation is still waiting for {waiting}."),
+            breaks: "Certificates from the old root CA are accepted until the rotation completes.".into(),
+            cure: format!(
+                "Run `{}` on these hosts to see why they have not renewed their certificates.",
+                show_node()
+            ),
             since_ms,
             ..Finding::new("root-rotation", Severity::Risk)
         })
@@ -208,9 +209,14 @@ impl ClusterFacts {
         (left_ms < ROOT_MS && self.rotation_since_ms.is_none()).then(|| Finding {
             what: match left_ms {
                 0 => "The cluster's root CA has expired.".to_string(),
-                left => format!("The cluster's root CA expires in {} days.", left / (24 * 3_600_000)),
+                left => match left / (24 * 3_600_000) {
+                    0 => "The cluster's root CA expires in less than a day.".to_string(),
+                    1 => "The cluster's root CA expires in 1 day.".to_string(),
+                    days => format!("The cluster's root CA expires in {days} days."),
+                },
             },
-            breaks: "No certificate outlives it, and nodes without a valid one cannot connect.".into(),
+            breaks: "All certificates expire with it, and nodes without a valid certificate cannot connect."
+                .into(),
             cure: replace_root_ca(),
             ..Finding::new("root-ca-expires", if left_ms == 0 { Severity::Broken } else { Severity::Risk })
         })
@@ -219,13 +225,13 @@ impl ClusterFacts {
 
 /// The finding that there is no leader, if all managers answer or it is not known which are missing.
 pub(super) fn no_leader() -> Finding {
-    quorum_lost("none of them is the leader", FIND_MANAGERS)
+    quorum_lost("no leader is elected", FIND_MANAGERS)
 }
 
 fn quorum_lost(why: &str, cure: &str) -> Finding {
     Finding {
         what: format!("The managers have no quorum: {why}."),
-        breaks: "Nothing can be created, changed or removed. What runs goes on.".into(),
+        breaks: "Nothing can be created, updated or removed. Running containers are not affected.".into(),
         cure: cure.into(),
         ..Finding::new(QUORUM_LOST, Severity::Broken)
     }
@@ -237,10 +243,10 @@ pub(super) fn without_session(node: &NodeFacts) -> Finding {
     Finding {
         what: format!("{host} is running, but has no session with a manager."),
         breaks: format!(
-            "Nothing new can be attached to the cluster's networks on {host}. What runs there goes on."
+            "No new containers on {host} can attach to cluster networks. Running containers are not affected."
         ),
         cure: format!(
-            "Let TCP port 2377 of the managers through from {host}. `{}` on {host} says what is wrong.",
+            "Allow TCP port 2377 on the managers from {host}. Run `{}` on {host} for details.",
             examine()
         ),
         since_ms: node.since_ms,
@@ -256,9 +262,9 @@ pub(super) fn trouble(node: &NodeFacts) -> Option<Finding> {
 pub(super) fn full_network((name, subnets): &(String, String)) -> Finding {
     Finding {
         object: name.clone(),
-        what: format!("Network {name} refuses endpoints, because no address is free in {subnets}."),
-        breaks: "Nothing more can be attached to it.".into(),
-        cure: "Remove containers that nobody needs from it, or move some to a larger network.".into(),
+        what: format!("Network \"{name}\" has no free address in {subnets}."),
+        breaks: "No more containers can attach to it.".into(),
+        cure: "Remove unused containers from the network, or move some to a larger network.".into(),
         ..Finding::new("network-full", Severity::Risk)
     }
 }
@@ -271,13 +277,13 @@ pub(super) fn shared_name(shared: &SharedName) -> Option<Finding> {
     Some(Finding {
         object: hostname.clone(),
         what: format!(
-            "{} running nodes are called {hostname}: {}.",
+            "{} running nodes have the hostname \"{hostname}\": {}.",
             running.len(),
             name_some(ids.iter().map(String::as_str), NAMED)
         ),
-        breaks: format!("Commands for {hostname} are refused, unless they name the node by its id."),
+        breaks: format!("Commands that refer to {hostname} by name are rejected. Use the node ID instead."),
         cure: format!(
-            "Give each host a name of its own. On all of them but one, with a new NAME: `{}`. `{}` there shows the node's id",
+            "Give each host a unique name. On all but one of them, run with a new NAME: `{}`. `{}` shows the node ID of a host",
             rename_host(),
             show_node()
         ),

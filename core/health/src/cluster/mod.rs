@@ -27,7 +27,7 @@ const NO_SESSION: &str = "no-session";
 pub const LASTS_MS: u64 = 5_000;
 /// How long an admitted node may take to connect. Normally it takes seconds.
 const PENDING_MS: u64 = 60_000;
-/// How long the replacement of the root CA may take. Nodes that run renew their certificates within a minute or two.
+/// How long a root CA rotation may take. Nodes that run renew their certificates within a minute or two.
 const ROTATION_MS: u64 = 10 * 60_000;
 /// A root CA that expires within this time should be replaced.
 const ROOT_MS: u64 = 30 * 24 * 3_600_000;
@@ -37,13 +37,13 @@ pub struct ClusterFacts {
     pub now_ms: u64,
     pub nodes: Vec<NodeFacts>,
     pub managers: ManagerFacts,
-    /// When the replacement of the root CA began.
+    /// When the root CA rotation began.
     pub rotation_since_ms: Option<u64>,
-    /// Until when the root CA is valid.
+    /// When the root CA expires.
     pub root_until_ms: Option<u64>,
     /// The host names that several nodes have.
     pub shared_names: Vec<SharedName>,
-    /// Networks that have refused an endpoint and still have no free address: name and subnets.
+    /// Networks that have rejected an endpoint and still have no free address: name and subnets.
     pub full_networks: Vec<(String, String)>,
     /// Only the services that do not run as they should.
     pub services: Vec<ServiceFacts>,
@@ -97,13 +97,13 @@ pub struct ManagerFacts {
     pub full: BTreeSet<NodeId>,
     /// Voters that answer, but store no changes because their disks do not answer.
     pub hanging: BTreeSet<NodeId>,
-    /// Voters that answer, but neither vote nor store changes because their files were set back to an earlier state.
+    /// Voters that answer, but neither vote nor store changes because their files were restored from a snapshot.
     pub outdated: BTreeSet<NodeId>,
     /// There has been no leader for longer than an election takes.
     pub is_leaderless: bool,
 }
 
-/// The results of asking nodes in an examination. Empty if no node was asked.
+/// Which nodes responded during an examination (a run of `swarmctl doctor`). Empty if no node was queried.
 #[derive(Debug, Clone, Default)]
 pub struct Answers {
     pub answered: BTreeSet<NodeId>,
@@ -207,7 +207,7 @@ impl ClusterReport {
                 self.findings.push(without_session(node));
                 continue;
             }
-            // The records say that a node is ready until a few seconds after its death.
+            // The records say that a node is ready for a few seconds after it goes down.
             let is_just_dead = answers.silent.contains(id) && !node.is_alive;
             let is_down = !is_ready || !node.is_manager || is_just_dead;
             self.findings.push(if is_down { facts.dead_node(node) } else { facts.silent_manager(node) });

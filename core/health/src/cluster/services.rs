@@ -20,7 +20,7 @@ pub struct ServiceFacts {
 
 #[derive(Debug, Clone)]
 pub enum ServiceTrouble {
-    /// No node can run some of its containers, for this reason.
+    /// Some of its tasks cannot be scheduled on any node, for this reason.
     Unplaced(String),
     /// The node with its local volume cannot run it.
     VolumeAway(String),
@@ -28,11 +28,11 @@ pub enum ServiceTrouble {
     NoRoom(String),
     /// The service's rollout is paused.
     RolloutPaused { message: String, has_earlier_version: bool },
-    /// A host cannot get its image.
+    /// A host cannot pull its image.
     NoImage { host: String, why: String, has_earlier_version: bool },
-    /// The registry wants a login, or another one.
+    /// The registry credentials are missing or invalid.
     NoLogin { host: String, why: String },
-    /// A container fails again and again, or is not started again.
+    /// A task fails repeatedly, or is no longer restarted.
     Fails { host: String, failures: u32, why: String, has_earlier_version: bool },
 }
 
@@ -41,48 +41,51 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
     let (code, what, cure) = match trouble {
         ServiceTrouble::Unplaced(reason) => (
             "service-unplaced",
-            format!("No node can run more containers of service {name}: {reason}."),
+            format!("No node can run more tasks of service \"{name}\": {reason}."),
             format!(
-                "Change a node so that it can run them, or correct the service's placement rules. For a node that is paused or drained: `{}`",
+                "Make a suitable node available, or fix the service's placement constraints. To activate a paused or drained node: `{}`",
                 activate_node()
             ),
         ),
         ServiceTrouble::VolumeAway(reason) => (
             "service-unplaced",
-            format!("Service {name} waits for its data: {reason}."),
-            format!("Make the node with the volume available again, or correct the placement rules that exclude it. `{}` shows where each volume is.", list_volumes()),
+            format!("Service \"{name}\" is waiting for its volume: {reason}."),
+            format!("Make the node with the volume available again, or fix the placement constraints that exclude it. `{}` shows where each \
+                volume is.", list_volumes()),
         ),
         ServiceTrouble::NoRoom(reason) => (
             "service-unplaced",
-            format!("Service {name} cannot get more tasks: {reason}."),
+            format!("Cannot create more tasks for service \"{name}\": {reason}."),
             "Scale this service or another one down, or move it to a network with a larger subnet.".to_string(),
         ),
         ServiceTrouble::RolloutPaused { message, has_earlier_version } => (
             SERVICE_UPDATE_PAUSED,
-            format!("Service {name} has not got its new version: {message}."),
-            format!("Correct the service and deploy it again.{}", way_back(name, *has_earlier_version)),
+            format!("The rollout of service \"{name}\" did not complete: {message}."),
+            format!("Fix the service and deploy it again.{}", way_back(name, *has_earlier_version)),
         ),
         ServiceTrouble::NoLogin { host, why } => (
             "service-login",
-            format!("The registry refuses {host} the image of service {name}: {why}."),
-            "Log in to the registry again, and deploy the service with the new login. If the image needs none, check its name."
+            format!("The registry denied {host} access to the image of service \"{name}\": {why}."),
+            "Log in to the registry again, and redeploy the service with the new credentials. If the image is public, check its name."
                 .to_string(),
         ),
         ServiceTrouble::NoImage { host, why, has_earlier_version } => (
             "service-image",
-            format!("{host} cannot get the image of service {name}: {why}."),
+            format!("{host} cannot pull the image of service \"{name}\": {why}."),
             format!(
-                "Check the image's name, and that the host reaches the registry.{}",
+                "Check the image name, and that the host can reach the registry.{}",
                 way_back(name, *has_earlier_version)
             ),
         ),
         ServiceTrouble::Fails { host, failures, why, has_earlier_version } => {
             let times = if *failures == 1 { "once".to_string() } else { format!("{failures} times") };
+            // A task that is running again may have no failure message.
+            let why = if why.is_empty() { String::new() } else { format!(": {why}") };
             (
                 SERVICE_FAILS,
-                format!("A container of service {name} has failed {times} on {host}: {why}."),
+                format!("A task of service \"{name}\" has failed {times} on {host}{why}."),
                 format!(
-                    "`{}` shows what it has written.{}",
+                    "Check its logs with `{}`.{}",
                     show_service_logs(name),
                     way_back(name, *has_earlier_version)
                 ),
@@ -90,9 +93,11 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
         }
     };
     let (breaks, severity) = match running {
-        0 => ("The service does not run.".to_string(), Severity::Broken),
-        _ if running >= wanted => ("Nothing yet: all its tasks are running.".to_string(), Severity::Risk),
-        _ => (format!("The service runs with {running} of {wanted} containers."), Severity::Risk),
+        0 => ("The service has no running tasks.".to_string(), Severity::Broken),
+        _ if running >= wanted => {
+            ("None yet. All tasks of the service are running.".to_string(), Severity::Risk)
+        }
+        _ => (format!("The service is running only {running} of {wanted} tasks."), Severity::Risk),
     };
     Finding { object: name.clone(), what, breaks, cure, ..Finding::new(code, severity) }
 }
@@ -100,7 +105,7 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
 pub(super) fn scheduling_paused() -> Finding {
     Finding {
         what: "Scheduling is paused.".to_string(),
-        breaks: "No task is started or replaced, even if its node fails.".to_string(),
+        breaks: "No tasks are started or replaced, even if a node fails.".to_string(),
         cure: format!(
             "If no other cluster runs these services, resume scheduling: `{}`",
             resume_scheduling()
@@ -111,7 +116,7 @@ pub(super) fn scheduling_paused() -> Finding {
 
 fn way_back(name: &str, has_earlier_version: bool) -> String {
     match has_earlier_version {
-        true => format!(" Its last good version comes back with `{}`", roll_service_back(name)),
+        true => format!(" To roll back to the last stable version, run `{}`", roll_service_back(name)),
         false => String::new(),
     }
 }

@@ -62,7 +62,7 @@ fn healthy_cluster_has_no_findings() {
 }
 
 #[test]
-fn restart_of_a_daemon_is_no_finding() {
+fn restart_of_a_daemon_is_not_reported() {
     let mut check = ClusterCheck::default();
     let mut at = |state, ms| {
         let mut facts = ClusterFacts { now_ms: NOW_MS + ms, ..cluster() };
@@ -112,7 +112,11 @@ fn lost_quorum_is_one_finding_that_names_the_missing_managers() {
     assert_eq!(ClusterCheck::default().check(&facts, &Answers::default()), ClusterReport::default());
     let report = lasting(facts);
     assert_eq!((codes(&report), report.dead.len()), (vec!["quorum-lost"], 2));
-    assert!(report.findings[0].what.ends_with("2 of 3 do not answer (h2 and h3)."), "{:?}", report.findings);
+    assert!(
+        report.findings[0].what.ends_with("no response from 2 of 3 (h2 and h3)."),
+        "{:?}",
+        report.findings
+    );
 }
 
 #[test]
@@ -120,7 +124,7 @@ fn quorum_lost_by_full_disks_is_named() {
     let mut facts = cluster();
     facts.managers.full.extend([id(1), id(3)]);
     let report = lasting(facts);
-    assert!(report.findings[0].what.ends_with("the disks of h1 and h3 are full."), "{:?}", report.findings);
+    assert!(report.findings[0].what.ends_with("the disk is full on h1 and h3."), "{:?}", report.findings);
 }
 
 #[test]
@@ -137,7 +141,7 @@ fn manager_that_stores_nothing_is_named_with_the_risk() {
     let report = lasting(facts);
     assert_eq!(codes(&report), ["quorum-lost"]);
     let what = &report.findings[0].what;
-    assert!(what.contains("the disks of h3 do not answer, and h2 went back to an earlier state"), "{what}");
+    assert!(what.contains("the disk is not responding on h3, and h2 cannot vote"), "{what}");
 }
 
 #[test]
@@ -165,7 +169,7 @@ fn slow_rotation_names_running_nodes_with_old_certificates() {
     let report = lasting(facts.clone());
     assert_eq!(codes(&report), ["node-down", "root-rotation"]);
     assert!(
-        report.findings[0].breaks.contains("root CA") && report.findings[1].what.ends_with("waits for h4.")
+        report.findings[0].breaks.contains("root CA") && report.findings[1].what.ends_with("waiting for h4.")
     );
     facts.rotation_since_ms = Some(NOW_MS - 60_000);
     assert_eq!(codes(&lasting(facts)), ["node-down"]);
@@ -253,12 +257,12 @@ fn nodes_with_one_name_are_named_by_their_ids() {
 }
 
 #[test]
-fn service_that_does_not_run_is_worse_than_one_with_few_containers() {
+fn service_that_does_not_run_is_worse_than_one_with_missing_tasks() {
     let service = |running, trouble| ServiceFacts { name: "web".into(), wanted: 3, running, trouble };
     let fails = ServiceTrouble::Fails {
         host: "h2".into(),
         failures: 4,
-        why: "non-zero exit (3): no licence".into(),
+        why: "non-zero exit (3): no license".into(),
         has_earlier_version: true,
     };
     let services = vec![
@@ -271,10 +275,19 @@ fn service_that_does_not_run_is_worse_than_one_with_few_containers() {
     assert_eq!((unplaced.severity, failing.severity), (Severity::Broken, Severity::Risk));
     assert_eq!(
         failing.what,
-        "A container of service web has failed 4 times on h2: non-zero exit (3): no licence."
+        "A task of service \"web\" has failed 4 times on h2: non-zero exit (3): no license."
     );
-    assert_eq!(failing.breaks, "The service runs with 2 of 3 containers.");
+    assert_eq!(failing.breaks, "The service is running only 2 of 3 tasks.");
     assert!(failing.cure.ends_with("`swarmctl service rollback web`"), "{}", failing.cure);
+}
+
+#[test]
+fn failure_without_a_message_has_no_dangling_colon() {
+    let trouble =
+        ServiceTrouble::Fails { host: "h1".into(), failures: 3, why: "".into(), has_earlier_version: false };
+    let found = ill_service(&ServiceFacts { name: "web".into(), wanted: 1, running: 1, trouble });
+    assert_eq!(found.what, "A task of service \"web\" has failed 3 times on h1.");
+    assert_eq!(found.breaks, "None yet. All tasks of the service are running.");
 }
 
 #[test]

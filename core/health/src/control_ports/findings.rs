@@ -21,8 +21,8 @@ pub(super) fn gossip_lost(here: (&NodeRef, IpAddr), other: &NodeRef, member: &Me
         object: format!("UDP {GOSSIP_PORT}"),
         what: format!("Gossip (UDP {GOSSIP_PORT}) from {from} does not reach {to}."),
         breaks: format!(
-            "{node} and {there} may notice late that the other is dead, or take it for dead although it is alive. Then published \
-             ports and names lead to other nodes."
+            "{node} and {there} may be slow to detect each other's failure, or wrongly mark each other as down. Published ports and service \
+             discovery then skip that node."
         ),
         cure: accept(to, Traffic::UdpAndTcp(GOSSIP_PORT), (from, addr)),
         ..Finding::on(own_node, code, Severity::Risk)
@@ -43,10 +43,10 @@ pub(super) fn manager_blocked(
         what: format!("{node} cannot connect to the manager on {there} (TCP {port})."),
         breaks: match severity {
             Severity::Broken => format!(
-                "Nothing new can be attached to the cluster's networks on {node}. What runs there goes on."
+                "No new containers on {node} can attach to cluster networks. Running containers are not affected."
             ),
             Severity::Risk => {
-                format!("If {node} loses its present manager, it cannot go on with the one on {there}.")
+                format!("If {node} loses its current manager, it cannot fail over to the one on {there}.")
             }
         },
         cure: accept(there, Traffic::Tcp(port), (node, own_addr)),
@@ -60,10 +60,10 @@ pub(super) fn long_way(node: &NodeRef, other: &NodeRef, now_ms: u64, usual_ms: u
         other: Some(other.clone()),
         object: String::from("round trip"),
         what: format!(
-            "Messages between {here} and {there} take {now_ms} ms there and back, and {usual_ms} ms between other nodes."
+            "The round-trip time between {here} and {there} is {now_ms} ms, compared to {usual_ms} ms for other nodes."
         ),
-        breaks: format!("Everything between containers on {here} and {there} is slow."),
-        cure: "Look for an overloaded link or a detour between these hosts.".into(),
+        breaks: format!("All traffic between containers on {here} and {there} is slow."),
+        cure: "Look for an overloaded link or an indirect route between these hosts.".into(),
         ..Finding::on(node, "round-trip", Severity::Risk)
     }
 }

@@ -1,12 +1,12 @@
 //! Checks the ports that keep the cluster together: gossip on 7946, and the managers' port.
 //!
-//! **Gossip** also probes a node through others. So two nodes can lose each other's messages without being suspected.
+//! **Gossip** also probes indirectly, through other nodes, so two nodes can lose each other's messages without being suspected.
 //! If a node does not answer a regular probe itself, or is suspected, this node probes it several times in a row. A
 //! probe counts as missed only if something else has arrived from the node in the same time. Eight misses make a
 //! finding, and one answer ends it.
 //!
 //! **Managers**: this node connects to them from time to time, and at once after a session with them has failed. A
-//! failed attempt is reported only if the manager gave a sign of life meanwhile, so a stopped or restarting manager is
+//! failed attempt is reported only if the manager gave a sign of life in the meantime, so a stopped or restarting manager is
 //! not reported.
 //!
 //! **Round trips** of probes are compared with those of other nodes, and with the shortest one to the same node. Five
@@ -29,21 +29,21 @@ const LOOK_MS: u64 = 1_000;
 const TURN_MS: u64 = 200;
 /// This many missed probes make a finding.
 const MISSES: u8 = 8;
-/// A trial is several probes in a row. It ends after this many if the node has given no sign of life meanwhile.
+/// A series of probes ([`Trial`]) ends after this many if the node has given no sign of life in the meantime.
 const MOST_SILENT: u8 = 15;
-/// The same limit during an examination, if gossip doubts the node too.
+/// The same limit during an examination, if gossip also suspects the node.
 const MOST_SILENT_IF_DOUBTED: u8 = 5;
 /// The pause before a node is tried again while something is wrong. For nodes without a sign of life it doubles each
 /// time.
 const AGAIN_MS: u64 = 5_000;
 const MOST_AGAIN_MS: u64 = 300_000;
-/// The most nodes that are tried at a time.
+/// The maximum number of nodes that are probed concurrently.
 const MOST_TRIALS: usize = 8;
 /// How often this node connects to one of the managers.
 const CONNECT_MS: u64 = 60_000;
 /// How old a sign of life may be when an attempt to connect has failed.
 const SIGN_MS: u64 = 2_000;
-/// The most nodes that an examination tries.
+/// The maximum number of nodes that an examination probes.
 const MOST_EXAMINED: usize = 64;
 /// After its start, a node may need this long until all its ports are open.
 const GRACE_MS: u64 = 10_000;
@@ -52,7 +52,7 @@ const GRACE_MS: u64 = 10_000;
 const ROUND_TRIPS: usize = 5;
 /// A round trip below this is never too long.
 const LONG_MS: u64 = 100;
-/// No distance explains a longer round trip: light in a fibre takes 200 ms to the other side of the earth and back.
+/// No distance explains a longer round trip: light in a fiber takes 200 ms to the other side of the earth and back.
 const LONGEST_MS: u64 = 500;
 /// A round trip is too long if it takes this many times longer than usual.
 const FACTOR: u64 = 10;
@@ -86,7 +86,7 @@ pub struct Signs {
     pub missed_ms: Option<u64>,
     /// Gossip suspects the node, or considers it dead.
     pub is_doubted: bool,
-    /// Since when the node's present run is known.
+    /// When gossip first saw the node's current incarnation.
     pub since_ms: u64,
     /// When something other than gossip last came from the node.
     pub other_ms: Option<u64>,
@@ -98,7 +98,7 @@ pub struct Signs {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Probe the node by gossip, and greet it on the data path.
+    /// Probe the node by gossip, and send it a hello on the data path.
     Ask(NodeId),
     /// Connect to the manager, and call [`ControlPorts::connected`]. Give up only after several attempts.
     Connect(NodeId, SocketAddr),
@@ -275,7 +275,7 @@ struct GossipWay {
     /// The pause after the last trial.
     pause_ms: u64,
     lost: Option<Lost>,
-    /// When the present loss was found.
+    /// When the current loss was found.
     lost_ms: u64,
 }
 
@@ -352,7 +352,7 @@ impl GossipWay {
 
 #[derive(Debug, Default)]
 struct ManagerWay {
-    /// When the present attempt to connect began.
+    /// When the current attempt to connect began.
     began_ms: Option<u64>,
     tried_ms: u64,
     result: Option<bool>,

@@ -66,7 +66,7 @@ impl World {
     }
 }
 
-/// Everything is well, and all signs are fresh.
+/// Everything is healthy, and all signs are fresh.
 fn healthy(now: u64, asked: bool, _: &NodeId) -> Signs {
     Signs {
         gossip_ms: Some(now),
@@ -78,7 +78,7 @@ fn healthy(now: u64, asked: bool, _: &NodeId) -> Signs {
 }
 
 #[test]
-fn healthy_nodes_are_no_finding_even_if_probes_are_lost() {
+fn healthy_nodes_are_not_reported_even_if_probes_are_lost() {
     assert_eq!(World::new(3).run_until_found(healthy), None);
     let losing = |now, asked, node: &NodeId| Signs { missed_ms: Some(now), ..healthy(now, asked, node) };
     assert_eq!(World::new(3).run_until_found(losing), None);
@@ -130,7 +130,7 @@ fn silent_signs(now: u64, node: &NodeId) -> Signs {
 }
 
 #[test]
-fn dead_node_is_no_finding_and_is_probed_less_and_less() {
+fn dead_node_is_not_reported_and_is_probed_less_and_less() {
     let dead: SignsAt = |now, _, _| Signs { missed_ms: Some(now), is_doubted: true, ..Signs::default() };
     let mut world = World { connects: false, ..World::new(1) };
     assert_eq!(world.run_until_found(dead), None);
@@ -140,7 +140,7 @@ fn dead_node_is_no_finding_and_is_probed_less_and_less() {
 }
 
 #[test]
-fn new_node_is_no_finding() {
+fn new_node_is_not_reported() {
     let new: SignsAt = |now, _, node| Signs { since_ms: now, ..silent_signs(now, node) };
     assert_eq!(World { connects: false, ..World::new(1) }.run_until_found(new), None);
 }
@@ -161,7 +161,7 @@ fn manager_that_lives_but_cannot_be_connected_to_is_found() {
 }
 
 #[test]
-fn one_long_way_is_found_but_neither_distance_nor_a_busy_host() {
+fn one_slow_path_is_found_but_neither_distance_nor_a_busy_host() {
     let of = |number: u8| node(number).id;
     let slow: SignsAt = |now, asked, node| {
         let is_far = *node == NodeId::from_random([3; 16]) && now > 130_000;

@@ -84,21 +84,21 @@ fn dropped(here: &Here, other: NodeRef, peer: &Peer, fault: Fault) -> Finding {
             String::new(),
             format!("{node} cannot reach {there_addr}, the data-path address of {there}."),
             format!(
-                "Make {there_addr} reachable from {addr}: look for wrong routes on both hosts, and for what drops packets between them."
+                "Make {there_addr} reachable from {addr}: check the routes on both hosts and the firewalls between them."
             ),
         ),
         Fault::NoRoute => (
             ADDRESS,
             String::from(ROUTE),
             format!("{node} has no route to {there_addr}, the data-path address of {there}."),
-            format!("Give {node} a route to {there_addr}, such as a default route."),
+            format!("Add a route to {there_addr} on {node}, such as a default route."),
         ),
     };
     Finding {
         other: Some(other),
         object,
         what,
-        breaks: format!("Containers on {node} and {there} do not reach each other."),
+        breaks: format!("Containers on {node} and {there} cannot reach each other."),
         cure,
         ..Finding::on(&here.node, code, Severity::Broken)
     }
@@ -115,12 +115,12 @@ pub(super) fn large_lost(here: &Here, other: NodeRef, peer: &Peer, largest: u16)
     Finding {
         other: Some(other),
         what: format!(
-            "Packets of more than {largest} bytes are lost on the way from {node} to {there}, although the MTU is {full}."
+            "Packets larger than {largest} bytes are lost from {node} to {there}, although the MTU is {full}."
         ),
-        breaks: format!("Connections from containers on {node} to {there} hang as soon as they send much."),
+        breaks: format!("Connections from containers on {node} to {there} hang on large transfers."),
         cure: format!(
-            "Let the network between these hosts carry packets of {} bytes. Or {lower}, and set the same in its network settings. The \
-             cluster's networks follow.",
+            "Raise the MTU of the network between these hosts to {} bytes. Or {lower}, and make the change persistent in its network \
+             configuration. Cluster networks adjust automatically.",
             outer(full)
         ),
         ..Finding::on(&here.node, "data-path-size", Severity::Broken)
@@ -184,7 +184,7 @@ mod tests {
             (DROPPED_HERE, "Run on h1: `ip rule del pref 100 prohibit`")
         );
         assert!(
-            what.ends_with(" to h2: the routing rule `pref 100 prohibit` refuses the packets."),
+            what.ends_with(" to h2: the routing rule `pref 100 prohibit` rejects the packets."),
             "{what}"
         );
         assert_eq!(found(Fault::NoRoute, &refusal).0, ADDRESS);

@@ -66,7 +66,7 @@ impl Frame {
         bytes
     }
 
-    /// `None` if the bytes are no frame of this version.
+    /// `None` if the bytes are not a frame of this version.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (to, rest) = bytes.split_first_chunk()?;
         let (from, rest) = rest.split_first_chunk()?;

@@ -1,9 +1,9 @@
 //! Measures how many packets are lost on the way to another node, and on the way back.
 //!
 //! A test is a series of small hellos. Each answer says how many hellos of the series have arrived, so it is known which
-//! direction loses packets. Only what was sent before the last answered hello counts: a late answer is no loss.
+//! direction loses packets. Only what was sent before the last answered hello counts: a late answer is not counted as lost.
 //!
-//! A test begins when greetings needed many repeated hellos, or for an examination. It goes on while it is unclear. The
+//! A test begins when greetings needed many repeated hellos, or for an examination. It continues while it is unclear. The
 //! finding needs so much evidence that it appears by chance only once in ten million tests while every tenth packet is
 //! lost. It clears when a later test loses few packets.
 
@@ -60,7 +60,7 @@ pub(super) struct LossTest {
     /// The evidence of loss from the greetings so far. A test begins at [`SUSPICIOUS`].
     suspicion: u32,
     series: Option<Series>,
-    /// The packets of the present test: on the way to the node, and on the way back.
+    /// The packets of the current test: on the way to the node, and on the way back.
     counts: [Count; 2],
     /// The known loss in percent, in the same order.
     known: [Option<u32>; 2],
@@ -183,8 +183,8 @@ impl LossTest {
         };
         Some(Finding {
             other: Some(other),
-            what: format!("About {percent} % of the packets {way} are lost."),
-            breaks: format!("Connections between containers on {node} and {there} are slow, or break."),
+            what: format!("About {percent}% of the packets {way} are lost."),
+            breaks: format!("Connections between containers on {node} and {there} are slow or fail."),
             cure: format!(
                 "Look for a faulty or overloaded link between these hosts, and on {receiver} for a firewall rule that drops \
                  some packets (UDP {port})."
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn late_answers_are_no_loss() {
+    fn late_answers_are_not_counted_as_lost() {
         for delay_ms in [0, 40, 90, 150, 400] {
             assert_eq!(measured(delay_ms, |_, _| true), [None, None], "{delay_ms} ms");
         }

@@ -1,15 +1,15 @@
 //! Checks the data path between this node and others: through the same UDP port, firewalls and tunnels as the packets
 //! of containers, on a network that only swarmd uses.
 //!
-//! A node sends small frames (hellos) to others, and from time to time one of the size that their networks' MTU
-//! promises. Each node answers hellos of nodes that it knows. `path.rs` says how often a hello must be missed to count
+//! A node sends small frames (hellos) to others, and from time to time one of the full size of their networks' MTU.
+//! Each node answers hellos of nodes that it knows. `path.rs` says how often a hello must be missed to count
 //! as a fault. A fault is gone with the first answer. No fault of a node is reported in the first seconds after it has
 //! started, or after the first network that it shares with this one was created. `loss.rs` measures how many packets
 //! are lost if only some are.
 //!
-//! The cost does not grow with the cluster. A node greets at most 16 others at a time: half of them stay, and half
+//! The cost does not grow with the cluster. A node probes at most 16 peers at a time: half of them stay, and half
 //! change every minute. Small hellos are spread over time, and full-sized ones are sent in rounds (`rounds.rs`). If
-//! something seems wrong with one path, all greeted nodes are tested at once, so a fault of a whole host shows within
+//! something seems wrong with one path, all of these peers are tested at once, so a fault of a whole host shows within
 //! seconds in a large cluster too.
 //!
 //! This module has no clock and no sockets. The caller passes in the time, received frames and what gossip knows, and
@@ -37,13 +37,13 @@ pub use frame::ETHERTYPE;
 pub(crate) use loss::LOSS;
 pub use path::{AddressTest, Life};
 
-/// The most nodes that are greeted regularly at a time.
+/// The maximum number of nodes that are greeted regularly at a time.
 const MOST_GREETED: usize = 16;
 /// How many of them stay the same.
 const STAYING: usize = 8;
 /// How often the others are chosen again.
 const CHOICE_MS: u64 = 60_000;
-/// The most nodes that are greeted for an examination.
+/// The maximum number of nodes that are greeted for an examination.
 const MOST_EXAMINED: usize = 64;
 /// The pause between two contacts with a node is this long, times the number of greeted nodes.
 const PAUSE_EACH_MS: u64 = 3_700;
@@ -52,7 +52,7 @@ const MIN_PAUSE_MS: u64 = 4_000;
 const JITTER_MS: u64 = 500;
 /// How long a node may be silent after its start, or after the first shared network was created.
 const GRACE_MS: u64 = 10_000;
-/// The most hellos that are answered at once, and in a second.
+/// The maximum number of hellos that are answered at once, and in a second.
 const MOST_ANSWERS: u64 = 512;
 
 /// This node.
@@ -84,7 +84,7 @@ pub struct Peer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     Send(Vec<u8>),
-    /// Have gossip ask the node for a sign of life.
+    /// Probe the node through gossip.
     Ask(NodeId),
     /// Find out whether the node's data-path address answers anything, and call [`DataPath::address_tested`].
     TestAddress(NodeId),
@@ -138,7 +138,7 @@ impl DataPath {
         }
     }
 
-    /// Sets this node's addresses and the nodes to check. `now` is given twice: on this node's own clock, and since 1970.
+    /// Sets this node's addresses and the nodes to check. `now` is monotonic time, and `unix_ms` is the same instant in Unix time.
     pub fn follow(&mut self, (now, unix_ms): (u64, u64), here: Here, peers: BTreeMap<NodeId, Peer>) {
         let is_same = here == self.here;
         self.here = here;
@@ -337,7 +337,7 @@ impl DataPath {
         }
     }
 
-    /// Greets all nodes at once, and in both sizes; in a large cluster only some, but more than usually. Greetings that began
+    /// Greets all nodes at once, and in both sizes; in a large cluster only some, but more than usual. Greetings that began
     /// before do not count.
     pub fn examine(&mut self, now: u64) {
         let more = MOST_EXAMINED.saturating_sub(self.paths.len());
@@ -383,7 +383,7 @@ impl DataPath {
         (PAUSE_EACH_MS * self.greeted()).max(MIN_PAUSE_MS)
     }
 
-    /// Chooses half of the greeted nodes anew.
+    /// Replaces half of the greeted nodes.
     fn choose(&mut self, now: u64) {
         self.choice_ms = now + CHOICE_MS;
         if self.nodes.len() > MOST_GREETED {

@@ -2,7 +2,7 @@
 //!
 //! A greeting is a series of hellos that ends with the first answer, or with the answer to a full-sized hello if that
 //! is part of it. Nearly always one hello is enough. Without an answer, another hello follows every 150 ms. An
-//! unanswered hello counts as a miss, but only if the node has shown a sign of life meanwhile, so neither a dead nor a
+//! unanswered hello counts as a miss, but only if the node has shown a sign of life in the meantime, so neither a dead nor a
 //! paused node is reported. Ten misses make a fault. Even if every tenth packet is lost, that happens by chance only
 //! once in 16 million greetings.
 
@@ -49,7 +49,7 @@ const COMMON_SIZES_PER_TURN: usize = 6;
 pub struct Life {
     /// When the last message from the node itself arrived.
     pub heard_ms: Option<u64>,
-    /// Since when the node's present run is known.
+    /// When gossip first saw the node's current incarnation.
     pub since_ms: u64,
     /// The node is suspect or down.
     pub is_doubted: bool,
@@ -85,7 +85,7 @@ pub(super) struct Turn {
     pub sizes: Vec<u16>,
     pub number: u8,
     pub unanswered: u8,
-    /// Ask for a sign of life by way of gossip.
+    /// Probe the node through gossip.
     pub ask: bool,
     /// Find out why the hellos are lost.
     pub test: bool,
@@ -106,7 +106,7 @@ pub(super) struct Path {
     pub largest: Option<u16>,
     /// When the last frame arrived from the node.
     pub heard_ms: Option<u64>,
-    /// The number of the present greeting, or of the last one: an answer may be late.
+    /// The number of the current greeting, or of the last one: an answer may be late.
     number: u32,
     greeting: Option<Greeting>,
     /// A setting of this host that loses packets to or from the node, if the last test found one.
@@ -171,7 +171,7 @@ impl Path {
         self.fault.is_none() && self.largest.is_none() && !self.loss.is_known()
     }
 
-    /// The number of the present greeting.
+    /// The number of the current greeting.
     pub fn number(&self) -> u32 {
         self.number
     }
@@ -179,7 +179,7 @@ impl Path {
     /// When `turn` has to be called, or a greeting begun.
     pub fn next_ms(&self) -> u64 {
         let greeting = self.greeting.as_ref().map(Greeting::next_ms);
-        // The other node counts the hellos of one series at a time, so no greeting begins meanwhile.
+        // The other node counts the hellos of one series at a time, so no greeting begins in the meantime.
         greeting.or(self.loss.next_ms()).unwrap_or(self.due_ms)
     }
 
@@ -189,7 +189,7 @@ impl Path {
         self.greeting = Some(Greeting { began_ms: now, full, ..Greeting::default() });
     }
 
-    /// Makes the present greeting one whose result is awaited, with a full-sized hello.
+    /// Makes the current greeting one whose result is awaited, with a full-sized hello.
     pub fn examine(&mut self, full: u16) {
         if let Some(greeting) = &mut self.greeting {
             greeting.full = Some(full);
@@ -240,7 +240,7 @@ impl Path {
             } else {
                 u8::try_from(greeting.turns).unwrap_or(u8::MAX)
             },
-            // One lost packet is no reason to ask.
+            // One lost packet does not justify a gossip probe.
             ask: greeting.turns > 1 && !greeting.is_answered,
             test: greeting.misses == MISSES_OF_TESTS && misses_before < MISSES_OF_TESTS,
             is_worrying,
@@ -260,7 +260,7 @@ impl Path {
             && [life.heard_ms, self.heard_ms].iter().flatten().any(|at| *at >= greeting.sent_ms)
     }
 
-    /// `None` while the greeting goes on.
+    /// `None` while the greeting continues.
     fn result(&self, greeting: &Greeting, life: &Life) -> Option<Missing> {
         let enough = |is_known: bool, misses: u8| if is_known { MISSES_OF_KNOWN } else { misses };
         let most_quiet = if greeting.is_examination { MOST_QUIET_EXAMINED } else { MOST_QUIET };

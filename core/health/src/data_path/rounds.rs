@@ -1,9 +1,9 @@
 //! Decides when this node sends a full-sized hello, and to which node.
 //!
 //! Such a hello is expensive, so a node sends one at a time. All nodes do so at the same moment of their clocks, each to the
-//! node that is the same number of places behind it in the order of ids. So each node sends one and receives one in every
-//! round, and the fault of a host shows in the next round, in either direction. The number of places changes with each
-//! round, until every node has tested the way to every other. If clocks differ, a node may receive two hellos in one round
+//! node that is at the same offset from it in ID order. So each node sends one and receives one in every
+//! round, and the fault of a host shows in the next round, in either direction. The offset changes with each
+//! round, until every node has tested the path to every other. If clocks differ, a node may receive two hellos in one round
 //! and none in another.
 
 /// The bytes of full-sized hellos that this node sends in a second, on average.
@@ -16,7 +16,7 @@ const TOLERANCE_MS: u64 = 1_000;
 
 #[derive(Debug)]
 pub(super) struct Rounds {
-    /// The time since 1970 when the clock of [`super::DataPath`] was 0.
+    /// The Unix time at which the clock of [`super::DataPath`] was 0.
     epoch_ms: u64,
     /// How long a round takes.
     period_ms: u64,
@@ -31,7 +31,7 @@ impl Rounds {
         Self { epoch_ms: 0, period_ms: pause(1_500), allowed_ms: 0, due_ms: 0 }
     }
 
-    /// `unix_ms`: the time since 1970 now. `bytes`: the size of the largest hello between the nodes.
+    /// `unix_ms`: the current Unix time. `bytes`: the size of the largest hello between the nodes.
     pub fn follow(&mut self, now: u64, unix_ms: u64, bytes: u64) {
         let (epoch_ms, period_ms) = (unix_ms.saturating_sub(now), pause(bytes).max(1));
         let has_new_schedule = self.epoch_ms == 0 || period_ms != self.period_ms;
@@ -48,13 +48,13 @@ impl Rounds {
         self.due_ms = (next * self.period_ms).saturating_sub(self.epoch_ms);
     }
 
-    /// Counts a large hello, also one outside of the rounds.
+    /// Counts a large hello, also one outside the rounds.
     pub fn record_sent(&mut self, now: u64, bytes: u64) {
         let latest = now + MOST_OWED * self.period_ms;
         self.allowed_ms = (self.allowed_ms.max(now) + pause(bytes)).min(latest);
     }
 
-    /// Which of `count` other nodes this one tests in the present round. They are sorted by id, and `before` of them have a
+    /// Which of `count` other nodes this one tests in the current round. They are sorted by ID, and `before` of them have a
     /// lower id than this node.
     pub fn partner(&self, now: u64, before: usize, count: usize) -> usize {
         let places = self.number(now) % (count as u64).max(1);

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use ipnet::IpNet;
 
-/// Addresses that are remembered.
+/// The maximum number of remembered addresses.
 const MOST_SEEN: usize = 16;
 
 /// This node's addresses. Often both are the same.
@@ -128,17 +128,17 @@ impl AddressCheck {
             return found.map(|finding| Finding { breaks, ..finding });
         }
         let (host, moved) = (&node.hostname, rejoin_with_address());
-        let moved = format!("If {host} has another address from now on: `{moved}`");
+        let moved = format!("If the address of {host} has changed permanently, run `{moved}`");
         let (what, cure) = match self.seen.get(&ip) {
             None if used_for == Use::Control => return None,
             None => (
                 format!("{host} does not have its address {ip}."),
-                format!("Give an interface of {host} this address. {moved}"),
+                format!("Add this address to an interface of {host}. {moved}"),
             ),
             Some(seen) => match interfaces.iter().find(|interface| interface.name == seen.interface) {
                 None => (
                     format!("{host} has lost its interface {}, which had the address {ip}.", seen.interface),
-                    format!("Bring {} back. {moved}", seen.interface),
+                    format!("Restore interface {}. {moved}", seen.interface),
                 ),
                 Some(interface) => {
                     // An interface that is set down loses its IPv6 addresses.
@@ -194,7 +194,7 @@ fn unusable(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) 
                     "Another machine had the address {ip} first, so the kernel of {host} does not use it on {name}."
                 ),
                 format!(
-                    "Give the other machine another address. Then run on {host}: `{}`",
+                    "Assign a different address to the other machine. Then run on {host}: `{}`",
                     add_address_again(address, name)
                 ),
             )
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn control_address_of_a_nat_gateway_is_no_finding() {
+    fn control_address_of_a_nat_gateway_is_not_reported() {
         let (mut check, nat) = (AddressCheck::default(), addresses("203.0.113.7", "10.88.0.1"));
         assert!(check.check(&node(), nat, &[eth0("10.88.0.1/24")]).is_empty());
         // VXLAN packets cannot leave from an address that the host does not have.

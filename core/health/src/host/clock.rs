@@ -39,11 +39,10 @@ impl ClockCheck {
         let way = if clock.ahead_ms < 0 { "behind" } else { "ahead of" };
         let manager = clock.manager.as_ref().map_or("its manager", |manager| &manager.hostname);
         let (severity, breaks) = match off_ms {
-            HARMFUL_MS.. => (Severity::Broken, "Certificates count as expired, or as not valid yet."),
+            HARMFUL_MS.. => (Severity::Broken, "Certificates are rejected as expired or not yet valid."),
             _ => (
                 Severity::Risk,
-                "Logs and events have wrong times. From half an hour on, certificates count as expired, or as \
-                 not valid yet.",
+                "Logs and events have wrong timestamps. At a skew of 30 minutes or more, certificates are rejected as expired or not yet valid.",
             ),
         };
         let other = match &clock.manager {
@@ -54,7 +53,7 @@ impl ClockCheck {
             other: clock.manager.clone(),
             what: format!("The clock of {host} is {} {way} that of {manager}.", span(off_ms)),
             breaks: breaks.into(),
-            cure: format!("Let {other} take their time from an NTP server, for example with chrony."),
+            cure: format!("Synchronize the clocks of {other} with NTP, for example with chrony."),
             ..Finding::on(node, "clock", severity)
         })
     }
@@ -91,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_difference_is_no_finding() {
+    fn unknown_difference_is_not_reported() {
         assert_eq!(ClockCheck::default().check(&node(), None), None);
     }
 }

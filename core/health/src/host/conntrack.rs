@@ -36,20 +36,19 @@ impl ConntrackCheck {
             FULL_PERCENT.. => (
                 Severity::Broken,
                 format!(
-                    "New connections through {host} fail, to published ports and from sandboxes to the outside."
+                    "New connections through {host} fail, both to published ports and from sandboxes to external networks."
                 ),
             ),
             _ => (
                 Severity::Risk,
                 format!(
-                    "Once it is full, new connections through {host} fail, to published ports and from \
-                     sandboxes to the outside."
+                    "Once it is full, new connections through {host} will fail, both to published ports and from sandboxes to external networks."
                 ),
             ),
         };
         Some(Finding {
             what: format!(
-                "The connection-tracking table of {host} is {percent} % full: {entries} of {limit} entries."
+                "The connection-tracking table of {host} is {percent}% full ({entries} of {limit} entries)."
             ),
             breaks,
             cure: track_more_connections(limit.saturating_mul(2)),

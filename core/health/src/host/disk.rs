@@ -1,6 +1,6 @@
-//! Checks that the file system under the state folder can be written and has room.
+//! Checks that the file system under the state directory can be written and has room.
 //!
-//! A manager takes no changes while it has less than [`MANAGER_BYTES`]; a worker needs hardly anything. The check fires
+//! A manager rejects changes while it has less than [`MANAGER_BYTES`]; a worker needs hardly anything. The check fires
 //! before that: below one and a half times as much, or if less than 1 GiB is left on a file system that is 95 % full.
 //! It clears when a quarter more than that is free.
 
@@ -19,12 +19,12 @@ const WORKER_BYTES: u64 = 4 * MIB;
 /// A file system is nearly full if less than this is free, and less than 1/20 of it.
 const NEARLY_FULL_BYTES: u64 = 1 << 30;
 const NEARLY_FULL_DIVISOR: u64 = 20;
-/// Files that a daemon may need at once.
+/// Inodes that the daemon may need at once.
 const NEEDED_FILES: u64 = 64;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Disk {
-    /// The state folder.
+    /// The state directory.
     pub folder: String,
     pub is_manager: bool,
     pub free_bytes: u64,
@@ -55,8 +55,8 @@ impl DiskCheck {
                 what: format!("The file system under {folder} on {host} is read-only."),
                 breaks: disk.breaks(host),
                 cure: format!(
-                    "The kernel's log on {host} says why. If it names disk errors, check the file system before anything writes to \
-                     it, or replace the disk. If somebody has mounted it read-only: `{}`",
+                    "Check the kernel log on {host}. If it shows disk errors, check the file system before anything writes to it, or replace the \
+                     disk. If it was mounted read-only by hand, run `{}`",
                     remount_writable(folder)
                 ),
                 ..finding("disk-read-only", Severity::Broken)
@@ -67,8 +67,8 @@ impl DiskCheck {
                 what: format!("The file system under {folder} on {host} is read-only after an error."),
                 breaks: disk.breaks(host),
                 cure: format!(
-                    "The kernel's log on {host} names the error. Unmount and check the file system, or replace the disk. It \
-                     cannot be made writable while it is mounted."
+                    "Check the kernel log on {host} for the error. Unmount and check the file system, or replace the disk. It cannot be made \
+                     writable while it is mounted."
                 ),
                 ..finding("disk-read-only", Severity::Broken)
             });
@@ -96,10 +96,8 @@ impl DiskCheck {
         let breaks = disk.breaks(host);
         Some(Finding {
             what: format!("The disk under {folder} on {host} is {state}: {left}."),
-            breaks: if is_full { breaks } else { format!("Once it is full: {breaks}") },
-            cure: format!(
-                "Delete files that nobody needs from that disk, or enlarge it. But delete nothing in {folder}."
-            ),
+            breaks: if is_full { breaks } else { format!("When the disk is full: {breaks}") },
+            cure: format!("Free up space on that disk, or enlarge it. Do not delete anything in {folder}."),
             ..finding(code, severity)
         })
     }
@@ -109,9 +107,9 @@ impl Disk {
     fn breaks(&self, host: &str) -> String {
         match self.is_manager {
             true => {
-                format!("The manager on {host} takes no changes, so it does not count towards the quorum.")
+                format!("The manager on {host} cannot store changes, so it does not count toward the quorum.")
             }
-            false => format!("{host} cannot store its sandboxes, so no new ones start there."),
+            false => format!("{host} cannot save its state, so no new sandboxes can start there."),
         }
     }
 }
@@ -131,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn disk_is_reported_before_the_manager_takes_no_changes() {
+    fn disk_is_reported_before_the_manager_rejects_changes() {
         let mut check = DiskCheck::default();
         assert_eq!(severity(&mut check, &disk(96, 160)), None);
         assert_eq!(severity(&mut check, &disk(95, 160)), Some(Severity::Risk));

@@ -31,7 +31,7 @@ pub struct AddressProbe {
 pub struct ProbedNode {
     pub node: NodeRef,
     pub address: Ipv4Addr,
-    /// Gossip suspects the node, or considers it dead. Two answers for a node that is well may come from two of its own
+    /// Gossip suspects the node, or considers it dead. Two answers for a healthy node may come from two of its own
     /// interfaces.
     pub is_doubted: bool,
 }
@@ -83,8 +83,8 @@ impl AddressProbe {
             ),
             breaks: breaks(host),
             cure: format!(
-                "Give the machine with the MAC {other} another address. The switch that {interface} is connected to, or the \
-                 list of virtual machines, shows which one it is."
+                "Give the machine with the MAC {other} another address. To find it, check the switch that {interface} is connected to, or your \
+                 list of virtual machines."
             ),
             ..Finding::on(node, DUPLICATE_ADDRESS, Severity::Broken)
         }
@@ -98,12 +98,12 @@ impl ProbedNode {
             other: Some(self.node.clone()),
             object: address.to_string(),
             what: format!(
-                "{host} does not answer, and two network cards, with the MACs {one} and {two}, use its address {address}."
+                "{host} is not responding, and two network interfaces, with the MACs {one} and {two}, use its address {address}."
             ),
             breaks: breaks(host),
             cure: format!(
-                "Give the machine whose MAC does not belong to {host} another address. If both belong to {host}, its swarmd does not \
-                 answer. Run there: `{}`",
+                "Give the machine whose MAC does not belong to {host} another address. If both belong to {host}, swarmd is not responding there. \
+                 Run on that host: `{}`",
                 restart_daemon()
             ),
             ..Finding::on(by, DUPLICATE_ADDRESS, Severity::Broken)
@@ -112,7 +112,7 @@ impl ProbedNode {
 }
 
 fn breaks(host: &str) -> String {
-    format!("Packets for {host} go to the other machine, so {host} and its containers are not reached.")
+    format!("Packets for {host} go to the other machine, so {host} and its containers are unreachable.")
 }
 
 #[cfg(test)]
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn router_that_answers_for_every_address_is_no_finding() {
+    fn router_that_answers_for_every_address_is_not_reported() {
         assert!(found(&[(OWN, 9), (2, 9), (3, 9), (2, 2), (3, 3)]).is_empty());
     }
 

@@ -1,8 +1,8 @@
-//! Reports differences between the kernel and what swarmd wants there, programs that keep changing swarmd's interfaces,
+//! Reports differences between the kernel and the desired state, programs that keep changing swarmd's interfaces,
 //! and kernels that cannot encrypt.
 //!
 //! swarmd repairs differences within two seconds. A difference is reported if two readings have it
-//! (`confirm.rs`), and clears when the kernel matches. A single repair is no finding. Repairs are reported if
+//! (`confirm.rs`), and clears when the kernel matches. A single repair is not reported. Repairs are reported if
 //! they were needed in three readings within a minute and a half, and clear after half a minute without one.
 
 use super::KernelReading;
@@ -12,8 +12,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 /// The cure if a kernel cannot encrypt.
-pub(crate) const NEEDS_MODULES: &str = "Load the kernel modules xfrm_user, esp4, esp6 and gcm, also at each start. If there are none, install \
-                                        a kernel that has them.";
+pub(crate) const NEEDS_MODULES: &str = "Load the kernel modules xfrm_user, esp4, esp6 and gcm, now and at boot. If they are missing, install a \
+    kernel that has them.";
 
 const READINGS: usize = 3;
 const WITHIN_MS: u64 = 90_000;
@@ -50,10 +50,10 @@ impl RepairCheck {
         let host = &node.hostname;
         Some(Finding {
             what: format!(
-                "Another program on {host} keeps changing what swarmd has set up there. The last repair was: {}.",
+                "Another program on {host} keeps changing swarmd's network configuration (last repair: {}).",
                 repairs.last
             ),
-            breaks: "Packets are lost from each change until its repair.".into(),
+            breaks: "Packets are lost after each change until swarmd repairs it.".into(),
             cure: "Find the program, such as a network manager or a firewall script, and exclude swarmd's \
                    interfaces from it."
                 .into(),
@@ -66,10 +66,9 @@ impl RepairCheck {
 pub(super) fn check_difference(node: &NodeRef, error: &str) -> Option<Finding> {
     let host = &node.hostname;
     (!error.is_empty()).then(|| Finding {
-        what: format!("swarmd cannot set up the network of {host} as it should be: {error}."),
-        breaks: format!("Some sandboxes on {host} may not reach others."),
-        cure: "Correct what the message names. swarmd tries again by itself, at least every 30 seconds."
-            .into(),
+        what: format!("swarmd cannot configure networking on {host}: {error}."),
+        breaks: format!("Some sandboxes on {host} may be unable to reach other sandboxes."),
+        cure: "Fix the reported error. swarmd retries at least every 30 seconds.".into(),
         ..Finding::on(node, "kernel-differs", Severity::Broken)
     })
 }
@@ -80,9 +79,12 @@ pub(super) fn check_encryption(node: &NodeRef, kernel: &KernelReading) -> Option
     (!lacks.is_empty()).then(|| Finding {
         what: format!("{host} cannot encrypt: {lacks}."),
         breaks: match networks.len() {
-            1 => format!("Sandboxes on {host} cannot use the encrypted network {first}."),
+            1 => format!("Sandboxes on {host} cannot use the encrypted network \"{first}\"."),
             more => {
-                format!("Sandboxes on {host} cannot use {first} and {} more encrypted networks.", more - 1)
+                format!(
+                    "Sandboxes on {host} cannot use the encrypted networks \"{first}\" and {} more.",
+                    more - 1
+                )
             }
         },
         cure: match is_translated {
@@ -136,7 +138,7 @@ mod tests {
         assert_eq!(check(&[], "no ESP"), None);
         assert_eq!(check(&["a"], ""), None);
         let found = check(&["a", "b"], "no ESP").unwrap();
-        assert!(found.breaks.contains("a and 1 more"), "{}", found.breaks);
+        assert!(found.breaks.contains("\"a\" and 1 more"), "{}", found.breaks);
     }
 
     #[test]

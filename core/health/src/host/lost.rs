@@ -30,10 +30,10 @@ impl LostInterface {
         Finding {
             object: format!("{sandbox}/{network}"),
             what: format!(
-                "The sandbox {sandbox} on {} has lost its interface {interface} on network {network}: {reason}.",
+                "Sandbox \"{sandbox}\" on {} has lost its interface {interface} on network \"{network}\": {reason}.",
                 node.hostname
             ),
-            breaks: format!("{sandbox} cannot reach {network}, and is not reached there."),
+            breaks: format!("Sandbox \"{sandbox}\" is disconnected from network \"{network}\"."),
             cure: cure.clone(),
             ..Finding::on(node, "interface-lost", Severity::Broken)
         }
@@ -46,8 +46,8 @@ impl fmt::Display for LostInterface {
         let Self { sandbox, interface, network, reason, cure } = self;
         write!(
             f,
-            "sandbox {sandbox} has no interface {interface} on network {network}: the managers have lost it, as \
-             after a restore, and do not create it again ({reason}). {cure}"
+            "sandbox \"{sandbox}\" has no interface {interface} on network \"{network}\": the managers lost its endpoint, for example in a \
+             restore, and cannot recreate it ({reason}). {cure}"
         )
     }
 }
@@ -58,13 +58,15 @@ impl fmt::Display for LostInterface {
 pub struct ShadowedPort(pub HostPort, pub Option<DnsName>);
 
 impl ShadowedPort {
-    /// How the port is published, and a sentence that leads to its endpoints.
+    /// How the port is published, and a sentence that says how to find its endpoints.
     fn publisher(&self) -> (String, String) {
         match &self.1 {
-            Some(name) => (format!("by sandbox {name}"), format!("{name} publishes it with mode=host")),
+            Some(name) => {
+                (format!("by sandbox \"{name}\""), format!("\"{name}\" publishes it with mode=host"))
+            }
             None => (
                 "on every node".into(),
-                format!("`{}` names the endpoints that publish it", show_publishers()),
+                format!("`{}` lists the endpoints that publish it", show_publishers()),
             ),
         }
     }
@@ -75,10 +77,9 @@ impl ShadowedPort {
             object: port.to_string(),
             what: format!("A program on {host} listens on port {port}, which is published {published}."),
             breaks: format!(
-                "Connections by IPv4 to port {port} of {host} go to an endpoint that publishes it, and not to that \
-                 program."
+                "IPv4 connections to port {port} on {host} go to an endpoint that publishes it instead of that program."
             ),
-            cure: format!("Let the program use another port, or publish another one. {publishers}"),
+            cure: format!("Move the program to another port, or publish a different port. {publishers}"),
             ..Finding::on(node, "port-shadowed", Severity::Broken)
         }
     }
@@ -90,13 +91,13 @@ impl fmt::Display for ShadowedPort {
         let (port, (published, publishers)) = (self.0, self.publisher());
         write!(
             f,
-            "a program on this host listens on port {port}, which is published {published}: connections by IPv4 \
-             go to an endpoint that publishes it ({publishers})"
+            "a program on this host listens on port {port}, which is published {published}, so IPv4 connections go to an endpoint that publishes \
+             it ({publishers})"
         )
     }
 }
 
-/// A node whose data-path address this host cannot send to: it is no host's address, or has another IP version than
+/// A node whose data-path address this host cannot send to: it is not a valid host address, or has another IP version than
 /// this host's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnusablePeer {
@@ -109,7 +110,7 @@ impl UnusablePeer {
     pub(super) fn finding(&self, node: &NodeRef, own: IpAddr, versions: IpVersions) -> Finding {
         let (host, Self { node: other, address }) = (&node.hostname, self);
         let why = match own.is_ipv4() == address.is_ipv4() {
-            true => format!("{address} is no host's address"),
+            true => format!("{address} is not a valid host address"),
             false => format!("{address} is an {} address, and {host} has {own}", version(*address)),
         };
         // The node that differs from most others has to change, and not a healthy one.
@@ -135,7 +136,9 @@ impl UnusablePeer {
                 None if own.is_ipv4() == address.is_ipv4() => {
                     format!("Give {} a data-path address of its own.", other.hostname)
                 }
-                None => format!("Give {host} and {} data-path addresses of one IP version.", other.hostname),
+                None => {
+                    format!("Give {host} and {} data-path addresses of the same IP version.", other.hostname)
+                }
             },
             ..Finding::on(node, "data-path-unusable", Severity::Broken)
         }
@@ -180,7 +183,7 @@ mod tests {
         assert_eq!(cure(six, four, 4, 1), "Give h1 an IPv4 address for its data path, as most nodes have.");
         assert_eq!(cure(four, six, 4, 1), "Give h2 an IPv4 address for its data path, as most nodes have.");
         assert_eq!(cure(four, six, 1, 4), "Give h1 an IPv6 address for its data path, as most nodes have.");
-        assert_eq!(cure(four, six, 1, 1), "Give h1 and h2 data-path addresses of one IP version.");
+        assert_eq!(cure(four, six, 1, 1), "Give h1 and h2 data-path addresses of the same IP version.");
         assert_eq!(cure(four, [0; 4].into(), 5, 0), "Give h2 a data-path address of its own.");
     }
 }

@@ -37,7 +37,7 @@ use core::net::IpAddr;
 /// One reading of a host.
 #[derive(Debug, Clone)]
 pub struct HostReading {
-    /// A clock that only goes forward.
+    /// Monotonic time.
     pub now_ms: u64,
     pub addresses: NodeAddresses,
     /// Where others see this node. Empty if an operator has said where its data path is reached.
@@ -64,10 +64,10 @@ pub struct HostReading {
     pub versions: IpVersions,
 }
 
-/// How sandboxes reach the outside, and how published ports are reached.
+/// How sandboxes reach external networks, and how published ports are reached.
 #[derive(Debug, Clone, Default)]
 pub struct WayOut {
-    /// A sandbox of this host is on a network that leads outside, or publishes a port.
+    /// A sandbox of this host is on a network with external access, or publishes a port.
     pub is_needed: bool,
     /// The host forwards IPv4 packets.
     pub is_forwarding: bool,
@@ -78,7 +78,7 @@ pub struct WayOut {
 
 #[derive(Debug, Clone, Default)]
 pub struct KernelReading {
-    /// The first difference that remains between the kernel and what swarmd wants there; empty if none.
+    /// The first difference that remains between the kernel and the desired state; empty if none.
     pub difference: String,
     pub repairs: Repairs,
     /// What the kernel lacks for encrypted networks; empty if nothing.
@@ -141,7 +141,7 @@ impl WayOut {
         self.findings(node)
     }
 
-    /// Nothing is reported while no sandbox needs the way out. If the host does not forward at all, interfaces that do
+    /// Nothing is reported while no sandbox needs egress. If the host does not forward at all, interfaces that do
     /// not forward are left out.
     fn findings(&self, node: &NodeRef) -> Vec<Finding> {
         let host = &node.hostname;
@@ -149,26 +149,27 @@ impl WayOut {
             return Vec::new();
         }
         let breaks = || {
-            format!("Sandboxes on {host} cannot reach the outside, and ports published there do not answer.")
+            format!(
+                "Sandboxes on {host} cannot reach external networks, and ports published there are unreachable."
+            )
         };
         let mut found = Vec::new();
         if !self.is_forwarding {
             found.push(Finding {
                 what: format!("{host} does not forward IPv4 packets."),
                 breaks: breaks(),
-                cure: "Find what turns it off, such as a script or a read-only /proc/sys. swarmd turns it on again by itself.".into(),
+                cure: "Find what disables IP forwarding, such as a script or a read-only /proc/sys. swarmd re-enables it automatically.".into(),
                 ..Finding::on(node, "forwarding-off", Severity::Broken)
             });
         }
         if !self.has_subnet {
             found.push(Finding {
                 what: format!(
-                    "No subnet of 172.18.0.0/16 to 172.31.0.0/16 is free for swarm_gwbridge on {host}."
+                    "No subnet from 172.18.0.0/16 to 172.31.0.0/16 is free for swarm_gwbridge on {host}."
                 ),
                 breaks: breaks(),
                 cure: format!(
-                    "Free one of these subnets on {host}: remove a route to it, or a Docker network that no container needs, also \
-                     no stopped one."
+                    "Free one of these subnets on {host}: remove a route to it, or a Docker network that no running or stopped container needs."
                 ),
                 ..Finding::on(node, "no-gateway-subnet", Severity::Broken)
             });

@@ -26,7 +26,7 @@ pub(super) fn check(node: &NodeRef, mounts: Option<&Mounts>) -> Option<Finding> 
         what: format!(
             "swarmd on {name} does not see new mounts of the host, because / is not a shared mount."
         ),
-        breaks: format!("New containers on {name} get no interface on the cluster's networks."),
+        breaks: format!("New containers on {name} get no interface on cluster networks."),
         cure: share_mounts(),
         ..Finding::on(node, "mounts-hidden", Severity::Broken)
     })

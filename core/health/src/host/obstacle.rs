@@ -1,7 +1,7 @@
 //! Reports obstacles that keep packets of sandboxes from leaving the host or coming in: other programs'
 //! firewalls, and interfaces that do not forward.
 //!
-//! The check fires after swarmd has tried to add its own rules, and only while sandboxes need a way out. It clears when
+//! The check fires after swarmd has tried to add its own rules, and only while sandboxes need egress. It clears when
 //! the rules and settings let the packets pass.
 
 use crate::commands::{forward_from, let_sandboxes_pass};
@@ -28,7 +28,7 @@ impl Obstacle {
     /// Says how to let packets of sandboxes pass a table that takes no rules from others.
     fn remedy(table: &str) -> String {
         match table.ends_with("firewalld") {
-            true => "put the interface swarm_gwbridge into firewalld's zone trusted, also in its permanent settings".into(),
+            true => "add the interface swarm_gwbridge to firewalld's trusted zone, in both the runtime and the permanent configuration".into(),
             false => format!("let {table} accept packets that come in or go out through swarm_gwbridge"),
         }
     }
@@ -36,7 +36,7 @@ impl Obstacle {
     pub(super) fn finding(&self, node: &NodeRef) -> Finding {
         let host = &node.hostname;
         let breaks = format!(
-            "Sandboxes on {host} cannot reach the outside, and published ports may not answer there."
+            "Sandboxes on {host} cannot reach external networks, and ports published there may be unreachable."
         );
         let dropping = |table: &str, part: &str| Finding {
             object: format!("{table} {part}"),
@@ -46,11 +46,10 @@ impl Obstacle {
         match self {
             Self::UnknownChain { table, chain } => Finding {
                 what: format!(
-                    "The chain {chain} of the nftables table \"{table}\" on {host} drops packets of sandboxes."
+                    "The chain {chain} of the nftables table \"{table}\" on {host} drops sandbox traffic."
                 ),
                 cure: format!(
-                    "Let that chain accept what sandboxes send, and the answers: `{}`. Add the rules to the file that loads \
-                     the table too",
+                    "Allow sandbox traffic and its replies in that chain: `{}`. Also add the rules to the file that loads the table",
                     let_sandboxes_pass(table, chain)
                 ),
                 ..dropping(table, chain)
@@ -59,24 +58,22 @@ impl Obstacle {
                 object: interface.clone(),
                 what: format!("Forwarding is off for the interface {interface} of {host}."),
                 breaks: format!(
-                    "Sandboxes on {host} get no answers through {interface}, and published ports cannot be \
-                     reached there."
+                    "Sandboxes on {host} get no replies through {interface}, and published ports cannot be reached there."
                 ),
                 cure: forward_from(interface),
                 ..Finding::on(node, "forwarding-off", Severity::Broken)
             },
             Self::UnusableName { table, interface } => Finding {
                 what: format!(
-                    "The firewall rules of {table} on {host} drop packets of sandboxes through the interface \
-                     {interface:?}, and no rule can be written for that name."
+                    "The firewall rules of {table} on {host} drop sandbox traffic through the interface {interface:?}, and no rule can be written \
+                     for that name."
                 ),
                 cure: format!("Rename the interface {interface:?}."),
                 ..dropping(table, interface)
             },
             Self::RuleRefused { table, error } => Finding {
                 what: format!(
-                    "The firewall rules of {table} on {host} drop packets of sandboxes, and swarmd could not \
-                     add a rule: {error}."
+                    "The firewall rules of {table} on {host} drop sandbox traffic, and swarmd could not add a rule: {error}."
                 ),
                 cure: format!("On {host}, {}.", Self::remedy(table)),
                 // The chain with swarmd's rules in this table.
@@ -85,9 +82,9 @@ impl Obstacle {
             Self::Unreadable { error } => Finding {
                 what: format!("swarmd cannot read the firewall rules of {host}: {error}."),
                 breaks: format!(
-                    "Other programs' rules may keep sandboxes on {host} from reaching the outside."
+                    "Other programs' firewall rules may block outbound traffic from sandboxes on {host}."
                 ),
-                cure: "Correct what the message names. swarmd tries again by itself.".into(),
+                cure: "Fix the reported error. swarmd retries automatically.".into(),
                 ..Finding::on(node, "firewall-unreadable", Severity::Risk)
             },
         }
@@ -100,31 +97,32 @@ impl fmt::Display for Obstacle {
         match self {
             Self::UnknownChain { table, chain } => write!(
                 f,
-                "chain {chain} of the nftables table \"{table}\" drops packets of sandboxes to the outside: let it \
-                 accept packets that come in or go out through swarm_gwbridge"
+                "chain {chain} of the nftables table \"{table}\" drops outbound sandbox traffic; let it accept packets that come in or go out \
+                 through swarm_gwbridge"
             ),
             Self::NotForwarding { interface } => write!(
                 f,
-                "forwarding is off for the interface {interface}: sandboxes get no answers through it, and \
-                 published ports cannot be reached there. `{}` turns it on; what turned it off is \
-                 in /etc/sysctl.d or in the settings of the network manager",
+                "forwarding is off for the interface {interface}, so sandboxes get no replies through it, and published ports cannot be reached \
+                 there. Enable it with `{}`, and check /etc/sysctl.d and the network manager's settings for what disabled it",
                 forward_from(interface)
             ),
             Self::UnusableName { table, interface } => write!(
                 f,
-                "the rules of {table} keep sandboxes from reaching the outside through the interface \
-                 {interface:?}, and no rule can be written for that name: rename it"
+                "the rules of {table} block outbound sandbox traffic through the interface {interface:?}, and no rule can be written for that \
+                 name; rename the interface"
             ),
             Self::RuleRefused { table, error } => {
                 write!(
                     f,
-                    "the rules of {table} keep sandboxes from reaching the outside, and swarmd could not add a \
-                     rule ({error}): {}",
+                    "the rules of {table} block outbound sandbox traffic, and swarmd could not add a rule ({error}); {}",
                     Self::remedy(table)
                 )
             }
             Self::Unreadable { error } => {
-                write!(f, "cannot tell whether other programs' rules let sandboxes out: {error}")
+                write!(
+                    f,
+                    "cannot tell whether other programs' firewall rules allow outbound sandbox traffic: {error}"
+                )
             }
         }
     }
@@ -147,7 +145,7 @@ mod tests {
     #[test]
     fn refused_rule_comes_with_what_lets_the_packets_pass() {
         let refused = |table: &str| Obstacle::RuleRefused { table: table.into(), error: "no".into() };
-        assert!(refused("inet firewalld").finding(&node()).cure.contains("zone trusted"));
-        assert!(refused("ip filter").to_string().contains("(no): let ip filter accept"));
+        assert!(refused("inet firewalld").finding(&node()).cure.contains("trusted zone"));
+        assert!(refused("ip filter").to_string().contains("(no); let ip filter accept"));
     }
 }

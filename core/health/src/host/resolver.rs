@@ -1,6 +1,6 @@
 //! Reports resolvers of the host that do not answer.
 //!
-//! Only sandboxes with a way to the outside need these resolvers. They are queried during an examination, or after a
+//! Only sandboxes with external access need these resolvers. They are queried during an examination, or after a
 //! lookup of a sandbox got no answer. Any answer counts, also an error, because it shows that the server works. The
 //! check fires when two queries got no answer, and clears with the first answer. Nothing is reported if no resolver
 //! has answered since the daemon started and no sandbox has queried one: such a host needs no resolver.
@@ -24,24 +24,24 @@ pub(super) fn check(node: &NodeRef, resolvers: &[Resolver]) -> Option<Finding> {
         resolvers.iter().filter(|one| !one.answers).map(|one| one.address.as_str()).collect();
     let first = silent.first()?;
     let cure =
-        format!("Start the name server at {first}, or name another one in /etc/resolv.conf on {host}.");
+        format!("Start the DNS server at {first}, or configure another one in /etc/resolv.conf on {host}.");
     let finding = |severity| Finding { cure, ..Finding::on(node, "resolver-silent", severity) };
     let servers = silent.join(" and ");
     Some(match (silent.len() == resolvers.len(), silent.len()) {
         (true, 1) => Finding {
-            what: format!("The resolver of {host}, {servers}, does not answer."),
-            breaks: format!("Sandboxes on {host} cannot look up names outside the cluster."),
+            what: format!("The resolver of {host}, {servers}, is not responding."),
+            breaks: format!("Sandboxes on {host} cannot resolve external names."),
             ..finding(Severity::Broken)
         },
         (true, _) => Finding {
-            what: format!("None of the resolvers of {host} answers: {servers}."),
-            breaks: format!("Sandboxes on {host} cannot look up names outside the cluster."),
+            what: format!("None of the resolvers of {host} is responding: {servers}."),
+            breaks: format!("Sandboxes on {host} cannot resolve external names."),
             ..finding(Severity::Broken)
         },
         (false, _) => Finding {
-            what: format!("A resolver of {host} does not answer: {servers}."),
+            what: format!("A resolver of {host} is not responding: {servers}."),
             breaks: format!(
-                "Sandboxes on {host} may wait for names outside the cluster, until another resolver is asked."
+                "Lookups of external names from sandboxes on {host} may be slow, because they must fall back to another resolver."
             ),
             ..finding(Severity::Risk)
         },
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn resolvers_that_answer_or_were_not_asked_are_no_finding() {
+    fn resolvers_that_answer_or_were_not_asked_are_not_reported() {
         assert_eq!(check(&node(), &resolvers(&[("192.0.2.1", true)])), None);
         assert_eq!(check(&node(), &[]), None);
     }

@@ -36,16 +36,15 @@ pub(super) fn check(node: &NodeRef, networks: &[UsedNetwork], interfaces: &[Inte
         Some(Finding {
             object: name.to_string(),
             what: format!(
-                "{host} has a route to {route} through {interface}, which overlaps the subnet {subnet} of \
-                 network {name}."
+                "{host} has a route to {route} through {interface}, which overlaps the subnet {subnet} of network \"{name}\"."
             ),
             breaks: format!(
-                "Sandboxes on {name} cannot reach machines behind {interface} that have an address in {overlap}."
+                "Sandboxes on network \"{name}\" cannot reach machines behind {interface} that have an address in {overlap}."
             ),
             cure: match is_own {
-                true => format!("Instead of {name}, {elsewhere}."),
+                true => format!("Instead of \"{name}\", {elsewhere}."),
                 false => format!(
-                    "If nothing on {host} needs the route: `{}`. Otherwise {elsewhere} instead of {name}",
+                    "If nothing on {host} needs the route, run `{}`. Otherwise {elsewhere} instead of \"{name}\"",
                     remove_route(route, interface)
                 ),
             },

@@ -84,7 +84,7 @@ fn every_finding_names_the_host_and_says_what_to_do() {
 }
 
 #[test]
-fn way_out_matters_only_while_a_sandbox_needs_it() {
+fn egress_matters_only_while_a_sandbox_needs_it() {
     let mut read = healthy();
     read.way_out.obstacles = vec![Obstacle::NotForwarding { interface: "eth0".into() }];
     assert_eq!(found(&read)[0].object, "eth0");

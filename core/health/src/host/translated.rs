@@ -25,11 +25,11 @@ pub(super) fn check(
     let host = &node.hostname;
     Some(Finding {
         what: format!(
-            "Others see {host} at {outer}, so a NAT gateway translates its address {own}, to which they send VXLAN packets."
+            "{host} is behind a NAT gateway: other nodes see it at {outer}, but send VXLAN packets to {own}."
         ),
-        breaks: format!("Containers on {host} do not reach those on hosts beyond that gateway."),
+        breaks: format!("Containers on {host} cannot reach containers on hosts beyond that gateway."),
         cure: format!(
-            "On {host}: `{}`. If all hosts reach {own} itself, name that address instead.",
+            "On {host}: `{}`. If all hosts can reach {own} directly, use that address instead.",
             rejoin_behind_nat(*outer)
         ),
         ..Finding::on(node, TRANSLATED, Severity::Risk)

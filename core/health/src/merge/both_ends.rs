@@ -74,7 +74,7 @@ fn add_direction(earlier: &mut Finding, reverse: &Finding) {
     let (one, two) = (name(&earlier.node), name(&earlier.other));
     let (one, two) = if one <= two { (one, two) } else { (two, one) };
     earlier.what = match earlier.code.as_str() {
-        ADDRESS => format!("The data-path addresses of {one} and {two} do not reach each other."),
+        ADDRESS => format!("The data-path addresses of {one} and {two} cannot reach each other."),
         _ => format!("{} between {one} and {two} is lost in both directions.", earlier.object),
     };
     earlier.cure = join_cures(&[&earlier.cure, &reverse.cure]);

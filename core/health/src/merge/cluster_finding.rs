@@ -57,7 +57,7 @@ pub(crate) fn order(finding: &Finding) -> (crate::Severity, u64, &str, &str) {
     (finding.severity, finding.since_ms, &finding.code, &finding.what)
 }
 
-/// Adds further nodes to a sentence: "…; the same on h2, h3, h4 and 5 more."
+/// Adds further nodes to a sentence: "…; also on h2, h3, h4 and 5 more."
 pub(crate) fn add_nodes(sentence: &mut String, words: &str, nodes: &[NodeRef]) {
     if nodes.is_empty() {
         return;

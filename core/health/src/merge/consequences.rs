@@ -17,7 +17,7 @@ pub(crate) fn cut_off_node(finding: &Finding) -> Option<NodeId> {
     CUT_OFF.contains(&finding.code.as_str()).then_some(node.id)
 }
 
-/// Two nodes, in the order of their ids.
+/// Two nodes, in the order of their IDs.
 fn pair(finding: &Finding) -> Option<[NodeId; 2]> {
     let (one, two) = (finding.node.as_ref()?.id, finding.other.as_ref()?.id);
     Some([one.min(two), one.max(two)])
@@ -28,7 +28,7 @@ fn loses_all(finding: &Finding) -> bool {
     [(ADDRESS, ROUTE), (DROPPED_HERE, SETTING)].contains(&(finding.code.as_str(), finding.object.as_str()))
 }
 
-/// Packets to and from a host behind a NAT gateway are lost if others are told its inner address. No firewall is to blame.
+/// Packets to and from a host behind a NAT gateway are lost if others are told its inner address. A firewall is not the cause.
 fn explain_by_translation(findings: &mut Vec<Finding>) {
     const LOST: [&str; 6] = [SILENT, ANSWERS_LOST, DROPPED_HERE, ADDRESS, GOSSIP_LOST, GOSSIP_SILENT];
     let translations = findings.iter().filter(|finding| finding.code == TRANSLATED);

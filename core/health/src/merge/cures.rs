@@ -7,11 +7,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The most cures that a joined one has.
+/// The maximum number of cures that a joined one has.
 const MOST: usize = 4;
 
-/// Cures such as `Lower the MTU on h1: COMMAND` and the same on h2 become `Lower the MTU on h1 and h2: COMMAND`. Others follow each
-/// other.
+/// Cures such as `Lower the MTU on h1: COMMAND` and the same on h2 become `Lower the MTU on h1 and h2: COMMAND`. Others are concatenated.
 pub(crate) fn join_cures(cures: &[&str]) -> String {
     if let Some(joined) = firewall::join(cures) {
         return joined;

@@ -1,4 +1,4 @@
-//! Makes one short list of the findings of all nodes: one for each cause, the worst first.
+//! Merges the findings of all nodes into one short list: one finding per cause, worst first.
 
 pub mod both_ends;
 pub mod cluster_finding;
@@ -119,7 +119,7 @@ fn merge_nodes(mut findings: Vec<Finding>) -> Option<ClusterFinding> {
     nodes.retain(|node| Some(node) != finding.node.as_ref());
     nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     nodes.dedup();
-    add_nodes(&mut finding.what, "the same on", &nodes);
+    add_nodes(&mut finding.what, "also on", &nodes);
     Some(ClusterFinding { finding, also: nodes })
 }
 
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn pairs_that_share_a_host_become_one_finding_about_it() {
         let all = merged((1..9).filter(|from| *from != 2).map(|from| between(from, 2)).collect(), &[]);
-        let expected = "UDP 4789 from h1 does not reach h2; the same between h2 and h3, h4, h5 and 3 more.";
+        let expected = "UDP 4789 from h1 does not reach h2; also between h2 and h3, h4, h5 and 3 more.";
         assert_eq!(all, [expected]);
         let mut both_ways: Vec<Finding> = (3..6).map(|to| between(2, to)).collect();
         both_ways.extend((3..6).map(|from| between(from, 2)));
@@ -298,7 +298,7 @@ mod tests {
     fn same_problem_on_several_nodes_is_one_finding() {
         assert_eq!(
             merged(vec![on(3), on(1), on(2)], &[]),
-            ["h1 does not forward packets; the same on h2 and h3."]
+            ["h1 does not forward packets; also on h2 and h3."]
         );
         let on_another_object = Finding { object: "web".into(), ..on(2) };
         assert_eq!(merged(vec![on(1), on_another_object], &[]).len(), 2);

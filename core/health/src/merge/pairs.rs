@@ -91,7 +91,7 @@ fn merge_around(shared: &NodeRef, pairs: Vec<Finding>) -> Option<ClusterFinding>
     partners.dedup();
     partners.retain(|partner| *partner != first);
     if !partners.is_empty() {
-        add_nodes(&mut finding.what, &format!("the same between {} and", shared.hostname), &partners);
+        add_nodes(&mut finding.what, &format!("also between {} and", shared.hostname), &partners);
         (finding.node, finding.other) = (Some(shared.clone()), Some(first));
     }
     Some(ClusterFinding { finding, also: partners })

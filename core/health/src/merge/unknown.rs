@@ -1,4 +1,4 @@
-//! Reports what an examination could not find out. So an empty list always means that everything was checked.
+//! Reports what an examination could not check, so that an empty list always means that everything was checked.
 
 use super::consequences::cut_off_node;
 use crate::cluster::QUORUM_LOST;
@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The most nodes that a sentence names.
+/// The maximum number of nodes that a sentence names.
 const NAMED: usize = 5;
 
 const UNFINISHED: &str = "check-unfinished";
@@ -33,7 +33,7 @@ pub fn unfinished(node: &NodeRef, area: Area) -> Finding {
     Finding {
         object: check.into(),
         what: format!("The check of {check} on {host} did not finish in time."),
-        breaks: "What it would find may be missing here.".into(),
+        breaks: "This report may be incomplete.".into(),
         cure: format!("Run `{}` again. If that does not help, {host} may be overloaded", examine()),
         ..Finding::on(node, UNFINISHED, Severity::Risk)
     }
@@ -50,7 +50,7 @@ pub enum NotExamined {
 }
 
 impl NotExamined {
-    /// The finding about these nodes. `None` if another one says it already.
+    /// The finding about these nodes. `None` if another finding already covers it.
     pub fn finding(&self, mut nodes: Vec<NodeRef>, others: &[ClusterFinding]) -> Option<ClusterFinding> {
         let is_explained =
             *self == Self::NoQuorum && others.iter().any(|other| other.finding.code == QUORUM_LOST);
@@ -58,11 +58,11 @@ impl NotExamined {
         let first = nodes.first().filter(|_| !is_explained)?.clone();
         let finding = Finding {
             what: format!("{}.", self.sentence(&nodes)),
-            breaks: "What is wrong there may be missing here.".into(),
+            breaks: "This report may be incomplete.".into(),
             cure: match self {
                 Self::OldRelease => "Upgrade swarmd there.".into(),
                 Self::NoQuorum | Self::Failed(_) => {
-                    format!("Run `{}` again, or on {}", examine(), first.hostname)
+                    format!("Run `{}` again, or run it on {}", examine(), first.hostname)
                 }
             },
             ..Finding::on(&first, "not-examined", Severity::Risk)
@@ -71,18 +71,18 @@ impl NotExamined {
         Some(ClusterFinding { finding, also: nodes })
     }
 
-    /// The sentence about these nodes, without its full stop.
+    /// The sentence about these nodes, without its period.
     pub fn sentence(&self, nodes: &[NodeRef]) -> String {
         let hosts = name_some(nodes.iter().map(|node| node.hostname.as_str()), NAMED);
         let verb = if nodes.len() == 1 { "was" } else { "were" };
         let why = match self {
-            Self::OldRelease => "because of an older release",
-            Self::NoQuorum => "because workers have no manager without a quorum",
+            Self::OldRelease => "because the swarmd version there is too old",
+            Self::NoQuorum => "because workers cannot be reached while the managers have no quorum",
             Self::Failed(reason) => {
-                return format!("{hosts} {verb} not examined, because of an error: {reason}");
+                return format!("{hosts} {verb} not examined: {reason}");
             }
         };
-        format!("{hosts} {verb} not examined, {why}")
+        format!("{hosts} {verb} not examined {why}")
     }
 }
 

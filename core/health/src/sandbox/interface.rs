@@ -37,10 +37,10 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
     found.extend(read.foreign.iter().map(|ForeignAddress { address, interface, owner }| Finding {
         object: format!("{sandbox} {}", address.addr()),
         what: format!(
-            "{sandbox} on {host} has the address {}, which belongs to {owner}, on its interface {interface}.",
+            "Sandbox \"{sandbox}\" on {host} has the address {}, which belongs to \"{owner}\", on its interface {interface}.",
             address.addr()
         ),
-        breaks: format!("{sandbox} cannot reach {owner}, because it sends packets for {owner} to itself."),
+        breaks: format!("\"{sandbox}\" cannot reach \"{owner}\" because it delivers packets for that address to itself."),
         cure: remove_foreign_address(read.place(), *address, interface),
         ..Finding::on(node, "foreign-address", Severity::Broken)
     }));
@@ -49,8 +49,8 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
     if read.needs_default_route && !leads_outside {
         found.push(Finding {
             object: sandbox.clone(),
-            what: format!("{sandbox} on {host} has no default route, although swarmd has set one."),
-            breaks: format!("{sandbox} cannot reach the outside."),
+            what: format!("Sandbox \"{sandbox}\" on {host} has no default route, although swarmd added one."),
+            breaks: format!("\"{sandbox}\" cannot reach external networks."),
             cure: restored(sandbox),
             ..Finding::on(node, "no-default-route", Severity::Broken)
         });
@@ -72,8 +72,10 @@ fn check_given(node: &NodeRef, read: &SandboxReading, given: &GivenInterface) ->
     let (host, sandbox) = (&node.hostname, &read.name);
     Some(Finding {
         object: format!("{sandbox} {name}"),
-        what: format!("The interface {name} of {sandbox} on {host} {state}, although swarmd has set it up."),
-        breaks: format!("{sandbox} cannot reach others on {network}, and is not reached there."),
+        what: format!(
+            "The interface {name} of sandbox \"{sandbox}\" on {host} {state}, although swarmd configured it."
+        ),
+        breaks: format!("\"{sandbox}\" is disconnected from network \"{network}\"."),
         cure: restored(sandbox),
         ..Finding::on(node, "sandbox-interface", Severity::Broken)
     })
@@ -81,7 +83,7 @@ fn check_given(node: &NodeRef, read: &SandboxReading, given: &GivenInterface) ->
 
 fn restored(sandbox: &str) -> String {
     format!(
-        "Stop the program in {sandbox} that changes its interfaces and routes. swarmd then restores them."
+        "Stop the program in \"{sandbox}\" that changes its interfaces and routes. swarmd then restores them."
     )
 }
 

@@ -23,20 +23,20 @@ use swarm_model::{HostPort, PublishedPort};
 /// One reading of a sandbox.
 #[derive(Debug, Clone)]
 pub struct SandboxReading {
-    /// A clock that only goes forward.
+    /// Monotonic time.
     pub now_ms: u64,
     /// The time since the sandbox was created.
     pub age_ms: u64,
     pub name: String,
     /// A container of the Docker engine.
     pub is_container: bool,
-    /// The name servers that its programs ask, in order. `None` if unknown.
+    /// The DNS servers that its programs ask, in order. `None` if unknown.
     pub name_servers: Option<Vec<IpAddr>>,
     pub given: Vec<GivenInterface>,
     pub foreign: Vec<ForeignAddress>,
     /// All interfaces in its namespace.
     pub interfaces: Vec<Interface>,
-    /// swarmd gives it a way to the outside. A container gets its own from the engine.
+    /// swarmd gives it external access. A container gets its own from the engine.
     pub needs_default_route: bool,
     pub ports: Vec<PublishedPort>,
     /// The addresses in the sandbox at which connections to published ports arrive.

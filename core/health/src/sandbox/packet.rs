@@ -63,20 +63,19 @@ impl PacketCheck {
             (true, _) => (
                 "wrong-checksums",
                 "with wrong checksums",
-                "On the hosts that send them, turn off checksum offloading (tx-checksum-ip-generic) for the interface that VXLAN \
-                 packets leave by.",
+                "On the hosts that send them, turn off checksum offloading (tx-checksum-ip-generic) for the interface that carries VXLAN traffic.",
             ),
             (false, true) => (
                 "malformed-packets",
                 "with malformed headers",
-                "Look at them with tcpdump in the sandbox to see who sends them.",
+                "Capture them with tcpdump in the sandbox to find the sender.",
             ),
             (false, false) => return None,
         };
         Some(Finding {
             object: name.clone(),
-            what: format!("Packets {how} arrive in {name} on {host}."),
-            breaks: format!("The kernel drops them, so connections to {name} are slow or hang."),
+            what: format!("Packets {how} are arriving in \"{name}\" on {host}."),
+            breaks: format!("The kernel drops them, so connections to \"{name}\" are slow or hang."),
             cure: cure.into(),
             ..Finding::on(node, code, Severity::Broken)
         })

@@ -17,8 +17,7 @@ const STARTING_MS: u64 = 10_000;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct PortCheck {
-    /// The ports inside that were served before, each with the time since which it is not served any more. `None` while
-    /// it is served.
+    /// The target ports that once had a listener, each with the time when the listener went away. `None` while it has one.
     served: BTreeMap<HostPort, Option<u64>>,
 }
 
@@ -39,8 +38,9 @@ impl PortCheck {
             return None;
         }
         let (host, name, published) = (&node.hostname, &read.name, port.host_port());
-        let breaks =
-            format!("Connections to the published port {published} that lead to {name} are refused.");
+        let breaks = format!(
+            "Connections to published port {published} are refused when they are routed to \"{name}\"."
+        );
         let finding = |code| Finding {
             object: format!("{name} {published}"),
             breaks,
@@ -48,15 +48,15 @@ impl PortCheck {
         };
         if let Some(ip) = at.first() {
             let (only, instead) = match ip.is_unspecified() {
-                true => ("for IPv6".into(), "too, or switch IPV6_V6ONLY off for its socket at ::".into()),
+                true => ("for IPv6".into(), "too, or disable IPV6_V6ONLY on its socket at ::".into()),
                 false => (format!("on {ip}"), format!("instead of {ip}")),
             };
             return (read.age_ms >= STARTING_MS).then(|| Finding {
                 what: format!(
-                    "The program behind port {published} in {name} on {host} listens only {only}, port {}.",
+                    "The program behind port {published} in \"{name}\" on {host} listens only {only}, port {}.",
                     port.target
                 ),
-                cure: format!("Let the program in {name} listen on 0.0.0.0 {instead}."),
+                cure: format!("Configure the program in \"{name}\" to listen on 0.0.0.0 {instead}."),
                 ..finding("listens-elsewhere")
             });
         }
@@ -66,10 +66,10 @@ impl PortCheck {
         };
         (silent_ms >= SILENT_MS).then(|| Finding {
             what: format!(
-                "Nothing in {name} on {host} listens on port {inside}, which is published as {published}."
+                "Nothing in \"{name}\" on {host} listens on port {inside}, which is published as {published}."
             ),
             cure: format!(
-                "Start the program that serves port {inside} in {name}, or publish the port that it uses."
+                "Start the program that serves port {inside} in \"{name}\", or publish the port that it uses."
             ),
             ..finding("nothing-listens")
         })

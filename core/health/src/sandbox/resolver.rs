@@ -1,7 +1,7 @@
-//! Checks that programs in the sandbox ask swarmd's name server.
+//! Checks that programs in the sandbox ask swarmd's DNS server.
 //!
-//! The check fires if the first name server in their `resolv.conf` is another one, and clears when it is 127.0.0.11
-//! again. A name server inside the sandbox is not reported, because it may pass queries on to swarmd's.
+//! The check fires if the first DNS server in their `resolv.conf` is another one, and clears when it is 127.0.0.11
+//! again. A DNS server inside the sandbox is not reported, because it may pass queries on to swarmd's.
 
 use super::SandboxReading;
 use crate::commands::restore_resolv_conf;
@@ -27,10 +27,9 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Option<Finding> {
     Some(Finding {
         object: name.clone(),
         what: format!(
-            "Programs in {name} on {host} ask the name server {first}, because /etc/resolv.conf was changed \
-             there."
+            "\"{name}\" on {host} uses the DNS server {first} because its /etc/resolv.conf was changed."
         ),
-        breaks: format!("Names of the cluster's endpoints are not found in {name}."),
+        breaks: format!("Service and container names do not resolve in \"{name}\"."),
         cure: restore_resolv_conf(read.place(), OURS),
         ..Finding::on(node, "resolv-conf", Severity::Broken)
     })
@@ -66,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_file_is_no_finding() {
+    fn unknown_file_is_not_reported() {
         assert_eq!(check(&node(), &SandboxReading { name_servers: None, ..healthy() }), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Finds out what an address means to a sandbox: an endpoint on one of its networks, a virtual address, or something
+//! Finds out what an address means to a sandbox: an endpoint on one of its networks, a virtual IP, or something
 //! outside.
 
 use super::step::{End, Step, StepName};
@@ -33,7 +33,7 @@ pub enum Destination {
     /// One of the sandbox's own addresses.
     Itself,
     Endpoint(Box<Pair>),
-    /// The virtual address of an alias or a retired address of its service, with the endpoints behind it.
+    /// The virtual IP of an alias or a retired address of its service, with the endpoints behind it.
     Virtual {
         alias: String,
         behind: Vec<Pair>,
@@ -106,8 +106,8 @@ impl Known<'_> {
 pub fn nobody_has(to: IpAddr, network: &str) -> Step {
     Step::failed(
         StepName::Forwarding,
-        format!("{to} belongs to {network}, and no endpoint has it"),
-        "its sandbox has ended, or there never was one with this address".to_string(),
+        format!("{to} is in network \"{network}\", but no endpoint has it"),
+        "its sandbox has exited, or the address was never assigned".to_string(),
         format!("swarmctl network inspect --verbose {network} (lists the addresses)"),
     )
 }
@@ -120,7 +120,7 @@ pub fn balanced(
     (alias, behind): (&str, usize),
     chosen: Option<(&str, IpAddr)>,
 ) -> Step {
-    let stands = format!("{to} stands for {alias}");
+    let stands = format!("{to} is the virtual IP of {alias}");
     match chosen {
         Some((name, ip)) => {
             let result = format!("{stands} (endpoints: {behind}); this connection goes to {name} ({ip})");
@@ -129,8 +129,8 @@ pub fn balanced(
         None => Step::failed(
             StepName::VirtualAddress,
             format!("{stands} (endpoints: {behind}), but the packets go to none of them"),
-            format!("the rules inside of {} that translate the address are missing", from.name),
-            from.on_host("swarmctl info (its last error says why they are not put back)"),
+            format!("the rules inside {} that translate the address are missing", from.name),
+            from.on_host("swarmctl info (the last error shows why they are not restored)"),
         ),
     }
 }
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn address_without_an_endpoint_fails_at_once() {
         let step = nobody_has(IpAddr::from([10, 0, 1, 77]), "my_net");
-        assert!(cause(&step).contains("has ended") && cure(&step).contains("my_net"), "{step:?}");
+        assert!(cause(&step).contains("has exited") && cure(&step).contains("my_net"), "{step:?}");
     }
 
     #[test]
@@ -213,6 +213,6 @@ mod tests {
         let (from, to) = (end("a", "h1"), IpAddr::from([10, 0, 1, 9]));
         let step = balanced(&from, to, ("db", 2), Some(("db1", IpAddr::from([10, 0, 1, 4]))));
         assert!(step.failure.is_none() && step.result.contains("db1 (10.0.1.4)"), "{step:?}");
-        assert!(cause(&balanced(&from, to, ("db", 2), None)).contains("inside of a"));
+        assert!(cause(&balanced(&from, to, ("db", 2), None)).contains("inside a"));
     }
 }

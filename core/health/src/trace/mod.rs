@@ -1,7 +1,7 @@
 //! `swarmctl trace`: follows packets from a sandbox to their destination, and says at which step they are lost, why,
 //! and what to do about it.
 //!
-//! The worker sends the packets and looks for them at several places on the way. The functions here turn what it saw
+//! The worker sends the packets and looks for them at several points on the path. The functions here turn what it saw
 //! into the steps that are shown.
 
 mod destination;

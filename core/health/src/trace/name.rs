@@ -6,23 +6,23 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 
-/// A name that was asked for from inside of a sandbox.
+/// A name that was asked for from inside a sandbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lookup<'a> {
     pub from: &'a End,
     pub name: &'a str,
     /// The networks of the sandbox.
     pub networks: &'a [String],
-    /// One of them is not internal, so names of the outside are looked up too.
+    /// One of them is not internal, so external names are looked up too.
     pub leads_outside: bool,
-    /// The name server that was asked: the one that the sandbox's programs ask.
+    /// The DNS server that was asked: the one that the sandbox's programs ask.
     pub server: IpAddr,
-    /// True if `server` is another name server than swarmd's, and swarmd's name server knows the name.
+    /// True if `server` is not swarmd's DNS server, and swarmd's can resolve the name.
     pub is_known_here: bool,
     pub answer: NameAnswer,
 }
 
-/// The address of swarmd's name server in each sandbox.
+/// The address of swarmd's DNS server in each sandbox.
 pub const NAME_SERVER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,9 +35,9 @@ pub enum NameAnswer {
     NoSuchName,
     /// The name exists, and has no address.
     NoAddress,
-    /// The sandbox's name server answers, but the resolvers that it asks do not, or they report a failure.
+    /// The sandbox's DNS server answers, but the resolvers that it asks do not, or they report a failure.
     Failed,
-    /// The sandbox's own name server does not answer.
+    /// The sandbox's own DNS server does not answer.
     Silent,
 }
 
@@ -58,46 +58,49 @@ impl Lookup<'_> {
                 Step::passed(StepName::Name, self.found(all, network.as_deref()))
             }
             NameAnswer::NoSuchName if self.is_known_here => failed(
-                &format!("no such name, says {server}"),
+                &format!("no such name (from {server})"),
                 format!(
-                    "programs in {} ask {server}, which does not know the names on its networks",
+                    "{} uses the DNS server {server}, which cannot resolve the names on its networks",
                     from.name
                 ),
                 self.ask_swarmd(),
             ),
             NameAnswer::NoSuchName => failed("no such name", self.unknown_name_cause(), self.list_names()),
             NameAnswer::NoAddress => failed(
-                "it has no address",
+                "no address",
                 "the name exists, but has neither an IPv4 nor an IPv6 address".to_string(),
                 "trace an address instead".to_string(),
             ),
             NameAnswer::Failed => failed(
-                "no answer from the resolvers",
-                format!("{}, and the resolvers of {} do not answer", self.not_on_networks(), from.host),
+                "no response from the resolvers",
+                format!("{}, and the resolvers of {} are not responding", self.not_on_networks(), from.host),
                 format!(
-                    "{}; for a name of the outside, {}",
+                    "{}; for an external name, {}",
                     self.list_names(),
-                    from.on_host("check the name servers in /etc/resolv.conf")
+                    from.on_host("check the DNS servers in /etc/resolv.conf")
                 ),
             ),
             NameAnswer::Silent if server != NAME_SERVER => failed(
-                "no answer",
+                "no response",
                 format!(
-                    "programs in {} ask {server}, which does not answer, instead of swarmd's name server",
+                    "{} uses {server} instead of swarmd's DNS server, and it is not responding",
                     from.name
                 ),
                 self.ask_swarmd(),
             ),
             NameAnswer::Silent => failed(
-                "no answer",
-                format!("the name server that programs in {} ask, {server}, does not answer", from.name),
-                from.inside("nft list ruleset (a rule that drops UDP port 53 must go)"),
+                "no response",
+                format!("the DNS server of {}, {server}, is not responding", from.name),
+                from.inside("nft list ruleset (remove any rule that drops UDP port 53)"),
             ),
         }
     }
 
     fn ask_swarmd(&self) -> String {
-        format!("inside of {}: let /etc/resolv.conf begin with `nameserver {NAME_SERVER}`", self.from.name)
+        format!(
+            "inside {}: make `nameserver {NAME_SERVER}` the first line of /etc/resolv.conf",
+            self.from.name
+        )
     }
 
     fn found(&self, all: &[IpAddr], network: Option<&str>) -> String {
@@ -108,19 +111,21 @@ impl Lookup<'_> {
         };
         match network {
             _ if self.server != NAME_SERVER => {
-                format!("{} is {address}{more}, says {}", self.name, self.server)
+                format!("{} is {address}{more}, according to {}", self.name, self.server)
             }
             Some(network) => {
-                format!("{} is {address}{more} on {network}, says swarmd's name server", self.name)
+                format!("{} is {address}{more} on {network}, according to swarmd's DNS server", self.name)
             }
-            None => format!("{} is {address}{more}, say the resolvers of {}", self.name, self.from.host),
+            None => {
+                format!("{} is {address}{more}, according to the resolvers of {}", self.name, self.from.host)
+            }
         }
     }
 
     fn not_on_networks(&self) -> String {
         let (from, networks) = (self.from, self.networks.join(", "));
         match self.networks {
-            [] => format!("{} is on no network", from.name),
+            [] => format!("{} is not attached to any network", from.name),
             [_] => format!("nothing on {networks}, the network of {}, has this name", from.name),
             _ => format!("nothing on {networks}, the networks of {}, has this name", from.name),
         }
@@ -129,8 +134,8 @@ impl Lookup<'_> {
     fn unknown_name_cause(&self) -> String {
         let (from, on) = (self.from, self.not_on_networks());
         match self.leads_outside {
-            true => format!("{on}, and the resolvers of {} do not know it", from.host),
-            false => format!("{on}, and names of the outside are not looked up from there"),
+            true => format!("{on}, and the resolvers of {} cannot resolve it", from.host),
+            false => format!("{on}, and external names are not looked up from there"),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The steps from a sandbox to an address that no endpoint has: through the host, to the outside or to the host itself.
+//! The steps from a sandbox to an address that no endpoint has: through the host, to external networks or to the host itself.
 
 use super::path::{CapturePoint, HostView, dropped_inside};
 use super::port::Reply;
@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use swarm_model::HostPort;
 
-/// The way to an address outside, and what was seen there.
+/// The path to an external address, and what was seen there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutsidePath<'a> {
     pub from: &'a End,
     pub target: IpAddr,
-    /// The sandbox has a port on the gateway bridge. Containers do not: their engine provides the way out.
+    /// The sandbox has a port on the gateway bridge. Containers do not: their engine provides egress.
     pub has_gateway: bool,
     /// The address belongs to the sandbox's own host.
     pub is_host: bool,
@@ -39,14 +39,14 @@ impl OutsidePath<'_> {
         let has_come_out =
             has_left || self.sender.requests.contains(&CapturePoint::Port) || !self.has_gateway;
         if !is_answered && !has_come_out {
-            let result = format!("no packet comes out of {}", from.name);
+            let result = format!("no packet leaves {}", from.name);
             return Vec::from([dropped_inside(StepName::Sent, result, from, self.sender.rule.as_ref())]);
         }
         let mut steps = Vec::new();
         if self.has_gateway {
             steps.push(Step::passed(
                 StepName::SourceCheck,
-                format!("{} accepts the packets of {}", from.host, from.name),
+                format!("{} accepts packets from {}", from.host, from.name),
             ));
         }
         if !is_answered && !has_left {
@@ -65,7 +65,7 @@ impl OutsidePath<'_> {
                 Step::passed(StepName::Delivered, format!("to {} itself, which has {target}", from.host))
             }
             (Some((interface, source)), false) => {
-                Step::passed(StepName::Leaves, format!("{} by {interface}, from {source}", from.host))
+                Step::passed(StepName::Leaves, format!("{} via {interface}, from {source}", from.host))
             }
             (None, false) => Step::passed(StepName::Leaves, from.host.clone()),
         });
@@ -103,7 +103,9 @@ impl OutsidePath<'_> {
             Reply::Refused => Step::failed(
                 StepName::Port,
                 format!("{port} is refused"),
-                format!("no program at {target} listens on port {port}, or a firewall there refuses it"),
+                format!(
+                    "no program at {target} listens on port {port}, or a firewall there rejects the connection"
+                ),
                 "start the program there, or use another port",
             ),
             Reply::Silent | Reply::Unreachable => self.not_answered(StepName::Port),
@@ -113,29 +115,29 @@ impl OutsidePath<'_> {
     /// The failure if nothing came back.
     fn not_answered(&self, name: StepName) -> Step {
         let (from, target) = (self.from, self.target);
-        let result = format!("{target} does not answer");
+        let result = format!("{target} does not reply");
         if self.is_host {
-            let cause = format!("the firewall of {} drops what its sandboxes send to it", from.host);
+            let cause = format!("the firewall of {} drops traffic from its sandboxes to the host", from.host);
             return match &self.sender.rule {
                 Some(rule) => {
                     let cure = from.on_host(&rule.accept(&format!("ip daddr {target}")));
                     Step::failed(name, result, format!("{cause}: {}", rule.describe()), cure)
                 }
                 None => {
-                    let cure = from.on_host("nft list ruleset (look at the chains for input)");
+                    let cure = from.on_host("nft list ruleset (check the input chains)");
                     Step::failed(name, result, cause, cure)
                 }
             };
         }
         if self.sender.answers.contains(&CapturePoint::Port) {
-            let result = format!("{target} answers, and {} drops the answer", from.name);
+            let result = format!("{target} replies, but {} drops the reply", from.name);
             return dropped_inside(name, result, from, self.sender.rule.as_ref());
         }
         match (self.is_host_answered, &self.sender.rule, self.blocked) {
             (Some(true), Some(rule), _) => Step::failed(
                 name,
                 result,
-                format!("the firewall of {} drops the answers: {}", from.host, rule.describe()),
+                format!("the firewall of {} drops the replies: {}", from.host, rule.describe()),
                 from.on_host(&rule.accept_both_ways(target, self.has_gateway)),
             ),
             (Some(true), None, [found, ..]) => {
@@ -145,17 +147,17 @@ impl OutsidePath<'_> {
                 name,
                 result,
                 format!(
-                    "{0} itself gets an answer, so {0} or the network beyond it drops what sandboxes send or get",
+                    "{0} itself gets a reply, so {0} or the network beyond it drops sandbox traffic",
                     from.host
                 ),
-                from.on_host("nft list ruleset (look at the chains for forwarded packets)"),
+                from.on_host("nft list ruleset (check the forward chains)"),
             ),
             (Some(false), ..) => Step::failed(
                 name,
                 result,
-                format!("{} itself gets no answer either, so this is not about the sandbox", from.host),
+                format!("{} itself gets no reply either, so the sandbox is not the cause", from.host),
                 format!(
-                    "check that {target} is the right address and is up, and the firewalls between {} and it",
+                    "check that {target} is the right address and is up, and check the firewalls between it and {}",
                     from.host
                 ),
             ),
@@ -201,7 +203,7 @@ mod tests {
         let from = end("a", "h1");
         let steps = path(&from).steps(true);
         assert!(steps.iter().all(|step| step.failure.is_none()) && steps.len() == 3, "{steps:?}");
-        assert_eq!(steps[1].result, "h1 by eth0, from 10.88.0.1");
+        assert_eq!(steps[1].result, "h1 via eth0, from 10.88.0.1");
         let steps = OutsidePath { is_host: true, ..path(&from) }.steps(true);
         assert!(steps[1].result.contains("h1 itself"), "{steps:?}");
     }
@@ -217,7 +219,7 @@ mod tests {
         assert!(cure(&step).contains("on h1: ip route get 192.0.2.9"), "{step:?}");
         let blocked = blocked(false, Obstacle::Unreadable { error: "no".into() });
         let step = last(&OutsidePath { blocked: &blocked, ..held });
-        assert!(cure(&step).starts_with("on h1: Find what turns it off"), "{step:?}");
+        assert!(cure(&step).starts_with("on h1: Find what disables IP forwarding"), "{step:?}");
     }
 
     /// What the host knows about the way of packets that leave by eth0.
@@ -274,15 +276,15 @@ mod tests {
         let from = end("a", "h1");
         let sender = HostView { answers: [CapturePoint::Port].into(), ..path(&from).sender };
         let step = last(&OutsidePath { is_host_answered: Some(true), sender, ..path(&from) });
-        assert!(cause(&step).contains("inside of a"), "{step:?}");
+        assert!(cause(&step).contains("inside a"), "{step:?}");
     }
 
     #[test]
     fn silence_outside_is_compared_with_the_host() {
         let from = end("a", "h1");
         for (host, said) in [
-            (Some(true), "h1 itself gets an answer"),
-            (Some(false), "not about the sandbox"),
+            (Some(true), "h1 itself gets a reply"),
+            (Some(false), "the sandbox is not the cause"),
             (None, "is down"),
         ] {
             let step = last(&OutsidePath { is_host_answered: host, ..path(&from) });
@@ -300,6 +302,9 @@ mod tests {
         assert_eq!(path(&from).port(port, Reply::Open).failure, None);
         assert!(cause(&path(&from).port(port, Reply::Refused)).contains("192.0.2.9 listens on port 80/tcp"));
         let step = OutsidePath { is_host_answered: Some(false), ..path(&from) }.port(port, Reply::Silent);
-        assert!(step.name == StepName::Port && cause(&step).contains("not about the sandbox"), "{step:?}");
+        assert!(
+            step.name == StepName::Port && cause(&step).contains("the sandbox is not the cause"),
+            "{step:?}"
+        );
     }
 }

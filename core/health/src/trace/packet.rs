@@ -1,4 +1,4 @@
-//! Recognises the packets of a trace among all others: in the kernel by a socket filter, and exactly in
+//! Recognizes the packets of a trace among all others: in the kernel by a socket filter, and exactly in
 //! [`PacketPattern::recognise`].
 //!
 //! No packet is changed: a ping of the trace holds a random number, and a connection comes from a port that belongs to
@@ -97,7 +97,7 @@ impl PacketPattern {
         })
     }
 
-    /// Like [`PacketPattern::recognise`], for a packet inside of a VXLAN packet.
+    /// Like [`PacketPattern::recognise`], for a packet inside a VXLAN packet.
     pub fn recognise_encapsulated(
         &self,
         packet: &[u8],
@@ -213,7 +213,7 @@ const LOAD_BYTE: u16 = 0x30;
 const AND: u16 = 0x54;
 const IF_EQUAL: u16 = 0x15;
 const RETURN: u16 = 0x06;
-/// Stands for the jump to the end, until the length of the program is known.
+/// Placeholder for the jump to the end, until the length of the program is known.
 const TO_REFUSAL: u8 = u8::MAX;
 
 /// A filter in which every condition must hold.
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn pings_of_the_trace_are_recognised_in_both_directions() {
+    fn pings_of_the_trace_are_recognized_in_both_directions() {
         for ipv4 in [true, false] {
             let (identity, protocol) = ((7, 99), if ipv4 { ICMP } else { ICMPV6 });
             let pattern = pattern(ipv4, Flow::Echo { id: 7, nonce: 99 });
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_recognised_by_their_source_port() {
+    fn connections_are_recognized_by_their_source_port() {
         for ipv4 in [true, false] {
             let pattern = pattern(ipv4, Flow::Tcp { port: 40_000 });
             let segment = |from, to, payload: &[u8]| packet(ip(from, ipv4), ip(to, ipv4), TCP, payload);

@@ -9,7 +9,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-/// A place where a host sees the packets of its sandboxes, from the sandbox outwards.
+/// A point where a host captures the packets of its sandboxes, from the sandbox outwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CapturePoint {
     /// The host's end of the sandbox's interface.
@@ -17,20 +17,20 @@ pub enum CapturePoint {
     /// The VXLAN device of the network.
     Vxlan,
     /// The host's own interfaces, where the packets are in VXLAN. With encryption, the counters of the security
-    /// association stand for this place.
+    /// association substitute for a capture.
     Wire,
 }
 
 /// A problem that a host finds on the path between one of its endpoints and another host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PathProblem {
-    /// The sandbox got no answer to its ARP requests or neighbour solicitations for the other end.
+    /// The sandbox got no answer to its ARP requests or neighbor solicitations for the other end.
     NoNeighbour,
     /// The port check does not accept the MAC and address that the sandbox sends from.
     SourceRefused,
     /// The host has no route to the other host.
     NoRoute,
-    /// The next hop towards the other host does not answer ARP requests or neighbour solicitations.
+    /// The next hop towards the other host does not answer ARP requests or neighbor solicitations.
     SilentNextHop,
     /// The guard does not accept the other host on this network.
     NotMember,
@@ -56,7 +56,7 @@ impl HostView {
     }
 }
 
-/// True if a reply comes from the other end. A refusal may also come from a firewall on the way, or inside of the
+/// True if a reply comes from the other end. A refusal may also come from a firewall on the way, or inside the
 /// sandbox. `receiver`: `None` if the other host could not be asked.
 pub fn is_answered(reply: Reply, sender: &HostView, receiver: Option<&HostView>) -> bool {
     match reply {
@@ -69,7 +69,7 @@ pub fn is_answered(reply: Reply, sender: &HostView, receiver: Option<&HostView>)
     }
 }
 
-/// The way between two hosts.
+/// The path between two hosts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Underlay {
     /// The data-path addresses.
@@ -83,7 +83,7 @@ pub struct Underlay {
     pub encrypted: Option<u64>,
 }
 
-/// The way between two endpoints of one network, and what was seen there.
+/// The path between two endpoints of one network, and what was seen there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Path<'a> {
     pub from: &'a End,
@@ -101,7 +101,7 @@ pub struct Path<'a> {
     pub has_port: bool,
 }
 
-/// The part of the way on which packets are lost.
+/// The part of the path on which packets are lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LostAt {
     /// They do not come out of the sandbox.
@@ -117,7 +117,7 @@ enum LostAt {
     Receiver,
 }
 
-/// One direction of the way.
+/// One direction of the path.
 struct Direction<'a> {
     from: &'a End,
     to: &'a End,
@@ -171,8 +171,8 @@ impl Path<'_> {
                     ),
                     Err(why) => {
                         let unseen =
-                            format!("yes, because there is an answer; {} could not be asked: {why}", to.host);
-                        (unseen, "yes, because there is an answer".to_string())
+                            format!("yes, inferred from the reply ({} could not be queried: {why})", to.host);
+                        (unseen, "yes, inferred from the reply".to_string())
                     }
                 };
                 steps.push(Step::passed(Forwarding, there));
@@ -225,7 +225,7 @@ impl Path<'_> {
             return self.explain(&there, at);
         }
         if at == LostAt::Receiver {
-            let result = format!("{} answers, and {} drops the answer", self.to.name, self.from.name);
+            let result = format!("{} replies, but {} drops the reply", self.to.name, self.from.name);
             return dropped_inside(StepName::Answered, result, self.from, self.sender.rule.as_ref());
         }
         let back = Direction {
@@ -236,7 +236,7 @@ impl Path<'_> {
             hosts: hosts.map(|(from, to)| (to, from)),
         };
         let lost = self.explain(&back, at);
-        let result = format!("{} answers, but the answer is lost: {}", self.to.name, lost.result);
+        let result = format!("{} replies, but the reply is lost: {}", self.to.name, lost.result);
         Step { name: StepName::Answered, result, ..lost }
     }
 
@@ -260,16 +260,13 @@ impl Path<'_> {
         if way.sender_has(PathProblem::NoNeighbour) {
             return Step::failed(
                 StepName::Forwarding,
-                format!("nothing answers for {}", self.target),
-                format!(
-                    "{} has no neighbour entry for this address, so ARP requests get no answer",
-                    from.host
-                ),
-                from.on_host("swarmctl info (its last error says why)"),
+                format!("no ARP or NDP reply for {}", self.target),
+                format!("{} has no neighbor entry for this address, so ARP requests get no reply", from.host),
+                from.on_host("swarmctl info (see the last error)"),
             );
         }
         let rule = way.sender.and_then(|view| view.rule.as_ref());
-        dropped_inside(StepName::Sent, format!("no packet comes out of {}", from.name), from, rule)
+        dropped_inside(StepName::Sent, format!("no packet leaves {}", from.name), from, rule)
     }
 
     fn not_forwarded(&self, way: &Direction<'_>) -> Step {
@@ -277,14 +274,12 @@ impl Path<'_> {
         if way.sender_has(PathProblem::SourceRefused) {
             return Step::failed(
                 StepName::SourceCheck,
-                format!("{} drops what {} sends", from.host, from.name),
+                format!("{} drops packets from {}", from.host, from.name),
                 format!(
-                    "{} does not send from the MAC and the address that it has on {}",
+                    "{} does not send from its assigned MAC and IP address on {}",
                     from.name, self.network
                 ),
-                from.inside(
-                    "ip address (its interface must have those that `swarmctl ps --format json` shows)",
-                ),
+                from.inside("ip address (the addresses must match what `swarmctl ps --format json` shows)"),
             );
         }
         if self.underlay.is_none() {
@@ -292,9 +287,9 @@ impl Path<'_> {
         }
         Step::failed(
             StepName::Forwarding,
-            format!("{} does not pass the packets on", from.host),
+            format!("{} does not forward the packets", from.host),
             format!("{} has no forwarding entry for {}", from.host, to.name),
-            from.on_host("swarmctl info (its last error says why)"),
+            from.on_host("swarmctl info (see the last error)"),
         )
     }
 
@@ -312,7 +307,7 @@ impl Path<'_> {
         if way.sender_has(PathProblem::SilentNextHop) {
             return failed(
                 format!(
-                    "{there}, the data-path address of {}, does not answer: the host is off, or has lost the address",
+                    "{there}, the data-path address of {}, is not responding; the host is down or has lost the address",
                     to.host
                 ),
                 to.examine(),
@@ -322,7 +317,7 @@ impl Path<'_> {
             Some(rule) => failed(rule.describe(), from.on_host(&rule.accept(&self.as_matched()))),
             None => failed(
                 format!("a firewall on {} drops {packets} to {there}", from.host),
-                from.on_host(&format!("nft list ruleset (let {packets} out)")),
+                from.on_host(&format!("nft list ruleset (allow outbound {packets})")),
             ),
         }
     }
@@ -334,7 +329,10 @@ impl Path<'_> {
         match &self.receiver {
             Err(why) => Step::failed(
                 StepName::Arrives,
-                format!("no answer, and {} could not be asked whether the packets arrive", self.to.host),
+                format!(
+                    "no reply, and {} could not be queried to check whether the packets arrive",
+                    self.to.host
+                ),
                 format!("{why}, so it is down, or something drops {packets} from {here} to {there}"),
                 self.to.examine(),
             ),
@@ -357,8 +355,8 @@ impl Path<'_> {
         };
         if way.receiver_has(PathProblem::NotMember) {
             return failed(
-                format!("{} has not been told that {} is on {}", to.host, from.host, self.network),
-                to.on_host("swarmctl info (says why it has no session with a manager)"),
+                format!("{} does not know that {} is on network \"{}\"", to.host, from.host, self.network),
+                to.on_host("swarmctl info (shows why it has no session with a manager)"),
             );
         }
         match way.receiver.and_then(|view| view.rule.as_ref()) {
@@ -376,33 +374,38 @@ impl Path<'_> {
     fn not_delivered(&self, way: &Direction<'_>) -> Step {
         let to = way.to;
         let failed = |cause, cure| {
-            Step::failed(StepName::Delivered, format!("{} does not get the packets", to.name), cause, cure)
+            Step::failed(
+                StepName::Delivered,
+                format!("{} does not receive the packets", to.name),
+                cause,
+                cure,
+            )
         };
         if way.receiver_has(PathProblem::InterfaceDown) {
             let cause = format!("the interface of {} on {} is down or missing", to.name, self.network);
-            return failed(cause, to.inside("ip link (set the interface up)"));
+            return failed(cause, to.inside("ip link (bring the interface up)"));
         }
         failed(
-            format!("{} does not pass them on to the interface of {}", to.host, to.name),
-            to.on_host("swarmctl info (its last error says why)"),
+            format!("{} does not forward them to the interface of {}", to.host, to.name),
+            to.on_host("swarmctl info (see the last error)"),
         )
     }
 
     fn not_answered(&self, way: &Direction<'_>) -> Step {
         let to = way.to;
-        let result = format!("{} gets the packets and does not answer", to.name);
+        let result = format!("{} receives the packets but does not reply", to.name);
         match way.receiver.and_then(|view| view.rule.as_ref()) {
             None => Step::failed(
                 StepName::Answered,
                 result,
-                format!("{} ignores pings, which says nothing about its programs", to.name),
+                format!("{} ignores pings; its ports may still be reachable", to.name),
                 format!("trace a port that it serves: swarmctl trace {} {}:PORT", self.from.name, to.name),
             ),
             rule => dropped_inside(StepName::Answered, result, to, rule),
         }
     }
 
-    /// The everyday name of the packets that the hosts exchange.
+    /// The user-facing name of the packets that the hosts exchange.
     fn packets(&self) -> String {
         self.underlay.as_ref().map_or_else(|| "the packets".into(), Underlay::packets)
     }
@@ -421,16 +424,16 @@ impl Path<'_> {
     }
 }
 
-/// The failed step if a setting loses the packets on this part of the way.
+/// The failed step if a setting loses the packets on this part of the path.
 fn misconfigured(way: &Direction<'_>, at: LostAt) -> Option<Step> {
     let (from, to) = (way.from, way.to);
-    // With a wrong MAC, packets can get to any other place.
+    // With a wrong MAC, packets can be lost at any other point.
     let neighbour = way.sender.and_then(|view| view.misconfiguration(MisconfigurationKind::Neighbour));
     if let Some(entry) = neighbour.filter(|_| at != LostAt::Receiver) {
         return Some(Step::failed(
             StepName::Forwarding,
             format!("{} does not send the packets to {}", from.name, to.name),
-            format!("inside of {}, {}", from.name, entry.text),
+            format!("inside {}, {}", from.name, entry.text),
             from.inside(&entry.command),
         ));
     }
@@ -473,7 +476,7 @@ impl Direction<'_> {
 }
 
 impl Underlay {
-    /// The everyday name of the packets that the hosts exchange.
+    /// The user-facing name of the packets that the hosts exchange.
     pub(super) fn packets(&self) -> String {
         match self.encrypted {
             Some(_) => "ESP (IP protocol 50)".to_string(),
@@ -482,7 +485,7 @@ impl Underlay {
     }
 
     /// An nft expression that matches these packets. It matches them only between these two hosts, because
-    /// VXLAN authenticates nobody.
+    /// VXLAN does not authenticate senders.
     pub(super) fn as_matched(&self) -> String {
         let Self { from, to, port, .. } = self;
         let ip = if from.is_ipv4() { "ip" } else { "ip6" };
@@ -495,7 +498,7 @@ impl Underlay {
 
     fn describe(&self) -> String {
         let Self { from, to, port, interface, encrypted } = self;
-        let by = if interface.is_empty() { String::new() } else { format!("by {interface} ") };
+        let by = if interface.is_empty() { String::new() } else { format!("via {interface} ") };
         match encrypted {
             None => format!("{by}from {from} to {to}, in VXLAN (UDP {port})"),
             Some(1) => format!("{by}from {from} to {to}, encrypted: ESP has counted 1 packet"),
@@ -504,20 +507,20 @@ impl Underlay {
     }
 }
 
-/// The failure if a firewall inside of a sandbox drops the packets.
+/// The failure if a firewall inside a sandbox drops the packets.
 pub(super) fn dropped_inside(name: StepName, result: String, end: &End, rule: Option<&Rule>) -> Step {
     match rule {
         Some(rule) => Step::failed(
             name,
             result,
-            format!("inside of {}, {}", end.name, rule.describe()),
-            end.inside(&format!("nft -a list table {} (remove what drops them)", rule.table)),
+            format!("inside {}, {}", end.name, rule.describe()),
+            end.inside(&format!("nft -a list table {} (remove the rule that drops them)", rule.table)),
         ),
         None => Step::failed(
             name,
             result,
-            format!("a firewall rule inside of {} drops them", end.name),
-            end.inside("nft -a list ruleset (remove what drops them)"),
+            format!("a firewall rule inside {} drops them", end.name),
+            end.inside("nft -a list ruleset (remove the rule that drops them)"),
         ),
     }
 }

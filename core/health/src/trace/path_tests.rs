@@ -84,12 +84,12 @@ fn trace_on_one_host_has_no_steps_between_hosts() {
 fn packets_lost_in_the_sandbox_fail_the_step_sent() {
     let (_, step) = silent(HostView::default(), Ok(HostView::default()));
     assert_eq!(step.name, StepName::Sent);
-    assert!(cause(&step).contains("inside of a") && cure(&step).contains("nft -a list ruleset"), "{step:?}");
+    assert!(cause(&step).contains("inside a") && cure(&step).contains("nft -a list ruleset"), "{step:?}");
     let (_, step) = silent(HostView { rule: rule(), ..HostView::default() }, Ok(HostView::default()));
     assert!(cause(&step).contains("udp dport 4789 drop"), "{step:?}");
     let (_, step) = silent(with(HostView::default(), PathProblem::NoNeighbour), Ok(HostView::default()));
     assert_eq!(step.name, StepName::Forwarding);
-    assert!(cause(&step).contains("neighbour entry"), "{step:?}");
+    assert!(cause(&step).contains("neighbor entry"), "{step:?}");
 }
 
 #[test]
@@ -112,7 +112,10 @@ fn packets_lost_on_their_host_fail_the_step_leaves() {
         "{step:?}"
     );
     let (_, step) = silent(with(sender(), PathProblem::SilentNextHop), Err("h2 has no session".into()));
-    assert!(cause(&step).contains("off") && cure(&step).ends_with("on h2: swarmctl doctor"), "{step:?}");
+    assert!(
+        cause(&step).contains("the host is down") && cure(&step).ends_with("on h2: swarmctl doctor"),
+        "{step:?}"
+    );
     let (_, step) = silent(sender(), Ok(HostView::default()));
     assert!(cause(&step).contains("firewall on h1"), "{step:?}");
     let (_, step) = silent(HostView { rule: rule(), ..sender() }, Ok(HostView::default()));
@@ -202,7 +205,7 @@ fn packets_dropped_by_the_other_host_fail_the_step_guard() {
     );
     let (_, step) =
         silent(seen(&ALL, &[]), Ok(with(seen(&[CapturePoint::Wire], &[]), PathProblem::NotMember)));
-    assert!(cause(&step).contains("not been told"), "{step:?}");
+    assert!(cause(&step).contains("does not know that h1"), "{step:?}");
 }
 
 #[test]
@@ -213,7 +216,7 @@ fn packets_without_an_answer_fail_the_last_steps() {
     assert_eq!((step.name, before.len()), (StepName::Answered, 6));
     assert!(cause(&step).contains("ignores pings"), "{step:?}");
     let (_, step) = silent(seen(&ALL, &[]), Ok(HostView { rule: rule(), ..seen(&ALL, &[]) }));
-    assert!(cause(&step).contains("inside of b") && cure(&step).starts_with("on h2: nsenter"), "{step:?}");
+    assert!(cause(&step).contains("inside b") && cure(&step).starts_with("on h2: nsenter"), "{step:?}");
 }
 
 #[test]
@@ -236,13 +239,13 @@ fn lost_answer_is_not_taken_for_a_lost_request() {
         ),
         (vec![], ALL.to_vec(), "UDP 4789 from 10.88.0.2 to 10.88.0.1 is dropped between the hosts"),
         (vec![CapturePoint::Wire], ALL.to_vec(), "the firewall of h1 drops UDP 4789"),
-        (vec![CapturePoint::Vxlan, CapturePoint::Wire], ALL.to_vec(), "h1 does not pass them on"),
-        (ALL.to_vec(), ALL.to_vec(), "inside of a"),
+        (vec![CapturePoint::Vxlan, CapturePoint::Wire], ALL.to_vec(), "h1 does not forward them"),
+        (ALL.to_vec(), ALL.to_vec(), "inside a"),
     ] {
         let (before, step) = silent(seen(&ALL, &sender), Ok(seen(&ALL, &receiver)));
         assert_eq!((step.name, before.len()), (StepName::Answered, 6));
         assert!(cause(&step).contains(said), "{said}: {step:?}");
-        assert!(step.result.contains("b answers"), "{step:?}");
+        assert!(step.result.contains("b replies"), "{step:?}");
     }
 }
 
@@ -252,7 +255,7 @@ fn refusal_counts_as_an_answer_only_if_the_request_was_delivered() {
     assert!(is_answered(Reply::Open, &nothing, Some(&nothing)));
     assert!(
         !is_answered(Reply::Refused, &nothing, Some(&nothing)),
-        "a firewall inside of the sandbox refused it"
+        "a firewall inside the sandbox refused it"
     );
     assert!(is_answered(Reply::Refused, &nothing, Some(&delivered)));
     assert!(is_answered(Reply::Refused, &nothing, None));

@@ -37,7 +37,7 @@ pub struct PortTest<'a> {
     pub reply: Reply,
     /// `None` if the host could not be asked.
     pub listening: Option<Listening>,
-    /// The rule that dropped the request inside of the sandbox.
+    /// The rule that dropped the request inside the sandbox.
     pub rule: Option<&'a Rule>,
 }
 
@@ -48,12 +48,14 @@ impl PortTest<'_> {
         match (self.reply, port.protocol) {
             (Reply::Open, _) => Step::passed(StepName::Port, format!("{port} is open")),
             (Reply::Silent, swarm_model::Protocol::Udp) if listens && self.rule.is_none() => {
-                let result = format!("{port} is open: a program listens, and did not answer the test");
+                let result =
+                    format!("{port} is open: a program is listening, but did not reply to the probe");
                 Step::passed(StepName::Port, result)
             }
             (Reply::Refused | Reply::Unreachable, _) => self.refused(),
             (Reply::Silent, _) => {
-                let result = format!("{port} is filtered: {} gets the request and does not answer", to.name);
+                let result =
+                    format!("{port} is filtered: {} receives the request but does not reply", to.name);
                 dropped_inside(StepName::Port, result, to, self.rule)
             }
         }
@@ -65,9 +67,7 @@ impl PortTest<'_> {
         match &self.listening {
             Some(Listening::Nowhere) => failed(
                 format!("no program in {} listens on port {port}", to.name),
-                to.inside(
-                    "ss -lntup (shows the ports that are served; start the program, or use another port)",
-                ),
+                to.inside("ss -lntup (lists the listening ports; start the program, or use another port)"),
             ),
             Some(Listening::Elsewhere(addresses))
                 if ip.is_ipv4() && addresses.iter().all(|at| at.is_ipv6() && at.is_unspecified()) =>
@@ -75,7 +75,7 @@ impl PortTest<'_> {
                 failed(
                     format!("the program in {} listens on IPv6 only (at ::), not on {ip}", to.name),
                     format!(
-                        "let the program in {} listen on 0.0.0.0 too, or turn off the option IPV6_V6ONLY of its socket",
+                        "configure the program in {} to listen on 0.0.0.0 too, or disable IPV6_V6ONLY on its socket",
                         to.name
                     ),
                 )
@@ -84,20 +84,26 @@ impl PortTest<'_> {
                 let at = list(addresses);
                 let cause = match addresses.iter().all(IpAddr::is_loopback) {
                     true => format!(
-                        "the program in {0} listens on {at} only, which cannot be reached from outside of {0}",
+                        "the program in {0} listens on {at} only, which cannot be reached from outside {0}",
                         to.name
                     ),
                     false => format!("the program in {} listens on {at} only, not on {ip}", to.name),
                 };
                 let any = if ip.is_ipv4() { "0.0.0.0" } else { "::" };
-                failed(cause, format!("let the program in {} listen on {any} instead of {at}", to.name))
+                failed(
+                    cause,
+                    format!("configure the program in {} to listen on {any} instead of {at}", to.name),
+                )
             }
             Some(Listening::Here) => {
-                let result = format!("{port} is refused, although a program listens");
+                let result = format!("{port} is refused, although a program is listening");
                 dropped_inside(StepName::Port, result, to, self.rule)
             }
             None => failed(
-                format!("no program in {} listens on port {port}, or a firewall refuses it", to.name),
+                format!(
+                    "no program in {} listens on port {port}, or a firewall rejects the connection",
+                    to.name
+                ),
                 format!("start the program in {}, or use another port", to.name),
             ),
         }
@@ -139,7 +145,7 @@ mod tests {
         let six = test(Reply::Refused, Some(six), Protocol::Tcp);
         assert!(cause(&six).contains("IPv6 only") && cure(&six).contains("0.0.0.0 too"), "{six:?}");
         let rejected = test(Reply::Refused, Some(Listening::Here), Protocol::Tcp);
-        assert!(cause(&rejected).contains("firewall rule inside of b"), "{rejected:?}");
+        assert!(cause(&rejected).contains("firewall rule inside b"), "{rejected:?}");
         assert!(cause(&test(Reply::Refused, None, Protocol::Tcp)).contains("or a firewall"));
     }
 

@@ -19,7 +19,7 @@ pub struct PublishedConnection<'a> {
     pub behind: &'a [End],
     /// The reply that the caller got.
     pub reply: Reply,
-    /// `None` if no packet was recognised.
+    /// `None` if no packet was recognized.
     pub caller: Option<Caller>,
     /// Where the node passed the connection on to.
     pub chosen: Option<Chosen<'a>>,
@@ -51,20 +51,22 @@ impl PublishedConnection<'_> {
         }
         let names: Vec<String> =
             self.behind.iter().map(|end| format!("{} on {}", end.name, end.host)).collect();
-        let mut steps =
-            Vec::from([Step::passed(StepName::Published, format!("{port} leads to {}", names.join(", ")))]);
+        let mut steps = Vec::from([Step::passed(
+            StepName::Published,
+            format!("{port} is routed to {}", names.join(", ")),
+        )]);
         let is_answered = self.reply.is_answer();
         match (self.caller, is_answered) {
-            (Some(Caller::Outside(caller)), _) => {
-                steps.push(Step::passed(StepName::Reached, format!("{host} is called from {caller}")))
-            }
-            (Some(Caller::Here), _) => {
-                steps.push(Step::passed(StepName::Reached, format!("{host} is called from itself")))
-            }
+            (Some(Caller::Outside(caller)), _) => steps.push(Step::passed(
+                StepName::Reached,
+                format!("{host} receives the connection from {caller}"),
+            )),
+            (Some(Caller::Here), _) => steps
+                .push(Step::passed(StepName::Reached, format!("{host} receives the connection from itself"))),
             (None, true) => {
                 steps.push(Step::passed(
                     StepName::Reached,
-                    format!("{host} answers, but a device on the way has changed the packets"),
+                    format!("{host} replies, but a device on the path rewrote the packets"),
                 ));
             }
             (None, false) => {
@@ -72,7 +74,7 @@ impl PublishedConnection<'_> {
                     StepName::Reached,
                     format!("no packet arrives at {host}"),
                     format!("something between here and {host} drops {port}"),
-                    format!("allow {port} in the firewalls and security groups before {host}"),
+                    format!("allow {port} in the firewalls and security groups in front of {host}"),
                 ));
                 return steps;
             }
@@ -80,7 +82,7 @@ impl PublishedConnection<'_> {
         match (self.chosen, is_answered) {
             (Some(Chosen::Here(name)), _) => steps.push(passed_on(format!("to {name}, on the same host"))),
             (Some(Chosen::Elsewhere(name)), _) => {
-                steps.push(passed_on(format!("to {name}, by the router of {host}")))
+                steps.push(passed_on(format!("to {name}, through the routing mesh of {host}")))
             }
             (None, true) => steps.push(passed_on("to one of them".to_string())),
             (None, false) => steps.push(self.not_passed_on()),
@@ -94,10 +96,10 @@ impl PublishedConnection<'_> {
             [found, ..] => (found.cause().to_string(), format!("on {host}: {}", found.cure)),
             [] => (
                 format!("a firewall on {host} drops it, or the rules of the published port are missing"),
-                format!("on {host}: swarmctl info (says what is missing); nft list ruleset"),
+                format!("on {host}: swarmctl info (shows what is missing); nft list ruleset"),
             ),
         };
-        Step::failed(StepName::PassedOn, format!("{host} does not pass the connection on"), cause, cure)
+        Step::failed(StepName::PassedOn, format!("{host} does not forward the connection"), cause, cure)
     }
 
     fn not_published(&self) -> Step {
@@ -105,13 +107,13 @@ impl PublishedConnection<'_> {
         if self.reply == Reply::Open {
             return Step::passed(
                 StepName::Published,
-                format!("no: a program on {host} itself answers at {port}"),
+                format!("no: a program on {host} itself is listening on {port}"),
             );
         }
         Step::failed(
             StepName::Published,
             format!("nothing publishes {port} on {host}"),
-            format!("no sandbox has been started with `--publish` for {port}, or it has ended"),
+            format!("no sandbox has been started with `--publish` for {port}, or it has exited"),
             format!(
                 "swarmctl run --publish {}:PORT{} … (PORT: where the program listens)",
                 port.port,
@@ -149,7 +151,7 @@ mod tests {
         let behind = [end("web1", "h1"), end("web2", "h2")];
         let steps = connection(&behind).steps();
         assert!(steps.iter().all(|step| step.failure.is_none()) && steps.len() == 3, "{steps:?}");
-        assert!(steps[0].result.contains("web2 on h2") && steps[2].result.contains("router of h1"));
+        assert!(steps[0].result.contains("web2 on h2") && steps[2].result.contains("routing mesh of h1"));
     }
 
     #[test]
@@ -177,7 +179,7 @@ mod tests {
     fn call_of_the_node_itself_is_not_blamed_on_a_device() {
         let behind = [end("web1", "h1")];
         let steps = PublishedConnection { caller: Some(Caller::Here), ..connection(&behind) }.steps();
-        assert_eq!(steps[1].result, "h1 is called from itself");
+        assert_eq!(steps[1].result, "h1 receives the connection from itself");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use core::net::IpAddr;
 
-/// The kernel's route from inside of a sandbox to an address.
+/// The kernel's route from inside a sandbox to an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RouteLookup<'a> {
     pub from: &'a End,
@@ -47,10 +47,7 @@ impl RouteLookup<'_> {
             {
                 failed(
                     format!("{}, not {expected}", way.interface),
-                    format!(
-                        "another route inside of {} takes precedence over that of the network",
-                        from.name
-                    ),
+                    format!("another route inside {} takes precedence over the network's route", from.name),
                     from.inside(&format!(
                         "{family} route get {to} (shows it; delete it with `{family} route delete`)"
                     )),
@@ -58,22 +55,22 @@ impl RouteLookup<'_> {
             }
             (RouteAnswer::Leads(way), _) => Step::passed(StepName::Route, way.describe()),
             (RouteAnswer::Forbidden, _) => failed(
-                format!("{to} is made unreachable inside of {}", from.name),
-                format!("a route of the type unreachable, prohibit or blackhole matches {to}"),
+                format!("{to} is blocked by a route inside {}", from.name),
+                format!("a route of type unreachable, prohibit or blackhole matches {to}"),
                 // The route may be of any of these types, and for more addresses than this one.
                 from.inside(&format!(
                     "{family} route list match {to} (shows it; delete it with `{family} route delete`)"
                 )),
             ),
             (RouteAnswer::Missing, Some(expected)) => failed(
-                format!("none to {to}"),
-                format!("the route of {expected} to its network is missing inside of {}", from.name),
-                from.on_host("swarmctl info (says why it is not put back)"),
+                format!("no route to {to}"),
+                format!("the route of {expected} to its network is missing inside {}", from.name),
+                from.on_host("swarmctl info (shows why it is not restored)"),
             ),
             (RouteAnswer::Missing, None) if !self.leads_outside => failed(
-                format!("none to {to}"),
+                format!("no route to {to}"),
                 format!(
-                    "{to} is on no network of {}, and all of these are internal, so nothing leads outside",
+                    "{to} is not on any network of {}, and all of them are internal, so there is no external route",
                     from.name
                 ),
                 format!(
@@ -82,13 +79,13 @@ impl RouteLookup<'_> {
                 ),
             ),
             (RouteAnswer::Missing, None) => failed(
-                format!("none to {to}"),
+                format!("no route to {to}"),
                 match to.is_ipv4() {
                     true => format!("{} has no default route", from.name),
-                    false => "sandboxes reach the outside by IPv4 only".to_string(),
+                    false => "sandboxes reach external networks over IPv4 only".to_string(),
                 },
                 match to.is_ipv4() {
-                    true => from.on_host("swarmctl info (says why the way to the outside is missing)"),
+                    true => from.on_host("swarmctl info (shows why external access is missing)"),
                     false => "use an IPv4 address".to_string(),
                 },
             ),
@@ -99,7 +96,7 @@ impl RouteLookup<'_> {
 impl Way {
     fn describe(&self) -> String {
         let source = self.source.map(|ip| format!(", from {ip}")).unwrap_or_default();
-        let via = self.via.map(|ip| format!(", by {ip}")).unwrap_or_default();
+        let via = self.via.map(|ip| format!(", via {ip}")).unwrap_or_default();
         format!("{}{source}{via}", self.interface)
     }
 }

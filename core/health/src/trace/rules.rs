@@ -20,7 +20,7 @@ const INGRESS_PRIORITY: i32 = -500;
 const INNER_AT: u32 = 8 * (8 + 8 + 14);
 
 /// The nft text that makes the kernel report the rules which the packets pass. `encapsulation`: given if the packets
-/// are inside of VXLAN packets there.
+/// are inside VXLAN packets there.
 pub fn trace_rules(pattern: &PacketPattern, encapsulation: Option<&Encapsulation>) -> String {
     let rules = nftrace_rules(pattern, encapsulation);
     let chain = |name: &str| {

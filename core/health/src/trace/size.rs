@@ -27,7 +27,7 @@ const LEAST_IPV6: u32 = 1280;
 /// A path may lose one packet in this many, because busy networks do.
 const MOST_LOST: usize = 10;
 
-/// The way on which packets of several sizes were sent.
+/// The path on which packets of several sizes were sent.
 #[derive(Debug, Clone, Copy)]
 pub struct SizedPath<'a> {
     pub from: &'a End,
@@ -66,8 +66,8 @@ enum Stage {
 }
 
 impl SizeSearch {
-    /// `promised`: the MTU of the interface. A small packet has passed already. `is_outside`: the destination is no
-    /// endpoint, so it may answer only a few pings at a time.
+    /// `promised`: the MTU of the interface. A small packet has passed already. `is_outside`: the destination is not
+    /// an endpoint, so it may answer only a few pings at a time.
     pub fn new(promised: u32, ipv4: bool, is_outside: bool) -> Self {
         let least = if ipv4 { LEAST_IPV4 } else { LEAST_IPV6 };
         let stage = Stage::Full(if is_outside { 1 } else { FIRST });
@@ -139,19 +139,19 @@ impl SizeSearch {
         if passes >= promised {
             let lost = match self.lost {
                 0 => String::new(),
-                lost => format!("; {lost} of {} were lost", self.sent),
+                lost => format!("; {lost} of {} lost", self.sent),
             };
             return Step::passed(
                 StepName::Size,
-                format!("packets of {promised} bytes pass, the most that the interface allows{lost}"),
+                format!("packets of {promised} bytes pass (the interface's MTU){lost}"),
             );
         }
-        let result = format!("packets over {passes} bytes are lost, and the interface allows {promised}");
+        let result = format!("packets over {passes} bytes are lost, but the interface's MTU is {promised}");
         let from = path.from;
         let (cause, cure): (String, String) = match (path.to, path.accepted, path.underlay) {
             (Some(to), Some(accepted), _) if accepted < promised => (
                 format!(
-                    "the interface of {} accepts {accepted} bytes, and {} has not taken over this MTU yet",
+                    "the interface of {} accepts {accepted} bytes, and {} has not applied this MTU yet",
                     to.name, from.host
                 ),
                 format!(
@@ -163,11 +163,11 @@ impl SizeSearch {
                 let (interface, fits) = (&underlay.interface, passes + overhead);
                 (
                     format!(
-                        "something between {} and {} drops packets over {fits} bytes without saying so",
+                        "something between {} and {} silently drops packets over {fits} bytes",
                         from.host, to.host
                     ),
                     from.on_host(&format!(
-                        "ip link set dev {interface} mtu {fits} (the cluster's networks follow within seconds)"
+                        "ip link set dev {interface} mtu {fits} (cluster networks adjust within seconds)"
                     )),
                 )
             }
@@ -176,9 +176,9 @@ impl SizeSearch {
                 from.on_host("swarmctl doctor"),
             ),
             (None, ..) => (
-                format!("a router on the way drops packets over {passes} bytes without saying so"),
+                format!("a router on the path silently drops packets over {passes} bytes"),
                 format!(
-                    "let it send ICMP `fragmentation needed`, or set the MTU of the interface inside to {passes}"
+                    "configure it to send ICMP `fragmentation needed`, or set the MTU of the sandbox's interface to {passes}"
                 ),
             ),
         };
@@ -189,13 +189,13 @@ impl SizeSearch {
     fn lossy(&self, path: &SizedPath<'_>, dropped_by: Option<(&End, &Rule)>) -> Step {
         let (from, lost, sent) = (path.from, self.lost, self.sent);
         let failed = |between: &str, cause: String, cure: String| {
-            let result = format!("{lost} of {sent} packets were lost {between}, whatever their size");
+            let result = format!("{lost} of {sent} packets were lost {between}, regardless of size");
             Step::failed(StepName::Size, result, cause, cure)
         };
         let Some(to) = path.to else {
             return failed(
                 "on the way to the destination and back",
-                "the network on the way is overloaded or damaged, or the destination answers only some pings"
+                "the network path is overloaded or faulty, or the destination replies to only some pings"
                     .into(),
                 from.on_host(
                     "ip -s link (counts errors and dropped packets); if there are none, trace a port instead",
@@ -224,15 +224,15 @@ impl SizeSearch {
                     underlay.packets()
                 ),
                 format!(
-                    "on {} and {}: ip -s link (counts errors and dropped packets); if there are none, look at the switches \
-                     and firewalls between them",
+                    "on {} and {}: ip -s link (counts errors and dropped packets); if there are none, check the switches and firewalls between \
+                     them",
                     from.host, to.host
                 ),
             ),
             (_, None) => failed(
                 &between,
                 format!(
-                    "{} is overloaded, or a rule inside of {} or {} drops some of them",
+                    "{} is overloaded, or a rule inside {} or {} drops some of them",
                     from.host, from.name, to.name
                 ),
                 from.on_host("swarmctl doctor"),
@@ -311,7 +311,7 @@ mod tests {
             let (found, _) = search(1450, 9000, losing(50, seed));
             let step = found.step(&way, None);
             assert!(
-                step.result.contains("packets were lost between h1 and h3, whatever"),
+                step.result.contains("packets were lost between h1 and h3, regardless"),
                 "{seed}: {step:?}"
             );
             assert!(cure(&step).starts_with("on h1 and h3: ip -s link "), "{step:?}");
@@ -331,7 +331,7 @@ mod tests {
         );
         rule.is_inside = true;
         let step = found.step(&way, Some((&to, &rule)));
-        assert!(cause(&step).starts_with("inside of b, the rule"), "{step:?}");
+        assert!(cause(&step).starts_with("inside b, the rule"), "{step:?}");
     }
 
     #[test]
@@ -354,7 +354,10 @@ mod tests {
         let way =
             SizedPath { from: &from, to: Some(&to), accepted: Some(1450), underlay: Some((&underlay, 50)) };
         let step = found.step(&way, None);
-        assert!(cause(&step).contains("between h1 and h2 drops packets over 1400 bytes"), "{step:?}");
+        assert!(
+            cause(&step).contains("between h1 and h2 silently drops packets over 1400 bytes"),
+            "{step:?}"
+        );
         assert!(cure(&step).starts_with("on h1: ip link set dev ens3 mtu 1400 "), "{step:?}");
         let step = found.step(&SizedPath { underlay: None, ..way }, None);
         assert!(cause(&step).starts_with("h1 drops larger packets"), "there is no other host: {step:?}");

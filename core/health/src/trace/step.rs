@@ -64,9 +64,9 @@ pub struct Step {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Failure {
-    /// Why it failed, as a sentence without a full stop.
+    /// Why it failed, as a sentence without a period.
     pub cause: String,
-    /// The command that mends it, with the host to run it on, or a sentence if no command can.
+    /// The command that fixes it, with the host to run it on, or a sentence if no command can.
     pub cure: String,
 }
 
@@ -112,7 +112,7 @@ impl Report {
     }
 }
 
-/// One end of the way, as the steps name it.
+/// One end of the path, as the steps name it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct End {
     /// The name of the sandbox.
@@ -124,17 +124,17 @@ pub struct End {
 }
 
 impl End {
-    /// A command to run inside of the sandbox, as it is typed on its host.
+    /// A command to run inside the sandbox, as it is typed on its host.
     pub fn inside(&self, command: &str) -> String {
         match self.netns.as_str() {
-            "" => format!("inside of {}: {command}", self.name),
+            "" => format!("inside {}: {command}", self.name),
             netns => self.on_host(&format!("nsenter --net={netns} {command}")),
         }
     }
 
     /// The cure if the host cannot be reached from others.
     pub(super) fn examine(&self) -> String {
-        format!("start {0} if it is off; otherwise, on {0}: swarmctl doctor", self.host)
+        format!("start {0} if it is down; otherwise, on {0}: swarmctl doctor", self.host)
     }
 
     pub fn on_host(&self, command: &str) -> String {
@@ -150,7 +150,7 @@ pub struct Rule {
     pub chain: String,
     /// The rule as nft prints it; empty if it is the chain's policy.
     pub text: String,
-    /// The rule is inside of the sandbox, not on its host.
+    /// The rule is inside the sandbox, not on its host.
     pub is_inside: bool,
 }
 
@@ -168,7 +168,7 @@ impl Rule {
         format!("nft insert rule {} {} {packets} accept", self.table, self.chain)
     }
 
-    /// The commands that let packets of sandboxes to an address outside pass, and the answers. `has_gateway`: they go
+    /// The commands that allow sandbox traffic to an external address, and its replies. `has_gateway`: they go
     /// through the gateway bridge.
     pub(super) fn accept_both_ways(&self, target: IpAddr, has_gateway: bool) -> String {
         // A rule that drops everything would hit packets to the next address too.
@@ -199,6 +199,6 @@ mod tests {
         let mut end = End { name: "a".into(), host: "h1".into(), netns: "/run/netns/a".into() };
         assert_eq!(end.inside("ip route"), "on h1: nsenter --net=/run/netns/a ip route");
         end.netns.clear();
-        assert_eq!(end.inside("ip route"), "inside of a: ip route");
+        assert_eq!(end.inside("ip route"), "inside a: ip route");
     }
 }
