@@ -1,4 +1,4 @@
-//! Conversions of findings, and the errors of answers.
+//! Conversions of findings, and the errors in responses.
 
 use crate::convert::{ConvertError, ID, parse};
 use crate::enums::{WireEnum, enum_field};
@@ -103,7 +103,7 @@ impl v1::Findings {
 }
 
 impl v1::Answer {
-    /// The answer to the question with this number.
+    /// The response to the request with this number.
     pub fn new(number: u64, result: Result<v1::answer::Kind, Status>) -> Self {
         match result {
             Ok(kind) => Self { number, kind: Some(kind), ..Self::default() },
@@ -117,14 +117,15 @@ impl v1::Answer {
         }
     }
 
-    /// The content of the answer, or its error.
+    /// The content of the response, or its error.
     pub fn into_result(self) -> Result<v1::answer::Kind, Status> {
         if !self.error.is_empty() {
             // An error without a code is still an error.
             let code = if self.code == 0 { Code::Unknown } else { Code::from_i32(self.code) };
             return Err(Status::new(code, self.error));
         }
-        self.kind
-            .ok_or_else(|| Status::unimplemented("the answer comes from a newer release and cannot be read"))
+        self.kind.ok_or_else(|| {
+            Status::unimplemented("the response comes from a newer release and cannot be read")
+        })
     }
 }

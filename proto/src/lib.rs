@@ -1,4 +1,4 @@
-//! The wire format between all programs: types and services generated from `swarm/v1/*.proto`, and
+//! The wire format between all binaries: types and services generated from `swarm/v1/*.proto`, and
 //! conversions to the types of swarm-model and swarm-health. A failed conversion names the invalid field.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
@@ -40,14 +40,14 @@ pub use v1::Farewell as LeaveNotice;
 /// Name of request metadata on the local socket. With it, a manager without a quorum may answer from its own
 /// state, which may be out of date.
 pub const ACCEPT_STALE: &str = "swarm-accept-stale";
-/// Name of the response metadata that marks an answer from the manager's own state.
+/// Name of the response metadata that marks a response from the manager's own state.
 pub const STALE: &str = "swarm-stale";
 
-/// Name of the metadata of a refused registration that asks the node for its endpoints.
+/// Name of the metadata of a rejected registration that asks the node for its endpoints.
 pub const REPORT_ENDPOINTS: &str = "swarm-report-endpoints";
 
 /// Size limit for messages on all our connections, except those for which [`MAX_WHOLE_BYTES`] is the limit.
-/// Both sides refuse larger messages.
+/// Both sides reject larger messages.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// Size limit for what managers send as a whole: complete assignments, and lists that have no pages. It holds 100,000 endpoints of the

@@ -1,4 +1,4 @@
-//! Conversions of published ports and virtual addresses.
+//! Conversions of published ports and virtual IPs.
 
 use crate::convert::{ALIAS, ConvertError, inner, narrow, optional, parse};
 use crate::enums::enum_field;

@@ -1,7 +1,7 @@
 //! Join tokens that operators create, and users with certificates of their own. This module has their records, and the rule for
 //! when a token stops admitting nodes.
 //!
-//! `identity/src/peer.rs` says why a user is a separate type from a node everywhere. Managers refuse a user's certificate if the
+//! `identity/src/peer.rs` says why a user is a separate type from a node everywhere. Managers reject a user's certificate if the
 //! user has no record, so no revocation lists are needed.
 
 use crate::node::text_enum;
@@ -58,8 +58,7 @@ pub enum TokenFault {
 }
 
 impl IssuedToken {
-    /// Allowed lifetimes. A token with a shorter lifetime would expire before anybody has typed it. A longer lifetime is as good
-    /// as no limit.
+    /// Allowed lifetimes. A token with a shorter lifetime would expire before anybody has typed it. A longer lifetime is effectively unlimited.
     pub const TTL_MS: RangeInclusive<u64> = 10_000..=10 * 366 * 24 * 3_600_000;
     /// How many uses are kept in `used_by`.
     pub const MAX_LISTED_USES: usize = 20;
@@ -116,14 +115,14 @@ impl UserRole {
     pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Admin];
 }
 
-/// A person or program with a client certificate. Managers refuse the certificate if this record does not exist.
+/// A person or program with a client certificate. Managers reject the certificate if this record does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     pub id: UserId,
     pub name: String,
     pub role: UserRole,
     pub created_ms: u64,
-    /// When the certificate ends.
+    /// When the certificate expires.
     pub expires_ms: u64,
     /// When the root CA that issued the certificate was replaced.
     #[serde(default)]

@@ -14,9 +14,9 @@ pub struct MacAddr(pub [u8; 6]);
 /// The MAC address an endpoint gets unless another one is chosen: `02:42` and the four bytes of an IPv4 address (as Docker
 /// does), or `02:43` and the last four bytes of an IPv6 address. Locally administered, unicast.
 ///
-/// The MAC depends only on the address, so a neighbour entry stays right when the address moves to another host. An address has
+/// The MAC depends only on the address, so a neighbor entry stays right when the address moves to another host. An address has
 /// another MAC if a user chose one (`--mac`), or if it is the IPv6 address beside an IPv4 one. Then each host announces a change
-/// of the MAC to its sandboxes, by gratuitous ARP or an unsolicited neighbour advertisement.
+/// of the MAC to its sandboxes, by gratuitous ARP or an unsolicited neighbor advertisement.
 pub fn mac_for_ip(ip: IpAddr) -> MacAddr {
     match ip {
         IpAddr::V4(v4) => {

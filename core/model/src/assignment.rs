@@ -53,7 +53,7 @@ pub struct WorkerSettings {
     pub data_path_port: u16,
     /// For workers of older releases. Newer ones take the interval from the managers' heartbeats.
     pub heartbeat_ms: u64,
-    /// The cluster's epoch and those before it. The worker refuses managers of an earlier epoch or of another branch.
+    /// The cluster's epoch and those before it. The worker rejects managers of an earlier epoch or of another branch.
     #[serde(default)]
     pub lineage: Lineage,
     /// PEM: the valid root CAs; the last one issues certificates. Empty if the manager is too old to send it.

@@ -4,11 +4,11 @@ use core::time::Duration;
 
 const FIRST: Duration = Duration::from_millis(50);
 const LONGEST: Duration = Duration::from_millis(1000);
-/// The longest wait in a larger cluster, for each of its nodes. Managers can do about a thousand handshakes a second. With more
+/// In a large cluster, the maximum wait is this much per node. Managers can do about a thousand handshakes a second. With more
 /// attempts than that, none would succeed.
 const LONGEST_FOR_EACH: Duration = Duration::from_millis(1);
 
-/// The wait grows from 50 ms to 1 s, and to more with more than a thousand nodes. The actual wait is a random time between half of that and
+/// The wait grows from 50 ms to 1 s, or longer in clusters of over a thousand nodes. The actual wait is a random time between half of that and
 /// the whole, so that workers that have lost a manager together do not all come back at once. After a session that worked, the next manager
 /// is tried almost at once.
 #[derive(Debug, Default)]

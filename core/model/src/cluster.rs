@@ -143,14 +143,14 @@ impl ClusterSettings {
     }
 
     /// The time between two heartbeats of each of `nodes` nodes. In a large cluster it is longer than the setting, so that the
-    /// managers' work for heartbeats does not grow any more.
+    /// managers' work for heartbeats does not grow anymore.
     pub fn heartbeat_of_each_ms(&self, nodes: usize) -> u64 {
         const MOST_IN_A_SECOND: u64 = 2_000;
         self.heartbeat_ms.max(nodes as u64 * 1_000 / MOST_IN_A_SECOND)
     }
 
-    /// Checks settings that an operator asks for. Stricter than `check`: existing clusters may have values beyond these bounds,
-    /// and `apply` must decide as older managers do, so it uses `check`.
+    /// Checks settings that an operator asks for. Stricter than `check`, which `apply` uses because existing clusters may have values
+    /// beyond these bounds and it must decide as older managers do.
     pub fn check_requested(&self) -> Result<(), SettingsError> {
         if self.snapshot_interval > 1_000_000 {
             return Err(SettingsError::SnapshotInterval);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn log_entries_out_of_range_are_refused() {
+    fn log_entries_out_of_range_are_rejected() {
         let settings = |log_entries_kept| ClusterSettings {
             log_entries_kept,
             ..ClusterSettings::with_defaults(

@@ -36,7 +36,7 @@ pub struct Endpoint {
     /// Only on `ingress`: the ports that every node forwards to this endpoint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PublishedPort>,
-    /// The virtual addresses of its aliases, if the network has them (`--opt vip`).
+    /// The virtual IPs of its aliases, if the network has them (`--opt vip`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub virtuals: Vec<VirtualAddress>,
     /// Set by the endpoint's node. Since `READINESS_LEVEL`.
@@ -65,8 +65,7 @@ impl Readiness {
         *self == Self::Ready
     }
 
-    /// Endpoints of a lower rank get new connections first. One that fails its checks may still answer; one that is paused or stops
-    /// will not for long.
+    /// Endpoints of a lower rank get new connections first. An unhealthy endpoint may still respond, so it ranks before a paused or stopping one.
     pub fn rank(self) -> u8 {
         match self {
             Self::Ready => 0,
@@ -87,7 +86,7 @@ impl Readiness {
     }
 }
 
-/// The virtual address of an alias. All endpoints with the alias share it, and connections to it are spread over them. The
+/// The virtual IP of an alias. All endpoints with the alias share it, and connections to it are load-balanced across them. The
 /// alias keeps the address while it has no endpoint (`swarm_state`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VirtualAddress {

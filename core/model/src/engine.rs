@@ -13,18 +13,18 @@ pub struct Engine {
     /// From the engine's configuration.
     #[serde(default)]
     pub labels: Labels,
-    /// True if the node refuses tasks with rights on the host.
+    /// True if the node rejects tasks with host access.
     #[serde(default)]
     pub refuses_host_rights: bool,
-    /// True if the engine does not answer now. It may be restarting, so its tasks stay for a while.
+    /// True if the engine does not respond now. It may be restarting, so its tasks stay for a while.
     #[serde(default)]
     pub is_away: bool,
 }
 
-/// Processor time and memory.
+/// CPU and memory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resources {
-    /// Processors, in billionths.
+    /// In billionths of a CPU.
     pub nano_cpus: u64,
     pub memory_bytes: u64,
 }

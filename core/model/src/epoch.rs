@@ -84,7 +84,7 @@ pub enum LineageRelation {
     Later,
     /// This epoch descends from the other one.
     Past,
-    /// Neither: two branches that went on separately.
+    /// Neither: two branches that continued separately.
     OtherBranch,
 }
 
@@ -135,9 +135,9 @@ impl Lineage {
 }
 
 /// Advice for an operator whose cluster has two branches.
-pub const BRANCH_ADVICE: &str = "Decide which branch to keep. On the managers of the other one run \
+pub const BRANCH_ADVICE: &str = "Decide which branch to keep. On the managers of the other one, run \
                                  `swarmctl leave --force` and then `swarmctl join` with a token of the branch you \
-                                 keep; on its workers run `swarmctl rejoin` with the address of a manager of the \
+                                 keep; on its workers, run `swarmctl rejoin` with the address of a manager of the \
                                  branch you keep";
 
 impl fmt::Display for Lineage {
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_past_epoch_is_recognised_beyond_the_kept_ones() {
+    fn a_past_epoch_is_recognized_beyond_the_kept_ones() {
         let mut now = first();
         for random in 1..100 {
             let next = now.clone().after_recovery(random);

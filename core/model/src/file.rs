@@ -1,4 +1,4 @@
-//! Secrets and configs: files that the containers of services get.
+//! Secrets and configs, which are mounted as files into service containers.
 
 use crate::node::text_enum;
 use crate::{FileId, Revision, UnknownValue};
@@ -42,7 +42,7 @@ impl FileKind {
 pub struct ServiceFile {
     pub id: FileId,
     pub kind: FileKind,
-    /// Unique among the files of its kind.
+    /// Unique among secrets, or among configs.
     pub name: String,
     /// Docker's `SecretSpec` or `ConfigSpec` without `Data`, as JSON.
     pub document: Arc<str>,
@@ -81,7 +81,7 @@ pub fn is_file_name(name: &str) -> bool {
         && ends.iter().all(|end| end.is_some_and(|byte| byte.is_ascii_alphanumeric()))
 }
 
-/// The contents of a file. Wiped from memory when dropped.
+/// The contents of a secret or config. Wiped from memory when dropped.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct FileData(pub Vec<u8>);
 
@@ -120,7 +120,7 @@ impl<'de> Deserialize<'de> for FileData {
     }
 }
 
-/// How a service's containers get a file.
+/// How a secret or config is mounted into a service's containers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileUse {
     pub kind: FileKind,

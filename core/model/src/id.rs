@@ -22,7 +22,7 @@ pub struct IdParseError {
 
 impl fmt::Display for IdParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is not an id: expected {ID_LEN} characters of 0-9a-z", self.given)
+        write!(f, "{:?} is not an ID: expected {ID_LEN} characters of 0-9a-z", self.given)
     }
 }
 
@@ -166,7 +166,7 @@ pub type TaskId = Id<kind::Task>;
 pub type FileId = Id<kind::File>;
 
 impl TaskId {
-    /// The sandbox of the task's container. It has the same text, so that an endpoint of a task is recognised by its sandbox.
+    /// The sandbox of the task's container. It has the same text, so that an endpoint of a task is recognized by its sandbox.
     pub fn sandbox(self) -> SandboxId {
         Id { text: self.text, kind: PhantomData }
     }

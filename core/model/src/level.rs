@@ -20,17 +20,17 @@ pub const STACK_NAMES_LEVEL: u32 = 10;
 pub const CLOSING_NETWORKS_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
-/// The first level at which endpoints have a readiness, and aliases keep their virtual addresses.
+/// The first level at which endpoints have a readiness, and aliases keep their virtual IPs.
 pub const READINESS_LEVEL: u32 = 9;
 /// The first level at which containers can start again on a node that takes no new endpoints.
 pub const RESTARTS_LEVEL: u32 = 8;
 /// The first level at which nodes check the data path between them.
 pub const DATA_PATH_LEVEL: u32 = 8;
-/// The first level at which `apply` refuses reserved names.
+/// The first level at which `apply` rejects reserved names.
 pub const NAMES_LEVEL: u32 = 7;
-/// The first level at which `apply` refuses text with control characters. Text that was stored before stays.
+/// The first level at which `apply` rejects text with control characters. Text that was stored before stays.
 pub const TEXT_LEVEL: u32 = 7;
-/// The first level at which ended records make room for new ones. Older managers refuse the new record instead.
+/// The first level at which ended records make room for new ones. Older managers reject the new record instead.
 pub const EVICTION_LEVEL: u32 = 7;
 /// The level of the oldest release. Every `swarmd` can read its commands and messages.
 pub const FIRST_RELEASED_LEVEL: u32 = 6;

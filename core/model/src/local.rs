@@ -24,7 +24,7 @@ pub struct LocalNetwork {
     pub subnets: Vec<Subnet>,
     /// Only set for a macvlan network.
     pub parent: Option<Parent>,
-    /// For each subnet, the address allocated last. The next search starts behind it, so a released address is not reused at
+    /// For each subnet, the address allocated last. The next search starts after it, so a released address is not reused at
     /// once.
     pub last: Vec<Option<IpAddr>>,
     pub created_ms: u64,

@@ -79,7 +79,7 @@ pub struct NetworkSpec {
     pub name: DnsName,
     pub driver: Driver,
     pub attachable: bool,
-    /// True if the network gives its sandboxes no way outside: no route, and no forwarding of names that the cluster does not
+    /// True if the network gives its sandboxes no external access: no route, and no forwarding of names that the cluster does not
     /// know.
     pub internal: bool,
     pub ipv6: bool,

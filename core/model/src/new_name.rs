@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reserved_names_are_refused() {
+    fn reserved_names_are_rejected() {
         for name in ["localhost", "LocalHost", "web.localhost", "ip6-loopback"] {
             assert!(check_new_name(name).is_err(), "{name}");
         }

@@ -1,4 +1,4 @@
-//! Reads rules of nftables as the program `nft` prints them.
+//! Parses nftables rules as `nft` prints them.
 
 use alloc::string::String;
 use alloc::vec::Vec;

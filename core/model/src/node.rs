@@ -49,7 +49,7 @@ pub struct Node {
     /// node has its session. Since `SERVICES_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine: Option<Engine>,
-    /// True if its daemon has said that it stops and comes back, as for an upgrade. Its tasks then stay with it for a while. Changed
+    /// True if its daemon has announced a restart, as for an upgrade. Its tasks then stay with it for a while. Changed
     /// by the manager with which the node had its session, and by the node's own registration. Since `SERVICES_LEVEL`.
     #[serde(default)]
     pub announced_stop: bool,
@@ -104,7 +104,7 @@ pub struct ManagerInfo {
     pub member: MemberState,
 }
 
-/// The text is none of the values of the expected enum.
+/// The text is not a value of the expected enum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnknownValue {
     pub given: String,
@@ -113,13 +113,13 @@ pub struct UnknownValue {
 
 impl fmt::Display for UnknownValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is not known: expected {}", self.given, self.expected)
+        write!(f, "invalid value {:?}: expected {}", self.given, self.expected)
     }
 }
 
 impl core::error::Error for UnknownValue {}
 
-/// An enum whose values are written as fixed texts. Reading ignores letter case and surrounding blanks.
+/// An enum whose values are written as fixed texts. Reading ignores letter case and surrounding spaces.
 macro_rules! text_enum {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $text:literal),+ $(,)? } expected $expected:literal) => {
         $(#[$doc])*

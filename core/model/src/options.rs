@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use core::str::FromStr;
 
 impl NetworkSpec {
-    /// Sets one option. Overlay networks know `encrypted`, `mtu`, `vni` and `vip` and refuse others. Other drivers may have more
+    /// Sets one option. Overlay networks know `encrypted`, `mtu`, `vni` and `vip` and reject others. Other drivers may have more
     /// options; those are stored unchecked.
     pub fn set_option(&mut self, option: &str, value: &str) -> Result<(), SpecError> {
         let (option, mut value) = (short_name(option), value.trim());
@@ -28,7 +28,7 @@ impl NetworkSpec {
         Ok(())
     }
 
-    /// True with `--opt vip`: each alias has a virtual address.
+    /// True with `--opt vip`: each alias has a virtual IP.
     pub fn gives_virtual_addresses(&self) -> bool {
         self.driver == Driver::Overlay
             && self.options.get(VIP).is_some_and(|kept| kept.is_empty() || kept == "true")

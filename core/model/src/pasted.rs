@@ -36,7 +36,7 @@ impl fmt::Display for PasteError {
                 write!(f, "it holds another secret ({found}) where the {wanted} is expected")
             }
             Self::Several { wanted, found } => {
-                write!(f, "it has {found} different {wanted}s in it: leave only the one that is meant")
+                write!(f, "it contains {found} different {wanted}s; keep only one")
             }
         }
     }
@@ -45,7 +45,7 @@ impl fmt::Display for PasteError {
 impl core::error::Error for PasteError {}
 
 impl SecretForm {
-    /// The one secret of this kind in a text. If nothing in the text has its prefix, the text itself is returned without blanks
+    /// The one secret of this kind in a text. If nothing in the text has its prefix, the text itself is returned without spaces
     /// and quotes, so that the check of the secret can say what is wrong with it.
     pub fn find(&self, text: &str) -> Result<String, PasteError> {
         let mut found = self.find_all(text);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn text_without_exactly_one_token_is_refused() {
+    fn text_without_exactly_one_token_is_rejected() {
         let two = format!("{} {}", token('k'), token('l'));
         let told = |form: &SecretForm, text: &str| form.find(text).unwrap_err().to_string();
         assert!(told(&JOIN_TOKEN, &two).contains("2 different join tokens"));

@@ -42,7 +42,7 @@ pub fn blocks(pem: &str) -> impl Iterator<Item = Result<Block<'_>, UnterminatedB
         });
         let (block, left) = match ended {
             Some((body, tail)) => (Ok(Block { label, body }), tail),
-            // Continue right behind the `BEGIN` line: the next block may begin before this one has ended.
+            // Continue right after the `BEGIN` line: the next block may begin before this one has ended.
             None => (Err(UnterminatedBlock { label }), after),
         };
         rest = left;

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementRules {
-    /// A node must fulfil all of them.
+    /// A node must satisfy all of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub constraints: Vec<Constraint>,
     /// The tasks are spread evenly over the values of the first property, within each value over those of the second, and so on.
@@ -29,7 +29,7 @@ pub struct PlacementRules {
     pub platforms: Vec<Platform>,
 }
 
-/// Something about a node that constraints and preferences can name.
+/// A node attribute that constraints and preferences can refer to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum NodeProperty {
     Id,
@@ -56,7 +56,7 @@ pub struct Constraint {
     pub value: String,
 }
 
-/// The text is no constraint, or names a property that nodes do not have.
+/// The text is not a constraint, or names a property that nodes do not have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConstraintError {
     pub given: String,
@@ -65,7 +65,7 @@ pub struct ConstraintError {
 
 impl fmt::Display for ConstraintError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "constraint {:?} cannot be used: expected {}", self.given, self.expected)
+        write!(f, "invalid constraint {:?}: expected {}", self.given, self.expected)
     }
 }
 
@@ -146,7 +146,7 @@ impl FromStr for Constraint {
     fn from_str(given: &str) -> Result<Self, ConstraintError> {
         let error = |expected| ConstraintError { given: shorten(given), expected };
         let at = |sign: &str| given.find(sign).map(|at| (at, sign.len()));
-        // If the text has both signs, the first one is the comparison.
+        // If the text contains both operators, the first one is the comparison.
         let (comparison, (at, length)) = match (at("=="), at("!=")) {
             (Some(equal), Some(not_equal)) if not_equal.0 < equal.0 => (Comparison::NotEqual, not_equal),
             (Some(equal), _) => (Comparison::Equal, equal),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_constraint_that_cannot_be_used_is_answered_with_the_expected_form() {
+    fn invalid_constraint_error_shows_the_expected_form() {
         for (given, said) in [
             ("node.labels.disk=ssd", "PROPERTY==VALUE"),
             ("node.labels.disk==", "PROPERTY==VALUE"),

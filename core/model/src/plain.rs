@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use core::fmt::{self, Write};
 
-/// How many characters of a refused text an error repeats.
+/// How many characters of a rejected text an error repeats.
 const MAX_REPEATED_CHARACTERS: usize = 80;
 
 /// True for characters that change a terminal's output instead of being shown: control characters (C1 too), line breaks, and
@@ -67,7 +67,7 @@ impl fmt::Display for TextError {
 
 impl core::error::Error for TextError {}
 
-/// Refuses control characters.
+/// Rejects control characters.
 pub fn check_text(what: &str, text: &str) -> Result<(), TextError> {
     match text.chars().any(is_control_character) {
         true => Err(TextError::NotPlain { what: what.to_string(), given: shorten(text) }),
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_shows_refused_text_with_escapes() {
+    fn an_error_shows_rejected_text_with_escapes() {
         let pairs = [("rack".to_string(), "a\nforged".to_string())].into();
         let said = check_pairs("label", &pairs).unwrap_err().to_string();
         assert!(said.starts_with(r#"the value of label rack "a\nforged" is not one line"#), "{said}");

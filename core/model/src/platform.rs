@@ -1,4 +1,4 @@
-//! The operating system and processor that an engine has, or that an image needs.
+//! The operating system and CPU architecture that an engine has, or that an image needs.
 
 use alloc::string::String;
 use serde::{Deserialize, Serialize};

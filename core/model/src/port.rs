@@ -41,7 +41,7 @@ text_enum! {
     } expected "ingress or host"
 }
 
-/// A port on the hosts, and the port in the sandbox to which it leads.
+/// Maps a host port to a port in the sandbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PublishedPort {
     pub protocol: Protocol,
@@ -140,7 +140,7 @@ const KEYS: &str = "only published=, target=, protocol=, mode= and ip=, each at 
 const HOST_MODE: &str =
     "mode=host with ip=, because an address belongs to one host and mode=ingress publishes on all hosts";
 const ONE_PORT: &str =
-    "one publication: give the option once for each, or put commas between them in a label";
+    "one port mapping; repeat the option for each, or separate them with commas in a label";
 
 impl FromStr for Publication {
     type Err = PublishError;
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_port_is_answered_with_the_expected_form() {
+    fn invalid_port_error_shows_the_expected_form() {
         for (given, said) in [
             ("80", "HOST:CONTAINER"),
             ("", "HOST:CONTAINER"),
@@ -275,7 +275,7 @@ mod tests {
             ("8000-8010:80", "ranges of ports cannot be published"),
             ("published=8000-8010,target=80", "ranges of ports cannot be published"),
             ("8080:80/sctp", "tcp or udp"),
-            ("8080:80,8081:81", "once for each"),
+            ("8080:80,8081:81", "repeat the option for each"),
             ("[::1]:8080:80", "IPv4"),
             ("published=8080", "target=80"),
             ("published=8080,target=80,mode=all", "ingress or host"),

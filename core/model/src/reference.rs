@@ -1,4 +1,4 @@
-//! Decides which beginnings of an id a command accepts in place of the whole id.
+//! Decides which id prefixes a command accepts in place of the whole id.
 
 use alloc::string::String;
 use core::fmt;
@@ -6,14 +6,14 @@ use core::fmt;
 /// Why a command looks an object up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// To show it. Every unique beginning of its id is accepted.
+    /// To show it. Any unique prefix of its id is accepted.
     Show,
     /// To change or remove it, or to run something in it.
     Change,
 }
 
 impl Purpose {
-    /// The least length of an id's beginning with which a command may change something. Lists show this many characters. A shorter
+    /// The minimum length of an id prefix with which a command may change something. Lists show this many characters. A shorter
     /// text may be a mistyped name, or one that was typed too early.
     pub const MIN_PREFIX: usize = 12;
 
@@ -26,7 +26,7 @@ impl Purpose {
     }
 }
 
-/// The beginning of an id is too short for a command that changes something.
+/// An id prefix is too short for a command that changes something.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShortPrefix(String);
 
@@ -35,8 +35,7 @@ impl fmt::Display for ShortPrefix {
         let (given, least) = (&self.0, Purpose::MIN_PREFIX);
         write!(
             f,
-            "{given} is too short for an id: to change something, give its whole name or at least the first {least} \
-             characters of its id"
+            "\"{given}\" is too short for an ID; to change an object, specify its full name or at least the first {least} characters of its ID"
         )
     }
 }
@@ -56,6 +55,6 @@ mod tests {
         assert_eq!(check(Purpose::Change, id.short().len()), Ok(()));
         assert_eq!(check(Purpose::Show, 1), Ok(()));
         let refused = check(Purpose::Change, id.short().len() - 1).unwrap_err().to_string();
-        assert!(refused.contains("is too short for an id"), "{refused}");
+        assert!(refused.contains("is too short for an ID"), "{refused}");
     }
 }

@@ -1,4 +1,4 @@
-//! Finds out from a host's routes which addresses are in use around it.
+//! Infers from a host's routes which addresses are in use on the surrounding networks.
 
 use crate::overlaps;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -24,8 +24,8 @@ impl HostRoutes {
         given.filter_map(move |subnet| {
             let route = self.destinations.iter().find(|route| overlaps(route, &subnet))?;
             Some(format!(
-                "{subnet} overlaps {route}, to which this host has a route: from the network's sandboxes, other hosts with an \
-                 address in {subnet} are out of reach"
+                "{subnet} overlaps {route}, to which this host has a route; other hosts with an \
+                 address in {subnet} are unreachable from this network"
             ))
         })
     }
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_split_default_route_is_recognised() {
+    fn a_split_default_route_is_recognized() {
         let lan =
             [("eth0", "0.0.0.0/0"), ("eth0", "192.168.1.0/24"), ("eth0", "::/0"), ("eth0", "fd01::/64")];
         let beside = |vpn: &[&'static str]| {

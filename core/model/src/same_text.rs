@@ -4,7 +4,7 @@ use alloc::string::String;
 use core::cmp::Ordering;
 use unicode_normalization::UnicodeNormalization;
 
-/// Orders two texts. Case, blanks at the ends and the way in which letters with accents are encoded make no difference.
+/// Orders two texts. Case, spaces at the ends and the way in which letters with accents are encoded make no difference.
 pub fn compare_texts(one: &str, other: &str) -> Ordering {
     let (one, other) = (one.trim(), other.trim());
     if one.is_ascii() && other.is_ascii() {
@@ -13,7 +13,7 @@ pub fn compare_texts(one: &str, other: &str) -> Ordering {
             .map(|c| c.to_ascii_lowercase())
             .cmp(other.bytes().map(|c| c.to_ascii_lowercase()));
     }
-    // Going through capitals makes ß equal to ss.
+    // Converting to upper case first makes ß equal to ss.
     let folded = |text: &str| {
         text.nfkc().flat_map(char::to_uppercase).flat_map(char::to_lowercase).nfkc().collect::<String>()
     };

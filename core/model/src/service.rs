@@ -1,8 +1,8 @@
 //! Services: containers that the cluster keeps running.
 //!
 //! A service is described by the documents of Docker's API. They are stored as text, because they have far more fields than managers
-//! need, and clients expect them back unchanged. The manager that accepts a service reads from them what decisions depend on. So all
-//! managers decide by the same values, also when their releases read a document differently.
+//! need, and clients expect them back unchanged. The manager that accepts a service extracts the values that scheduling depends on, so
+//! all managers use the same values even if their releases parse a document differently.
 
 use crate::node::text_enum;
 use crate::{
@@ -69,19 +69,19 @@ pub enum ServiceMode {
     Replicated {
         replicas: u32,
     },
-    /// One task on each node that fulfils the constraints.
+    /// One task on each node that satisfies the constraints.
     Global,
-    /// Runs until `completions` tasks have ended well, `concurrent` of them at a time.
+    /// Runs until `completions` tasks have succeeded, `concurrent` of them at a time.
     ReplicatedJob {
         concurrent: u32,
         completions: u32,
     },
-    /// Runs once on each node that fulfils the constraints.
+    /// Runs once on each node that satisfies the constraints.
     GlobalJob,
 }
 
 impl ServiceMode {
-    /// True if a task that has ended well is not started again.
+    /// True if a task that has succeeded is not started again.
     pub fn is_job(self) -> bool {
         matches!(self, Self::ReplicatedJob { .. } | Self::GlobalJob)
     }
@@ -120,7 +120,7 @@ pub struct ServicePort {
 text_enum! {
     /// The addresses that DNS returns for the service's name.
     Discovery {
-        /// One virtual address. Connections to it are spread over the tasks.
+        /// One virtual IP. Connections to it are load-balanced across the tasks.
         VirtualAddress = "vip",
         /// The addresses of the tasks.
         Tasks = "dnsrr",
@@ -138,7 +138,7 @@ text_enum! {
         /// The other tasks stay as they are.
         Pause = "pause",
         Continue = "continue",
-        /// All tasks get the last good version again.
+        /// All tasks get the last stable version again.
         Rollback = "rollback",
     } expected "pause, continue or rollback"
 }
@@ -150,7 +150,7 @@ pub struct UpdateRules {
     pub parallelism: u32,
     /// The time from the start of a new task until the next one is replaced.
     pub delay_ms: u64,
-    /// How long a new task must run, and be healthy, to be good.
+    /// How long a new task must run, and be healthy, to count as stable.
     pub monitor_ms: u64,
     pub on_failure: FailureAction,
     /// The share of tasks that may fail, in millionths.
@@ -257,10 +257,10 @@ pub struct Service {
     /// The specs of earlier versions, while tasks or slots of these versions exist.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier: BTreeMap<Revision, Arc<ServiceSpec>>,
-    /// The target of a rollback: the last good version before this one, if there was a good one.
+    /// The target of a rollback: the last stable version before this one, if there was one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<EarlierVersion>,
-    /// True once all tasks of the current version have been good.
+    /// True once all tasks of the current version have been stable.
     #[serde(default)]
     pub is_good: bool,
     /// The last replacement of its tasks. `None` if there was none, or if the service has changed since without one.

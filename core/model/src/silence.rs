@@ -1,8 +1,8 @@
-//! Decides when a session counts as lost because nothing arrives any more.
+//! Decides when a session counts as lost because nothing arrives anymore.
 
 use core::time::Duration;
 
-/// The heartbeats that may be missing.
+/// How many heartbeats may be missed.
 const MISSED_HEARTBEATS: u32 = 3;
 
 /// How long the other end of a session has been silent. Times are counted from any fixed moment.

@@ -24,7 +24,7 @@ pub fn is_reserved(subnet: &Subnet, ip: IpAddr) -> bool {
         || subnet.aux_addresses.values().any(|aux| *aux == ip)
 }
 
-/// The next address for which `free` is true. The search starts behind `last`, the address allocated last, and wraps around.
+/// The next address for which `free` is true. The search starts after `last`, the address allocated last, and wraps around.
 pub fn first_free(subnet: &Subnet, last: Option<IpAddr>, free: &dyn Fn(IpAddr) -> bool) -> Option<IpAddr> {
     let (first, end) = bounds(&subnet.ip_range.unwrap_or(subnet.cidr));
     let ipv4 = subnet.cidr.addr().is_ipv4();

@@ -112,13 +112,13 @@ pub struct TaskStatus {
     /// The engine's id of the last container; empty if there was none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub container: String,
-    /// The exit code of the last container that has ended.
+    /// The exit code of the last container that exited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
     /// The last lines that a container has written before it failed. May be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub output: String,
-    /// The ports of the host that lead to the container, with the numbers that the engine has chosen.
+    /// The host ports that are mapped to the container, with the numbers that the engine has chosen.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PublishedPort>,
     /// How often it has failed since it last ran well.
@@ -245,7 +245,7 @@ pub enum FailureReason {
     Unhealthy,
     /// The image could not be pulled.
     ImagePull,
-    /// The registry wants a login, or another one.
+    /// The registry requires credentials, or has rejected them.
     RegistryLogin,
     /// The engine could not create or start the container.
     StartError,
@@ -275,11 +275,11 @@ text_enum! {
         Starting = "starting",
         /// Its container runs, and is healthy if it has a health check.
         Running = "running",
-        /// Its container has ended well and is not to start again.
+        /// Its container has exited with 0 and will not be restarted.
         Complete = "complete",
-        /// Its container has ended with an error and is not to start again.
+        /// Its container has failed and will not be restarted.
         Failed = "failed",
-        /// It has stopped because it had to.
+        /// It has stopped because it was told to.
         Shutdown = "shutdown",
     } expected "a state of a task"
 }
@@ -300,7 +300,7 @@ pub struct AssignedTask {
     /// The service's labels, because templates in the document may name them.
     pub service_labels: Arc<BTreeMap<String, String>>,
     pub slot: u32,
-    /// A job is not started again once it has ended well.
+    /// A job is not started again once it has succeeded.
     pub is_job: bool,
     pub wanted: bool,
     /// As in [`Task`].

@@ -17,8 +17,8 @@ pub enum TextDecodeError {
 impl fmt::Display for TextDecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Line(line) => write!(f, "its line {line} is not UTF-8: save the file as UTF-8"),
-            Self::Utf16 => f.write_str("it is damaged UTF-16: save the file as UTF-8"),
+            Self::Line(line) => write!(f, "line {line} is not UTF-8; save the file as UTF-8"),
+            Self::Utf16 => f.write_str("it contains invalid UTF-16; save the file as UTF-8"),
         }
     }
 }
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_text_is_refused_with_its_line() {
+    fn invalid_text_is_rejected_with_its_line() {
         assert_eq!(decode(b"a\r\nb\nK\xf6ln"), Err(TextDecodeError::Line(3)));
         assert_eq!(decode(b"\xff\xfea\0b"), Err(TextDecodeError::Utf16));
         assert_eq!(decode(b"\xff\xfe\x00\xd8"), Err(TextDecodeError::Utf16));

@@ -1,4 +1,4 @@
-//! Parses single values that people type or copy from elsewhere. An error is a sentence that says what is expected.
+//! Parses single values that users type or copy from elsewhere. An error is a sentence that says what is expected.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -16,7 +16,7 @@ pub fn yes_or_no(given: &str) -> Option<bool> {
     }
 }
 
-/// Splits `KEY=VALUE` or `KEY = VALUE`; `None` without `=`. Blanks around the value belong to it unless the key ends with a
+/// Splits `KEY=VALUE` or `KEY = VALUE`; `None` without `=`. Spaces around the value belong to it unless the key ends with a
 /// blank.
 pub fn pair(given: &str) -> Option<(&str, &str)> {
     let (key, value) = given.split_once('=')?;
@@ -33,7 +33,7 @@ pub fn authority(given: &str) -> &str {
     authority.split_once('/').map_or(authority, |(authority, _)| authority)
 }
 
-/// Reads the address of one host. Accepts the prefix length that `ip address` prints behind it, and brackets around IPv6.
+/// Reads the address of one host. Accepts the prefix length that `ip address` prints after it, and brackets around IPv6.
 pub fn address(given: &str) -> Result<IpAddr, String> {
     let text = given.trim();
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
@@ -69,7 +69,7 @@ pub fn prefix_length(given: &str) -> Option<u8> {
     number(text).or_else(|| ipv4_mask_to_prefix(text.parse().ok()?).ok())
 }
 
-/// Reads a number of digits only, without a sign. Blanks around it are ignored.
+/// Reads a number of digits only, without a sign. Spaces around it are ignored.
 pub fn number<N: FromStr>(given: &str) -> Option<N> {
     let digits = given.trim();
     digits.bytes().all(|c| c.is_ascii_digit()).then(|| digits.parse().ok()).flatten()
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subnet_is_refused_as_an_address() {
+    fn a_subnet_is_rejected_as_an_address() {
         for (given, meant) in [
             ("10.0.1.5", "10.0.1.5"),
             ("10.0.1.5/24", "10.0.1.5"),

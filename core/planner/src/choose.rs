@@ -148,7 +148,8 @@ impl<'v, 'a> Candidates<'v, 'a> {
             .or_else(|| self.loads.shortage(spec, node, freed))
     }
 
-    /// New tasks go by this release's allow-list, as the node will. Running tasks go by the stored flag, so that an upgrade moves none.
+    /// New tasks are checked against this release's allow-list, which the node applies too. Running tasks use the stored flag, so that
+    /// an upgrade does not move them.
     fn rejected_host_access(&mut self, spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
         node.engine.as_ref().filter(|engine| engine.refuses_host_rights)?;
         let known = self.host_access.entry(Arc::clone(&spec.template));

@@ -1,4 +1,4 @@
-//! Sorts the tasks of a slot into named sets. Each task is judged by the spec that it was made from, never by a newer one.
+//! Sorts the tasks of a slot into named sets. Each task is checked against the spec that it was made from, never by a newer one.
 
 use crate::obstacle::mismatch;
 use crate::slots::{ServiceView, SlotView};
@@ -107,7 +107,7 @@ fn can_start(view: &ServiceView<'_>, task: &Task, version: Revision) -> bool {
 }
 
 /// True if `old` is a server, so that a task of `version` fails if it exits with 0 instead of serving. A program that has exited with 0
-/// before is no server, and neither is one that has only just started. A changed restart policy says that the exit is intended.
+/// before, or has only just started, does not count as a server. A changed restart policy says that the exit is intended.
 pub fn is_replaced_server(view: &ServiceView<'_>, old: &Task, version: Revision) -> bool {
     let service = view.service;
     let (Some(old_spec), Some(spec)) = (service.spec_of(old.version), service.spec_of(version)) else {

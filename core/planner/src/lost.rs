@@ -1,4 +1,4 @@
-//! Says which nodes are lost: they cannot start a container, stop one, or report on one.
+//! Determines which nodes are lost: they cannot start a container, stop one, or report on one.
 //!
 //! The tasks of a lost node are replaced if another node can run them. Otherwise they stay, because their containers may still run, or may
 //! have done their work.

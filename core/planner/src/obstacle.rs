@@ -18,7 +18,7 @@ pub enum Obstacle {
     Availability(Availability),
     NoEngine,
     EngineAway,
-    /// The node runs only unprivileged tasks. Has the fields that stand in the way, if they were looked up.
+    /// The node runs only unprivileged tasks. Contains the offending fields, if they were looked up.
     HostRights(Option<String>),
     Constraint(String),
     Platform,
@@ -65,7 +65,7 @@ pub enum WaitCause {
     Predecessor,
 }
 
-/// Whether waiting can help a task that cannot be placed. The most hopeful one of all nodes counts.
+/// Whether waiting can help a task that cannot be placed. The best prospect among all nodes counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Prospect {
     /// A node has only been out of contact for a moment.

@@ -1,4 +1,4 @@
-//! Says how long a new task is watched before the next step.
+//! Determines how long a new task is monitored before the next step.
 
 use crate::slots::{ServiceView, SlotView};
 use crate::timers::Timers;
@@ -16,7 +16,7 @@ pub struct Pace<'t> {
     pub rules: UpdateRules,
     /// How long a task of a rollout runs before the next slot is replaced.
     between_tasks_ms: u64,
-    /// The time until the next of the waits that were asked for is over.
+    /// The time until the earliest pending wait ends.
     pub due_in_ms: Option<u64>,
 }
 
@@ -58,7 +58,7 @@ impl<'t> Pace<'t> {
             || self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// True if `old` can stop now that `new` runs beside it. A version that `old` has proven only needs to be healthy.
+    /// True if `old` can stop now that `new` runs beside it. If `old` has already run this version successfully, `new` only needs to be healthy.
     pub fn can_take_over(&mut self, new: &Task, old: &Task) -> bool {
         let is_proven = new.version == old.version && new.status.failures == 0;
         has_finished_periodic_run(new)
@@ -78,7 +78,7 @@ impl<'t> Pace<'t> {
     }
 }
 
-/// A successful run proves a periodic program, however short it was.
+/// One successful run makes a periodic program stable, however short it was.
 fn has_finished_periodic_run(task: &Task) -> bool {
     task.was_good && task.status.is_periodic()
 }

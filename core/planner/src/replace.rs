@@ -375,7 +375,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             .filter(|node| node.id != failing.node)
     }
 
-    /// Gives a global service or job its reason if no node can run it, and its version has never run.
+    /// Records why a global service or job is pending, if no node can run it and its version has never run.
     fn note_missing_nodes(&mut self) {
         let service = self.view.service;
         if self.view.wanted.is_empty()

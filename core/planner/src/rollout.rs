@@ -1,4 +1,4 @@
-//! Judges the current version of a service: it completes a rollout, pauses it or rolls it back, and marks a version as stable.
+//! Evaluates the current version of a service: it completes a rollout, pauses it or rolls it back, and marks a version as stable.
 
 use crate::counts::finished_slots;
 use crate::obstacle::{Blocked, Prospect, WaitCause};

@@ -9,7 +9,7 @@ use alloc::string::ToString;
 use swarm_model::{NetworkId, Revision, Service, ServiceNetwork, ServiceSpec, Task};
 use swarm_state::{MAX_ENDPOINTS, MAX_SLOTS, MAX_TASKS, MAX_VOLUMES, Refusal, State, endpoints_of_task};
 
-/// The most addresses that are set aside for held tasks. It bounds the search for free ones.
+/// The maximum number of addresses that are set aside for held tasks. It bounds the search for free ones.
 const MAX_RESERVED: usize = 16;
 
 /// Answers once per plan whether there is room for one more task. If a plan places more than fit, `apply` rejects the rest, and the next

@@ -1,4 +1,4 @@
-//! Says what each slot shows about the current version of its service.
+//! Determines the rollout status of each slot for the current version of its service.
 
 use crate::classify::SlotTasks;
 use crate::obstacle::{Blocked, Prospect};

@@ -1,5 +1,5 @@
 //! Scenarios for the scheduler. After each change the leader plans and the nodes do what they are told, until nothing is left to do.
-//! `tests/scheduler` checks the same rules under random faults, with the nodes' real logic.
+//! `tests/simulation` checks the same rules under random faults, with the nodes' real logic.
 
 mod drains;
 mod lost;
@@ -286,7 +286,7 @@ impl Cluster {
         self.report_status(task, |status| TaskStatus { state, container: "c".into(), ..status });
     }
 
-    /// The task's container ends, and will start again.
+    /// The task's container exits, and will start again.
     fn fail(&mut self, task: TaskId) {
         self.report_status(task, |status| TaskStatus {
             state: TaskState::Starting,
@@ -556,7 +556,7 @@ fn every_node_gets_its_task_of_a_global_service() {
 }
 
 #[test]
-fn a_job_runs_until_enough_tasks_have_ended_well() {
+fn a_job_runs_until_enough_tasks_have_succeeded() {
     let mut cluster = Cluster::new();
     cluster.set_task_history(0);
     let mode = ServiceMode::ReplicatedJob { concurrent: 2, completions: 5 };
@@ -576,7 +576,7 @@ fn a_job_runs_until_enough_tasks_have_ended_well() {
 }
 
 #[test]
-fn a_task_that_ended_for_good_is_not_replaced() {
+fn a_task_that_ended_permanently_is_not_replaced() {
     let mut cluster = Cluster::new();
     cluster.create(1, replicated(3));
     cluster.settle();

@@ -65,7 +65,7 @@ scalars! {
     bool: Json::as_bool, "true or false";
     String: |json| json.as_str().map(String::from), "a string";
     i64: Json::as_i64, "an integer";
-    u64: Json::as_u64, "an integer that is not negative";
+    u64: Json::as_u64, "a non-negative integer";
     u32: |json| json.as_u64()?.try_into().ok(), "an integer from 0 to 4294967295";
     u16: |json| json.as_u64()?.try_into().ok(), "an integer from 0 to 65535";
     Json: |json| Some(json.clone()), "a value";

@@ -18,7 +18,7 @@ crate::object! {
 }
 
 impl FileDocument {
-    /// The only one that exists.
+    /// The only templating driver.
     pub const TEMPLATE_DRIVER: &str = "golang";
 
     /// Fails only if the text is not a JSON object.

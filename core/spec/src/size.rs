@@ -6,11 +6,11 @@ use alloc::string::String;
 use serde::Deserialize;
 use swarm_model::MAX_SERVICE_BYTES;
 
-/// The most values of a document. A value takes at least two bytes, so a service of the largest size has no more.
+/// The maximum number of values in a document. A value takes at least two bytes, so a service of the largest size has no more.
 const MAX_JSON_VALUES: usize = MAX_SERVICE_BYTES / 2;
 /// Objects take the most memory. The smallest valid mount takes 16 bytes, so a service has fewer.
 const MAX_JSON_OBJECTS: usize = 20_000;
-/// No name is longer.
+/// The maximum length of a name.
 const MAX_NAME_CHARS: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +28,7 @@ pub struct SpecTooLarge {
     reason: String,
 }
 
-/// Rejects a service spec that is far beyond the limit. The exact size is known only after parsing, because clients send blanks, escapes
+/// Rejects a service spec that is far beyond the limit. The exact size is known only after parsing, because clients send spaces, escapes
 /// and `null`s that are not stored.
 pub fn check_spec_size(document: &[u8]) -> Result<(), SpecTooLarge> {
     let reason = match (document.len(), check_value_count(document)) {

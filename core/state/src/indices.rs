@@ -14,7 +14,7 @@ use swarm_model::{
 pub struct Indices {
     pub network_names: BTreeMap<DnsName, NetworkId>,
     pub vnis: BTreeMap<Vni, NetworkId>,
-    /// Each subnet by its first address. Subnets are disjoint, so an overlap check only needs to look at the neighbours in this
+    /// Each subnet by its first address. Subnets are disjoint, so an overlap check only needs to look at the neighbors in this
     /// order.
     pub subnets: BTreeMap<IpAddr, (IpNet, NetworkId)>,
     /// Networks that are assigned to every node.
@@ -29,7 +29,7 @@ pub struct Indices {
     pub networks_of: BTreeMap<NodeId, BTreeSet<NetworkId>>,
     /// The endpoints that publish a port. No empty sets.
     pub ports: BTreeMap<HostPort, BTreeSet<EndpointId>>,
-    /// The virtual address of each alias that has one.
+    /// The virtual IP of each alias that has one.
     pub virtuals: BTreeMap<(NetworkId, DnsName), SharedAddress>,
     pub virtual_ips: BTreeMap<(NetworkId, IpAddr), DnsName>,
     pub service_names: BTreeMap<DnsName, ServiceId>,
@@ -56,7 +56,7 @@ pub struct Indices {
     pub file_names: BTreeMap<(FileKind, String), FileId>,
 }
 
-/// The virtual address of an alias, and the endpoints that have the alias. Never without endpoints.
+/// The virtual IP of an alias, and the endpoints that have the alias. Never without endpoints.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharedAddress {
     pub ip: Ipv4Addr,
@@ -225,7 +225,7 @@ impl Indices {
         }
     }
 
-    /// The endpoint that has an address, as its own or as the virtual address of an alias.
+    /// The endpoint that has an address, as its own or as the virtual IP of an alias.
     pub fn holder(&self, network: NetworkId, ip: IpAddr) -> Option<EndpointId> {
         let of_alias = || {
             let alias = self.virtual_ips.get(&(network, ip))?;

@@ -84,7 +84,7 @@ impl State {
         }
     }
 
-    /// Invariant I10. In the indices, each VNI and name must lead back to its network. Neighbouring subnets must not overlap, and no
+    /// Invariant I10. In the indices, each VNI and name must lead back to its network. Neighboring subnets must not overlap, and no
     /// two subnets may begin with the same address.
     fn check_networks(&self, problems: &mut Problems) {
         for network in self.networks() {
@@ -146,7 +146,7 @@ impl State {
         }
     }
 
-    /// An alias has the same virtual address in all its endpoints. No endpoint and no other alias has that address.
+    /// An alias has the same virtual IP in all its endpoints. No endpoint and no other alias has that address.
     fn check_virtuals(&self, problems: &mut Problems) {
         for endpoint in self.endpoints() {
             let key = |alias: &swarm_model::DnsName| (endpoint.network, alias.clone());
@@ -165,7 +165,7 @@ impl State {
             }
             let gives = self.network(&endpoint.network).is_some_and(|n| n.spec.gives_virtual_addresses());
             let has = |alias: &swarm_model::DnsName| endpoint.virtuals.iter().any(|one| one.alias == *alias);
-            // The names of a task have virtual addresses on every network.
+            // The names of a task have virtual IPs on every network.
             let is_of_task = self.task_with(endpoint).is_some();
             if !is_of_task && !endpoint.aliases.iter().all(|alias| has(alias) == gives) {
                 problems.push(format!(
@@ -229,7 +229,7 @@ impl State {
         }
     }
 
-    /// The names of secrets and of configs are unique, and no service lacks one of its files.
+    /// The names of secrets and of configs are unique, and all those that a service uses exist.
     fn check_files(&self, problems: &mut Problems) {
         for file in self.files() {
             if self.indices.file_names.get(&(file.kind, file.name.clone())) != Some(&file.id) {
@@ -237,7 +237,7 @@ impl State {
             }
         }
         for service in self.services() {
-            // The files of unfinished tasks of earlier versions must be there too.
+            // The secrets and configs of unfinished tasks of earlier versions must exist too.
             let tasks = self.tasks_of(&service.id).filter(|task| !task.status.state.is_final());
             let specs = tasks.filter_map(|task| service.spec_of(task.version)).chain([&service.spec]);
             for used in specs.flat_map(|spec| spec.files.iter()) {
@@ -292,7 +292,7 @@ impl State {
         let foreign = |ip| !network.subnets.iter().any(|subnet| subnet.cidr.contains(&ip));
         if !resting.is_consistent() || resting.iter().any(|ip| held(ip) || foreign(ip)) {
             problems.push(format!(
-                "addresses of network {} rest that are in use or outside of its subnets",
+                "network {} has resting addresses that are in use or outside of its subnets",
                 network.id
             ));
         }

@@ -2,7 +2,7 @@
 
 pub use swarm_model::MAX_SERVICE_BYTES;
 
-/// Nodes of one cluster. Nodes that have left count too, until a new one needs their place.
+/// Nodes of one cluster. Nodes that have left count too, until they are evicted to make room.
 pub const MAX_NODES: usize = 10_000;
 /// Networks of one cluster.
 pub const MAX_NETWORKS: usize = 10_000;
@@ -10,9 +10,9 @@ pub const MAX_NETWORKS: usize = 10_000;
 pub const MAX_ENDPOINTS: usize = 100_000;
 /// Endpoints of one network on one host: a Linux bridge has 1,024 ports.
 pub const MAX_ENDPOINTS_PER_HOST: usize = 1_000;
-/// Join tokens made by `join-token create`. Tokens that have ended count too, until a new one needs their place.
+/// Join tokens made by `join-token create`. Tokens that have ended count too, until they are evicted to make room.
 pub const MAX_TOKENS: usize = 1_000;
-/// Users of one cluster. Users with an expired certificate count too, until a new one needs their place.
+/// Users of one cluster. Users with an expired certificate count too, until they are evicted to make room.
 pub const MAX_USERS: usize = 1_000;
 /// Services of one cluster.
 pub const MAX_SERVICES: usize = 1_000;
@@ -45,7 +45,7 @@ pub const MAX_ENDPOINTS_PER_COMMAND: usize = 32;
 pub const MAX_RELEASES_PER_COMMAND: usize = 256;
 /// Endpoints whose readiness one command can set.
 pub const MAX_READINESS_PER_COMMAND: usize = 256;
-/// Aliases of one network that keep their virtual address without having an endpoint.
+/// Aliases of one network that keep their virtual IP without having an endpoint.
 pub const MAX_KEPT_ADDRESSES: usize = 10_000;
 /// Retired addresses of one network. Each is in the rules of every sandbox there.
 pub const MAX_RETIRED_ADDRESSES: usize = 4_096;
@@ -72,7 +72,7 @@ pub const MAX_STEP_MS: u64 = 60_000;
 pub const MAX_HOSTNAME_BYTES: usize = 253;
 pub const MAX_VERSION_BYTES: usize = 64;
 pub const MAX_MESSAGE_BYTES: usize = 1024;
-/// How many endpoints a refusal names when a network is in use.
+/// How many endpoints a rejection names when a network is in use.
 pub const MAX_ENDPOINTS_NAMED: usize = 10;
-/// How long an ended token is kept, so that a node that shows it is told why it was refused.
+/// How long an ended token is kept, so that a node that shows it is told why it was rejected.
 pub const ENDED_TOKEN_MS: u64 = 7 * 24 * 3_600_000;

@@ -1,4 +1,11 @@
-//! Why a command or a reference was refused. Each message says what was wrong, what was expected and what to do next.
+//! Why a command or a reference was rejected. Each message says what was wrong, what was expected and what to do next.
+//!
+//! Some text is replicated state, so it must be the same in every release:
+//!
+//! - The fields of a variant, including the message in `Invalid`, because replies are stored (`requests`).
+//! - The messages of the variants that `apply::version::roll_back` can return, because a failed automatic rollback stores its error
+//!   in the service's update status. These are `Invalid`, `TooLong`, `Limit`, `TooMany`, `NetworkNotFound`, `FileNotFound`,
+//!   `IngressOfService`, `BoundPortUnreachable` and all `Port*` variants.
 
 use crate::Verb;
 use alloc::format;
@@ -13,7 +20,7 @@ use swarm_model::{
     NodeState, Revision, ServiceId, ShortPrefix, TaskId, TokenId, UserId, Vni,
 };
 
-/// The class of a refusal, from which gRPC and exit codes are derived.
+/// The class of a rejection, from which gRPC and exit codes are derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RefusalKind {
     /// The object does not exist.
@@ -30,7 +37,7 @@ pub enum RefusalKind {
     Exhausted,
     /// The caller is not allowed to do this.
     Denied,
-    /// Nobody can do this.
+    /// The operation is not supported.
     Unsupported,
 }
 
@@ -44,15 +51,13 @@ pub struct EndpointRef {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    #[error("there is no cluster yet: the first command creates it")]
+    #[error("the cluster has not been created yet")]
     NoCluster,
-    #[error("this cluster exists already")]
+    #[error("this cluster already exists")]
     ClusterExists,
-    #[error("entry {index} was applied before (the state is at {applied})")]
+    #[error("entry {index} was already applied (the state is at {applied})")]
     AlreadyApplied { index: Revision, applied: Revision },
-    #[error(
-        "the request id was used before, for {first:?}, and cannot be used for {now:?}: choose a new one"
-    )]
+    #[error("the request ID was already used for {first:?} and cannot be used for {now:?}; choose a new one")]
     RequestReused { first: Verb, now: Verb },
     /// The message of a spec, settings or labels error.
     #[error("{0}")]
@@ -70,15 +75,15 @@ pub enum Refusal {
     NetworkNotFound(String),
     #[error("endpoint {0} not found")]
     EndpointNotFound(String),
-    #[error("{what} {reference} is ambiguous ({matches} matches): use the full id")]
+    #[error("{what} {reference} is ambiguous ({matches} matches); use the full ID")]
     Ambiguous { what: String, reference: String, matches: usize },
 
-    #[error("node {reference} is ambiguous ({matches} matches): use an id: {}", describe_nodes(some))]
+    #[error("node {reference} is ambiguous ({matches} matches); use an ID: {}", describe_nodes(some))]
     AmbiguousNode { reference: String, matches: usize, some: Vec<(NodeId, NodeState)> },
 
-    #[error("node {0} exists already")]
+    #[error("node {0} already exists")]
     NodeExists(NodeId),
-    #[error("node {0} has left the cluster: join it again to get a new identity")]
+    #[error("node {0} has left the cluster; join it again to get a new identity")]
     NodeLeft(NodeId),
     #[error("node {node} is {from} and cannot become {to}")]
     NodeTransition { node: NodeId, from: NodeState, to: NodeState },
@@ -86,137 +91,146 @@ pub enum Refusal {
     SessionSuperseded(NodeId),
     #[error("node {0} is a worker, and only managers can be members of Raft")]
     NotAManager(NodeId),
-    #[error("Raft member {raft_id} is node {node}: a member id is never used twice")]
+    #[error("Raft member ID {raft_id} belongs to node {node} and cannot be reused")]
     RaftIdTaken { raft_id: u64, node: NodeId },
-    #[error(
-        "node {0} is the last manager: demoting it would leave the cluster without a manager; promote another node \
-         first"
-    )]
+    #[error("node \"{0}\" is the last manager and cannot be demoted; promote another node first")]
     LastManager(String),
     #[error(
-        "without {host}, {ready} of the {left} remaining managers would be ready, and {needed} are needed: {}",
+        "without \"{host}\", {ready} of the {left} remaining managers would be ready, and a quorum needs {needed}; {}",
         AwayAdvice(.away)
     )]
     QuorumAtRisk { host: String, left: usize, ready: usize, needed: usize, away: Vec<String> },
     #[error(
-        "node {0} is not down and can't be removed: stop its swarmd first, let it `leave`, or use --force"
+        "node {0} is not down and can't be removed; stop its swarmd first, run `swarmctl leave` on it, or use `--force`"
     )]
     NodeNotDown(String),
-    #[error("node {0} is a manager and must be demoted before it is removed: `swarmctl node demote {0}`")]
+    #[error(
+        "node \"{0}\" is a manager and must be demoted before it is removed; run `swarmctl node demote {0}`"
+    )]
     NodeIsManager(String),
     #[error(
-        "node {host} was changed meanwhile (revision {found}, not {expected}): look again before you change it"
+        "node \"{host}\" has changed since it was read (revision {found}, not {expected}); inspect it and try again"
     )]
     NodeChanged { host: String, expected: Revision, found: Revision },
-    #[error("node {host} has no label {label}")]
+    #[error("node \"{host}\" has no label \"{label}\"")]
     LabelNotFound { host: String, label: String },
     #[error(
-        "the swarmd of node {host} is too old to be a manager here (feature level {features}, the cluster uses {needed}): upgrade it first"
+        "swarmd on node \"{host}\" is too old to be a manager (feature level {features}, the cluster uses {needed}); upgrade it first"
     )]
     TooOld { host: String, features: u32, needed: u32 },
     #[error(
-        "the managers are not locked: `swarmctl update --autolock=true` locks them and makes an unlock key"
+        "the managers are not locked; run `swarmctl update --autolock=true` to lock them and create an unlock key"
     )]
     NoLock,
-    #[error("node {host} takes no new endpoints: its availability is {availability}")]
+    #[error("node \"{host}\" accepts no new endpoints: its availability is {availability}")]
     NodeUnavailable { host: String, availability: Availability },
 
-    #[error("network id {0} exists already")]
+    #[error("a network with ID {0} already exists")]
     NetworkExists(NetworkId),
-    #[error("network with name {name} already exists ({id}): choose another name")]
+    #[error("network with name {name} already exists ({id}); choose another name")]
     NetworkNameTaken { name: DnsName, id: NetworkId },
-    #[error("{0} is a predefined network of every host: choose another name")]
+    #[error("\"{0}\" is a predefined network on every host; choose another name")]
     NetworkNameReserved(DnsName),
-    #[error("driver {0} makes networks of one host only: use overlay for a network of the cluster")]
+    #[error("driver \"{0}\" only creates local networks; use `overlay` for a cluster network")]
     DriverNotOfCluster(Driver),
-    #[error("VNI {vni} is used by network {network}: choose another one, or none to have one allocated")]
+    #[error(
+        "VNI {vni} is used by network \"{network}\"; choose another one, or omit it to have one allocated"
+    )]
     VniTaken { vni: Vni, network: String },
-    #[error("no VNI is free: remove networks that are not used")]
+    #[error("no VNI is free; remove unused networks")]
     VnisExhausted,
-    #[error("subnet {subnet} overlaps {other} of network {network}: choose another one")]
+    #[error("subnet {subnet} overlaps {other} of network \"{network}\"; choose another one")]
     SubnetOverlap { subnet: IpNet, other: IpNet, network: String },
-    #[error("subnet {subnet} overlaps {route}, a route of the manager's host: choose another one")]
+    #[error("subnet {subnet} overlaps {route}, a route of the manager's host; choose another one")]
     SubnetOverlapsRoute { subnet: IpNet, route: IpNet },
     #[error(
-        "no free subnet of length /{prefix} is left in the default address pools ({}): remove networks that are not used, or give --subnet",
+        "no free subnet of length /{prefix} is left in the default address pools ({}); remove unused networks, or specify `--subnet`",
         SubnetList(.pools)
     )]
     SubnetsExhausted { prefix: u8, pools: Vec<IpNet> },
     #[error(
-        "every free subnet of length /{prefix} in the default address pools ({}) overlaps a route of the manager's host: give --subnet, or at `init` another --default-addr-pool",
+        "every free subnet of length /{prefix} in the default address pools ({}) overlaps a route of the manager's host; \
+         specify `--subnet`, or another `--default-addr-pool` at `swarmctl init`",
         SubnetList(.pools)
     )]
     SubnetsAllRouted { prefix: u8, pools: Vec<IpNet> },
-    #[error("no address is left for a gateway in subnet {0}: give --gateway or fewer --aux-address")]
+    #[error(
+        "no address is left for a gateway in subnet {0}; specify `--gateway`, or reserve fewer addresses with `--aux-address`"
+    )]
     NoGateway(IpNet),
-    #[error("network {0} is predefined and cannot be removed")]
+    #[error("network \"{0}\" is predefined and cannot be removed")]
     NetworkPredefined(DnsName),
-    #[error("network {network} is in use by {}: release these first", EndpointList(.users, *.more))]
+    #[error("network {network} is in use by {}; disconnect them first", EndpointList(.users, *.more))]
     NetworkInUse { network: DnsName, users: Vec<EndpointRef>, more: usize },
     #[error(
-        "network {0} is being removed, and tasks on it are still stopping: try again when they have exited"
+        "network \"{0}\" is being removed, and tasks on it are still stopping; try again when they have exited"
     )]
     NetworkClosing(DnsName),
 
     #[error(
-        "network {0} is not manually attachable: attach to one that was created without --attachable=false"
+        "network {0} is not manually attachable; use a network that was created without `--attachable=false`"
     )]
     NotAttachable(DnsName),
-    #[error("endpoint id {0} is used by another endpoint")]
+    #[error("endpoint ID {0} is used by another endpoint")]
     EndpointIdTaken(EndpointId),
     #[error("endpoint {endpoint} is on another node")]
     EndpointElsewhere { endpoint: EndpointId },
-    #[error("name {name} is used on network {network} by an endpoint on host {host}: choose another name")]
+    #[error(
+        "name \"{name}\" is used on network \"{network}\" by an endpoint on host \"{host}\"; choose another name"
+    )]
     EndpointNameTaken { name: DnsName, network: DnsName, host: String },
-    #[error("network {network} has {limit} endpoints on host {host} and cannot have more there")]
+    #[error("network \"{network}\" has reached the limit of {limit} endpoints on host \"{host}\"")]
     HostFull { network: DnsName, host: String, limit: usize },
-    #[error("MAC address {0} cannot be an endpoint's: it must be unicast and not all zero")]
+    #[error("invalid MAC address {0}: it must be unicast and not all zero")]
     MacUnusable(MacAddr),
-    #[error("MAC address {mac} is used on network {network} by endpoint {user}: give another --mac")]
+    #[error(
+        "MAC address {mac} is used on network \"{network}\" by endpoint \"{user}\"; specify another `--mac`"
+    )]
     MacTaken { mac: MacAddr, network: DnsName, user: DnsName },
-    #[error("address {ip} is not in network {network} ({}): choose one inside it", SubnetList(.subnets))]
+    #[error("address {ip} is not in network \"{network}\" ({}); choose one inside it", SubnetList(.subnets))]
     AddressOutside { ip: IpAddr, network: DnsName, subnets: Vec<IpNet> },
     #[error(
-        "address {ip} of network {network} is reserved (gateway, auxiliary, network or broadcast address): choose another one"
+        "address {ip} of network \"{network}\" is reserved (gateway, auxiliary, network or broadcast address); choose another one"
     )]
     AddressReserved { ip: IpAddr, network: DnsName },
-    #[error("address {ip} of network {network} is used by endpoint {user} on host {host}")]
+    #[error("address {ip} of network \"{network}\" is used by endpoint \"{user}\" on host \"{host}\"")]
     AddressTaken { ip: IpAddr, network: DnsName, user: DnsName, host: String },
-    #[error("no free address is left in network {network} ({})", SubnetList(.subnets))]
+    #[error("no free address is left in network \"{network}\" ({})", SubnetList(.subnets))]
     AddressesExhausted { network: DnsName, subnets: Vec<IpNet> },
     #[error(
-        "no free address is left in network {network}. Released addresses ({resting}) are free again after a short time, the first in {wait_ms} ms: try again then, or choose one with --ip"
+        "no free address is left in network \"{network}\": recently released addresses ({resting}) are not reused yet; try \
+         again in {wait_ms} ms, or choose one with `--ip`"
     )]
     AddressesResting { network: DnsName, resting: usize, wait_ms: u64 },
 
-    #[error("the root CA was replaced meanwhile: look at it with `swarmctl ca`, then try again")]
+    #[error("the root CA was replaced in the meantime; check it with `swarmctl ca`, then try again")]
     RootReplaced,
-    #[error("this is the root CA that the cluster has already: give another one")]
+    #[error("the cluster already uses this root CA; specify another one")]
     SameRoot,
-    #[error("this rotation of the root CA is over, or another one took its place")]
+    #[error("this root CA rotation has finished or was superseded by another one")]
     RotationOver,
-    #[error("the cluster's secrets were renewed meanwhile: generation {newest} is the newest")]
+    #[error("the cluster's keys were rotated in the meantime (the newest generation is {newest})")]
     #[serde(rename = "RingTurned")]
     NotNewestGeneration { newest: u64 },
-    #[error("the old root CA is still needed, because these nodes have no certificate of the new one yet: {}", .0.join(", "))]
+    #[error("the old root CA is still needed, because these nodes have no certificate from the new one yet: {}", .0.join(", "))]
     NotRenewed(Vec<String>),
     #[error(
-        "network {network} is encrypted, and the swarmd on {host} is too old to encrypt (feature level {features}, needed {}): upgrade it first",
+        "network \"{network}\" is encrypted, and swarmd on \"{host}\" is too old to encrypt (feature level {features}, needed {}); upgrade it first",
         swarm_model::ENCRYPTION_LEVEL
     )]
     NoEncryption { network: DnsName, host: String, features: u32 },
     #[error("join token {0} not found")]
     TokenNotFound(String),
-    #[error("join token {0} exists already")]
+    #[error("join token {0} already exists")]
     TokenExists(TokenId),
     #[error(
-        "the join token is used up: it was made for {} and has admitted as many; get another one with \
+        "the join token is used up: it has reached its limit of {}; get another one with \
          `swarmctl join-token create`",
         count_nodes(*.uses)
     )]
     TokenUsedUp { uses: u32 },
     #[error(
-        "the join token has expired, {} ago by the managers' clock; get another one with \
+        "the join token has expired ({} ago by the managers' clock); get another one with \
          `swarmctl join-token create`",
         duration(*.since_ms)
     )]
@@ -225,12 +239,14 @@ pub enum Refusal {
     TokenRevoked,
     #[error("user {0} not found")]
     UserNotFound(String),
-    #[error("user id {0} exists already")]
+    #[error("a user with ID {0} already exists")]
     UserExists(UserId),
-    #[error("user {0} exists already: remove it first (`swarmctl user rm {0}`), or choose another name")]
+    #[error(
+        "user \"{0}\" already exists; remove it first with `swarmctl user rm {0}`, or choose another name"
+    )]
     UserNameTaken(String),
     #[error(
-        "the join token is from before the root CA was replaced; get another one with `swarmctl join-token create`"
+        "the join token was created before the root CA was replaced; get another one with `swarmctl join-token create`"
     )]
     TokenOfOldRoot,
     #[error(
@@ -241,26 +257,28 @@ pub enum Refusal {
     PortReserved { port: HostPort, what: String },
     #[error("port {0} is published twice by one sandbox: once is enough")]
     PortTwice(HostPort),
-    #[error("ports are published on network ingress, not on {0}")]
+    #[error("ports can only be published on the ingress network, not on \"{0}\"")]
     NotIngress(DnsName),
     #[error(
-        "no free address is left in network {network} ({}): each node and each sandbox that publishes a port takes one, and the network cannot grow while the default pools are used up or a manager is of an older release. Remove networks that nobody needs; the next cluster can have larger pools (`swarmctl init --default-addr-pool`)",
+        "no free address is left in network \"{network}\" ({}): each node and each sandbox that publishes a port takes one, \
+         and the network cannot grow while the default pools are exhausted or a manager runs an older release; remove unused \
+         networks, or create a cluster with larger pools (`swarmctl init --default-addr-pool`)",
         SubnetList(.subnets)
     )]
     IngressFull { network: DnsName, subnets: Vec<IpNet> },
     #[error("service {0} not found")]
     ServiceNotFound(String),
-    #[error("service id {0} exists already")]
+    #[error("a service with ID {0} already exists")]
     ServiceExists(ServiceId),
     #[error("name conflicts with an existing object: service {name} already exists")]
     ServiceNameTaken { name: DnsName, id: ServiceId },
     #[error(
-        "update out of sequence: service {name} was changed meanwhile (revision {found}, not {expected}); look again before you change it"
+        "update out of sequence: service \"{name}\" has changed since it was read (revision {found}, not {expected}); inspect it and try again"
     )]
     ServiceChanged { name: DnsName, expected: Revision, found: Revision },
-    #[error("renaming services is not supported: create another one and remove {0}")]
+    #[error("renaming services is not supported; create a new service and remove \"{0}\"")]
     ServiceRenamed(DnsName),
-    #[error("service mode change is not allowed: remove {0} and create it again")]
+    #[error("service mode change is not allowed; remove \"{0}\" and create it again")]
     ServiceModeChanged(DnsName),
     #[error("network {0} is where ports are published, and services cannot be on it: choose another one")]
     IngressOfService(DnsName),
@@ -272,13 +290,13 @@ pub enum Refusal {
     PortOfService { port: HostPort, service: DnsName, id: ServiceId },
     #[error("no port from 30000 to 32767 is free: publish the service's ports with a number")]
     PortsExhausted,
-    #[error("network {network} is in use by service {service}: remove the service first")]
+    #[error("network {network} is in use by service {service}; remove the service first")]
     NetworkOfService { network: DnsName, service: DnsName },
     #[error("task {0} not found")]
     TaskNotFound(String),
     #[error("task {0} belongs to an earlier version of its service")]
     TaskOutdated(TaskId),
-    #[error("node {0} takes no tasks")]
+    #[error("node \"{0}\" does not accept tasks")]
     NoTasksOnNode(String),
     #[error("volume {0:?} not found")]
     VolumeNotFound(String),
@@ -292,24 +310,24 @@ pub enum Refusal {
     FileNotFound { kind: FileKind, reference: String },
     #[error("secret or config {0} was removed meanwhile")]
     FileGone(FileId),
-    #[error("a secret or config with id {0} exists already")]
+    #[error("a secret or config with ID {0} already exists")]
     FileExists(FileId),
     #[error("{kind} {name} already exists")]
     FileNameTaken { kind: FileKind, name: String, id: FileId },
     #[error("{0} data must be larger than 0 and less than {limit} bytes", limit = .0.size_limit())]
     FileSize(FileKind),
     #[error(
-        "update out of sequence: {kind} {name} was changed meanwhile (revision {found}, not {expected}); look again before you change it"
+        "update out of sequence: {kind} \"{name}\" has changed since it was read (revision {found}, not {expected}); inspect it and try again"
     )]
     FileChanged { kind: FileKind, name: String, expected: Revision, found: Revision },
     #[error("{kind} '{name}' is in use by the following service{}", ServiceList(.services))]
     FileInUse { kind: FileKind, name: String, services: Vec<DnsName> },
     #[error(
-        "service {name} cannot have {wanted} replicas: the other services have {others}, and the limit of the cluster is {limit}"
+        "service \"{name}\" cannot have {wanted} replicas: the other services have {others}, and the limit of the cluster is {limit}"
     )]
     TooManyReplicas { name: DnsName, wanted: usize, others: usize, limit: usize },
     #[error(
-        "the cluster has no room for the spec of service {name}: the specs of all services would take {total} bytes, and the limit is \
+        "the cluster has no room for the spec of service \"{name}\": the specs of all services would take {total} bytes, and the limit is \
          {limit}"
     )]
     SpecsTooLarge { name: DnsName, total: usize, limit: usize },
@@ -333,11 +351,11 @@ fn duration(ms: u64) -> String {
     }
 }
 
-/// `x (ready), y (disconnected: gone for good, `swarmctl node rm y` takes it off the list)`.
+/// Lists nodes with their states, and says how to remove those that have left.
 fn describe_nodes(nodes: &[(NodeId, NodeState)]) -> String {
     let said = nodes.iter().map(|(id, state)| match state {
         NodeState::Disconnected => {
-            format!("{id} ({state}: gone for good, `swarmctl node rm {id}` takes it off the list)")
+            format!("{id} ({state}: has left the cluster, remove it with `swarmctl node rm {id}`)")
         }
         _ => format!("{id} ({state})"),
     });

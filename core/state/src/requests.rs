@@ -1,7 +1,7 @@
 //! Remembers the replies to recent requests, so that a repeated request gets the first reply and nothing is done twice.
 //!
 //! Replies are kept for a limited time and up to a limited number. They are part of the replicated state, so a repeated request
-//! is also recognised after a change of leader.
+//! is also recognized after a change of leader.
 
 use crate::limits::{MAX_REMEMBERED, REMEMBER_MS};
 use crate::{Refusal, Reply, Verb};
@@ -62,11 +62,12 @@ impl Requests {
 
     pub fn problems(&self) -> Option<&'static str> {
         if self.order.len() != self.by_id.len() || self.order.len() > MAX_REMEMBERED {
-            return Some("the replies kept and their order do not match, or are too many");
+            return Some("the cached replies do not match their order list, or exceed the limit");
         }
         let times: Vec<u64> =
             self.order.iter().filter_map(|id| self.by_id.get(id)).map(|r| r.at_ms).collect();
-        (!times.is_sorted() || times.len() != self.order.len()).then_some("the replies kept are not in order")
+        (!times.is_sorted() || times.len() != self.order.len())
+            .then_some("the cached replies are not in order")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Estimates how much space an object takes in the log, so that objects that are too large can be refused. The estimate is never
+//! Estimates how much space an object takes in the log, so that objects that are too large can be rejected. The estimate is never
 //! too low.
 
 use crate::limits::MAX_OBJECT_BYTES;
@@ -53,7 +53,7 @@ pub fn of_endpoint(new: &NewEndpoint) -> usize {
 /// The size of an endpoint with these names.
 pub fn of_names(name: &DnsName, aliases: &[DnsName]) -> usize {
     let aliases: usize = aliases.iter().map(|alias| alias.as_str().len() + FRAME).sum();
-    // Aliases count twice, because a virtual address repeats its alias.
+    // Aliases count twice, because a virtual IP repeats its alias.
     FIXED + name.as_str().len() + 2 * ADDRESS + 2 * aliases
 }
 

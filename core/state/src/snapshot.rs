@@ -33,7 +33,7 @@ fn supported<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error
     match u32::deserialize(deserializer)? {
         FORMAT => Ok(FORMAT),
         found => Err(de::Error::custom(format_args!(
-            "snapshot of format {found}, but this version reads format {FORMAT} only: run the version that wrote it"
+            "the snapshot has format {found}, but this version only reads format {FORMAT}; run the version that wrote it"
         ))),
     }
 }
@@ -41,7 +41,7 @@ fn supported<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error
 /// The snapshot can be read, but its content is contradictory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the snapshot contradicts itself ({}): it is damaged and must not be used; restore another one or join again",
+    "the snapshot is inconsistent ({}) and must not be used; restore another one, or join the cluster again",
     .problems.join("; ")
 )]
 pub struct SnapshotError {

@@ -120,7 +120,7 @@ impl State {
         }
     }
 
-    /// The next searches on that network begin behind the addresses found.
+    /// The next searches on that network begin after the addresses found.
     pub(crate) fn move_cursors(&mut self, network: NetworkId, found: &[FreeAddress]) {
         if let Some(leases) = self.tables.leases.get_mut(&network) {
             let leases = Arc::make_mut(leases);
@@ -148,7 +148,7 @@ impl State {
         }
     }
 
-    /// Gives an endpoint other names. Besides the names, only its sandbox and its virtual addresses may have changed.
+    /// Gives an endpoint other names. Besides the names, only its sandbox and its virtual IPs may have changed.
     pub(crate) fn rename_endpoint(&mut self, endpoint: Arc<Endpoint>, events: &mut Vec<Event>) {
         let (id, network, node) = (endpoint.id, endpoint.network, endpoint.node);
         let Some(before) = self.tables.endpoints.get(&id).map(|placed| Arc::clone(&placed.endpoint)) else {
@@ -210,7 +210,7 @@ impl State {
         }
     }
 
-    /// Adds a file, or replaces its record. Its kind and name do not change.
+    /// Adds a secret or config, or replaces its record. Its kind and name do not change.
     pub(crate) fn put_file(&mut self, file: ServiceFile, events: &mut Vec<Event>) {
         events.push(Event::FileChanged(file.id));
         self.indices.file_names.insert((file.kind, file.name.clone()), file.id);
@@ -326,7 +326,7 @@ impl State {
         }
     }
 
-    /// Frees the virtual addresses of a removed endpoint, or of one with other names now, unless another endpoint has the alias. The aliases
+    /// Frees the virtual IPs of a removed endpoint, or of one with other names now, unless another endpoint has the alias. The aliases
     /// keep them for their next endpoint. Managers below `READINESS_LEVEL` release them, so this depends on the cluster's level.
     fn free_virtuals(&mut self, before: &Endpoint) {
         let network = before.network;

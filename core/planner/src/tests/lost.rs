@@ -34,7 +34,7 @@ fn a_task_that_no_other_node_can_run_stays_with_its_lost_node() {
     assert_eq!(cluster.live(1)[0].id, before[0].id);
 }
 
-/// Regression: the wait counted from the start of the lost task, so doctor also reported nodes that were only restarting.
+/// If the wait counted from the start of the lost task, doctor would report nodes that are only restarting.
 #[test]
 fn wait_for_a_node_begins_when_the_task_is_lost() {
     let mut cluster = Cluster::new();
@@ -63,9 +63,9 @@ fn services_wait_for_a_daemon_that_has_announced_its_stop() {
     assert_ne!(cluster.live(1)[0].node, before[0].node, "it did not come back");
 }
 
-/// Regression: the leader set no timer for a task that was told to stop, so the update stood still until it failed.
+/// The leader needs a timer for a task that was told to stop, or the update stalls until it fails.
 #[test]
-fn update_goes_on_when_a_restarting_daemon_does_not_return() {
+fn update_continues_when_a_restarting_daemon_does_not_return() {
     let mut cluster = Cluster::new();
     cluster.create(1, replicated(1));
     cluster.settle();
@@ -116,7 +116,7 @@ fn task_of_a_lost_engine_waits_with_a_reason_and_then_moves() {
     assert_eq!(cluster.live(1).len(), 4);
 }
 
-/// Regression: these tasks were stopped. So containers that had survived were replaced, and a job ran twice.
+/// Stopping these tasks would replace containers that have survived, and run a job twice.
 #[test]
 fn tasks_that_cannot_move_stay_with_their_lost_engine() {
     let job = ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 };
@@ -148,7 +148,7 @@ fn update_does_not_wait_for_tasks_of_a_lost_engine() {
     assert_eq!(versions, [cluster.service(1).version; 5]);
 }
 
-/// Regression: the update waited for the node, and failed after ten minutes.
+/// An update that waited for the node would fail after ten minutes.
 #[test]
 fn global_service_is_updated_on_a_lost_node_when_it_returns() {
     for lose in [Cluster::lose, Cluster::lose_engine] {
@@ -172,7 +172,7 @@ fn global_service_is_updated_on_a_lost_node_when_it_returns() {
 }
 
 #[test]
-fn version_that_no_node_has_run_is_not_good() {
+fn version_that_no_node_has_run_is_not_stable() {
     let mut cluster = Cluster::new();
     cluster.create(1, constrained(spec("agent", ServiceMode::Global), "node.hostname == h2"));
     cluster.settle();

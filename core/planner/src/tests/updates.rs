@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A cluster whose service 1 runs four good tasks of the template `1`, and has these rules for updates.
+/// A cluster whose service 1 runs four stable tasks of the template `1`, and has these rules for updates.
 fn running(rules: UpdateRules) -> Cluster {
     let mut cluster = Cluster::new();
     cluster.create(1, ServiceSpec { update: rules, ..replicated(4) });
@@ -101,7 +101,7 @@ fn an_updated_service_is_as_evenly_spread_as_before() {
 }
 
 #[test]
-fn a_broken_update_leaves_the_good_tasks_alone() {
+fn a_broken_update_leaves_the_stable_tasks_alone() {
     use {FailureAction::*, UpdateOrder::*};
     for (order, action, phase, left) in [
         (StopFirst, Pause, UpdatePhase::Paused, 3),
@@ -146,7 +146,7 @@ fn new_task_that_fails_during_the_rollout_fails_it_even_after_monitor() {
 }
 
 #[test]
-fn a_rollback_finds_the_last_good_version() {
+fn a_rollback_finds_the_last_stable_version() {
     let mut cluster = running(rules(UpdateOrder::StartFirst, FailureAction::Pause));
     let before = cluster.ids();
     for bad in ["2", "3"] {
@@ -173,7 +173,7 @@ fn a_second_update_ends_the_first_one() {
 }
 
 #[test]
-fn the_file_from_before_the_update_brings_the_same_tasks_back() {
+fn the_spec_from_before_the_update_brings_the_same_tasks_back() {
     let mut cluster = running(rules(UpdateOrder::StartFirst, FailureAction::Pause));
     let before = cluster.ids();
     cluster.set_template("2");

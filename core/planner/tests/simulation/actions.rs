@@ -218,7 +218,7 @@ impl World {
         command.map_or(Ok(()), |command| self.ask(command).map(drop))
     }
 
-    /// A host that is no member any more joins again. A while later the operator gives it its volumes back.
+    /// A host that is no member anymore joins again. A while later the operator gives it its volumes back.
     fn bring_back(&mut self, number: usize) -> Checked {
         self.note(format!("h{number} is back"));
         if self.hosts[number].is_member {
@@ -243,7 +243,7 @@ impl World {
         Ok(())
     }
 
-    /// Repairs everything. Then all services must run, and nothing may be written any more.
+    /// Repairs everything. Then all services must run, and nothing may be written anymore.
     pub fn converge(&mut self) -> Checked {
         self.note("repairs".into());
         self.raise_level()?;

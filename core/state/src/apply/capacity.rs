@@ -32,7 +32,7 @@ pub fn check_service_size(spec: &ServiceSpec) -> Result<(), Refusal> {
     check_size_of(format!("service {}", spec.name), spec)
 }
 
-/// Refusals are part of the state, so their text stays that of older releases.
+/// Replies are part of the replicated state, so this text must stay the same as in older releases.
 pub fn check_stored_size(spec: &ServiceSpec) -> Result<(), Refusal> {
     check_size_of("the service".into(), spec)
 }

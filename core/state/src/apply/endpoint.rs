@@ -26,7 +26,7 @@ enum Planned {
     Existing(Arc<Endpoint>, u64),
     New {
         endpoint: Arc<Endpoint>,
-        /// Addresses that were allocated automatically. The next search continues behind them.
+        /// Addresses that were allocated automatically. The next search continues after them.
         found: Vec<FreeAddress>,
     },
 }
@@ -84,7 +84,7 @@ fn create_all(step: &mut Step<'_>, wanted: &Wanted<'_>) -> Result<Reply, Refusal
 }
 
 /// Plans another subnet for `ingress` when it is full: every node may need an address there, and there may be thousands. Managers
-/// below `FIRST_RELEASED_LEVEL` would refuse instead, so `ingress` does not grow below that level.
+/// below `FIRST_RELEASED_LEVEL` would reject the endpoint instead, so `ingress` does not grow below that level.
 fn plan_ingress_growth(step: &Step<'_>) -> Option<network::NetworkPlan> {
     let grows = step.state.feature_level() >= FIRST_RELEASED_LEVEL;
     let ingress = step.state.indices.predefined.first().filter(|_| grows)?;
@@ -198,7 +198,7 @@ impl Placement<'_> {
         self.before.iter().filter_map(Planned::as_new).filter(|planned| planned.network == self.network.id)
     }
 
-    /// True if this alias gets a virtual address here.
+    /// True if this alias gets a virtual IP here.
     pub fn gives_virtual_address(&self, alias: &DnsName) -> bool {
         match self.discovery {
             None => self.network.spec.gives_virtual_addresses(),
@@ -211,7 +211,7 @@ impl Placement<'_> {
         }
     }
 
-    /// Refuses a node that does not know encrypted networks, because it would send packets unencrypted.
+    /// Rejects a node that does not know encrypted networks, because it would send packets unencrypted.
     fn check_encryption(&self) -> Result<(), Refusal> {
         let able = |node: &Node| !self.network.spec.encrypted || node.features >= ENCRYPTION_LEVEL;
         match self.step.state.node(&self.node).filter(|node| !able(node)) {
@@ -324,7 +324,7 @@ impl Placement<'_> {
         };
         let now_ms = tables.clock.ms;
         let found = find_address(self.network, leases, ipv4, now_ms, &taken);
-        // A missing task is worse than a short rest.
+        // Reusing an address early is better than leaving a task unplaced.
         let is_urgent = self.discovery.is_some() && self.step.state.has_slots();
         let now_ms = now_ms.saturating_add(if is_urgent { REST_MS - SHORT_REST_MS } else { 0 });
         found
@@ -405,7 +405,7 @@ pub fn rename(step: &mut Step<'_>, named: &NameEndpoint) -> Result<Reply, Refusa
     }
     size::check_object("the endpoint", size::of_names(&new.name, &new.aliases))?;
     // An alias may be equal to the name of another sandbox followed by its network (`web.lab1`). It is accepted here, because an
-    // engine does not know which names are allowed and nobody would see a refusal. Such a name always means the other sandbox
+    // engine does not know which names are allowed and nobody would see a rejection. Such a name always means the other sandbox
     // (`swarm_overlay::dns`).
     names::check(step.state, new.names())?;
     let holder = step.state.indices.endpoint_names.get(&(new.network, new.name.clone()));
@@ -420,7 +420,7 @@ pub fn rename(step: &mut Step<'_>, named: &NameEndpoint) -> Result<Reply, Refusa
     Ok(Reply::Endpoints { endpoints: Vec::from([new]), revision: step.index })
 }
 
-/// The virtual addresses for an endpoint's new aliases, and those of them that were newly allocated.
+/// The virtual IPs for an endpoint's new aliases, and those of them that were newly allocated.
 fn renamed_virtuals(
     step: &Step<'_>,
     named: &NameEndpoint,

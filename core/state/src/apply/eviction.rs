@@ -1,4 +1,4 @@
-//! Chooses the record to remove when a table is full: the join token that ended first, the user whose certificate ended first, or
+//! Chooses the record to remove when a table is full: the join token that ended first, the user whose certificate expired first, or
 //! the node that left first.
 
 use crate::State;

@@ -96,7 +96,7 @@ pub fn remove(step: &mut Step<'_>, id: FileId) -> Result<Reply, Refusal> {
     Ok(Reply::Done)
 }
 
-/// Chooses the version of each file of a service. A file that the service already uses keeps its version; others get the latest.
+/// Chooses the version of each secret and config of a service. One that the service already uses keeps its version; others get the latest.
 pub fn choose_versions(
     step: &Step<'_>,
     files: &[FileUse],
@@ -112,7 +112,7 @@ pub fn choose_versions(
     files.iter().map(choose).collect()
 }
 
-/// The files of an earlier version of a service must still be there.
+/// The secrets and configs of an earlier version of a service must still exist.
 pub fn check_versions(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
     let is_there = |used: &&FileUse| {
         step.state.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some())

@@ -1,4 +1,4 @@
-//! Ends the two waits of a task that stops: for the nodes' acknowledgements, and for the expiry of its addresses.
+//! Completes the handover of a stopping task once the nodes have acknowledged it, and expires its retired addresses.
 
 use super::Step;
 use crate::limits::MAX_HAND_OVERS_PER_COMMAND;

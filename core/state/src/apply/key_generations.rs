@@ -4,7 +4,7 @@ use super::Step;
 use crate::{AddKeyGeneration, Event, Refusal, Reply};
 use alloc::sync::Arc;
 
-/// Refused unless the proposer knew the newest generation. So if two managers propose the next generation at the same time, only
+/// Rejected unless the proposer knew the newest generation. So if two managers propose the next generation at the same time, only
 /// one is added.
 pub fn add(step: &mut Step<'_>, new: &AddKeyGeneration) -> Result<Reply, Refusal> {
     let created_ms = step.wall_ms;

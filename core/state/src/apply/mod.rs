@@ -1,6 +1,6 @@
 //! Applies log entries to the replicated state. Nothing else changes it.
 //!
-//! A command is checked completely before anything is changed. A refusal is a reply and changes nothing. The caller's permission
+//! A command is checked completely before anything is changed. A rejection is a reply and changes nothing. The caller's permission
 //! is checked before the entry is proposed, not here.
 
 mod access;

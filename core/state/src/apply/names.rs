@@ -6,7 +6,7 @@ use alloc::string::ToString;
 use core::iter;
 use swarm_model::{DnsName, Endpoint, NAMES_LEVEL, SandboxId, check_new_name};
 
-/// Refuses names that mean something on every host.
+/// Rejects names that mean something on every host.
 pub fn check<'a>(state: &State, mut names: impl Iterator<Item = &'a DnsName>) -> Result<(), Refusal> {
     if !is_enabled(state) {
         return Ok(());
@@ -14,7 +14,7 @@ pub fn check<'a>(state: &State, mut names: impl Iterator<Item = &'a DnsName>) ->
     names.try_for_each(|name| check_new_name(name.as_str()).map_err(|e| Refusal::Invalid(e.to_string())))
 }
 
-/// Also refuses an alias such as `web.lab1` if another sandbox is called `web` on the network `lab1`.
+/// Also rejects an alias such as `web.lab1` if another sandbox is called `web` on the network `lab1`.
 pub fn check_endpoint(state: &State, new: &NewEndpoint) -> Result<(), Refusal> {
     check(state, iter::once(&new.name).chain(&new.aliases))?;
     let taken =

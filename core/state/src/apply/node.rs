@@ -81,7 +81,7 @@ pub fn put(step: &mut Step<'_>, node: Node) -> Reply {
     step.state.tables.nodes.get(&id).map_or(Reply::Done, |node| Reply::Node(Arc::clone(node)))
 }
 
-/// A copy of the record, to be changed. Refused if the node has left.
+/// A copy of the record, to be changed. Rejected if the node has left.
 pub fn active_node_copy(step: &Step<'_>, id: NodeId) -> Result<Node, Refusal> {
     active_node(step, id).map(|node| Node::clone(&node))
 }
@@ -114,7 +114,7 @@ pub fn register(step: &mut Step<'_>, register: &RegisterNode) -> Result<Reply, R
     Ok(put(step, node))
 }
 
-/// Refused if the node has a newer session, because its daemon may have started again since.
+/// Rejected if the node has a newer session, because its daemon may have started again since.
 pub fn note_incarnation(step: &mut Step<'_>, note: &NoteIncarnation) -> Result<Reply, Refusal> {
     let mut node = active_node_copy(step, note.node)?;
     if step.state.tables.sessions.get(&note.node).map(|session| session.id) != Some(note.session) {
@@ -201,7 +201,7 @@ pub fn set_state(node: &mut Node, state: NodeState, message: &str, wall_ms: u64)
 }
 
 pub fn set_manager(step: &mut Step<'_>, id: NodeId, manager: Option<&ManagerInfo>) -> Result<Reply, Refusal> {
-    // Leaving has already removed the node from the managers. Removing it again is no error.
+    // Leaving has already removed the node from the managers. Removing it again is not an error.
     if manager.is_none() && step.state.node(&id).is_some_and(|node| node.manager.is_none()) {
         return Ok(Reply::Done);
     }
@@ -226,7 +226,7 @@ pub fn set_manager(step: &mut Step<'_>, id: NodeId, manager: Option<&ManagerInfo
 
 pub fn leave(step: &mut Step<'_>, id: NodeId) -> Result<Reply, Refusal> {
     let mut node = match active_node_copy(step, id) {
-        // The node repeats its request because the first answer was lost.
+        // The node repeats its request because the first response was lost.
         Err(Refusal::NodeLeft(_)) => return Ok(Reply::Done),
         other => other?,
     };

@@ -1,6 +1,6 @@
 //! Rules for what operators change about nodes: role, availability, labels, removal.
 //!
-//! Demotions that would cost the quorum are refused here, so two requests at the same time cannot both succeed. Only the records
+//! Demotions that would cost the quorum are rejected here, so two requests at the same time cannot both succeed. Only the records
 //! are known here, not which managers can be reached; the leader checks that before it changes Raft.
 
 use super::node::{active_node, check_features, put};

@@ -6,13 +6,13 @@ use crate::limits::MAX_SLOTS;
 use alloc::vec::Vec;
 use swarm_model::{RolloutFailure, Service, ServiceId, Slot, SlotId, SlotResult, SlotRuns, Task, TaskState};
 
-/// Writes the records of slots and volumes when the cluster reaches `SLOTS_LEVEL`. No node gets another assignment by it.
+/// Writes the records of slots and volumes when the cluster reaches `SLOTS_LEVEL`. This changes no node's assignment.
 pub fn migrate(step: &mut Step<'_>) {
     for service in step.state.tables.services.values().cloned().collect::<Vec<_>>() {
         let (slots, volumes) = (legacy::slots(step.state, &service), legacy::volumes(step.state, &service));
         for slot in slots {
             let has_live_task = step.state.tasks_in(&service.id, slot.id).any(Task::is_live);
-            // Every task may need a slot, so the others leave room for those.
+            // Every task may need a slot, so slots without a task must leave room for them.
             if has_live_task || step.state.slot_count() + step.state.tasks().len() < MAX_SLOTS {
                 step.state.put_slot(slot);
             }
@@ -75,7 +75,7 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
         slot.runs.retain(|other| other.container != runs.container);
         slot.runs.push(runs);
     }
-    // A task that was stable before the rollout, and was kept, is no new task.
+    // A task that was stable before the rollout, and was kept, does not count as new.
     let is_new =
         !task.was_good || service.update.as_ref().is_some_and(|update| Some(slot.placed) > update.started);
     if service.is_in_update() && task.version == service.version && is_new && fails_rollout(before, task) {

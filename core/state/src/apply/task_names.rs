@@ -34,7 +34,7 @@ pub fn set(
     Ok(Reply::Endpoints { endpoints: Vec::from([new]), revision: step.index })
 }
 
-/// The aliases that the endpoint has from its service, then the container's names. The former end with the last of their `tasks.` names.
+/// The aliases from the endpoint's service, followed by the container's names. The service's aliases end at the last `tasks.` name.
 fn aliases_with<'n>(endpoint: &Endpoint, of_container: impl Iterator<Item = &'n DnsName>) -> Vec<DnsName> {
     let is_tasks_name = |name: &DnsName| {
         let rest = name.as_str().strip_prefix(TASKS_PREFIX);

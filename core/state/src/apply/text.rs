@@ -5,7 +5,7 @@ use alloc::string::ToString;
 use swarm_model::{TEXT_LEVEL, TextError, check_host_name, check_pairs, check_text};
 
 impl State {
-    /// Refuses text with control characters, and host names that are no DNS names.
+    /// Rejects text with control characters, and host names that are not DNS names.
     ///
     /// Managers call this before they propose a command. `apply` itself only checks from [`TEXT_LEVEL`] on.
     pub fn check_text(&self, command: &Command) -> Result<(), Refusal> {
@@ -20,13 +20,13 @@ impl State {
             Command::UpdateNode(update) => check_pairs("label", &update.update.labels_add),
             Command::CreateToken(create) => check_pairs("label", &create.labels),
             // The other commands have no free text except names, and the messages that managers write about a node. These
-            // messages must not be refused, because the record of a lost node would then still say that it is ready.
+            // messages must not be rejected, because the record of a lost node would then still say that it is ready.
             _ => Ok(()),
         };
         checked.map_err(|e| Refusal::Invalid(e.to_string()))
     }
 
-    /// Checks a command from the log. Below [`TEXT_LEVEL`] nothing is refused, because managers have already applied such
+    /// Checks a command from the log. Below [`TEXT_LEVEL`] nothing is rejected, because managers have already applied such
     /// commands.
     pub(super) fn check_logged_text(&self, command: &Command) -> Result<(), Refusal> {
         let level = match (self.cluster(), command) {

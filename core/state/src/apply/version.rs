@@ -188,13 +188,13 @@ pub fn put(step: &mut Step<'_>, before: &Service, service: Service) {
     forget_unused(step, id);
 }
 
-/// Removes the specs, secrets and configs of earlier versions that nothing needs any more.
+/// Removes the specs, secrets and configs of earlier versions that nothing needs anymore.
 pub fn forget_unused(step: &mut Step<'_>, service: ServiceId) {
     step.state.forget_unused_versions(service);
     file::forget_unused_versions(step);
 }
 
-/// Updates every service that uses another version of this file to `version`, except the `deferred` ones.
+/// Updates every service that uses another version of this secret or config to `version`, except the `deferred` ones.
 pub fn update_file_users(
     step: &mut Step<'_>,
     file: FileId,

@@ -1,4 +1,4 @@
-//! Virtual addresses: the names of a service have them on each of its networks, and on a network with `--opt vip` all aliases have them.
+//! Virtual IPs: the names of a service have them on each of its networks, and on a network with `--opt vip` all aliases have them.
 //! An alias gets its address with its first endpoint. This module only plans; it changes nothing.
 //!
 //! They are stored in the endpoints that have the alias. `pool::KeptAddresses` has those of aliases without endpoints.
@@ -11,7 +11,7 @@ use core::net::{IpAddr, Ipv4Addr};
 use swarm_model::{DnsName, Endpoint, VirtualAddress};
 
 impl Placement<'_> {
-    /// The virtual addresses for these aliases. An alias that has endpoints keeps its address. Any other alias gets the first of
+    /// The virtual IPs for these aliases. An alias that has endpoints keeps its address. Any other alias gets the first of
     /// these that is free: its address in `had`, the address that it has kept without endpoints, the next free address.
     /// `own_addresses` holds the endpoint's own addresses, `found` collects those newly allocated.
     pub fn virtuals(

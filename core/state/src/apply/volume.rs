@@ -10,7 +10,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{NodeId, NodeState, Service, Task, Volume};
 
-/// Rejects a task that would run away from its data, or start beside the previous user of a volume.
+/// Rejects a task that would run on a node without its data, or start beside the previous user of a volume.
 pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
     let state = &*step.state;
     let mut homes = task.volumes.iter().filter_map(|name| state.volume_for(service, task.slot, name));

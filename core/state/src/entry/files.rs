@@ -18,7 +18,7 @@ pub struct CreateFile {
     pub is_template: bool,
 }
 
-/// Changes the labels of a file, its data, or both. The services that have the file get tasks with the new data.
+/// Changes the labels or data of a secret or config. The services that use it get tasks with the new data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateFile {
     pub file: FileId,
@@ -26,7 +26,7 @@ pub struct UpdateFile {
     /// `None`: unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<Arc<FileData>>,
-    /// If set, the command is refused unless the file still has this revision.
+    /// If set, the command is rejected unless the secret or config still has this revision.
     pub if_revision: Option<Revision>,
     /// Services that keep the old data for now, because a redeploy will give them the new data together with a new spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -40,7 +40,7 @@ use swarm_model::{
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// Chosen by the caller. A request that is sent again with the same id gets the first reply again, and is not carried out a
-    /// second time. This is also true if the first reply was a refusal, so a new attempt needs a new id.
+    /// second time. This is also true if the first reply was a rejection, so a new attempt needs a new id.
     pub request: Option<RequestId>,
     /// The proposer's wall clock, in milliseconds since 1970. It may jump in both directions.
     pub now_ms: u64,
@@ -59,7 +59,7 @@ pub enum Command {
     AdmitNode(AdmitNode),
     /// From the dispatcher when a session begins. The node becomes `Ready`. → `Reply::Node`.
     RegisterNode(RegisterNode),
-    /// From the dispatcher or the leader. With `session`, refused as `SessionSuperseded` unless it is the node's current
+    /// From the dispatcher or the leader. With `session`, rejected as `SessionSuperseded` unless it is the node's current
     /// session. → `Done`.
     SetNodeStatus {
         node: NodeId,
@@ -86,7 +86,7 @@ pub enum Command {
     PruneNetworks,
     /// → `Reply::Endpoints`.
     CreateEndpoints(CreateEndpoints),
-    /// Ids that do not exist are ignored. If one belongs to another node, the whole command is refused. At most
+    /// Ids that do not exist are ignored. If one belongs to another node, the whole command is rejected. At most
     /// `MAX_RELEASES_PER_COMMAND`. → `Reply::Released`.
     ReleaseEndpoints {
         node: NodeId,
@@ -94,7 +94,7 @@ pub enum Command {
     },
     /// From an operator: role, availability, labels. → `Reply::Node`.
     UpdateNode(UpdateNode),
-    /// Removes a node and its endpoints. Managers refuse its certificate from then on. → `Done`.
+    /// Removes a node and its endpoints. Managers reject its certificate from then on. → `Done`.
     RemoveNode {
         node: NodeId,
         /// Also removes a node that is not down.
@@ -133,7 +133,7 @@ pub enum Command {
     AdmitByToken(AdmitByToken),
     /// → `Reply::User`.
     CreateUser(CreateUser),
-    /// Managers refuse the user's certificate from then on. → `Done`.
+    /// Managers reject the user's certificate from then on. → `Done`.
     RemoveUser {
         user: UserId,
     },
@@ -166,7 +166,7 @@ pub enum Command {
     CreateFile(CreateFile),
     /// From an operator. → `Reply::File`.
     UpdateFile(UpdateFile),
-    /// From an operator. Refused while a service uses the file. → `Done`.
+    /// From an operator. Rejected while a service uses the secret or config. → `Done`.
     RemoveFile {
         file: FileId,
     },
@@ -174,7 +174,7 @@ pub enum Command {
     JudgeVersion(JudgeVersion),
     /// From the dispatcher. → `Done`.
     AnnounceStop(AnnounceStop),
-    /// From the leader: no node sends new connections to these tasks any more. At most `MAX_HAND_OVERS_PER_COMMAND`. → `Done`.
+    /// From the leader: no node sends new connections to these tasks anymore. At most `MAX_HAND_OVERS_PER_COMMAND`. → `Done`.
     FinishHandOvers(Vec<TaskId>),
     /// From the leader. → `Done`.
     ExpireRetiredAddresses,
@@ -189,7 +189,7 @@ pub enum Command {
     },
 }
 
-/// Endpoints that do not exist, or that belong to another node, are ignored: they were released meanwhile.
+/// Endpoints that do not exist, or that belong to another node, are ignored: they have been released since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetReadiness {
     pub node: NodeId,
@@ -213,7 +213,7 @@ pub struct NameEndpoint {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteIncarnation {
     pub node: NodeId,
-    /// The session that reported this. The command is refused if a newer session exists.
+    /// The session that reported this. The command is rejected if a newer session exists.
     pub session: SessionId,
     pub incarnation: Incarnation,
 }
@@ -323,7 +323,7 @@ pub struct CreateNetwork {
 pub struct UpdateNode {
     pub node: NodeId,
     pub update: NodeUpdate,
-    /// If set, the command is refused unless the node still has this `revision`. If it has another one, somebody else has changed
+    /// If set, the command is rejected unless the node still has this `revision`. If it has another one, somebody else has changed
     /// the node since the caller read it.
     pub if_revision: Option<Revision>,
 }
@@ -377,8 +377,8 @@ pub struct NewEndpoint {
     /// Since `READINESS_LEVEL`.
     #[serde(default, skip_serializing_if = "Readiness::is_ready")]
     pub readiness: Readiness,
-    /// The virtual addresses that its aliases had. Set when a running endpoint is created again, because the managers' state was set
-    /// back to before its creation. An address that is taken is ignored. Since `READINESS_LEVEL`.
+    /// The virtual IPs that its aliases had. Set when a running endpoint is created again, because the managers' state was restored from
+    /// a snapshot that predates it. An address that is taken is ignored. Since `READINESS_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub virtuals: Vec<VirtualAddress>,
 }
@@ -388,7 +388,7 @@ fn is_false(flag: &bool) -> bool {
 }
 
 impl NewEndpoint {
-    /// True if managers below `FIRST_RELEASED_LEVEL` would refuse it.
+    /// True if managers below `FIRST_RELEASED_LEVEL` would reject it.
     fn needs_first_released_level(&self) -> bool {
         let publishes = self.is_router || !self.ports.is_empty();
         publishes || self.second_ip.is_some() || self.aliases.iter().any(DnsName::has_dots)

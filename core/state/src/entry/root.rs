@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A new root CA. It replaces the old one once every node has a certificate of it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RotateRoot {
-    /// PEM: the root that signed `cross_cert`. Refused unless it is still the cluster's root.
+    /// PEM: the root that signed `cross_cert`. Rejected unless it is still the cluster's root.
     pub replaces: String,
     /// PEM.
     pub root_ca_cert: String,
@@ -17,7 +17,7 @@ pub struct RotateRoot {
     pub cross_cert: String,
     #[serde(default)]
     pub cert_expiry_ms: Option<u64>,
-    /// The new value of the setting. Refused unless it is higher than the present one, so that a repeated request with the
+    /// The new value of the setting. Rejected unless it is higher than the present one, so that a repeated request with the
     /// same number does not replace the root again.
     #[serde(default)]
     pub force_rotate: Option<u64>,

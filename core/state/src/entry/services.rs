@@ -18,7 +18,7 @@ pub struct CreateService {
 pub struct UpdateService {
     pub service: ServiceId,
     pub change: ServiceChange,
-    /// If set, the command is refused unless the service still has this revision.
+    /// If set, the command is rejected unless the service still has this revision.
     pub if_revision: Option<Revision>,
     /// The versions of the service whose template describes the same container as the new one. The proposer compares them, so that
     /// `apply` reads no JSON. Ignored below `SLOTS_LEVEL`.
@@ -37,7 +37,7 @@ pub enum ServiceChange {
     Back,
 }
 
-/// The leader's verdict on the current version of a service. Ignored if the service has another version by now.
+/// The leader's rollout result for the current version of a service. Ignored if the service has another version by now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JudgeVersion {
     pub service: ServiceId,
@@ -46,14 +46,14 @@ pub struct JudgeVersion {
     /// Why the rollout has failed. Ignored below `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<RolloutCause>,
-    /// If set, the verdict is also ignored unless the service still has this revision. Ignored below `SLOTS_LEVEL`.
+    /// If set, the result is also ignored unless the service still has this revision. Ignored below `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_revision: Option<Revision>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// All its tasks have been good.
+    /// All its tasks have been stable.
     Good,
     /// All tasks have this version. Some have failed, and the service accepts that.
     Accepted,
@@ -133,7 +133,7 @@ pub struct ReportTasks {
     pub tasks: Vec<(TaskId, TaskStatus)>,
 }
 
-/// The node's daemon stops, and comes back soon.
+/// The node's daemon is restarting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnnounceStop {
     pub node: NodeId,
@@ -144,7 +144,7 @@ pub struct AnnounceStop {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteEngine {
     pub node: NodeId,
-    /// The session that reported this. The command is refused if a newer session exists.
+    /// The session that reported this. The command is rejected if a newer session exists.
     pub session: SessionId,
     /// `None` if the node takes no tasks.
     pub engine: Option<Engine>,

@@ -13,14 +13,14 @@ pub const ZONE_LABEL: &str = "zone";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
     Answers,
-    /// It answers but accepts no changes, because its disk is full.
+    /// It responds but accepts no changes, because its disk is full.
     DiskFull,
-    /// It answers but stores no changes, because its disk does not answer.
+    /// It responds but stores no changes, because its disk does not respond.
     DiskHangs,
-    /// It answers but neither votes nor stores changes, because its files were set back to an earlier state.
+    /// It responds but neither votes nor stores changes, because its files were restored from a snapshot.
     Outdated,
     NoAnswer,
-    /// It contacts the other managers but does not answer at its address. If it is the leader, it still takes part in decisions.
+    /// It contacts the other managers but does not respond at its address. If it is the leader, it still takes part in decisions.
     WrongAddress {
         leads: bool,
     },
@@ -32,7 +32,7 @@ impl Presence {
         matches!(self, Self::Answers | Self::WrongAddress { leads: true })
     }
 
-    /// True if it answers, but its vote does not count.
+    /// True if it responds, but its vote does not count.
     pub fn stores_nothing(self) -> bool {
         matches!(self, Self::DiskFull | Self::DiskHangs | Self::Outdated)
     }

@@ -35,16 +35,16 @@ pub struct Losses {
     pub voters: usize,
     /// Voters that can take part in a decision.
     pub taking_part: usize,
-    /// Voters that do not answer.
+    /// Voters that do not respond.
     pub unreachable: Vec<String>,
     /// Voters that run but cannot be reached at their address. The leader still takes part in decisions; the others are also in
     /// `unreachable`.
     pub wrong_address: Vec<String>,
-    /// Voters that answer but cannot take part, because their disks are full.
+    /// Voters that respond but cannot take part, because their disks are full.
     pub disk_full: Vec<String>,
-    /// Voters that answer but cannot take part, because their disks do not answer.
+    /// Voters that respond but cannot take part, because their disks do not respond.
     pub disk_hangs: Vec<String>,
-    /// Voters that answer but may not take part, because their files were set back to an earlier state.
+    /// Voters that respond but may not take part, because their files were restored from a snapshot.
     pub outdated: Vec<String>,
     /// Voters without a zone, if others have one.
     pub without_zone: Vec<String>,

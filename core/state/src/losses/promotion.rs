@@ -1,4 +1,4 @@
-//! Proposes workers to promote. Does not consider which managers can be reached: a manager that does not answer should be started
+//! Proposes workers to promote. Does not consider which managers can be reached: a manager that does not respond should be started
 //! again, not replaced.
 
 use super::domains::{DomainMembers, FailureDomain, FailureDomains, compare_hosts};

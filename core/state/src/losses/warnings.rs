@@ -26,8 +26,8 @@ impl Losses {
             let (verb, hosts) =
                 (if self.without_zone.len() == 1 { "has" } else { "have" }, self.without_zone.join(", "));
             warnings.push(format!(
-                "{hosts} {verb} no zone label, so what the loss of a zone would cost is not known: \
-                 `swarmctl node update --label-add zone=NAME NODE`"
+                "{hosts} {verb} no zone label, so the effect of losing a zone is unknown; add one with `swarmctl node update \
+                 --label-add zone=NAME NODE`"
             ));
         }
         warnings
@@ -45,7 +45,7 @@ impl Losses {
             false => "; start them again",
         };
         Some(format!(
-            "{who} {verb} not answer ({}): {}{advice}",
+            "{who} {verb} not respond ({}): {}{advice}",
             self.unreachable.join(", "),
             self.tolerated_losses()
         ))
@@ -60,13 +60,13 @@ impl Losses {
             _ => ("run", "the addresses they advertise"),
         };
         Some(format!(
-            "{} {verb}, but the other managers get no answer at {their}: if the host's address has changed, run \
+            "{} {verb}, but the other managers get no response at {their}; if the host's address has changed, run \
              `swarmctl rejoin --advertise-addr NEW_ADDRESS OTHER_MANAGER` there",
             self.wrong_address.join(", ")
         ))
     }
 
-    /// A manager with a full disk answers but cannot store changes, so it does not help to reach a decision.
+    /// A manager with a full disk responds but cannot store changes, so it does not help to reach a decision.
     fn full_disks(&self) -> Option<String> {
         let (has, place) = match self.disk_full.len() {
             0 => return None,
@@ -75,7 +75,7 @@ impl Losses {
         };
         let who = self.count_of_voters(&self.disk_full);
         Some(format!(
-            "{who} {has} no room left on the disk under the Raft log ({}) and cannot store changes: {}; free some \
+            "{who} {has} no space left on the disk that holds the Raft log ({}) and cannot store changes: {}; free some \
              space {place}",
             self.disk_full.join(", "),
             self.tolerated_losses()
@@ -85,8 +85,8 @@ impl Losses {
     fn hanging_disks(&self) -> Option<String> {
         let has = match self.disk_hangs.len() {
             0 => return None,
-            1 => "has a disk that does not answer",
-            _ => "have disks that do not answer",
+            1 => "has an unresponsive disk",
+            _ => "have unresponsive disks",
         };
         let who = self.count_of_voters(&self.disk_hangs);
         Some(format!(
@@ -105,7 +105,7 @@ impl Losses {
         };
         let who = self.count_of_voters(&self.outdated);
         Some(format!(
-            "{who} {has} been set back to an earlier state ({}) and cannot take part until the others have a quorum \
+            "{who} {has} been restored to an earlier state ({}) and cannot vote until the others have a quorum \
              without it: {}",
             self.outdated.join(", "),
             self.tolerated_losses()
@@ -139,17 +139,17 @@ impl Losses {
         let voters = self.voters;
         let text = match voters {
             0 | 1 => return None,
-            2 => "2 managers survive no loss, just like a single manager".to_string(),
+            2 => "2 managers tolerate no failure, just like a single manager".to_string(),
             _ if voters > RECOMMENDED_MAX_MANAGERS => {
                 let (needed, most) = (majority(voters), RECOMMENDED_MAX_MANAGERS);
                 return Some(format!(
-                    "{voters} managers are more than needed: each change waits for {needed} of them, and {most} \
-                     already survive the loss of {}; demote some with `swarmctl node demote`",
+                    "{voters} managers are more than needed: each change waits for {needed} of them, and {most} already \
+                     tolerate the loss of {}; demote some with `swarmctl node demote`",
                     most - majority(most)
                 ));
             }
             _ if voters.is_multiple_of(2) => {
-                format!("{voters} managers survive no more losses than {}", voters - 1)
+                format!("{voters} managers tolerate no more failures than {}", voters - 1)
             }
             _ => return None,
         };
@@ -162,7 +162,7 @@ impl Losses {
             None if voters == 2 => "join a third one with `swarmctl join-token manager`".to_string(),
             None => "join one more with `swarmctl join-token manager`, or demote one".to_string(),
         };
-        Some(format!("{text}: {advice}"))
+        Some(format!("{text}; {advice}"))
     }
 
     fn zone_distribution(&self) -> Option<String> {
@@ -175,16 +175,16 @@ impl Losses {
                     .iter()
                     .map(|(zone, inside)| format!("{zone} ({inside} of {} managers)", self.voters));
                 let zones: Vec<String> = zones.collect();
-                format!("the loss of zone {} would lose the quorum", zones.join(" or "))
+                format!("losing zone {} would break the quorum", zones.join(" or "))
             }
         };
         let advice = match self.promotion.as_ref().filter(|promotion| promotion.spreads_zones) {
             Some(promotion) => promotion_advice(promotion),
             None if self.replacement.is_some() => self.replacement.as_ref().map(replacement_advice).unwrap_or_default(),
-            None => "promoting the present workers does not help; join nodes in other zones with `--label zone=NAME`"
+            None => "promoting the existing workers does not help; join nodes in other zones with `--label zone=NAME`"
                 .to_string(),
         };
-        Some(format!("{text}: {advice}"))
+        Some(format!("{text}; {advice}"))
     }
 }
 

@@ -11,7 +11,7 @@ use swarm_model::{Network, Subnet, first_free, is_reserved};
 /// addresses themselves are stored with the endpoints.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leases {
-    /// For each subnet, the address allocated last. The next search begins behind it.
+    /// For each subnet, the address allocated last. The next search begins after it.
     pub last: Vec<Option<IpAddr>>,
     pub resting: Resting,
     /// Only filled from `READINESS_LEVEL` on.
@@ -59,7 +59,7 @@ impl Leases {
         self.resting.insert(ip, until_ms);
     }
 
-    /// The next search in that subnet begins behind `ip`.
+    /// The next search in that subnet begins after `ip`.
     pub fn move_cursor(&mut self, subnet: usize, ip: IpAddr) {
         if let Some(last) = self.last.get_mut(subnet) {
             *last = Some(ip);
@@ -97,7 +97,7 @@ pub fn find_address(
     )
 }
 
-/// Uses the first subnet with a free address, and starts behind the address that was allocated last there.
+/// Uses the first subnet with a free address, and starts after the address that was allocated last there.
 fn find_unused_address(
     network: &Network,
     leases: &Leases,

@@ -1,6 +1,6 @@
-//! Virtual addresses of aliases that have no endpoint at the moment.
+//! Virtual IPs of aliases that have no endpoint at the moment.
 //!
-//! Programs may look up such a name once and use its address for ever. So an alias keeps its address while its network exists. Only when the
+//! Programs may look up such a name once and use its address forever. So an alias keeps its address while its network exists. Only when the
 //! network has no other free address, the one that has been unused for longest is taken back.
 
 use crate::limits::{MAX_KEPT_ADDRESSES, REST_MS};

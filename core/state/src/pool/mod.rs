@@ -19,7 +19,7 @@ pub use vnis::next_vni;
 
 use serde::{Deserialize, Serialize};
 
-/// Where the next searches for subnets and VNIs begin. Each search continues behind the last allocation, so a released subnet or
+/// Where the next searches for subnets and VNIs begin. Each search continues after the last allocation, so a released subnet or
 /// VNI is not used again soon. Otherwise a worker with an old assignment could take a new network for the old one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursors {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use ipnet::IpNet;
 use swarm_model::{ClusterSettings, HostRoutes, overlaps};
 
-/// If a host has more routes into the pools than this, neighbouring routes are merged.
+/// If a host has more routes into the pools than this, neighboring routes are merged.
 const MAX_ROUTES: usize = 1024;
 
 /// The networks that subnets from the pools must not overlap. Subnets chosen by an operator (`given`) may overlap any route

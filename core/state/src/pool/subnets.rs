@@ -37,7 +37,7 @@ impl Blocks {
         }
     }
 
-    /// The first block behind `net`, which overlaps block `number`.
+    /// The first block after `net`, which overlaps block `number`.
     fn block_behind(&self, net: &IpNet, number: u64) -> u64 {
         let (pool_start, _) = bounds(&self.pool);
         let (_, net_end) = bounds(net);
@@ -80,7 +80,7 @@ impl Obstacles<'_> {
     }
 }
 
-/// The next free subnet of the default pools, searched from block `cursor` on, and the cursor behind it. `chosen`: subnets
+/// The next free subnet of the default pools, searched from block `cursor` on, and the cursor after it. `chosen`: subnets
 /// already chosen for the same network.
 pub fn next_ipv4(
     settings: &ClusterSettings,

@@ -19,7 +19,7 @@ impl State {
         self.tables.files.values().map(|file| &**file)
     }
 
-    /// Finds a file of this kind by full id, name, or unique prefix of its id.
+    /// Finds a secret or config by full id, name, or unique prefix of its id.
     pub fn resolve_file(
         &self,
         kind: FileKind,
@@ -45,7 +45,7 @@ impl State {
         }
     }
 
-    /// The contents of a file, if a task on this node needs this version of it.
+    /// The contents of a secret or config, if a task on this node needs this version of it.
     pub fn file_for(&self, node: &NodeId, file: &FileId, version: Revision) -> Option<&Arc<FileData>> {
         let needs =
             |task: &Task| self.uses_of(task).any(|used| used.file == *file && used.version == version);
@@ -55,7 +55,7 @@ impl State {
         self.file(file)?.data_of(version)
     }
 
-    /// The versions of a file that services have, or can go back to.
+    /// The versions of a secret or config that services use or can roll back to.
     pub(crate) fn versions_in_use(&self, file: &FileId) -> BTreeSet<Revision> {
         let specs = self.services().flat_map(|service| {
             let previous =
@@ -73,7 +73,7 @@ impl State {
         service.spec.files.iter().filter(is_outdated).map(|used| used.file)
     }
 
-    /// The services whose containers have a file, or get it when they start again.
+    /// The services whose containers mount a secret or config, or get it when they start again.
     pub(crate) fn services_with_file(&self, file: FileId) -> impl Iterator<Item = &Service> {
         self.services().filter(move |service| {
             has_file(&service.spec, &file)
@@ -81,7 +81,7 @@ impl State {
         })
     }
 
-    /// The files in a task's container. None once the task has ended.
+    /// The secrets and configs in a task's container. None once the task has ended.
     fn uses_of(&self, task: &Task) -> impl Iterator<Item = &FileUse> {
         let spec = self.service(&task.service).and_then(|service| service.spec_of(task.version));
         spec.filter(|_| !task.status.state.is_final()).into_iter().flat_map(|spec| spec.files.iter())

@@ -1,4 +1,4 @@
-//! Says which tasks wait for their stop signal, and which nodes must first acknowledge load-balancing rules without them.
+//! Determines which tasks wait for their stop signal, and which nodes must first acknowledge load-balancing rules without them.
 
 use crate::State;
 use alloc::collections::{BTreeMap, BTreeSet};

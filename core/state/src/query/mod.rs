@@ -22,7 +22,7 @@ use swarm_model::{
     Network, NetworkId, Node, NodeId, Peer, Purpose, RequestId, Revision, User, UserId,
 };
 
-/// How many nodes a refusal lists when a reference is ambiguous.
+/// How many nodes a rejection lists when a reference is ambiguous.
 const MAX_LISTED_MATCHES: usize = 4;
 
 impl State {
@@ -256,7 +256,7 @@ impl State {
     }
 }
 
-/// The only match, or `None`. Refused if there are several.
+/// The only match, or `None`. Rejected if there are several.
 pub(crate) fn only_match<'a, T>(
     what: &str,
     reference: &str,
@@ -272,7 +272,7 @@ pub(crate) fn only_match<'a, T>(
     }
 }
 
-/// The only row whose id begins with `reference`, or `None`. Refused if there are several, or if the reference is too short.
+/// The only row whose id begins with `reference`, or `None`. Rejected if there are several, or if the reference is too short.
 pub(crate) fn only_prefix_match<'a, K, T>(
     what: &'static str,
     table: &'a BTreeMap<Id<K>, Arc<T>>,

@@ -1,4 +1,4 @@
-//! Says whether a network has addresses for another task, so that the scheduler proposes none that would be rejected.
+//! Checks whether a network has addresses for another task, so that the scheduler proposes none that would be rejected.
 
 use super::services::publishes_on_ingress;
 use crate::State;

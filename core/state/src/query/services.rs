@@ -111,7 +111,7 @@ impl State {
         })
     }
 
-    /// How long a task must run to be good.
+    /// How long a task must run to count as stable.
     pub fn monitor_ms(&self, task: &Task) -> u64 {
         self.service(&task.service).map_or(0, |service| service.update_rules().monitor_ms)
     }
@@ -143,7 +143,7 @@ impl State {
         self.services().filter(move |service| service.spec.fixed_host_ports().any(is_bound))
     }
 
-    /// The virtual address of an alias on a network, with the prefix length of its subnet. An alias keeps it while it has no endpoint.
+    /// The virtual IP of an alias on a network, with the prefix length of its subnet. An alias keeps it while it has no endpoint.
     pub fn virtual_address(&self, network: &NetworkId, alias: &DnsName) -> Option<IpNet> {
         let held = self.indices.virtuals.get(&(*network, alias.clone())).map(|held| held.ip);
         let kept = || self.tables.leases.get(network)?.kept.address_of(alias);

@@ -46,7 +46,7 @@ fn b6_a_token_admits_only_as_many_nodes_as_it_has_uses() {
 }
 
 #[test]
-fn b6_expired_revoked_and_unknown_tokens_are_refused() {
+fn b6_expired_revoked_and_unknown_tokens_are_rejected() {
     let mut log = Log::new();
     let end = log.now_ms + HOUR;
     log.ask(token(1, None, Some(end)));
@@ -66,7 +66,7 @@ fn b6_expired_revoked_and_unknown_tokens_are_refused() {
 }
 
 #[test]
-fn a_refused_join_does_not_count_as_use() {
+fn a_rejected_join_does_not_count_as_use() {
     let mut log = Log::new();
     log.ask(token(1, Some(1), None));
     assert!(matches!(log.refused(join(1, 1)), Refusal::NodeExists(_)));
@@ -97,7 +97,7 @@ fn set_level(log: &mut Log, level: u32) {
     alloc::sync::Arc::make_mut(log.state.tables.cluster.as_mut().unwrap()).feature_level = level;
 }
 
-/// A program may make thousands of short-lived tokens, and must not be refused when the limit is reached.
+/// A program may make thousands of short-lived tokens, and must not be rejected when the limit is reached.
 #[test]
 fn the_token_that_ended_first_is_replaced_by_a_new_one() {
     let (mut log, end) = full_of_tokens();

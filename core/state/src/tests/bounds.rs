@@ -1,4 +1,4 @@
-//! Each limit and its refusal. A state at its limits must be cheap to change and to copy.
+//! Each limit and its rejection. A state at its limits must be cheap to change and to copy.
 
 use super::builders::*;
 use super::std::time::Instant;
@@ -89,7 +89,7 @@ fn assert_one_change_for(log: &Log, nodes: usize) {
 }
 
 #[test]
-fn objects_texts_and_lists_that_are_too_long_are_refused() {
+fn objects_texts_and_lists_that_are_too_long_are_rejected() {
     let mut log = Log::new();
     log.network(1, spec("web"));
     let mut large = spec("large");
@@ -127,7 +127,7 @@ fn the_oldest_reply_is_forgotten_at_the_limit() {
 }
 
 #[test]
-fn newer_and_contradictory_snapshots_are_refused() {
+fn newer_and_contradictory_snapshots_are_rejected() {
     let mut log = Log::new();
     log.network(1, spec("web"));
     log.attach(1, endpoint(1, 1, "one"));
@@ -141,6 +141,6 @@ fn newer_and_contradictory_snapshots_are_refused() {
     let mut newer = bytes.clone();
     newer[at] = 2;
     let error = rmp_serde::from_slice::<Snapshot>(&newer).unwrap_err();
-    assert!(super::std::string::ToString::to_string(&error).contains("snapshot of format 2"), "{error}");
+    assert!(super::std::string::ToString::to_string(&error).contains("snapshot has format 2"), "{error}");
     rmp_serde::from_slice::<Snapshot>(&bytes).unwrap();
 }

@@ -42,7 +42,7 @@ fn behind(log: &Log) -> Vec<String> {
 }
 
 #[test]
-fn settings_out_of_range_are_refused() {
+fn settings_out_of_range_are_rejected() {
     let mut log = Log::new();
     let change = |expiry, heartbeat| {
         Command::UpdateSettings(SettingsChange {

@@ -24,7 +24,7 @@ fn pending_replicas_count_against_the_limit() {
     accept(&mut log, service(1, scaled("a", MAX_TASKS - 1)));
     assert_eq!(
         log.refused(service(2, scaled("b", 2))).to_string(),
-        "service b cannot have 2 replicas: the other services have 19999, and the limit of the cluster is 20000"
+        "service \"b\" cannot have 2 replicas: the other services have 19999, and the limit of the cluster is 20000"
     );
     accept(&mut log, service(2, scaled("b", 1)));
     assert!(matches!(log.refused(change(2, scaled("b", 2))), Refusal::TooManyReplicas { .. }));
@@ -53,7 +53,7 @@ fn specs_are_limited_together_but_scaling_and_removal_stay_possible() {
     (0..fitting).for_each(|n| accept(&mut log, service(n, named(n))));
     assert_eq!(
         log.refused(service(fitting, named(fitting))).to_string(),
-        "the cluster has no room for the spec of service s256: the specs of all services would take 202113024 bytes, and the limit is \
+        "the cluster has no room for the spec of service \"s256\": the specs of all services would take 202113024 bytes, and the limit is \
          201326592"
     );
     // An update also keeps the spec of the tasks that it replaces.

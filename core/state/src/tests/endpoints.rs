@@ -1,4 +1,4 @@
-//! Endpoints: allocated addresses, refusals, and which nodes a change concerns.
+//! Endpoints: allocated addresses, rejections, and which nodes a change concerns.
 
 use super::builders::*;
 use crate::*;
@@ -49,7 +49,7 @@ fn f46_a_resting_address_is_only_given_out_on_request() {
     let resting = log.refused(attach(1, vec![endpoint(9, 1, "late")]));
     let expected = Refusal::AddressesResting { network: name("web"), resting: 2, wait_ms: REST_MS - 1_000 };
     assert_eq!(resting, expected);
-    assert!(resting.to_string().contains("the first in 2000 ms"), "{resting}");
+    assert!(resting.to_string().contains("try again in 2000 ms"), "{resting}");
     assert!(!is_full(&log), "addresses will be free soon");
 
     // Scenario B8: `run --ip X` ends, then `run --ip X` on another host.
@@ -88,7 +88,10 @@ fn a_requested_address_must_be_free_and_usable() {
     let mut log = with_network("172.30.0.0/24");
     log.attach(1, asking(1, "one", "172.30.0.9"));
     let refusal = log.refused(attach(2, vec![asking(2, "two", "172.30.0.9")]));
-    assert_eq!(refusal.to_string(), "address 172.30.0.9 of network web is used by endpoint one on host h1");
+    assert_eq!(
+        refusal.to_string(),
+        "address 172.30.0.9 of network \"web\" is used by endpoint \"one\" on host \"h1\""
+    );
     for reserved in ["172.30.0.0", "172.30.0.1", "172.30.0.255"] {
         let refusal = log.refused(attach(2, vec![asking(2, "two", reserved)]));
         assert_eq!(refusal, Refusal::AddressReserved { ip: ip(reserved), network: name("web") });
@@ -115,7 +118,7 @@ fn alias(text: &str) -> DnsName {
 }
 
 #[test]
-fn an_alias_that_names_another_sandbox_is_refused() {
+fn an_alias_that_names_another_sandbox_is_rejected() {
     let mut log = with_network("172.30.0.0/24");
     log.network(2, spec("lab1"));
     log.attach(1, endpoint(1, 2, "s1"));
@@ -131,7 +134,7 @@ fn an_alias_that_names_another_sandbox_is_refused() {
 }
 
 #[test]
-fn reserved_names_are_refused() {
+fn reserved_names_are_rejected() {
     let mut log = with_network("172.30.0.0/24");
     let with_alias = NewEndpoint { aliases: vec![alias("web.localhost")], ..endpoint(2, 1, "web") };
     for command in [
@@ -236,7 +239,7 @@ fn an_existing_endpoint_is_returned_unchanged() {
 }
 
 #[test]
-fn f46_release_ignores_missing_and_refuses_foreign_endpoints() {
+fn f46_release_ignores_missing_and_rejects_foreign_endpoints() {
     let mut log = with_network("172.30.0.0/24");
     log.attach(1, endpoint(1, 1, "one"));
     log.attach(2, endpoint(2, 1, "two"));
@@ -248,7 +251,7 @@ fn f46_release_ignores_missing_and_refuses_foreign_endpoints() {
 }
 
 #[test]
-fn closed_networks_and_paused_nodes_refuse_endpoints() {
+fn closed_networks_and_paused_nodes_reject_endpoints() {
     let mut log = Log::new();
     log.network(1, NetworkSpec { attachable: false, ..spec("closed") });
     let refusal = log.refused(attach(1, vec![endpoint(1, 1, "one")]));

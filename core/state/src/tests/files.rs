@@ -55,7 +55,7 @@ fn secret_reaches_only_nodes_whose_tasks_use_it() {
 }
 
 #[test]
-fn file_in_use_stays_until_its_last_task_has_ended() {
+fn secret_in_use_stays_until_its_last_task_has_ended() {
     let mut log = Log::with_engines();
     log.ask(file(5, FileKind::Secret, "s1", 7));
     log.ask(service(1, with_secret("web", 5)));

@@ -174,10 +174,10 @@ proptest! {
 
 /// Builds a cluster from a text and returns the warnings. Each word is a host. Its second letter is the zone, `-` for none. Its first
 /// letter is the kind:
-/// - `m`: a manager that answers
-/// - `x`: a manager that does not answer
+/// - `m`: a manager that responds
+/// - `x`: a manager that does not respond
 /// - `f`, `h`: a manager with a full disk, with a hanging disk
-/// - `o`: a manager that was set back
+/// - `o`: a manager that was restored from a snapshot
 /// - `v`, `l`: a follower, a leader that cannot be reached at its address
 /// - `w`: a worker
 fn warnings_for(script: &str) -> Vec<String> {
@@ -209,39 +209,43 @@ fn well_spread_managers_or_a_single_one_cause_no_warning() {
 #[test]
 fn each_warning_names_the_problem_and_the_solution() {
     for (script, parts) in [
-        ("m- m-", &["2 managers survive no loss", "join-token manager"][..]),
+        ("m- m-", &["2 managers tolerate no failure", "join-token manager"][..]),
         ("m- m- w-", &["2 managers", "fix it with `swarmctl node promote h3`"]),
         ("ma mb wa wc", &["2 managers", "fix it with `swarmctl node promote h4` (zone c)"]),
-        ("m- m- m- m-", &["4 managers survive no more losses than 3", "or demote one"]),
-        ("m- m- x-", &["1 of 3 managers does not answer (h3)", "no further manager", "start"]),
-        ("m- x- x-", &["2 of 3 managers do not answer (h2, h3)", "quorum is lost"]),
+        ("m- m- m- m-", &["4 managers tolerate no more failures than 3", "or demote one"]),
+        ("m- m- x-", &["1 of 3 managers does not respond (h3)", "no further manager", "start"]),
+        ("m- x- x-", &["2 of 3 managers do not respond (h2, h3)", "quorum is lost"]),
         (
             "m- m- f-",
-            &["1 of 3 managers has no room left", "(h3)", "no further manager", "free some space there"],
+            &["1 of 3 managers has no space left", "(h3)", "no further manager", "free some space there"],
         ),
-        ("m- f- f-", &["2 of 3 managers have no room left", "(h2, h3)", "quorum is lost", "each of them"]),
+        ("m- f- f-", &["2 of 3 managers have no space left", "(h2, h3)", "quorum is lost", "each of them"]),
         (
             "m- m- h-",
-            &["1 of 3 managers has a disk that does not answer (h3)", "no further manager", "`dmesg` there"],
+            &["1 of 3 managers has an unresponsive disk (h3)", "no further manager", "`dmesg` there"],
         ),
-        ("m- m- o-", &["1 of 3 managers has been set back to an earlier state (h3)", "no further manager"]),
-        ("m- o- h-", &["1 of 3 managers has been set back", "does not answer (h3)", "quorum is lost"]),
-        ("v- m- x-", &["2 of 3 managers do not answer (h1, h3)", "start them again", "h1 runs, but"]),
-        ("m- f- x-", &["does not answer (h3): the quorum is lost", "no room left on the disk", "(h2)"]),
-        ("f-", &["1 of 1 managers has no room left", "(h1)", "quorum is lost"]),
+        ("m- m- o-", &["1 of 3 managers has been restored to an earlier state (h3)", "no further manager"]),
+        ("m- o- h-", &["1 of 3 managers has been restored", "unresponsive disk (h3)", "quorum is lost"]),
+        ("v- m- x-", &["2 of 3 managers do not respond (h1, h3)", "start them again", "h1 runs, but"]),
+        ("m- f- x-", &["does not respond (h3): the quorum is lost", "no space left on the disk", "(h2)"]),
+        ("f-", &["1 of 1 managers has no space left", "(h1)", "quorum is lost"]),
         ("m- m- m- m- x-", &["1 of 5", "1 more can be lost"]),
         ("ma ma mb mb xc", &["1 more can be lost, but not all of zone a or b"]),
         (
             "ma ma ma",
-            &["all 3 managers are in zone a", "promoting the present workers does not help", "--label zone="],
+            &[
+                "all 3 managers are in zone a",
+                "promoting the existing workers does not help",
+                "--label zone=",
+            ],
         ),
         (
             "ma ma mb wa wb wc",
-            &["the loss of zone a (2 of 3 managers)", "`swarmctl node promote h5 h6` (zones b, c)"],
+            &["losing zone a (2 of 3 managers)", "`swarmctl node promote h5 h6` (zones b, c)"],
         ),
         (
             "ma ma mb mb wc",
-            &["the loss of zone a (2 of 4 managers) or b (2 of 4", "`swarmctl node promote h5` (zone c)"],
+            &["losing zone a (2 of 4 managers) or b (2 of 4", "`swarmctl node promote h5` (zone c)"],
         ),
         ("ma mb m-", &["h3 has no zone label", "--label-add zone=NAME"]),
         ("m- m- m- m- m- m- m- m- m-", &["9 managers are more than needed", "node demote"]),
@@ -264,11 +268,11 @@ fn each_warning_names_the_problem_and_the_solution() {
 
 /// A manager that cannot be reached at its address is running, so the advice must not be to start it.
 #[test]
-fn an_unreachable_address_is_answered_with_rejoin() {
+fn an_unreachable_address_gets_the_advice_to_rejoin() {
     for (script, count) in [("v- m- m-", 2), ("l- m- m-", 1)] {
         let warnings = warnings_for(script);
         assert_eq!(warnings.len(), count, "{warnings:?}");
-        let (all, cure) = (warnings.join("\n"), "h1 runs, but the other managers get no answer");
+        let (all, cure) = (warnings.join("\n"), "h1 runs, but the other managers get no response");
         assert!(all.contains(cure) && all.contains("`swarmctl rejoin --advertise-addr"), "{all}");
         assert!(!all.contains("start them again"), "{all}");
     }

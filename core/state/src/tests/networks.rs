@@ -168,7 +168,7 @@ fn only_unused_networks_are_pruned_and_never_the_predefined_one() {
 }
 
 #[test]
-fn a_local_driver_is_refused_for_a_cluster_network() {
+fn a_local_driver_is_rejected_for_a_cluster_network() {
     let mut log = Log::new();
     let refusal = log.refused(network(1, NetworkSpec { driver: Driver::Macvlan, ..spec("mv") }));
     assert_eq!(refusal, Refusal::DriverNotOfCluster(Driver::Macvlan));

@@ -41,7 +41,7 @@ fn a_cluster_is_created_first_and_once() {
 }
 
 #[test]
-fn invalid_settings_are_refused() {
+fn invalid_settings_are_rejected() {
     let mut log = Log::default();
     let mut wrong = settings("10.0.0.0/8", 24);
     wrong.data_path_port = 80;
@@ -78,7 +78,7 @@ fn a_node_passes_through_its_states() {
 }
 
 #[test]
-fn a_status_from_an_old_session_is_refused() {
+fn a_status_from_an_old_session_is_rejected() {
     let mut log = Log::new();
     log.ask(register(1, 1, "192.168.0.2"));
     log.ask(register(1, 2, "192.168.0.2"));
@@ -229,7 +229,7 @@ fn nodes_are_changed_only_by_name_or_a_long_prefix() {
     for short in ["a", "A1", "a1b2c3d4e5f", "0"] {
         let refused = find(short).unwrap_err();
         assert_eq!(refused.kind(), RefusalKind::Invalid, "{short}");
-        assert!(refused.to_string().starts_with(&format!("{short} is too short for an id")), "{refused}");
+        assert!(refused.to_string().starts_with(&format!("\"{short}\" is too short for an ID")), "{refused}");
     }
     assert_eq!(find("b"), Err(Refusal::NodeNotFound("b".into())), "no id begins with this");
 }

@@ -1,4 +1,4 @@
-//! Published ports and virtual addresses.
+//! Published ports and virtual IPs.
 
 use super::builders::*;
 use crate::*;
@@ -87,7 +87,7 @@ fn every_node_learns_of_published_ports() {
 }
 
 #[test]
-fn a_full_ingress_is_refused_with_advice() {
+fn a_full_ingress_is_rejected_with_advice() {
     let mut log = Log::with(settings("10.0.0.0/30", 30));
     log.attach(1, router(1));
     let refusal = log.refused(attach(2, vec![router(2)]));
@@ -96,7 +96,7 @@ fn a_full_ingress_is_refused_with_advice() {
 }
 
 #[test]
-fn published_ports_and_virtual_addresses_need_their_level() {
+fn published_ports_and_virtual_ips_need_their_level() {
     let mut balanced = spec("web");
     balanced.set_option("vip", "").unwrap();
     for command in [attach(1, vec![publishing(1, 80, &[])]), attach(1, vec![router(1)]), network(1, balanced)]
@@ -106,7 +106,7 @@ fn published_ports_and_virtual_addresses_need_their_level() {
     assert_eq!(attach(1, vec![endpoint(1, 1, "a")]).level(), LOWEST_LEVEL);
 }
 
-/// A network with virtual addresses.
+/// A network with virtual IPs.
 fn balanced(subnet: &str) -> Log {
     let mut log = Log::new();
     let mut spec = NetworkSpec { ipam: vec![ipam(subnet)], ..spec("web") };
@@ -125,7 +125,7 @@ fn virtuals(endpoint: &Arc<Endpoint>) -> Vec<alloc::string::String> {
 }
 
 #[test]
-fn alias_has_one_virtual_address_on_its_network() {
+fn alias_has_one_virtual_ip_on_its_network() {
     let mut log = balanced("172.30.0.0/29");
     let one = log.attach(1, aliased(1, &["db", "DB", "all"]));
     assert_eq!(virtuals(&one), ["db 172.30.0.3", "all 172.30.0.4"]);
@@ -193,8 +193,8 @@ fn address_that_an_alias_has_just_lost_rests() {
     log.attach(1, endpoint(21, 1, "y"));
 }
 
-/// After a manager's disk was set back, the endpoints that run on the nodes are created again. Clients still use the virtual
-/// addresses that these had.
+/// After a manager's disk was restored from a snapshot, the endpoints that run on the nodes are created again. Clients still use the
+/// virtual IPs that these had.
 #[test]
 fn alias_gets_the_address_that_it_had_if_that_is_free() {
     let mut log = balanced("172.30.0.0/28");
@@ -228,7 +228,7 @@ fn alias_keeps_no_address_below_its_level() {
 }
 
 #[test]
-fn endpoints_of_one_command_share_virtual_addresses() {
+fn endpoints_of_one_command_share_virtual_ips() {
     let mut log = balanced("172.30.0.0/28");
     let Reply::Endpoints { endpoints, .. } =
         log.ask(attach(1, vec![aliased(1, &["db"]), aliased(2, &["db"])]))
@@ -240,7 +240,7 @@ fn endpoints_of_one_command_share_virtual_addresses() {
 }
 
 #[test]
-fn renaming_an_endpoint_changes_its_virtual_addresses() {
+fn renaming_an_endpoint_changes_its_virtual_ips() {
     let mut log = balanced("172.30.0.0/28");
     let other = log.attach(2, aliased(2, &["db"]));
     log.attach(1, aliased(1, &["old"]));
@@ -283,16 +283,16 @@ fn a_full_ingress_gets_another_subnet() {
     assert!(now.subnets[1].cidr.contains(&log.state.endpoint(&id(6)).unwrap().addresses[0].addr()));
     assert_eq!(log.state.affected_nodes(&log.events), AffectedNodes::All);
     assert!(log.state.changes_for(&id(3), &log.events).contains(&Change::PutNetwork(now)));
-    // A refusal for another reason does not add a subnet.
+    // A rejection for another reason does not add a subnet.
     (7..=10).for_each(|n| drop(log.attach(1, publishing(n, 8080, &["web"]))));
     log.refused(attach(1, vec![publishing(12, 8080, &["web"]), publishing(13, 8080, &["other"])]));
     assert_eq!(log.state.network(&id(INGRESS)).unwrap().subnets.len(), 2);
-    // Only `ingress` grows. Other networks refuse further endpoints.
+    // Only `ingress` grows. Other networks reject further endpoints.
     (21..=25).for_each(|n| drop(log.attach(1, endpoint(n, 1, &format!("e{n}")))));
     log.refused(attach(1, vec![endpoint(26, 1, "e26")]));
 }
 
-/// Older managers would refuse, and every manager must come to the same state.
+/// Older managers would reject the endpoint, and every manager must come to the same state.
 #[test]
 fn ingress_does_not_grow_below_the_first_released_level() {
     let mut creation = creation(settings("10.0.0.0/16", 29));

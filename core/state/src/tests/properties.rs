@@ -72,7 +72,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
 
     #[test]
-    fn invariants_hold_and_refusals_change_nothing(entries in entries(120)) {
+    fn invariants_hold_and_rejections_change_nothing(entries in entries(120)) {
         let mut state = State::default();
         for entry in &entries {
             let before = content(&state);

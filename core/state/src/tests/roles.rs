@@ -71,14 +71,14 @@ fn the_last_manager_is_not_demoted() {
 }
 
 #[test]
-fn the_second_of_two_demotions_is_refused() {
+fn the_second_of_two_demotions_is_rejected() {
     let mut log = cluster(2);
     log.ask(role(1, Role::Worker));
     assert_eq!(log.refused(role(0, Role::Worker)), Refusal::LastManager("h0".into()));
 }
 
 #[test]
-fn a_demotion_that_costs_the_quorum_is_refused() {
+fn a_demotion_that_costs_the_quorum_is_rejected() {
     let mut log = cluster(3);
     take_down(&mut log, 2);
     let refusal = log.refused(role(1, Role::Worker));
@@ -91,7 +91,7 @@ fn a_demotion_that_costs_the_quorum_is_refused() {
 }
 
 #[test]
-fn a_label_change_with_an_old_revision_is_refused() {
+fn a_label_change_with_an_old_revision_is_rejected() {
     let mut log = Log::new();
     let seen = log.state.node(&id(1)).unwrap().revision;
     log.ask(label(1, "zone", "a", Some(seen)));
@@ -204,7 +204,7 @@ fn a_promotion_names_the_id_if_the_host_name_is_ambiguous() {
 }
 
 #[test]
-fn managers_below_the_feature_level_are_refused() {
+fn managers_below_the_feature_level_are_rejected() {
     let mut log = cluster(2);
     let old = AdmitNode { features: FIRST_RELEASED_LEVEL, ..admission(9, Role::Manager) };
     let too_old =

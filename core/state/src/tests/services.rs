@@ -188,7 +188,7 @@ fn a_removed_service_leaves_nothing() {
     );
     log.ask(Command::RemoveService { service: id(2) });
     log.report(1, 1, TaskState::Shutdown);
-    // Node h2 is gone for good and cannot say that its task has ended.
+    // Node h2 is permanently gone and cannot say that its task has ended.
     let (node, state, message) = (id(2), NodeState::Down, String::new());
     log.ask(Command::SetNodeStatus { node, state, message, session: None });
     assert!(matches!(log.ask(Command::RemoveNetwork { network: id(10) }), Reply::Removed { .. }));
@@ -266,7 +266,7 @@ fn tasks_that_stand_in_for_slots_are_kept_without_a_history() {
 }
 
 #[test]
-fn a_decision_about_an_earlier_version_is_refused() {
+fn a_decision_about_an_earlier_version_is_rejected() {
     let mut log = Log::with_engines();
     log.ask(service(1, service_spec("web", &[])));
     let version = log.state.service(&id(1)).unwrap().version;
@@ -364,7 +364,7 @@ fn a_node_without_an_engine_gets_no_task() {
 }
 
 #[test]
-fn a_rollback_after_two_bad_versions_finds_the_good_one() {
+fn a_rollback_after_two_bad_versions_finds_the_stable_one() {
     let mut log = Log::with_engines();
     log.ask(service(1, service_spec("web", &[])));
     let record = |log: &Log| log.state.service(&id(1)).unwrap().clone();

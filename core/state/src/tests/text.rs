@@ -1,4 +1,4 @@
-//! Text with control characters, and host names that are no DNS names: refused from `TEXT_LEVEL` on, kept if they
+//! Text with control characters, and host names that are not DNS names: rejected from `TEXT_LEVEL` on, kept if they
 //! were stored before.
 
 use super::access::join;
@@ -77,7 +77,7 @@ fn earlier() -> Log {
 }
 
 #[test]
-fn control_characters_are_refused_from_level_7_on() {
+fn control_characters_are_rejected_from_level_7_on() {
     let mut log = earlier();
     log.ask(Command::SetFeatureLevel { level: TEXT_LEVEL, leader_records: None });
     // Nodes can register again with the text that they have on record. Other nodes cannot register with it.
