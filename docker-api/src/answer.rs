@@ -37,7 +37,7 @@ pub fn with_type(status: StatusCode, kind: &'static str, body: Bytes) -> Answer 
     answer
 }
 
-/// A streamed answer. It ends with `frames`.
+/// A streamed response. It ends with `frames`.
 pub fn stream(
     kind: &'static str,
     frames: impl Stream<Item = Result<Frame<Bytes>, Infallible>> + Send + 'static,
@@ -47,7 +47,7 @@ pub fn stream(
     answer
 }
 
-/// Passes on the status, content type and body of a complete answer from the engine.
+/// Passes on the status, content type and body of a complete response from the engine.
 pub fn passed(answer: Response<Bytes>) -> Answer {
     let (head, body) = answer.into_parts();
     let mut answer = build(head.status, Full::new(body).boxed_unsync());
@@ -75,7 +75,7 @@ fn build(status: StatusCode, body: Body) -> Answer {
     answer
 }
 
-/// Adds the headers that clients expect in every answer.
+/// Adds the headers that clients expect in every response.
 pub fn with_server(mut answer: Answer, facts: &EngineFacts) -> Answer {
     let engine = facts.version.as_ref().and_then(|version| at(version, "/Version").as_str());
     let server = match engine {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-/// The most open connections.
+/// The maximum number of open connections.
 pub const MAX_CONNECTIONS: usize = 4_608;
 /// How long a client may take to send its request.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -21,7 +21,7 @@ pub struct Arrivals(Mutex<Incomplete>);
 
 #[derive(Default)]
 struct Incomplete {
-    /// By their numbers, so the oldest is first.
+    /// Keyed by sequence number, so the oldest is first.
     requests: BTreeMap<u64, Received>,
     next_number: u64,
     bytes: usize,
@@ -29,7 +29,7 @@ struct Incomplete {
 
 struct Received {
     bytes: usize,
-    /// When the last bytes came.
+    /// When the last bytes arrived.
     at: Instant,
     evicted: CancellationToken,
 }
@@ -99,7 +99,7 @@ impl Arrival {
             received = receiving => received,
             () = sleep_until(self.deadline) => Err(ApiError::new(
                 StatusCode::REQUEST_TIMEOUT,
-                format!("the request did not arrive within the limit of {} s", DEADLINE.as_secs()),
+                format!("the request was not received within the limit of {} s", DEADLINE.as_secs()),
             )),
         }
     }

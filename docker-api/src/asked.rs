@@ -1,4 +1,4 @@
-//! A request that swarmd answers, read as a whole.
+//! A fully buffered request that swarmd handles itself.
 
 use crate::arrivals::Arrival;
 use crate::error::ApiError;
@@ -56,7 +56,7 @@ async fn read_body(mut body: Incoming, arrival: &Arrival) -> Result<Bytes, ApiEr
     while length <= MAX_DISCARDED
         && let Some(frame) = body.frame().await
     {
-        let frame = frame.map_err(|_| ApiError::bad_request("the request's body was cut short"))?;
+        let frame = frame.map_err(|_| ApiError::bad_request("the request body is incomplete"))?;
         let data = frame.into_data().unwrap_or_default();
         length += data.len();
         if length <= MAX_BODY {
@@ -65,7 +65,7 @@ async fn read_body(mut body: Incoming, arrival: &Arrival) -> Result<Bytes, ApiEr
         }
     }
     if length > MAX_BODY {
-        let message = format!("the request's body is larger than the limit of {MAX_BODY} bytes");
+        let message = format!("the request body exceeds the limit of {MAX_BODY} bytes");
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
     }
     Ok(kept.into())

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use swarm_proto::v1 as pb;
 
-/// The description of each network, by its id. It is built when the first task needs it.
+/// The description of each network, by its ID. It is built when the first task needs it.
 pub struct NetworkObjects<'a>(BTreeMap<&'a str, (&'a pb::Network, OnceLock<Value>)>);
 
 impl<'a> NetworkObjects<'a> {
@@ -56,7 +56,7 @@ fn network_object(network: &pb::Network) -> Value {
         ("Ingress", network.predefined),
     ];
     if let Some(fields) = described.as_object_mut() {
-        // Docker leaves out what is false.
+        // Docker omits fields that are false.
         let set = flags.into_iter().filter(|(_, is_set)| *is_set);
         fields.extend(set.map(|(key, _)| (key.to_owned(), true.into())));
     }

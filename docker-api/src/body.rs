@@ -1,4 +1,4 @@
-//! Reads and changes JSON of clients and engines.
+//! Helpers to read and modify the JSON bodies of clients and engines.
 
 use crate::error::ApiError;
 use serde::Deserialize;
@@ -6,8 +6,7 @@ use serde_json::Value;
 
 /// Treats `null` fields as missing, because clients send `null` for everything that they do not set.
 pub fn parse<T: for<'de> Deserialize<'de>>(body: &[u8]) -> Result<T, ApiError> {
-    let invalid =
-        |e: serde_json::Error| ApiError::bad_request(format!("the request's body is not valid: {e}"));
+    let invalid = |e: serde_json::Error| ApiError::bad_request(format!("invalid request body: {e}"));
     let mut value: Value = serde_json::from_slice(body).map_err(invalid)?;
     remove_nulls(&mut value);
     serde_json::from_value(value).map_err(invalid)

@@ -16,7 +16,7 @@ use tonic::transport::server::Connected;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
-/// Answers gRPC requests inside this process.
+/// Handles gRPC requests inside this process.
 pub type LocalCalls = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Calls {
         if let Some(found) = self.find_service(reference).await? {
             return Ok(found);
         }
-        // Docker has a status of its own for a reference that matches several services.
+        // Docker uses a different status code for a reference that matches several services.
         let all = self.services(|service| (service.id, service.name)).await?;
         let (id, _) = resolve(&all, "service", reference, |(id, name)| (id, name))?;
         self.find_service(id).await?.ok_or_else(|| ApiError::not_found("service", reference))

@@ -1,4 +1,4 @@
-//! Serves one connection: passes it on, or answers its request.
+//! Serves one connection: relays it to the engine, or handles its request.
 
 use crate::answer::raw_error;
 use crate::arrivals::{Arrival, Arrivals, MAX_CONNECTIONS};
@@ -21,7 +21,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, join};
 use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
 
-/// The most connections that are passed on to the engine. Each container in the foreground keeps one. The rest is room for the cluster's calls.
+/// The maximum number of relayed connections. Each foreground container holds one. The rest are reserved for cluster requests.
 const MAX_RELAYED: usize = MAX_CONNECTIONS - 512;
 /// An error fits into the socket's buffer, so writing it does not wait for the client.
 const REJECT_WITHIN: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ impl Connections {
             Err(error) => return reject(client, &error).await,
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "the connection of a Docker client ended early");
+            tracing::debug!(%error, "Docker client connection closed early");
         }
     }
 
@@ -83,7 +83,7 @@ impl Connections {
     ) -> io::Result<()> {
         let Ok(_slot) = self.relayed.try_acquire() else {
             let full = format!(
-                "the Docker API socket has {MAX_RELAYED} connections to the engine, which is the limit"
+                "the Docker API socket has reached its limit of {MAX_RELAYED} connections to the engine"
             );
             reject(client, &ApiError::unavailable(full)).await;
             return Ok(());
@@ -105,7 +105,7 @@ impl Connections {
 
 /// Sends the error and closes the connection.
 pub async fn reject(mut client: UnixStream, error: &ApiError) {
-    // The client may have gone already.
+    // The client may have disconnected already.
     let _ = tokio::time::timeout(REJECT_WITHIN, client.write_all(raw_error(error).as_bytes())).await;
 }
 

@@ -18,7 +18,7 @@ use tokio::net::UnixStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// How long the engine's version is remembered. An engine may be upgraded while swarmd runs.
+/// How long the engine's version is cached. An engine may be upgraded while swarmd runs.
 const VERSION_CACHE_TIME: Duration = Duration::from_secs(5);
 /// How long the engine may take to report its version. Calls of the cluster must not wait for an engine that hangs.
 const VERSION_WITHIN: Duration = Duration::from_secs(2);
@@ -26,18 +26,18 @@ const VERSION_WITHIN: Duration = Duration::from_secs(2);
 const DEADLINE: Duration = Duration::from_secs(30);
 
 pub struct HostEngine {
-    /// `None`: no engine is to be used.
+    /// `None` if the engine is disabled.
     socket: Option<PathBuf>,
-    /// The socket on which our clients connect. It must not be taken for an engine's.
+    /// The socket on which our clients connect. It must not be mistaken for an engine's.
     own: PathBuf,
     known: Mutex<Option<(Instant, EngineFacts)>>,
 }
 
-/// The engine's versions, which the headers of every answer show.
+/// The engine's versions, which the headers of every response show.
 #[derive(Debug, Clone, Default)]
 pub struct EngineFacts {
     pub offer: Offer,
-    /// The engine's answer to `/version`. `None` while there is no engine.
+    /// The engine's response to `/version`. `None` while there is no engine.
     pub version: Option<Value>,
 }
 
@@ -49,12 +49,12 @@ impl HostEngine {
     fn transport(&self) -> Result<Transport, ApiError> {
         let socket = self.socket.as_ref().ok_or_else(|| {
             ApiError::unavailable(
-                "swarmd uses no Docker engine on this host: docker-socket is \"none\" in its settings",
+                "the Docker engine is disabled on this host: `docker-socket` is \"none\" in the swarmd configuration",
             )
         })?;
         if is_same_file(socket, &self.own) {
             return Err(ApiError::unavailable(format!(
-                "{} leads to swarmd itself and not to a Docker engine: set docker-socket in swarmd's settings to the \
+                "\"{}\" is swarmd's own socket, not a Docker engine; set `docker-socket` in the swarmd configuration to the \
                  engine's own socket",
                 socket.display()
             )));
@@ -66,7 +66,7 @@ impl HostEngine {
         Ok(self.transport()?.target.connect().await?)
     }
 
-    /// Passes a request on, and returns the engine's answer whatever its status.
+    /// Forwards a request, and returns the engine's response whatever its status.
     pub async fn pass(&self, method: Method, path: &str, body: Bytes) -> Result<Response<Bytes>, ApiError> {
         let request = Request::builder().method(method).uri(path).header(header::HOST, "docker");
         let request = match body.is_empty() {
@@ -74,26 +74,27 @@ impl HostEngine {
             false => request.header(header::CONTENT_TYPE, "application/json"),
         };
         let request = request.body(Full::new(body));
-        let request = request.map_err(|_| ApiError::bad_request(format!("{path:?} is not a path")))?;
+        let request = request.map_err(|_| ApiError::bad_request(format!("invalid path {path:?}")))?;
         Ok(self.transport()?.exchange(request).await?)
     }
 
-    /// The engine's answer as JSON. Fails soon if the engine hangs.
+    /// The engine's response as JSON. Times out quickly if the engine hangs.
     pub async fn read(&self, path: &str) -> Result<Value, ApiError> {
         match self.facts().await.version {
             Some(_) => self.get(path).await,
             None => {
                 // If the settings are the cause, this gives the more exact error.
                 self.transport()?;
-                Err(ApiError::unavailable("no Docker engine answers on this host"))
+                Err(ApiError::unavailable("the Docker engine on this host is not responding"))
             }
         }
     }
 
     async fn get(&self, path: &str) -> Result<Value, ApiError> {
         let answer = self.transport()?.request(Method::GET, path, String::new()).await?;
-        serde_json::from_slice(&answer)
-            .map_err(|e| ApiError::unavailable(format!("the engine's answer to {path} is not JSON: {e}")))
+        serde_json::from_slice(&answer).map_err(|e| {
+            ApiError::unavailable(format!("the engine's response to {path} is not valid JSON: {e}"))
+        })
     }
 
     pub async fn lines(&self, path: &str) -> Result<Lines, ApiError> {
@@ -104,7 +105,7 @@ impl HostEngine {
         Ok(self.transport()?.pieces(path).await?)
     }
 
-    /// The API version to put into relayed answers. `None` unless the engine's version is known to be newer than the one offered to clients.
+    /// The API version to put into relayed responses. `None` unless the engine's version is known to be newer than the one offered to clients.
     pub fn lowered_version(&self) -> Option<String> {
         let known = self.known.try_lock().ok()?;
         let (_, facts) = known.as_ref()?;
@@ -123,7 +124,7 @@ impl HostEngine {
                 let offered = EngineVersion::deserialize(&version).unwrap_or_default();
                 EngineFacts { offer: (&offered).into(), version: Some(version) }
             }
-            // Not remembered, so that a starting engine is noticed at once.
+            // Not cached, so that a starting engine is noticed at once.
             Ok(Err(_)) => return EngineFacts::default(),
             Err(_timeout) => EngineFacts::default(),
         };
@@ -132,7 +133,7 @@ impl HostEngine {
     }
 }
 
-/// True if both paths lead to one file, also through links.
+/// True if both paths resolve to the same file, following symlinks.
 pub fn is_same_file(one: &Path, other: &Path) -> bool {
     one == other || one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
 }

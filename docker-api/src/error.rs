@@ -1,4 +1,4 @@
-//! Errors as Docker's clients know them: a status and a message.
+//! Docker API errors: an HTTP status and a message.
 
 use hyper::StatusCode;
 use std::fmt;
@@ -34,7 +34,7 @@ impl ApiError {
         Self::rpc(Code::Unknown, "update out of sequence")
     }
 
-    /// An error as Docker's engine passes it on from its manager.
+    /// An error as Docker's engine forwards it from its manager.
     pub fn rpc(code: Code, description: impl fmt::Display) -> Self {
         Status::new(code, format!("rpc error: code = {code:?} desc = {description}")).into()
     }
@@ -58,7 +58,7 @@ impl ApiError {
         Self::rpc(code, format!("{dockers} ({message})"))
     }
 
-    /// Like [`Self::of_change`], for the removal of the node with this id.
+    /// Like [`Self::of_change`], for the removal of the node with this ID.
     pub fn of_node_removal(node: &str, status: Status) -> Self {
         const IS_MANAGER: &str = "is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal";
         match ErrorReason::of(&status) {
@@ -96,7 +96,7 @@ impl From<DockerError> for ApiError {
             DockerError::Refused { status, message } => {
                 Self::new(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), message)
             }
-            other => Self::unavailable(format!("no Docker engine answers on this host: {other}")),
+            other => Self::unavailable(format!("the Docker engine on this host is not responding: {other}")),
         }
     }
 }
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refused_changes_have_dockers_words_and_statuses() {
+    fn rejected_changes_have_dockers_messages_and_statuses() {
         for (status, code, message) in [
             (
                 Status::already_exists("secret s1 already exists"),

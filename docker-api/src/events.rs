@@ -36,14 +36,14 @@ const NS_PER_MS: u64 = 1_000_000;
 #[derive(Debug, PartialEq)]
 pub enum EngineEvent {
     Unchanged,
-    /// The engine got or lost one of the cluster's networks. The cluster has an event of its own for that.
+    /// A cluster network was added to or removed from the engine. The cluster has an event of its own for that.
     Hidden,
-    /// The event names one of the cluster's networks by the engine's id.
+    /// The event names one of the cluster's networks by the engine's ID.
     NamesNetwork,
 }
 
 pub fn classify(line: &[u8]) -> EngineEvent {
-    // Nearly all events are recognised without parsing them.
+    // Nearly all events are recognized without parsing them.
     let mentions_driver = line.windows(DRIVER.len()).any(|part| part == DRIVER.as_bytes());
     let Some(event) = mentions_driver.then(|| serde_json::from_slice::<Value>(line).ok()).flatten() else {
         return EngineEvent::Unchanged;
@@ -57,7 +57,7 @@ pub fn classify(line: &[u8]) -> EngineEvent {
 }
 
 pub fn filters(text: &str) -> Filters {
-    // Errors are ignored here, because the engine refuses unknown filters itself.
+    // Errors are ignored here, because the engine rejects unknown filters itself.
     Filters::parse(text, &FILTERS).unwrap_or_default()
 }
 

@@ -34,11 +34,11 @@ pub fn is_listed(shown: &Value, filters: &Filters) -> bool {
         && filters.allows_labels("label", at(shown, "/Spec/Labels"))
 }
 
-/// Splits a description into the document without data, and the data.
+/// Splits a spec into the document without data, and the data.
 pub fn split(mut spec: Value) -> Result<(String, Vec<u8>), ApiError> {
     let data = spec.as_object_mut().and_then(|fields| fields.remove("Data")).unwrap_or_default();
     let data = BASE64_STANDARD.decode(data.as_str().unwrap_or_default());
-    let data = data.map_err(|_| ApiError::bad_request("Data is not base64"))?;
+    let data = data.map_err(|_| ApiError::bad_request("Data is not valid base64"))?;
     Ok((spec.to_string(), data))
 }
 

@@ -1,4 +1,4 @@
-//! Reads the filters of lists, and finds objects by their ids and names.
+//! Reads the filters of lists, and finds objects by their IDs and names.
 
 use crate::error::ApiError;
 use hyper::StatusCode;
@@ -51,7 +51,7 @@ impl Filters {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let unreadable = || ApiError::bad_request(format!("the filters are not the expected JSON: {text}"));
+        let unreadable = || ApiError::bad_request(format!("invalid filter JSON: {text}"));
         let given: BTreeMap<String, Value> = serde_json::from_str(text).map_err(|_| unreadable())?;
         let mut filters = BTreeMap::new();
         for (key, values) in given {
@@ -90,7 +90,7 @@ impl Filters {
     }
 }
 
-/// Finds an object by its full id, its name, or the beginning of its id.
+/// Finds an object by its full ID, its name, or an ID prefix.
 pub fn resolve<'a, T>(
     all: &'a [T],
     what: &str,
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn id_comes_before_name_and_name_before_the_beginning_of_an_id() {
+    fn lookup_prefers_id_then_name_then_id_prefix() {
         let all = [("abc1", "x"), ("abc2", "abc"), ("q", "abc1"), ("r", "q")];
         let found = |reference: &str| resolve(&all, "node", reference, |one| (one.0, one.1)).map(|one| one.0);
         assert_eq!(found("abc1"), Ok("abc1"));

@@ -44,7 +44,7 @@ pub async fn read(client: &mut UnixStream, arrival: &Arrival) -> Result<Option<B
             return Ok(parse(&bytes));
         }
     }
-    let message = format!("the request's headers are larger than the limit of {MAX_HEAD} bytes");
+    let message = format!("the request headers exceed the limit of {MAX_HEAD} bytes");
     Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, message))
 }
 
@@ -71,7 +71,7 @@ impl Head {
         self.bytes
     }
 
-    /// Everything that was read, with `close` added to the header `Connection`, so that the connection ends with the answer.
+    /// Everything that was read, with `close` added to the header `Connection`, so that the connection ends with the response.
     pub fn closing(&self) -> Vec<u8> {
         let (head, body) = self.bytes.split_at(self.end.saturating_sub(END.len()).min(self.bytes.len()));
         let (mut bytes, mut options) = (Vec::with_capacity(self.bytes.len() + 32), Vec::new());
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_heads_are_read_on_and_http2_is_recognised() {
+    fn incomplete_head_needs_more_data_and_http2_is_recognized() {
         assert_eq!(parse(b""), None);
         assert_eq!(parse(b"GET / HTTP/1.1\r\nHost: a\r\n"), None);
         assert!(matches!(parse(b"PRI * HTTP/2.0\r\n"), Some(Begun::Http2(_))));

@@ -27,7 +27,7 @@ pub struct ArrayWriter {
 }
 
 impl ArrayWriter {
-    /// Fails if the client has gone or stalls.
+    /// Fails if the client has disconnected or stalls.
     pub async fn push(&mut self, item: &Value) -> Result<(), ApiError> {
         if !std::mem::take(&mut self.is_empty) {
             self.unsent.push(b',');
@@ -37,7 +37,7 @@ impl ArrayWriter {
         if self.unsent.len() >= CHUNK_BYTES {
             let chunk = Chunk::More(std::mem::take(&mut self.unsent).into());
             let sent = self.chunks.send_timeout(chunk, STALLED).await;
-            sent.map_err(|_| ApiError::unavailable("the client does not read the list"))?;
+            sent.map_err(|_| ApiError::unavailable("the client stopped reading the list"))?;
         }
         Ok(())
     }
@@ -56,7 +56,7 @@ where
             Ok(ArrayWriter { unsent, .. }) => Chunk::Last([&unsent, &b"]\n"[..]].concat().into()),
             Err(error) => Chunk::Failed(error),
         };
-        // An error means that nobody reads any more.
+        // An error means that the client has stopped reading.
         let _ = chunks.send_timeout(last, STALLED).await;
     });
     let first = match received.recv().await {
@@ -68,7 +68,7 @@ where
     let rest = ReceiverStream::new(received).filter_map(|chunk| match chunk {
         Chunk::More(bytes) | Chunk::Last(bytes) => Some(bytes),
         Chunk::Failed(error) => {
-            tracing::warn!(%error, "a Docker client got only a part of a list");
+            tracing::warn!(%error, "sent an incomplete list to a Docker client");
             None
         }
     });

@@ -1,7 +1,7 @@
-//! The socket for Docker's clients: answers the swarm's part of Docker's Engine API from the cluster, and passes everything else on to the
+//! The Docker API socket: serves the swarm endpoints of the Engine API from the cluster, and relays everything else to the
 //! host's engine.
 //!
-//! `route` decides who answers. The modules beside it translate between Docker's objects and the cluster's, without any I/O.
+//! `route` decides which of the two handles a request. The modules beside it translate between Docker's objects and the cluster's, without any I/O.
 //! The modules in `handlers` call the cluster and the engine.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
@@ -60,13 +60,13 @@ const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub struct DockerApiConfig {
     /// The socket that is served.
     pub socket: PathBuf,
-    /// The host's engine; `None` if it is not to be used.
+    /// The host's engine; `None` if it is disabled.
     pub engine: Option<PathBuf>,
     /// The socket of our network plugin.
     pub plugin: PathBuf,
 }
 
-/// Serves the socket until `stop` is cancelled.
+/// Serves the socket until `stop` is canceled.
 pub async fn serve(
     listener: UnixListener,
     config: DockerApiConfig,
@@ -80,14 +80,14 @@ pub async fn serve(
         let client = match accepted {
             Ok((client, _)) => client,
             Err(error) => {
-                tracing::warn!(%error, "could not accept a connection of a Docker client");
+                tracing::warn!(%error, "failed to accept a Docker client connection");
                 tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
                 continue;
             }
         };
         if slots.available_permits() == 0 && !connections.arrivals.evict_oldest() {
             let full =
-                format!("the Docker API socket has {MAX_CONNECTIONS} open connections, which is the limit");
+                format!("the Docker API socket has reached its limit of {MAX_CONNECTIONS} open connections");
             reject(client, &ApiError::unavailable(full)).await;
             continue;
         }

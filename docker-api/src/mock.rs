@@ -20,10 +20,10 @@ pub const SOON: Duration = Duration::from_secs(20);
 
 type Prepared = Result<Bytes, Status>;
 
-/// Answers gRPC methods, and keeps the requests. A method without an answer is refused as unavailable.
+/// Serves canned gRPC responses and records the requests. A method without a response fails as unavailable.
 #[derive(Clone, Default)]
 pub struct MockCluster {
-    /// For each method, the answers in their order. The last one is repeated.
+    /// For each method, the responses in their order. The last one is repeated.
     answers: Arc<Mutex<BTreeMap<String, Vec<Prepared>>>>,
     requests: Arc<Mutex<Vec<(String, Bytes)>>>,
 }
@@ -65,7 +65,7 @@ impl MockCluster {
         match answers.get_mut(method) {
             Some(answers) if answers.len() > 1 => answers.remove(0),
             Some(answers) => answers[0].clone(),
-            None => Err(Status::unavailable(format!("the mock cluster has no answer to {method}"))),
+            None => Err(Status::unavailable(format!("the mock cluster has no response for {method}"))),
         }
     }
 
@@ -96,14 +96,14 @@ fn whole(message: &[u8]) -> http::Response<tonic::body::Body> {
     answer.body(tonic::body::Body::new(body)).unwrap()
 }
 
-/// A socket for Docker's clients.
+/// A Docker API socket.
 pub struct Served {
     dir: TempDir,
     pub connections: Connections,
 }
 
 impl Served {
-    /// `engine` chooses the path of the engine's socket in a new folder.
+    /// `engine` chooses the path of the engine's socket in a new directory.
     pub fn new(cluster: &MockCluster, engine: impl Fn(&Path) -> PathBuf) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let own = dir.path().join("docker.sock");
@@ -121,7 +121,7 @@ impl Served {
         UnixListener::bind(self.dir.path().join(name)).unwrap()
     }
 
-    /// Sends a request, ends the client's direction if `ends`, and returns everything that comes back.
+    /// Sends a request, half-closes the connection if `ends`, and returns everything that comes back.
     pub async fn ask(&self, request: &str, ends: bool) -> String {
         let (mut client, server) = UnixStream::pair().unwrap();
         let asking = async {

@@ -1,4 +1,4 @@
-//! Shows and reads points in time as Docker's clients and engines write them, in milliseconds since the epoch.
+//! Formats and parses Docker's timestamps. Values are in milliseconds since the epoch.
 
 const MS_PER_DAY: i64 = 86_400_000;
 
@@ -9,7 +9,7 @@ pub fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// A time for clients. Go's programs cannot read an answer with an empty time, so an unknown one is Go's zero.
+/// A time for clients. Go clients cannot parse an empty time, so an unknown one becomes Go's zero time.
 pub fn show(epoch_ms: u64) -> String {
     match epoch_ms {
         0 => "0001-01-01T00:00:00Z".to_owned(),
@@ -68,7 +68,7 @@ fn days(year: i64, month: i64, day: i64) -> i64 {
     365 * year + year / 4 - year / 100 + year / 400 + (153 * from_march + 2) / 5 + day - 1 - 719_468
 }
 
-/// A duration as Go's programs write it.
+/// A duration in Go's format.
 fn duration(given: &str) -> Option<i64> {
     let (mut rest, mut sum) = (given, 0_i64);
     while !rest.is_empty() {

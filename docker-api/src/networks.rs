@@ -1,6 +1,6 @@
 //! One list of the cluster's networks and the engine's.
 //!
-//! An engine has each attachable network of the cluster under an id of its own, with our driver. Clients see it once, with the cluster's id.
+//! An engine has each attachable cluster network under an ID of its own, with our driver. Clients see it once, with the cluster's ID.
 
 use crate::body::{at, set};
 use crate::error::ApiError;
@@ -24,7 +24,7 @@ const SWARM: &str = "swarm";
 #[derive(Debug, Clone)]
 pub struct Listed {
     pub shown: Value,
-    /// The engine's id, if the engine has the network.
+    /// The engine's ID, if the engine has the network.
     pub engine_id: Option<String>,
 }
 
@@ -50,14 +50,14 @@ fn text<'a>(object: &'a Value, key: &str) -> &'a str {
     object.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The id that the cluster uses for this network of the engine.
+/// The ID that the cluster uses for this network of the engine.
 fn cluster_id(engine: &Value) -> Option<&str> {
     (text(engine, "Driver") == DRIVER).then(|| engine.get("Options")?.get(NETWORK_OPTION)?.as_str()).flatten()
 }
 
 /// Lists the networks of the cluster and of the engine, each once.
 ///
-/// `is_complete`: `cluster` has all networks of the cluster, as on managers. Any other network with our driver is then about to be
+/// `is_complete`: `cluster` has all cluster networks, as on managers. Any other network with our driver is then about to be
 /// removed, and is left out.
 pub fn merge(cluster: &[pb::Network], engine: Vec<Value>, is_complete: bool) -> Vec<Listed> {
     let engine_id = |id: &str| {
@@ -121,7 +121,7 @@ fn of_swarm(engine: &Value, id: &str) -> Value {
     [("Id", id), ("Scope", SWARM), ("Driver", "overlay")]
         .into_iter()
         .for_each(|(key, value)| set(&mut shown, key, value));
-    // The engine gets only attachable networks, but does not know them as such.
+    // The engine gets only attachable networks, but does not mark them as attachable.
     set(&mut shown, "Attachable", true);
     if let Some(ipam) = shown.get_mut("IPAM") {
         set(ipam, "Driver", "default");
@@ -133,13 +133,13 @@ fn of_swarm(engine: &Value, id: &str) -> Value {
     shown
 }
 
-/// Finds a network by the engine's id, by the id that clients see, by its name, or by the beginning of the id that clients see.
+/// Finds a network by the engine's ID, by the ID that clients see, by its name, or by a prefix of the ID that clients see.
 pub fn find<'a>(all: &'a [Listed], reference: &str) -> Result<&'a Listed, ApiError> {
     let by_engine_id = all.iter().find(|one| one.engine_id.as_deref() == Some(reference));
     by_engine_id.map_or_else(|| resolve(all, "network", reference, |one| (one.id(), one.name())), Ok)
 }
 
-/// `dangling` has the engine's ids of networks that match the filter of that name.
+/// `dangling` has the engine's IDs of networks that match the filter of that name.
 pub fn is_listed(one: &Listed, filters: &Filters, dangling: &[String]) -> bool {
     let is_predefined = PREDEFINED.contains(&one.name());
     let has_name =
@@ -153,7 +153,7 @@ pub fn is_listed(one: &Listed, filters: &Filters, dangling: &[String]) -> bool {
         && filters.allows("dangling", |_| one.engine_id.as_ref().is_some_and(|id| dangling.contains(id)))
 }
 
-/// Replaces the engine's ids of the cluster's networks in an answer of the engine. The ids have 64 digits, so nothing else looks like them.
+/// Replaces the engine's IDs of the cluster's networks in a response of the engine. The IDs have 64 digits, so nothing else looks like them.
 pub fn show_cluster_ids(answer: &str, all: &[Listed]) -> String {
     let pairs = all.iter().filter(|one| one.is_of_swarm());
     pairs.fold(answer.to_owned(), |answer, one| match &one.engine_id {
@@ -162,7 +162,7 @@ pub fn show_cluster_ids(answer: &str, all: &[Listed]) -> String {
     })
 }
 
-/// Replaces the cluster's ids in a request to the engine.
+/// Replaces the cluster's IDs in a request to the engine.
 pub fn use_engine_ids(request: &str, all: &[Listed]) -> String {
     let pairs = all.iter().filter(|one| one.is_of_swarm());
     pairs.fold(request.to_owned(), |request, one| match &one.engine_id {
@@ -186,7 +186,7 @@ pub fn named_by_container(body: &Value) -> Vec<String> {
     names
 }
 
-/// Names a network as the engine knows it.
+/// Replaces a network reference with the one that the engine uses.
 pub fn rename_in_container(body: &mut Value, from: &str, to: &str) {
     if let Some(mode) = body.pointer_mut("/HostConfig/NetworkMode").filter(|mode| **mode == from) {
         *mode = to.into();
@@ -262,16 +262,14 @@ impl CreateNetwork {
     pub fn into_spec(self) -> Result<NetworkSpec, ApiError> {
         let refuse = |why: &str| Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, why));
         if self.driver != "overlay" {
-            return refuse("networks of the swarm have the driver overlay");
+            return refuse("swarm-scoped networks must use the overlay driver");
         }
         if self.config_from.is_some_and(|from| !from.network.is_empty()) {
-            return refuse("networks of the swarm cannot be made from a configuration");
+            return refuse("swarm-scoped networks do not support `--config-from`");
         }
         let ipam = self.ipam.unwrap_or_default();
         if !matches!(ipam.driver.as_str(), "" | "default") {
-            return refuse(
-                "the swarm allocates the addresses of its networks itself: leave out the IPAM driver",
-            );
+            return refuse("swarm-scoped networks do not support custom IPAM drivers; omit the IPAM driver");
         }
         let invalid = |e: &dyn ToString| ApiError::bad_request(e.to_string());
         let name = self.name.parse().map_err(|_| {
@@ -306,7 +304,9 @@ impl Subnet {
         let cidr = |given: &str| -> Result<Option<IpNet>, ApiError> {
             let read = (!given.is_empty()).then(|| given.parse()).transpose();
             read.map_err(|_| {
-                ApiError::bad_request(format!("invalid CIDR address {given:?}: expected one as 10.1.0.0/24"))
+                ApiError::bad_request(format!(
+                    "invalid CIDR address {given:?}: expected a subnet, such as 10.1.0.0/24"
+                ))
             })
         };
         let gateway = (!self.gateway.is_empty()).then(|| self.gateway.parse()).transpose();
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_networks_are_refused() {
+    fn invalid_networks_are_rejected() {
         for (body, status) in [
             (r#"{"Name":"a b","Driver":"overlay"}"#, 400),
             (r#"{"Name":"a","Driver":"overlay","IPAM":{"Config":[{"Subnet":"10.1"}]}}"#, 400),

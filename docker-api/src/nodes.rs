@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use swarm_proto::v1::{self as pb, Availability, NodeState, Reachability, Role, TlsStatus};
 
 pub const FILTERS: [&str; 6] = ["id", "name", "role", "membership", "label", "node.label"];
-/// Docker's nodes have a name beside their host name. It is kept in this label.
+/// Docker's nodes have a name in addition to their hostname. It is kept in this label.
 const NAME_LABEL: &str = "com.docker.node.name";
 
 /// `tls` is the cluster's TLS information, which clients compare with the node's.
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_specification_becomes_the_difference() {
+    fn full_spec_is_reduced_to_its_changes() {
         let spec = br#"{"Labels":{"b":"c"},"Role":"manager","Availability":"drain","Name":"n"}"#;
         let asked = update(&worker(), 15, spec).unwrap();
         assert_eq!((asked.role(), asked.availability()), (Role::Manager, Availability::Drain));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn outdated_and_invalid_updates_are_refused() {
+    fn outdated_and_invalid_updates_are_rejected() {
         let said = |version, spec: &str| update(&worker(), version, spec.as_bytes()).unwrap_err();
         assert_eq!(said(14, "{}"), ApiError::out_of_sequence());
         assert_eq!(said(15, r#"{"Role":"boss","Availability":"active"}"#).status, 400);

@@ -1,6 +1,6 @@
 //! Copies bytes between a client and the engine until both have ended.
 //!
-//! Each direction ends by itself: `echo x | docker run -i … cat` closes its sending side before the container answers.
+//! Each direction closes independently: `echo x | docker run -i … cat` closes its sending side before the container answers.
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::io;
@@ -44,7 +44,7 @@ async fn copy_answer(mut from: BufReader<OwnedReadHalf>, mut to: OwnedWriteHalf,
     copy_until_gone(from, to).await;
 }
 
-/// Copies the head of an answer, and any interim answers before it, such as `100 Continue`.
+/// Copies the head of a response, and any interim responses before it, such as `100 Continue`.
 async fn copy_head(
     from: &mut BufReader<OwnedReadHalf>,
     to: &mut OwnedWriteHalf,
@@ -73,7 +73,7 @@ async fn copy_head(
 
 /// Returns once the sender has closed its connection in both directions, and everything that it sent was passed on.
 async fn copy_until_gone(mut reader: BufReader<OwnedReadHalf>, mut to: OwnedWriteHalf) {
-    // After an error the other direction still works: an engine may refuse a request before it has read all of it.
+    // After an error the other direction still works: an engine may reject a request before it has read all of it.
     let _ = copy_buf(&mut reader, &mut to).await;
     let _ = to.shutdown().await;
     while !has_closed(reader.get_ref().as_ref()) {
@@ -96,7 +96,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(10);
 
-    /// The client's and the engine's end of a connection that is passed on.
+    /// The client's and the engine's end of a connection that is relayed.
     fn connected(version: Option<&str>) -> (UnixStream, UnixStream) {
         let ((client, near), (far, engine)) = (UnixStream::pair().unwrap(), UnixStream::pair().unwrap());
         let version = version.map(str::to_owned);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answer_arrives_after_the_client_has_finished_sending() {
+    async fn response_arrives_after_the_client_half_closes() {
         let (mut client, mut engine) = connected(None);
         client.write_all(b"question").await.unwrap();
         client.shutdown().await.unwrap();

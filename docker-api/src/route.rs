@@ -1,4 +1,4 @@
-//! Decides who answers a request: swarmd, or the host's engine.
+//! Decides whether swarmd or the host's engine handles a request.
 
 use crate::version;
 use hyper::Method;
@@ -7,14 +7,14 @@ use swarm_model::FileKind;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Route {
-    /// The engine answers, and every byte is passed on.
+    /// The engine handles it, and every byte is relayed.
     Engine,
     /// A request of an engine to our network plugin. An engine that knew the plugin's former socket sends it here.
     Plugin,
     Ours(Call),
 }
 
-/// A call that swarmd answers, or changes before the engine gets it.
+/// A request that swarmd handles, or rewrites before the engine gets it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Call {
     Ping,
@@ -43,7 +43,7 @@ pub enum Call {
         action: &'static str,
     },
     CreateContainer,
-    /// The engine's answer names networks by their ids.
+    /// The engine's response names networks by their IDs.
     ReadContainers,
     CreateVolume,
     ListServices,
@@ -159,7 +159,7 @@ mod tests {
 
     /// Requests as the clients 20.10 and 28.2 send them.
     #[test]
-    fn requests_of_the_swarm_are_recognised() {
+    fn swarm_requests_are_recognized() {
         for (line, call) in [
             ("HEAD /_ping", Call::Ping),
             ("GET /v1.41/info", Call::Info),
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_is_the_engines() {
+    fn other_requests_go_to_the_engine() {
         for line in [
             "POST /v1.41/containers/7a60/attach?stderr=1&stdout=1&stream=1",
             "POST /v1.41/containers/7a60/wait?condition=removed",
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_to_the_network_plugin_are_recognised() {
+    fn network_plugin_requests_are_recognized() {
         assert_eq!(route("POST", "/Plugin.Activate"), Route::Plugin);
         assert_eq!(route("POST", "/NetworkDriver.CreateEndpoint"), Route::Plugin);
         assert_eq!(route("GET", "/plugins"), Route::Engine);

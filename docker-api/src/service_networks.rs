@@ -1,4 +1,4 @@
-//! The networks that a client names in the description of a service.
+//! The networks that a client names in a service spec.
 
 use crate::error::ApiError;
 use crate::networks::{Listed, find};
@@ -10,7 +10,7 @@ pub fn is_of_engines(network: &Listed) -> bool {
     !network.is_of_swarm() && is_built_in_network(network.name())
 }
 
-/// Names each network as the cluster knows it: the cluster's networks by id, the engines' networks by name.
+/// Resolves each network reference: cluster networks to their IDs, engine networks to their names.
 pub fn resolve_networks(spec: &mut ServiceSpec, all: &[Listed]) -> Result<(), ApiError> {
     for network in spec.networks_mut() {
         network.target = known_as(&network.target, all)?;

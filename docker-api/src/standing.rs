@@ -1,4 +1,4 @@
-//! Decides which calls this host may answer, and refuses the others with Docker's error messages.
+//! Decides which requests this host may serve, and rejects the others with Docker's error messages.
 
 use crate::body::set;
 use crate::error::ApiError;
@@ -21,7 +21,7 @@ pub fn is_manager(info: &pb::InfoResponse) -> bool {
     info.state() == MembershipState::Active && info.role() == pb::Role::Manager
 }
 
-/// Checks that this host can answer for the cluster.
+/// Checks that this host can serve cluster requests.
 pub fn require_manager(info: &pb::InfoResponse) -> Result<(), ApiError> {
     match info.state() {
         MembershipState::Active if is_manager(info) => Ok(()),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn only_managers_answer_for_the_cluster() {
+    fn only_managers_serve_cluster_requests() {
         let said =
             |state, role| require_manager(&host(state, role)).map_err(|e| (e.status.as_u16(), e.message));
         assert_eq!(said(MembershipState::Active, pb::Role::Manager), Ok(()));

@@ -1,7 +1,7 @@
 //! The swarm as Docker shows it, and what its requests mean for the cluster.
 //!
 //! Docker tunes Raft with settings that swarmd does not have, such as `ElectionTick`. They are shown with Docker's defaults, and other values
-//! are ignored. Settings that would change what users see, such as labels, are refused instead.
+//! are ignored. Settings that would change what users see, such as labels, are rejected instead.
 
 use crate::authority::authority_of;
 use crate::body::set;
@@ -202,11 +202,11 @@ impl Spec {
     fn refuse_unsupported(&self) -> Result<(), ApiError> {
         let external = self.ca.as_ref().and_then(|ca| ca.external.as_ref());
         let reason = if external.is_some_and(|list| !list.is_empty()) {
-            "swarmd uses no external certificate authority"
+            "external certificate authorities are not supported"
         } else if self.name.as_ref().is_some_and(|name| !matches!(name.as_str(), "" | "default")) {
-            "a swarm cannot be renamed: its name is default"
+            "a swarm cannot be renamed; its name is always \"default\""
         } else if self.labels.as_ref().is_some_and(|labels| !labels.is_empty()) {
-            "a swarm has no labels: set them on its nodes"
+            "swarm labels are not supported; set labels on nodes instead"
         } else {
             return Ok(());
         };
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_would_be_lost_are_refused() {
+    fn settings_that_would_be_lost_are_rejected() {
         for spec in [r#"{"Name":"other"}"#, r#"{"Labels":{"a":"b"}}"#, r#"{"CAConfig":{"ExternalCAs":[{}]}}"#]
         {
             let refused = parse::<Spec>(spec.as_bytes()).unwrap().changes(&settings()).unwrap_err();

@@ -71,7 +71,7 @@ impl<'a> TaskContext<'a> {
         let is_job = self.service(task).is_some_and(|service| service.is_job);
         let status = task.status.clone().unwrap_or_default();
         let template = self.templates.get(&(task.service.as_str(), task.version)).cloned();
-        // Docker's client reads the image without looking whether there is one. The service may be gone already.
+        // Docker's client reads the image without checking that there is one. The service may be gone already.
         let template = template.unwrap_or_else(|| json!({ "ContainerSpec": { "Image": "" } }));
         let mut shown = json!({
             "ID": task.id,
@@ -84,7 +84,7 @@ impl<'a> TaskContext<'a> {
         });
         // `json!` would copy the template once more.
         set(&mut shown, "Spec", template);
-        // Docker counts the slots of jobs from 0, and leaves the field out for 0. Its client waits for ever if no task of a job has slot 0.
+        // Docker counts the slots of jobs from 0, and leaves the field out for 0. Its client waits forever if no task of a job has slot 0.
         let slot = if is_job { task.slot.saturating_sub(1) } else { task.slot };
         if slot > 0 {
             set(&mut shown, "Slot", slot);
@@ -121,9 +121,9 @@ impl<'a> TaskContext<'a> {
     }
 }
 
-/// Stand-ins for the tasks that the open rollout of a global service has not created yet.
+/// Placeholders for the tasks that the ongoing rollout of a global service has not created yet.
 ///
-/// Docker's client counts the nodes that have an up-to-date task, and reports success once all of these tasks run. Without the stand-ins,
+/// Docker's client counts the nodes that have an up-to-date task, and reports success once all of these tasks run. Without the placeholders,
 /// it would do so after the first node.
 pub fn coming_tasks(service: &ServiceSummary, tasks: &[pb::Task]) -> Vec<pb::Task> {
     let is_open = |task: &&pb::Task| {
@@ -154,7 +154,7 @@ fn name(task: &pb::Task) -> String {
     container_name(task, false)
 }
 
-/// `SERVICE.SLOT.TASK`, with the node's id in place of slot 0. Docker counts the slots of jobs from 0, and the cluster from 1.
+/// `SERVICE.SLOT.TASK`, with the node's ID in place of slot 0. Docker counts the slots of jobs from 0, and the cluster from 1.
 pub fn container_name(task: &pb::Task, is_job: bool) -> String {
     match task.slot.saturating_sub(u32::from(is_job)) {
         0 => format!("{}.{}.{}", task.service_name, task.node, task.id),

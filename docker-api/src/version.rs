@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_outside_of_the_range_are_refused_with_dockers_words() {
+    fn unsupported_versions_are_rejected_with_dockers_messages() {
         let offer = engine("1.12", "1.41");
         assert_eq!(offer.choose(None), Ok((1, 41)));
         assert_eq!(offer.choose(Some((1, 24))), Ok((1, 24)));

@@ -87,9 +87,9 @@ pub struct ContainerSummary {
     pub id: String,
     /// In seconds since 1970.
     pub created: i64,
-    /// As in `running` or `exited`.
+    /// For example, `running` or `exited`.
     pub state: String,
-    /// As in `Up 2 hours (healthy)`.
+    /// For example, `Up 2 hours (healthy)`.
     pub status: String,
     #[serde(deserialize_with = "null_as_default")]
     pub names: Vec<String>,
@@ -173,7 +173,7 @@ pub struct ContainerConfig {
 }
 
 impl ContainerConfig {
-    /// How long the engine waits between the stop signal and SIGKILL. Its default stands in for an unlimited time.
+    /// How long the engine waits between the stop signal and SIGKILL. An unlimited timeout is treated as the default.
     pub fn grace_period(&self) -> Duration {
         const DEFAULT_SECONDS: u32 = 10;
         let seconds = self.stop_timeout.and_then(|seconds| u32::try_from(seconds).ok());
@@ -186,7 +186,7 @@ impl ContainerConfig {
 pub struct HostConfig {
     #[serde(deserialize_with = "null_as_default")]
     pub restart_policy: RestartPolicy,
-    /// The name or id of the network that the container was created with.
+    /// The name or ID of the network that the container was created with.
     #[serde(deserialize_with = "null_as_default")]
     pub network_mode: String,
 }
@@ -210,7 +210,7 @@ pub struct NetworkSettings {
     pub networks: HashMap<String, EndpointSettings>,
 }
 
-/// A port of the host that leads to a container.
+/// A host port that is mapped to a container.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct PortBinding {
@@ -267,7 +267,7 @@ pub struct EngineNetwork {
     pub attachable: bool,
     #[serde(deserialize_with = "null_as_default")]
     pub options: HashMap<String, String>,
-    /// Keyed by container id. Lists of networks leave them out.
+    /// Keyed by container ID. Lists of networks leave them out.
     #[serde(deserialize_with = "null_as_default")]
     pub containers: HashMap<String, ConnectedContainer>,
 }
@@ -334,7 +334,7 @@ pub struct IpamConfig {
     pub gateway: String,
 }
 
-/// One line of the engine's answer to a pull.
+/// One line of the engine's response to a pull.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct PullProgress {
@@ -342,7 +342,7 @@ pub struct PullProgress {
     pub error: String,
 }
 
-/// The engine's answer to a request for a new container.
+/// The engine's response to a request for a new container.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct CreatedContainer {

@@ -27,7 +27,7 @@ const CONNECTS_WITH_MAC: Version = (1, 54);
 
 pub type Version = (u32, u32);
 
-/// A registry that sends nothing for this time while an image is pulled will send no more.
+/// A pull is considered stalled if the registry sends nothing for this long.
 const PULL_SILENCE: Duration = Duration::from_secs(120);
 
 /// A client of one engine. It uses a version of the API that both know.
@@ -126,14 +126,14 @@ impl DockerClient {
         self.transport.pieces(&self.path(&format!("/containers/{}/logs?{query}", checked(id)?))).await
     }
 
-    /// Returns the container's id. `body`: as in the engine's API.
+    /// Returns the container's ID. `body`: as in the engine's API.
     pub async fn create_container(&self, name: &str, body: &Value) -> Result<String, DockerError> {
         let path = self.path(&format!("/containers/create?name={}", checked(name)?));
         let answer = self.transport.request(Method::POST, &path, body.to_string()).await?;
         Ok(parse::<CreatedContainer>(&path, &answer)?.id)
     }
 
-    /// Stops a container with its own stop signal and timeout, and returns when it has ended. That may take as long as its grace period.
+    /// Stops a container with its own stop signal and timeout, and returns when it has exited. That may take as long as its grace period.
     pub async fn stop_container(&self, id: &str) -> Result<(), DockerError> {
         let path = self.path(&format!("/containers/{}/stop", checked(id)?));
         let (head, body) =
@@ -201,7 +201,7 @@ impl DockerClient {
         };
         let begun = timeout(first_answer, pulling).await.map_err(|_| DockerError::Timeout(first_answer))?;
         let (mut lines, mut line) = begun?;
-        // The engine answers 200 before it pulls. An error is the last line then.
+        // The engine responds with 200 before it pulls, so an error arrives as the last line.
         while let Some(progress) = line {
             if let Ok(PullProgress { error }) = serde_json::from_slice(&progress)
                 && !error.is_empty()
@@ -214,7 +214,7 @@ impl DockerClient {
         Ok(())
     }
 
-    /// The engine refuses this while a container uses the image.
+    /// The engine rejects this while a container uses the image.
     pub async fn remove_image(&self, image: &str) -> Result<(), DockerError> {
         let path = self.path(&format!("/images/{}", utf8_percent_encode(image, NON_ALPHANUMERIC)));
         self.transport.request(Method::DELETE, &path, String::new()).await.map(drop)
@@ -304,7 +304,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// `None` when the engine has ended the stream. Cancelling the wait loses nothing.
+    /// `None` when the engine has ended the stream. Canceling the wait loses nothing.
     pub async fn next(&mut self) -> Result<Option<Event>, DockerError> {
         while let Some(line) = self.lines.next().await? {
             if !line.trim_ascii().is_empty() {
@@ -329,7 +329,7 @@ pub fn parse_version(given: &str) -> Option<Version> {
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Accepts only ids that stay one segment of a path. Encoding them is not enough: the engine decodes a path before it resolves `..`.
+/// Accepts only IDs that stay one segment of a path. Encoding them is not enough: the engine decodes a path before it resolves `..`.
 fn checked(id: &str) -> Result<&str, DockerError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     let is_id = id.starts_with(|first: char| first.is_ascii_alphanumeric()) && id.bytes().all(is_allowed);

@@ -3,10 +3,10 @@
 use crate::DRIVER;
 use crate::transport::DockerError;
 
-/// The plugin begins a temporary refusal with these words. The engine keeps them in the error of the container.
+/// The plugin prefixes a temporary failure with this text. The engine keeps them in the error of the container.
 pub const NOT_YET: &str = "swarmd has no address to give yet";
 
-/// True if a container failed to start only because the plugin refused for the moment, or was not running. `error`: from its state.
+/// True if a container failed to start only because the plugin was temporarily unavailable or not running. `error` is from its state.
 pub fn is_plugin_unavailable(error: &str) -> bool {
     let not_found = [format!("plugin {DRIVER:?} not found"), format!("/{DRIVER}.sock: connect: ")];
     error.contains(NOT_YET) || not_found.iter().any(|words| error.contains(words))
@@ -18,7 +18,7 @@ impl DockerError {
         matches!(self, Self::Refused { status: 404, message } if message.contains("network"))
     }
 
-    /// True if a registry has answered a pull, and wants a login, or different credentials.
+    /// True if a registry rejected a pull because credentials are missing or wrong.
     pub fn needs_registry_login(&self) -> bool {
         let text = self.to_string().to_ascii_lowercase();
         let words = [
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rejected_login_is_told_from_a_missing_image() {
+    fn rejected_login_is_distinguished_from_a_missing_image() {
         for (message, expected) in [
             (
                 "pull access denied for shop/web, repository does not exist or may require 'docker login'",
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn start_without_swarmd_is_told_from_other_failures() {
+    fn start_without_swarmd_is_distinguished_from_other_failures() {
         let early = [
             format!("failed to create endpoint web on network my_net: {NOT_YET}: no manager answered"),
             r#"plugin "swarmd" not found"#.into(),

@@ -1,6 +1,6 @@
 //! The Docker engine on this host: finds its process, and is a client of its API.
 //!
-//! The network plugin and the socket for Docker's clients share this crate. It does not know the cluster.
+//! The network plugin and the Docker API socket share this crate. It does not know the cluster.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
@@ -16,7 +16,7 @@ pub mod transport;
 
 /// The name of our network plugin and of its two drivers.
 pub const DRIVER: &str = "swarmd";
-/// The network option in which the engine keeps the cluster's id of a network. The engine passes a network's options to both drivers.
+/// The network option in which the engine keeps the cluster's ID of a network. The engine passes a network's options to both drivers.
 pub const NETWORK_OPTION: &str = "swarm.network";
 /// The driver option that gives an endpoint its MAC address, for engines that cannot connect a container with one.
 pub const MAC_OPTION: &str = "swarm.mac-address";

@@ -15,11 +15,11 @@ const MAX_LINE: usize = 1 << 20;
 pub enum Channel {
     Stdout = 1,
     Stderr = 2,
-    /// An error of the server. Clients stop reading there.
+    /// A server error. Clients stop reading there.
     Server = 3,
 }
 
-/// Finds the entries in an answer that arrives in pieces of any length.
+/// Finds the entries in a response that arrives in pieces of any length.
 #[derive(Debug)]
 pub struct Splitter {
     is_terminal: bool,
@@ -53,7 +53,7 @@ impl Splitter {
         Some((known.unwrap_or(Channel::Stdout), entry))
     }
 
-    /// Returns the remainder after the answer has ended: a terminal's last line, if it has no newline.
+    /// Returns the remainder after the response has ended: a terminal's last line, if it has no newline.
     pub fn rest(self) -> Option<(Channel, BytesMut)> {
         (self.is_terminal && !self.unread.is_empty()).then_some((Channel::Stdout, self.unread))
     }

@@ -13,7 +13,7 @@ pub struct ContainerOutline {
     state: String,
     /// Empty without a health check. A list shows the health only in the state `running`, so it is empty in other states, too.
     health: String,
-    /// The engine's ids of its endpoints.
+    /// The engine's IDs of its endpoints.
     endpoints: BTreeSet<String>,
 }
 

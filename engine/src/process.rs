@@ -77,7 +77,7 @@ fn listeners(table: &str, path: &Path) -> BTreeSet<PathBuf> {
         let bound = Path::new("/").join(bound);
         let mut columns = columns.split_ascii_whitespace().skip(3);
         let (flags, inode) = (columns.next()?, columns.nth(2)?);
-        // Folders in the path may be links, such as /var/run.
+        // Directories in the path may be symlinks, such as /var/run.
         let is_match = flags == LISTENS
             && bound.file_name() == path.file_name()
             && bound.canonicalize().is_ok_and(|bound| bound == path);
@@ -86,7 +86,7 @@ fn listeners(table: &str, path: &Path) -> BTreeSet<PathBuf> {
     table.lines().filter_map(listener).collect()
 }
 
-/// `None` if the process has ended.
+/// `None` if the process has exited.
 fn run_id(pid: i32) -> Option<String> {
     let ProcessId { start_ticks, .. } = Process::open(pid).ok()?.id();
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();

@@ -19,7 +19,7 @@ use tokio_util::bytes::BytesMut;
 use tokio_util::codec::{AnyDelimiterCodec, Decoder};
 use tokio_util::task::AbortOnDropHandle;
 
-/// The size limit of an answer, in bytes. In a list of containers, each takes 1 to 4 KiB.
+/// The size limit of a response, in bytes. In a list of containers, each takes 1 to 4 KiB.
 pub const MAX_ANSWER: usize = 64 << 20;
 /// The size limit of one line of a stream, in bytes. An event repeats all labels of its container.
 pub const MAX_LINE: usize = 1 << 20;
@@ -79,23 +79,23 @@ impl Target {
 #[derive(Debug, Clone)]
 pub struct Transport {
     pub target: Target,
-    /// The time for a whole answer, or for the beginning of a stream.
+    /// The timeout for a whole response, or for the start of a stream.
     pub deadline: Duration,
 }
 
 impl Transport {
-    /// Returns the whole body of the answer. `body` is JSON, or empty.
+    /// Returns the whole body of the response. `body` is JSON, or empty.
     pub async fn request(&self, method: Method, path: &str, body: String) -> Result<Bytes, DockerError> {
         let answer = async { self.send(method, path, body).await?.read().await };
         timeout(self.deadline, answer).await.map_err(|_| DockerError::Timeout(self.deadline))?
     }
 
-    /// Returns the answer line by line, for as long as the engine sends.
+    /// Returns the response line by line, for as long as the engine sends.
     pub async fn stream(&self, path: &str) -> Result<Lines, DockerError> {
         Ok(Lines::new(self.open(path).await?))
     }
 
-    /// Returns the answer in pieces of any length, for as long as the engine sends.
+    /// Returns the response in pieces of any length, for as long as the engine sends.
     pub async fn pieces(&self, path: &str) -> Result<Pieces, DockerError> {
         Ok(Pieces(self.open(path).await?))
     }
@@ -105,13 +105,13 @@ impl Transport {
         answer.map_err(|_| DockerError::Timeout(self.deadline))?
     }
 
-    /// Sends a request and returns the whole answer, whatever its status. The engine may take as long as it needs.
+    /// Sends a request and returns the whole response, whatever its status. The engine may take as long as it needs.
     pub async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, DockerError> {
         let (head, answer) = self.begin(request).await?;
         Ok(Response::from_parts(head, answer.read().await?))
     }
 
-    /// Sends a request and returns its answer line by line, for as long as the engine sends.
+    /// Sends a request and returns its response line by line, for as long as the engine sends.
     pub async fn stream_answer(&self, request: Request<Full<Bytes>>) -> Result<Lines, DockerError> {
         let (head, answer) = self.begin(request).await?;
         match head.status.is_success() {
@@ -129,7 +129,7 @@ impl Transport {
         let request = request.body(Full::<Bytes>::from(body));
         let request = request.map_err(|_| DockerError::Invalid(path.to_owned()))?;
         let (head, answer) = self.begin(request).await?;
-        // 304: the container to start runs already.
+        // 304: the container is already running.
         if head.status.is_success() || head.status == StatusCode::NOT_MODIFIED {
             return Ok(answer);
         }
@@ -148,7 +148,7 @@ impl Transport {
     }
 }
 
-/// An answer whose body is still to be read. Dropping it closes the connection.
+/// A response whose body is still to be read. Dropping it closes the connection.
 struct Answer {
     body: Incoming,
     _connection: AbortOnDropHandle<hyper::Result<()>>,
@@ -188,7 +188,7 @@ impl Lines {
         Self { answer, unread: BytesMut::new(), codec }
     }
 
-    /// `None` when the engine has ended the stream. Cancelling the wait loses nothing.
+    /// `None` when the engine has ended the stream. Canceling the wait loses nothing.
     pub async fn next(&mut self) -> Result<Option<Bytes>, DockerError> {
         loop {
             let line = self.codec.decode(&mut self.unread).map_err(|_| DockerError::TooLong(MAX_LINE))?;
@@ -204,7 +204,7 @@ impl Lines {
 pub struct Pieces(Answer);
 
 impl Pieces {
-    /// `None` when the engine has ended the stream. Cancelling the wait loses nothing.
+    /// `None` when the engine has ended the stream. Canceling the wait loses nothing.
     pub async fn next(&mut self) -> Result<Option<Bytes>, DockerError> {
         self.0.next().await
     }

@@ -70,7 +70,7 @@ async fn quiet_streams_outlive_the_deadline_and_lose_nothing() {
 }
 
 #[tokio::test]
-async fn refusal_keeps_its_status_and_message() {
+async fn error_response_keeps_its_status_and_message() {
     let engine = MockEngine::start(vec![
         whole("403 Forbidden", r#"{"message":"pool overlaps with other one"}"#),
         whole("502 Bad Gateway", "no engine here\n"),
@@ -104,7 +104,7 @@ async fn refusal_keeps_its_status_and_message() {
 }
 
 #[tokio::test]
-async fn too_long_answers_and_events_are_errors() {
+async fn oversized_responses_and_events_are_errors() {
     let long = "x".repeat(1 << 20);
     let mut answer = vec![format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", MAX_ANSWER + 1)];
     answer.push(long.repeat(MAX_ANSWER >> 20) + "x");
@@ -129,7 +129,7 @@ async fn hanging_engine_is_a_timeout() {
 }
 
 #[tokio::test]
-async fn invalid_json_and_cut_answers_are_errors() {
+async fn invalid_json_and_truncated_responses_are_errors() {
     let cut = vec!["HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n{".to_owned()];
     let engine = MockEngine::start(vec![whole("200 OK", "<html>"), cut]);
     let client = engine.client(DEADLINE).await;

@@ -33,7 +33,7 @@ pub fn has_update_config(spec: &StoredSpec) -> bool {
     ServiceSpec::parse(&spec.document).is_ok_and(|spec| spec.update != Default::default())
 }
 
-/// True if the restart policies differ in what follows an exit with 0.
+/// True if the restart policies differ in how they handle exit code 0.
 pub fn treats_success_differently(a: &StoredSpec, b: &StoredSpec) -> bool {
     let [a, b] = [a, b].map(|spec| TaskTemplate::parse(&spec.template).unwrap_or_default().restart_policy);
     (a.condition, is_periodic(&a, false)) != (b.condition, is_periodic(&b, false))
@@ -56,9 +56,9 @@ fn files(spec: &StoredSpec) -> BTreeMap<&str, FileUse> {
 
 #[derive(PartialEq)]
 struct NormalizedContainer {
-    /// The request to the engine. It has no unknown fields.
+    /// The engine request, which has no unknown fields.
     config: serde_json::Value,
-    /// By network.
+    /// Keyed by network.
     driver_options: BTreeMap<String, BTreeMap<String, String>>,
     force_update: u64,
 }

@@ -4,7 +4,7 @@
 use alloc::format;
 use alloc::string::String;
 
-/// The label of a task's container that names the run of the engine that has started it.
+/// The container label that identifies the engine run that started the container.
 pub const ENGINE_RUN_LABEL: &str = "swarm.engine-run";
 const LIVE_RESTORE: &str = " live-restore";
 

@@ -78,7 +78,7 @@ pub fn expand(
     while let Some((before, begun)) = rest.split_once("{{").filter(|(_, begun)| begun.contains("}}")) {
         let position = || Position::after(text.get(..text.len() - begun.len() - 2).unwrap_or_default());
         let (action, after) = split_action(begun).ok_or_else(|| ExpandError::Unknown(position()))?;
-        // `{{-` and `-}}` remove the white space beside them.
+        // `{{-` and `-}}` remove the whitespace beside them.
         budget.append(&mut expanded, if action.starts_with('-') { before.trim_end() } else { before })?;
         rest = if action.ends_with('-') { after.trim_start() } else { after };
         let expression = action.trim_matches('-').trim();

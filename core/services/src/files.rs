@@ -8,16 +8,16 @@ use alloc::vec::Vec;
 use swarm_model::{FileKind, FileUse};
 use swarm_spec::{ContainerSpec, Field, FileDocument, FileTarget};
 
-/// The texts are those of Docker where it has one.
+/// The messages match Docker's where it has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
-    #[error("the description of the {0} cannot be used: {1}")]
+    #[error("invalid {0} spec: {1}")]
     Invalid(FileKind, String),
     #[error("{0}")]
     NotSupported(&'static str),
-    #[error("malformed {0} reference: it needs an id, and a File with a Name")]
+    #[error("malformed {0} reference: an ID and File.Name are required")]
     Reference(FileKind),
-    #[error("{kind} '{name}' needs numbers as UID and GID")]
+    #[error("{kind} '{name}' requires a numeric UID and GID")]
     Owner { kind: FileKind, name: String },
     #[error("{kind} references '{first}' and '{second}' have a conflicting target: '{target}'")]
     TargetTwice { kind: FileKind, first: String, second: String, target: String },
@@ -45,13 +45,15 @@ pub fn read_file(kind: FileKind, document: &str) -> Result<FileSpec, FileError> 
         return Err(invalid(format!("invalid {path}: expected {expected}")));
     }
     if spec.driver.is_some() {
-        return Err(FileError::NotSupported("drivers for secrets are not supported: give the secret's data"));
+        return Err(FileError::NotSupported(
+            "secret drivers are not supported; provide the secret's data instead",
+        ));
     }
     spec.templating.name.make_ascii_lowercase();
     let is_template = match spec.templating.name.as_str() {
         "" => false,
         FileDocument::TEMPLATE_DRIVER => true,
-        _ => return Err(FileError::NotSupported("the only template driver is golang")),
+        _ => return Err(FileError::NotSupported("the only supported template driver is \"golang\"")),
     };
     spec.data = None;
     spec.show(&["Labels"]);
@@ -159,13 +161,13 @@ mod tests {
     }
 
     #[test]
-    fn unusable_references_are_refused_with_the_reason() {
+    fn invalid_references_are_rejected_with_the_reason() {
         let id: FileId = Id::from_random([7; 16]);
         let one = |name: &str, file: Value| json!({ "SecretID": id, "SecretName": name, "File": file });
         for (secrets, said) in [
             (json!([{ "SecretName": "a", "File": { "Name": "a" } }]), "malformed secret reference"),
             (json!([one("a", Value::Null)]), "malformed secret reference"),
-            (json!([one("a", json!({ "Name": "a", "UID": "bob" }))]), "secret 'a' needs numbers as UID"),
+            (json!([one("a", json!({ "Name": "a", "UID": "bob" }))]), "secret 'a' requires a numeric UID"),
             (
                 json!([one("a", json!({ "Name": "x" })), one("b", json!({ "Name": "x" }))]),
                 "secret references 'a' and 'b' have a conflicting target: '/run/secrets/x'",
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn description_is_kept_without_its_data() {
+    fn spec_is_stored_without_its_data() {
         let read = |document: Value| read_file(FileKind::Secret, &document.to_string());
         let spec = read(json!({ "Name": "s1", "Labels": null, "Data": "c2VjcmV0" })).unwrap();
         let document: Value = serde_json::from_str(&spec.document).unwrap();

@@ -15,7 +15,7 @@ pub struct LocalImage<'a> {
 }
 
 impl LocalImage<'_> {
-    /// True if the name still means the image that the node has pulled. `pulled_id` is empty if an older release has pulled it.
+    /// True if the name still refers to the image that the node pulled. `pulled_id` is empty if an older release pulled it.
     pub fn is_pulled(&self, pulled_id: &str) -> bool {
         if pulled_id.is_empty() { self.is_in_registry() } else { pulled_id == self.id }
     }
@@ -27,7 +27,7 @@ impl LocalImage<'_> {
     }
 
     /// True if the image is known to have been pulled from its repository, or pushed there. With containerd's image store, every image has
-    /// its own ID as a digest, which shows nothing.
+    /// its own ID as a digest, which proves nothing.
     fn is_in_registry(&self) -> bool {
         let is_proof = |known: &String| {
             image::repository(known) == image::repository(self.name) && image::digest(known) != Some(self.id)

@@ -20,7 +20,7 @@ pub struct OtherRegistry {
     image: Registry,
 }
 
-/// Fails if the login names another registry than the image does.
+/// Fails if the login is for a different registry than the image.
 pub fn check_login(login: &RegistryLogin, image: &str) -> Result<(), OtherRegistry> {
     let image = Registry::of_image(image);
     named_registry(login)

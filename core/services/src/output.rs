@@ -10,7 +10,7 @@ const MAX_BYTES: usize = 400;
 /// The bytes at the beginning of each frame of output: four for the stream, then four for the length.
 const HEADER: usize = 8;
 
-/// The last lines of a log as the engine's API sends it, in one line. `is_tty`: the container has a terminal, so the log has no frames.
+/// The last lines of a log as the engine's API sends it, in one line. With `is_tty`, the log has no frames.
 pub fn last_lines(log: &[u8], is_tty: bool) -> String {
     let text = if is_tty { log.to_vec() } else { without_frames(log) };
     let text = String::from_utf8_lossy(&text);
@@ -36,7 +36,7 @@ impl Perform for VisibleText {
     }
 }
 
-/// Each line has its own parser, so that a sequence without an end cannot hide the lines after it.
+/// Each line has its own parser, so that an unterminated escape sequence cannot hide the lines after it.
 fn without_control_sequences(line: &str) -> String {
     let (mut parser, mut visible) = (Parser::<Utf8Parser>::new(), VisibleText(String::new()));
     line.bytes().for_each(|byte| parser.advance(&mut visible, byte));
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_lines_are_shown_in_one() {
+    fn last_log_lines_are_joined_into_one() {
         let log = ["first\n", "second\r\n", "\n", "third\n", "no \u{7}licence\n"].map(frame).concat();
         assert_eq!(last_lines(&log, false), "second / third / no licence");
         assert_eq!(last_lines(b"plain\n", true), "plain");

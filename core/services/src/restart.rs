@@ -1,34 +1,34 @@
-//! Decides whether and when a task's container restarts after it has ended.
+//! Decides whether and when a task's container restarts after it exits.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
 use swarm_spec::{RestartCondition, RestartPolicy};
 
-/// The longest pause before a container that keeps failing starts again.
+/// The maximum backoff before a container that keeps failing is restarted.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
 /// The attempts to run a task's container.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Attempts {
-    /// How often a container has ended within the policy's window.
+    /// The number of container exits within the policy's window.
     pub ended: u64,
-    /// Failures since the container last ran well.
+    /// Failures since the container was last stable.
     pub failures: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AfterExit {
-    /// The task has done its work.
+    /// The task has completed.
     Complete,
     /// The task has failed, and the policy allows no further attempt.
     Failed,
     RestartAfter(Duration),
 }
 
-/// `is_success`: the container has worked, and ended with exit code 0. `attempts` include the one that has just ended.
+/// `is_success` means that the container was healthy and exited with code 0. `attempts` includes the one that just ended.
 pub fn after_exit(policy: &RestartPolicy, is_job: bool, is_success: bool, attempts: Attempts) -> AfterExit {
     let restarts = match policy.condition {
-        // A job that has ended well is done.
+        // A job that succeeded is never restarted.
         RestartCondition::Any => !(is_job && is_success),
         RestartCondition::OnFailure => !is_success,
         RestartCondition::None => false,
@@ -55,7 +55,7 @@ pub fn is_used_up(policy: &RestartPolicy, ended: u64) -> bool {
     }
 }
 
-/// The ended attempts that count against the limit of a policy.
+/// The finished attempts that count against the limit of a policy.
 #[derive(Debug, Clone, Default)]
 pub struct CountedAttempts {
     /// When they ended, and how many.
@@ -90,7 +90,7 @@ impl CountedAttempts {
 /// The policy's delay, doubled with each further failure.
 pub fn pause(policy: &RestartPolicy, failures: u32) -> Duration {
     let delay = policy.delay();
-    // A delay of 0 must not become a loop without a pause.
+    // A delay of 0 must not cause a busy loop.
     let first = if failures > 1 { delay.max(Duration::from_secs(1)) } else { delay };
     // Sixteen doublings of a second are far above `LONGEST_PAUSE`. The limit keeps the shift from overflowing.
     let grown = first.saturating_mul(1 << failures.saturating_sub(1).min(16));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_condition_decides_whether_it_starts_again() {
+    fn restart_condition_decides_whether_a_task_restarts() {
         use AfterExit::{Complete, Failed, RestartAfter};
         use RestartCondition::{Any, None, OnFailure};
         let first = RestartAfter(Duration::from_secs(5));
@@ -123,13 +123,13 @@ mod tests {
             let after = |is_success| after_exit(&policy(condition, 0), is_job, is_success, failures(1));
             assert_eq!([after(true), after(false)], [well, ill], "{condition:?}");
         }
-        // The first attempt is no restart.
+        // The first attempt is not a restart.
         let after = |ended| after_exit(&policy(Any, 2), false, false, failures(ended));
         assert_eq!((after(2), after(3)), (RestartAfter(Duration::from_secs(10)), Failed));
     }
 
     #[test]
-    fn pauses_grow_up_to_five_minutes() {
+    fn backoff_grows_up_to_five_minutes() {
         let pauses = [1, 2, 3, 7, 60].map(|n| pause(&RestartPolicy::default(), n).as_secs());
         assert_eq!(pauses, [5, 10, 20, 300, 300]);
         let at_once = RestartPolicy { delay: Some(0), ..RestartPolicy::default() };

@@ -1,4 +1,4 @@
-//! Says why a node that runs only unprivileged tasks rejects a task.
+//! Explains why a node that runs only unprivileged tasks rejects a task.
 
 use alloc::format;
 use alloc::string::{String, ToString};

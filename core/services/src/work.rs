@@ -23,9 +23,9 @@ pub struct Container {
     pub state: ContainerState,
     /// The last output of a failed container, or the output of an unhealthy container's health check.
     pub output: String,
-    /// The ports of the host that lead to it.
+    /// The host ports that are mapped to it.
     pub ports: Vec<PublishedPort>,
-    /// A network of the task from which somebody has disconnected it.
+    /// A task network from which the container was disconnected.
     pub lost_network: Option<String>,
 }
 
@@ -82,9 +82,9 @@ pub enum Action {
     /// Do nothing until something changes.
     Wait,
     WaitUntil(Duration),
-    /// Get the image, but start nothing.
+    /// Pull the image, but start nothing.
     Prepare,
-    /// Make a new container and start it.
+    /// Create a new container and start it.
     Start,
     Stop,
 }
@@ -96,13 +96,13 @@ pub struct TaskHistory {
     /// The task's `earlier_attempts` when they were taken over. `None` until the task has been seen.
     inherited: Option<u32>,
     attempts: CountedAttempts,
-    /// Failures since the container last ran well.
+    /// Failures since the container was last stable.
     failures: u32,
     /// True once a container has run for `RESET_FAILURES_AFTER`, or has finished a periodic run. The failures of earlier tasks no longer
     /// count then.
     has_run_well: bool,
     last_attempt: Option<AttemptEnd>,
-    /// The container that this node is stopping because it does not work, and why. Its exit is a failure, whatever its code.
+    /// The container that this node is stopping because it is broken, and why. Its exit is a failure, whatever its code.
     broken: Option<(String, FailureReason)>,
     /// When the current container was started, or first seen running.
     started: Option<Duration>,
@@ -118,7 +118,7 @@ pub struct TaskHistory {
     result: Option<TaskState>,
     /// The final status of the task. The managers learn that a moment later, and until then nothing may start it again.
     end: Option<TaskStatus>,
-    /// When the task gets its stop signal at the latest.
+    /// The deadline for sending the task its stop signal.
     stops_at: Option<Duration>,
     is_signaled: bool,
 }
@@ -137,12 +137,12 @@ impl TaskHistory {
         self.failures = if self.exit_code.is_none() { 0 } else { self.failures };
     }
 
-    /// Call this when something that the container needs is not there yet. That is no failure of the task.
+    /// Call this when something that the container needs is not there yet. That does not count as a task failure.
     pub fn note_wait(&mut self, reason: String, until: Duration) {
         (self.reason, self.next_start) = (reason, Some(until));
     }
 
-    /// True if `next` will count the end of this container.
+    /// True if `next` will count this container's exit.
     pub fn is_new_end(&self, container: &Container) -> bool {
         let is_counted = self.last_attempt.as_ref().is_some_and(|attempt| attempt.container == container.id);
         matches!(container.state, ContainerState::Ended { .. }) && !is_counted
@@ -163,7 +163,7 @@ impl TaskHistory {
             self.last_attempt.as_ref().map(|attempt| attempt.container.clone()).unwrap_or_default();
         self.end_attempt(Some(failure), message, container);
         match task.is_held {
-            // The task before it still holds the slot, so this uses up none of the slot's attempts.
+            // Its predecessor still holds the slot, so this uses up none of the slot's attempts.
             true => self.next_start = Some(now + pause(policy, self.failures).max(Duration::from_secs(1))),
             false => self.apply_policy(task, policy, now),
         }
@@ -244,7 +244,7 @@ impl TaskHistory {
         container: Option<&Container>,
         now: Duration,
     ) {
-        // After a restart of the daemon, it is unknown whether a task that has to stop has got its signal.
+        // After a restart of the daemon, it is unknown whether a task that has to stop was already signaled.
         let is_own_stop = !task.wanted && (self.is_signaled || self.started.is_none());
         match container.map(|container| (container, &container.state)) {
             Some((container, ContainerState::Ended { exit_code, cause })) if self.is_new_end(container) => {
@@ -330,7 +330,7 @@ impl TaskHistory {
         self.failures.saturating_add(if self.has_run_well { 0 } else { task.earlier_failures })
     }
 
-    /// Returns when the failures will be forgiven, if that is still to come.
+    /// Returns the time at which the failure count will be reset, if that is in the future.
     fn forgive_after_long_run(&mut self, now: Duration) -> Option<Duration> {
         let forgiven_at = self.started? + RESET_FAILURES_AFTER;
         if now >= forgiven_at {
@@ -356,7 +356,7 @@ impl TaskHistory {
         (Action::Stop, task.status.state, "stopping".to_string())
     }
 
-    /// `next_expiry`: when the count of attempts falls, which the managers need to know.
+    /// `next_expiry` is when the attempt count next drops, which the managers need to know.
     fn watch(
         &mut self,
         container: &Container,
@@ -410,7 +410,7 @@ impl TaskHistory {
     }
 }
 
-/// The next action, and the status to report, on a node that takes no tasks. It ends those that it has, whatever the managers want.
+/// The next action, and the status to report, on a node that accepts no tasks. The node stops its tasks regardless of their desired state.
 pub fn refuse_task(task: &AssignedTask, container: Option<&Container>) -> (Action, TaskStatus) {
     let (action, status) = (stop_if_running(container), task.status.clone());
     if status.state.is_final() {

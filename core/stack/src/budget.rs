@@ -6,7 +6,7 @@ use alloc::format;
 use core::cell::Cell;
 
 const MAX_COPIED_BYTES: usize = 64 << 20;
-/// About what a string costs besides its text.
+/// The approximate memory overhead of a string.
 const OVERHEAD_BYTES: usize = 32;
 
 #[derive(Default)]

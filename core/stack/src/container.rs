@@ -56,10 +56,10 @@ pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> Co
 fn entrypoint_and_command(fields: &Fields<'_>) -> (Vec<String>, Vec<String>) {
     let (entrypoint, command) = (words("entrypoint", fields), words("command", fields));
     if let (None, Some([]), Some(node)) = (&entrypoint, command.as_deref(), fields.peek("command")) {
-        let why = "the engine runs the image's command, unless entrypoint is set too";
-        fields.findings.note(node.at, format!("an empty command has no effect: {why}"));
+        let why = "the engine runs the image's command unless `entrypoint` is also set";
+        fields.findings.note(node.at, format!("an empty `command` has no effect: {why}"));
     }
-    // In a spec, no words mean the image's entrypoint, and one empty word means none.
+    // In a spec, an empty list keeps the image's entrypoint, and `[""]` clears it.
     let entrypoint = entrypoint.map(|words| if words.is_empty() { [String::new()].into() } else { words });
     (entrypoint.unwrap_or_default(), command.unwrap_or_default())
 }
@@ -69,16 +69,16 @@ fn words(key: &'static str, fields: &Fields<'_>) -> Option<Vec<String>> {
     let node = fields.take(key)?;
     let Value::Text(line) = &node.value else { return Some(fields.texts(key)) };
     let Some(split) = values::words(line) else {
-        fields.findings.error(node.at, format!("{key} has a quote that is not closed"));
+        fields.findings.error(node.at, format!("`{key}` has an unclosed quote"));
         return None;
     };
     if split.has_shell_syntax {
-        let help = "the program gets operators such as && or > as arguments; use sh -c '…'";
-        fields.findings.note(node.at, format!("no shell runs this {key}: {help}"));
+        let help = "operators such as `&&` and `>` are passed as arguments; use `sh -c '…'`";
+        fields.findings.note(node.at, format!("`{key}` is not run by a shell, so {help}"));
     }
     if split.has_unportable_escape {
-        let help = "write a list of words to get the same in Compose";
-        fields.findings.note(node.at, format!("backslashes in this {key} are read as by a shell: {help}"));
+        let help = "use the list form to get the same result in Compose";
+        fields.findings.note(node.at, format!("backslashes in `{key}` follow shell rules; {help}"));
     }
     Some(split.words)
 }
@@ -88,8 +88,8 @@ fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
     if let Some(Node { value: Value::Map(entries), .. }) = fields.peek("environment") {
         for Entry { key, node, .. } in entries.iter().filter(|entry| entry.node.is_literal) {
             if node.as_text().is_some_and(values::is_respelled_by_compose) {
-                let why = "Compose would convert it from a number, date or boolean; quote it";
-                fields.findings.note(node.at, format!("{key} is taken as written, but {why}"));
+                let why = "Compose would parse it as a number, date or boolean; quote it";
+                fields.findings.note(node.at, format!("the value of \"{key}\" is used literally, but {why}"));
             }
         }
     }
@@ -109,7 +109,7 @@ fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
     };
     let test = if fields.flag("disable") == Some(true) { ["NONE".to_owned()].into() } else { test };
     if test.first().is_some_and(|first| !matches!(first.as_str(), "CMD" | "CMD-SHELL" | "NONE")) {
-        fields.findings.error(fields.at, "test begins with CMD, CMD-SHELL or NONE if it is a list");
+        fields.findings.error(fields.at, "a `test` list must start with CMD, CMD-SHELL or NONE");
     }
     let duration = |key| fields.duration(key).unwrap_or_default();
     Healthcheck {
@@ -123,13 +123,15 @@ fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
     }
 }
 
-/// `NAME:ADDRESS`, `NAME=ADDRESS` or a mapping in a file is `ADDRESS NAME` in a service.
+/// Converts `NAME:ADDRESS`, `NAME=ADDRESS` or a mapping to the spec's form, `ADDRESS NAME`.
 fn hosts(fields: &Fields<'_>) -> Vec<String> {
     let Some(node) = fields.take("extra_hosts") else { return Vec::new() };
     let mut lines = Vec::new();
     let mut add = |at, name: &str, addresses: &str| {
         if !(1..=MAX_HOST_NAME).contains(&name.len()) || addresses.trim().is_empty() {
-            return fields.findings.error(at, "an extra host needs a name and an address, as in db=10.0.0.5");
+            return fields
+                .findings
+                .error(at, "an extra host requires a name and an address, such as `db=10.0.0.5`");
         }
         let addresses = addresses.split(',').map(|address| address.trim().trim_matches(['[', ']']));
         lines.extend(addresses.map(|address| format!("{address} {name}")));
@@ -170,7 +172,7 @@ fn ulimits(fields: &Fields<'_>) -> Vec<Ulimit> {
                 hard,
                 ..Ulimit::showing(&["Soft", "Hard"])
             }),
-            _ => fields.findings.error(entry.at, "a limit needs a number, or soft and hard"),
+            _ => fields.findings.error(entry.at, "a ulimit requires a number, or both `soft` and `hard`"),
         }
     }
     limits.sort_by(|one, other| one.name.cmp(&other.name));
@@ -191,7 +193,7 @@ fn privileges(fields: &Fields<'_>) -> Privileges {
         match (name, value.split_once(':').unwrap_or((value, ""))) {
             ("no-new-privileges", _) => match fields::flag(value.trim()) {
                 Some(is_set) => privileges.no_new_privileges = is_set,
-                None => fields.findings.error(item.at, "no-new-privileges must be true or false"),
+                None => fields.findings.error(item.at, "`no-new-privileges` must be true or false"),
             },
             ("seccomp", ("unconfined", "")) => privileges.seccomp.mode = SeccompMode::Unconfined,
             ("apparmor", ("unconfined", "")) => privileges.app_armor.mode = AppArmorMode::Disabled,

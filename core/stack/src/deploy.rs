@@ -19,8 +19,8 @@ pub fn read(service: &Fields<'_>, spec: &mut ServiceSpec) {
     spec.labels = fields.labels("labels");
     if spec.labels.contains_key("swarm.schedule") {
         let at = fields.peek("labels").map_or(fields.at, |labels| labels.at);
-        let reason = "jobs have no schedule; let a timer run `swarmctl service update --force`";
-        fields.findings.note(at, format!("the label swarm.schedule has no effect: {reason}"));
+        let reason = "scheduled jobs are not supported; run `swarmctl service update --force` from a timer";
+        fields.findings.note(at, format!("label \"swarm.schedule\" has no effect: {reason}"));
     }
     spec.endpoint.mode = fields.keyword("endpoint_mode", "vip or dnsrr");
     spec.update = fields.nested("update_config", &keys::UPDATE, update_config).unwrap_or_default();
@@ -40,7 +40,7 @@ pub fn read(service: &Fields<'_>, spec: &mut ServiceSpec) {
 fn mode(service: &Fields<'_>, deploy: &Fields<'_>) -> ServiceMode {
     let (given, scale) = (deploy.number("replicas"), service.number("scale"));
     if given.is_some() && given != scale {
-        service.ignore("scale", "deploy.replicas takes precedence");
+        service.ignore("scale", "`deploy.replicas` takes precedence");
     }
     let replicas = given.or(scale).unwrap_or(1);
     let mode = deploy.read("mode", "replicated, global, replicated-job or global-job", |text| match text {
@@ -66,12 +66,12 @@ fn restart(service: &Fields<'_>, deploy: &Fields<'_>) -> Option<RestartPolicy> {
     if let (Some(short), Some(long)) = (&short, &long)
         && (short.condition != long.condition || ![0, long.max_attempts].contains(&short.max_attempts))
     {
-        service.ignore("restart", "deploy.restart_policy takes precedence");
+        service.ignore("restart", "`deploy.restart_policy` takes precedence");
     }
     long.or(short)
 }
 
-/// The inner `None` is for an empty text.
+/// The inner `None` is for an empty string.
 fn short_restart(text: &str) -> Option<Option<RestartPolicy>> {
     let (condition, max_attempts) = match text.split_once(':') {
         _ if text.is_empty() => return Some(None),
@@ -81,7 +81,7 @@ fn short_restart(text: &str) -> Option<Option<RestartPolicy>> {
     Some(Some(RestartPolicy { condition, max_attempts, ..RestartPolicy::showing(&["Condition"]) }))
 }
 
-/// Compose accepts the words of containers and those of services in both places.
+/// Compose accepts both container and service restart policy names in either key.
 fn condition(text: &str) -> Option<RestartCondition> {
     match text {
         // Tools for YAML 1.1 rewrite `no` as `false`.
@@ -153,7 +153,7 @@ fn platform(service: &Fields<'_>) -> Option<Platform> {
         let why = "nodes are chosen by operating system and architecture";
         service
             .findings
-            .note(service.peek("platform")?.at, format!("the variant of the platform has no effect: {why}"));
+            .note(service.peek("platform")?.at, format!("the platform variant has no effect: {why}"));
     }
     Some(Platform { os: os.to_owned(), architecture: architecture.to_owned(), ..Platform::default() })
 }

@@ -18,7 +18,7 @@ pub fn read(service: &Fields<'_>, task: &mut TaskTemplate) {
     let listed = service.take("devices").map(Node::items).unwrap_or_default().iter();
     let listed = listed.filter_map(|item| Some((item.at, device(item, findings)?)));
     for device in last_for_each_target(listed, |device| &device.path_in_container, findings) {
-        // As in `nvidia.com/gpu=all`: a name of the Container Device Interface.
+        // For example, `nvidia.com/gpu=all`: a name of the Container Device Interface.
         if !device.path_on_host.starts_with('/') && device.path_on_host.contains('=') {
             let (driver, device_ids) = ("cdi".to_owned(), vec![device.path_on_host]);
             task.container.device_requests.push(DeviceRequest {
@@ -57,7 +57,7 @@ fn device(item: &Node, findings: &Findings) -> Option<Device> {
         }
     };
     if source.is_empty() || !is_permissions(&permissions) {
-        findings.error(item.at, "expected a device, as /dev/fuse or /dev/sda:/dev/xvda:rwm");
+        findings.error(item.at, "expected a device, such as `/dev/fuse` or `/dev/sda:/dev/xvda:rwm`");
         return None;
     }
     Some(Device {
@@ -73,7 +73,7 @@ fn is_permissions(text: &str) -> bool {
 }
 
 fn count(fields: &Fields<'_>, key: &'static str) -> Option<i64> {
-    fields.read(key, "a number, or all", |text| match text {
+    fields.read(key, "a number or \"all\"", |text| match text {
         "all" => Some(ALL_GPUS),
         _ => text.parse().ok().filter(|count| *count >= ALL_GPUS),
     })
@@ -101,12 +101,12 @@ pub fn add_request(
     let count = if device_ids.is_empty() {
         count(&fields, "count").unwrap_or(ALL_GPUS)
     } else {
-        fields.ignore("count", "device_ids takes precedence");
+        fields.ignore("count", "`device_ids` takes precedence");
         0
     };
     fields.finish();
     if capabilities.is_empty() && driver.is_empty() {
-        findings.note(item.at, "this device has no effect: it needs capabilities, such as [gpu]");
+        findings.note(item.at, "this device has no effect: it requires `capabilities`, such as `[gpu]`");
     } else if capabilities == [GPU]
         && matches!(driver.as_str(), "" | "nvidia")
         && device_ids.is_empty()

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 /// An error or a note about a line of an env file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnvProblem {
-    /// From 1.
+    /// 1-based.
     pub line: usize,
     pub text: String,
 }
@@ -96,7 +96,7 @@ impl Statement {
         let line = self.line;
         core::mem::take(&mut expander.unset).into_iter().map(move |name| EnvProblem {
             line,
-            text: format!("variable {name} is not set, and counts as empty; single quotes keep a $ as it is"),
+            text: format!("variable \"{name}\" is not set and defaults to an empty string; use single quotes for a literal `$`"),
         })
     }
 }
@@ -175,7 +175,7 @@ impl<'t> Cursor<'t> {
         self.rest.strip_prefix(any_of).inspect(|rest| self.rest = rest).is_some()
     }
 
-    /// Skips white space and comments. Returns false at the end.
+    /// Skips whitespace and comments. Returns false at the end.
     fn skip_to_statement(&mut self) -> bool {
         loop {
             self.take_until(|next| !next.is_whitespace());
@@ -200,7 +200,7 @@ impl<'t> Cursor<'t> {
 
     fn value(&mut self, key: &str) -> Result<Written, String> {
         self.take_until(|next| next == '\n' || !next.is_whitespace());
-        let unclosed = || format!("the value of {key} has no closing quote");
+        let unclosed = || format!("the value of \"{key}\" has no closing quote");
         if self.eat(&['\'']) {
             Ok(Written::SingleQuoted(self.quoted('\'').ok_or_else(unclosed)?.replace("\\'", "'")))
         } else if self.eat(&['"']) {
@@ -301,7 +301,10 @@ mod tests {
             notes[0],
             EnvProblem { line: 2, text: "the text after the closing quote is ignored".into() }
         );
-        assert!(notes[1].line == 3 && notes[1].text.starts_with("variable sword is not set"), "{notes:?}");
+        assert!(
+            notes[1].line == 3 && notes[1].text.starts_with("variable \"sword\" is not set"),
+            "{notes:?}"
+        );
     }
 
     #[test]
@@ -314,7 +317,7 @@ mod tests {
             (br#"PW="{"s3cret":1}""#, "after the closing quote"),
             (b"PW=s3cret\xfc", "not valid UTF-8"),
             (b"PW=a${s3cret", "no closing brace"),
-            (b"PW=a${s3cret!}", "is not known"),
+            (b"PW=a${s3cret!}", "invalid interpolation format"),
             (doubling.as_bytes(), "limit of 16777216 bytes"),
             (nested.as_bytes(), "limit of 32 levels"),
         ] {

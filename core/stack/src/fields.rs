@@ -1,4 +1,4 @@
-//! Reads the fields of a mapping. Everything that is wrong is noted with its place, so that people see all of it at once.
+//! Reads the fields of a mapping. Every problem is recorded with its position, so that users see all of them at once.
 
 use crate::keys::{Row, Section, Support};
 use crate::problem::{At, Problem};
@@ -29,11 +29,11 @@ pub struct Findings {
     pub notes: RefCell<Vec<Problem>>,
     /// The variables without a value and without a default.
     pub unset_variables: VariableUses,
-    /// The variables that are set to the empty text.
+    /// The variables that are set to the empty string.
     pub empty_variables: VariableUses,
     /// The variables whose values refer to an unset variable.
     pub incomplete_variables: VariableUses,
-    /// The errors that name their service, as they were before.
+    /// The errors that were prefixed with a service, without that prefix. Used to drop duplicates.
     pub service_errors: RefCell<BTreeSet<Problem>>,
 }
 
@@ -46,7 +46,7 @@ impl Findings {
     pub fn in_service<T>(&self, key: &str, read: impl FnOnce() -> T) -> T {
         let earlier = self.errors.take();
         let result = read();
-        let prefix = format!("service {key}");
+        let prefix = format!("service \"{key}\"");
         for Problem { at, text } in self.errors.replace(earlier) {
             if self.service_errors.borrow_mut().insert(Problem::new(at, &text)) {
                 self.error(at, if text.starts_with(&prefix) { text } else { format!("{prefix}: {text}") });
@@ -59,30 +59,33 @@ impl Findings {
         self.notes.borrow_mut().push(Problem::new(at, text));
     }
 
-    /// Reports an option of a short syntax that the reader did not apply. Compose accepts any option, so an unknown one is no error.
+    /// Reports an option of a short syntax that the reader did not apply. Compose accepts any option, so an unknown one is not an error.
     pub fn report_option(&self, at: At, section: &Section, option: &str) {
         let why = match section.row(option) {
             Some(Row { support: Support::Implied, .. }) => return,
             Some(Row { support: Support::Supported, .. }) => "it does not apply here",
             Some(row) => row.text,
-            None => "services have no such option",
+            None => "services do not support it",
         };
-        self.note(at, format!("the option {option} has no effect: {why}"));
+        self.note(at, format!("option `{option}` has no effect: {why}"));
     }
 
-    /// For a text that says where data is stored. An empty variable in it would silently select another location.
+    /// Rejects unset variables in a value that says where data is stored. They would silently select another location.
     pub fn require_variables(&self, at: At) {
         for name in names_at(&self.incomplete_variables, at) {
             self.error(
                 at,
                 format!(
-                    "variable {name} decides where data is stored, but its value refers to an unset variable"
+                    "variable \"{name}\" determines where data is stored, but its value refers to an unset variable"
                 ),
             );
         }
         for name in names_at(&self.unset_variables, at) {
-            let help = format!("set it, or write ${{{name}:-}} if it may be empty");
-            self.error(at, format!("variable {name} decides where data is stored, but is not set: {help}"));
+            let help = format!("set it, or write `${{{name}:-}}` if it may be empty");
+            self.error(
+                at,
+                format!("variable \"{name}\" determines where data is stored, but is not set; {help}"),
+            );
         }
     }
 
@@ -101,7 +104,7 @@ pub struct Fields<'n> {
     pub findings: &'n Findings,
 }
 
-/// The sections whose keys people often put too high.
+/// The sections whose keys users often put at too high a level.
 static MISPLACED: [&Section; 2] = [&crate::keys::DEPLOY, &crate::keys::LIMITS];
 
 impl<'n> Fields<'n> {
@@ -133,7 +136,7 @@ impl<'n> Fields<'n> {
     pub fn ignore(&self, key: &'static str, why: &str) {
         self.accept(key);
         if let Some(entry) = self.entries.iter().find(|entry| entry.key == key && !is_empty(&entry.node)) {
-            self.findings.note(entry.at, format!("{key} has no effect: {why}"));
+            self.findings.note(entry.at, format!("`{key}` has no effect: {why}"));
         }
     }
 
@@ -174,9 +177,9 @@ impl<'n> Fields<'n> {
                 _ if is_empty(node) => {}
                 Support::Implied => {}
                 Support::Ignored { unless } if is_one_of(unless) => {}
-                Support::Ignored { .. } => self.findings.note(*at, format!("{key} has no effect: {text}")),
-                Support::Supported => self.findings.note(*at, format!("{key} has no effect here")),
-                Support::Rejected => self.findings.error(*at, format!("{key} is not supported: {text}")),
+                Support::Ignored { .. } => self.findings.note(*at, format!("`{key}` has no effect: {text}")),
+                Support::Supported => self.findings.note(*at, format!("`{key}` has no effect here")),
+                Support::Rejected => self.findings.error(*at, format!("`{key}` is not supported: {text}")),
             }
         }
     }
@@ -204,7 +207,7 @@ impl<'n> Fields<'n> {
         let text = text(node, self.findings)?;
         let value = read(text.trim());
         if value.is_none() {
-            self.findings.error(node.at, format!("{key} cannot be {text:?}: expected {expected}"));
+            self.findings.error(node.at, format!("invalid value {text:?} for `{key}`: expected {expected}"));
         }
         value
     }
@@ -215,11 +218,11 @@ impl<'n> Fields<'n> {
 
     /// In nanoseconds.
     pub fn duration(&self, key: &'static str) -> Option<u64> {
-        self.read(key, "a duration, as 10s or 1m30s", crate::values::duration)
+        self.read(key, "a duration, such as 10s or 1m30s", crate::values::duration)
     }
 
     pub fn bytes(&self, key: &'static str) -> Option<u64> {
-        self.read(key, "a size, as 64M", crate::values::bytes)
+        self.read(key, "a size, such as 64M", crate::values::bytes)
     }
 
     /// One of the words that `expected` lists. An empty value counts as missing.
@@ -238,7 +241,7 @@ impl<'n> Fields<'n> {
             None => &[],
             Some((Value::List(items), _)) => items,
             Some((_, at)) => {
-                self.findings.error(at, format!("{key} needs a list"));
+                self.findings.error(at, format!("`{key}` must be a list"));
                 &[]
             }
         }
@@ -249,7 +252,7 @@ impl<'n> Fields<'n> {
         self.take(key).map(|node| pairs(node, self.findings)).unwrap_or_default()
     }
 
-    /// As `pairs`. A missing value is the empty text.
+    /// As `pairs`. A missing value is the empty string.
     pub fn labels(&self, key: &'static str) -> BTreeMap<String, String> {
         self.pairs(key).into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect()
     }
@@ -269,13 +272,13 @@ pub fn entries<'n>(node: &'n Node, findings: &Findings) -> &'n [Entry] {
         Value::Map(entries) => entries,
         Value::Null => &[],
         _ => {
-            findings.error(node.at, "expected keys and values");
+            findings.error(node.at, "expected a mapping");
             &[]
         }
     }
 }
 
-/// The end of a message that names the most similar key, if it differs in at most two letters. Keys of up to three letters get none.
+/// A message suffix that suggests the most similar key, if it differs in at most two letters. Keys of up to three letters get none.
 fn did_you_mean<'k>(key: &str, known: impl Iterator<Item = &'k str>) -> String {
     // Counts the letters of the longer key that lie between the common prefix and the common suffix.
     let differs = |other: &str| {
@@ -303,7 +306,7 @@ pub fn text(node: &Node, findings: &Findings) -> Option<String> {
         Value::Text(text) => Some(text.clone()),
         Value::Null => Some(String::new()),
         Value::List(_) | Value::Map(_) => {
-            findings.error(node.at, "expected one value, not several");
+            findings.error(node.at, "expected a single value, not a list or mapping");
             None
         }
     }
@@ -320,7 +323,7 @@ pub fn pairs(node: &Node, findings: &Findings) -> BTreeMap<String, Option<String
     match &node.value {
         Value::Null => BTreeMap::new(),
         Value::Text(_) => {
-            findings.error(node.at, "expected keys and values, or a list of KEY=VALUE");
+            findings.error(node.at, "expected a mapping or a list of KEY=VALUE");
             BTreeMap::new()
         }
         Value::List(items) => {

@@ -32,7 +32,10 @@ fn uses(kind: FileKind, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<(String,
             _ => fields::text(item, findings).map(|source| (source.clone(), default_target(source)))?,
         };
         let Some(file) = scope.files.get(&(kind, source.clone())) else {
-            findings.error(item.at, format!("{kind} {source} is not defined: add it under {section}"));
+            findings.error(
+                item.at,
+                format!("{kind} \"{source}\" is not defined; add it under the top-level `{section}` key"),
+            );
             return None;
         };
         scope.budget.spend(item.at, [file.name.len()], findings)?;

@@ -69,7 +69,7 @@ fn definition(fields: &Fields<'_>, at: At, stack: &str) -> Option<Definition> {
         (None, Some(text), None) => Origin::Content(text),
         (None, None, Some(name)) => Origin::Variable(name),
         _ => {
-            fields.findings.error(at, "expected one of file, environment, content, or external: true");
+            fields.findings.error(at, "expected one of `file`, `environment`, `content` or `external: true`");
             return None;
         }
     };
@@ -88,7 +88,7 @@ pub fn load_used(
     for ((kind, key), DeclaredFile { at, name, definition, is_used }) in files {
         if !is_used.get() {
             if definition.is_some() {
-                findings.note(at, format!("{kind} {key} is not created: no service uses it"));
+                findings.note(at, format!("{kind} \"{key}\" is not created: no service uses it"));
             }
             continue;
         }
@@ -113,11 +113,13 @@ pub fn load_used(
 impl Origin {
     fn read(self, inputs: &Inputs<'_>) -> Result<Vec<u8>, String> {
         match self {
-            Self::File(path) => (inputs.read)(&path).map_err(|error| format!("cannot read {path}: {error}")),
+            Self::File(path) => {
+                (inputs.read)(&path).map_err(|error| format!("cannot read \"{path}\": {error}"))
+            }
             Self::Content(text) => Ok(text.into_bytes()),
             Self::Variable(name) => (inputs.variables)(&name)
                 .map(String::into_bytes)
-                .ok_or_else(|| format!("variable {name} is not set")),
+                .ok_or_else(|| format!("variable \"{name}\" is not set")),
         }
     }
 }

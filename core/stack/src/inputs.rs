@@ -18,7 +18,7 @@ pub struct Source {
 pub struct Inputs<'i> {
     /// The stack's name.
     pub stack: &'i str,
-    /// Later files change what earlier ones say.
+    /// Later files override earlier ones.
     pub files: Vec<Source>,
     pub variables: Lookup<'i>,
     /// Reads a file that the stack names, relative to the directory of the first one. The error says why it cannot be read.
@@ -30,7 +30,7 @@ pub struct Inputs<'i> {
     pub absolute: &'i dyn Fn(&str) -> String,
 }
 
-/// The choices of the command line.
+/// The command-line options.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// If empty, the variable `COMPOSE_PROFILES` names the active profiles.

@@ -45,7 +45,7 @@ fn restart_has_the_values_of_compose() {
             (
                 "restart: always, deploy: {restart_policy: {condition: no}}",
                 json!({ "Condition": "none" }),
-                "restart has no effect",
+                "`restart` has no effect",
             ),
         ],
     );
@@ -63,7 +63,7 @@ fn resources_outside_deploy_fill_in_those_inside() {
             (
                 "cpus: 2, deploy: {resources: {limits: {cpus: 1, memory: 64m}}}",
                 json!({ "Limits": limits }),
-                "cpus has no effect",
+                "`cpus` has no effect",
             ),
             ("mem_reservation: 64m", json!({ "Reservations": { "MemoryBytes": 64 << 20 } }), ""),
             (
@@ -71,7 +71,7 @@ fn resources_outside_deploy_fill_in_those_inside() {
                 json!({ "Limits": limits, "SwapBytes": 32 << 20 }),
                 "",
             ),
-            ("memswap_limit: 96m", json!({}), "memswap_limit has no effect"),
+            ("memswap_limit: 96m", json!({}), "`memswap_limit` has no effect"),
             ("gpus: all", gpus(-1), ""),
             ("gpus: [{count: 2}]", gpus(2), ""),
             (
@@ -134,7 +134,7 @@ fn empty_entrypoint_removes_that_of_the_image() {
             ("entrypoint: ''", json!([""]), ""),
             ("entrypoint: null", Value::Null, ""),
             ("entrypoint: sh, command: []", json!(["sh"]), ""),
-            ("command: []", Value::Null, "an empty command has no effect"),
+            ("command: []", Value::Null, "an empty `command` has no effect"),
         ],
     );
 }
@@ -145,7 +145,7 @@ fn text_that_compose_reads_differently_gets_a_note() {
         "/TaskTemplate/ContainerSpec/Args",
         "",
         &[
-            ("command: a && b", json!(["a", "&&", "b"]), "no shell runs this command"),
+            ("command: a && b", json!(["a", "&&", "b"]), "`command` is not run by a shell"),
             (r"command: sh -c 'a && b\.'", json!(["sh", "-c", r"a && b\."]), ""),
             (r#"command: grep "a\.b""#, json!(["grep", r"a\.b"]), "backslashes"),
         ],
@@ -154,9 +154,9 @@ fn text_that_compose_reads_differently_gets_a_note() {
         "/TaskTemplate/ContainerSpec/Env",
         "",
         &[
-            ("environment: {UMASK: 022}", json!(["UMASK=022"]), "UMASK is taken as written"),
-            ("environment: {D: 2001-01-31}", json!(["D=2001-01-31"]), "D is taken as written"),
-            ("environment: {V: 3.10}", json!(["V=3.10"]), "V is taken as written"),
+            ("environment: {UMASK: 022}", json!(["UMASK=022"]), "\"UMASK\" is used literally"),
+            ("environment: {D: 2001-01-31}", json!(["D=2001-01-31"]), "\"D\" is used literally"),
+            ("environment: {V: 3.10}", json!(["V=3.10"]), "\"V\" is used literally"),
             (
                 "environment: {A: '022', B: 0, C: 1.5, D: true}",
                 json!(["A=022", "B=0", "C=1.5", "D=true"]),
@@ -203,11 +203,11 @@ fn mounts_keep_their_options() {
         &[
             ("volumes: ['/x:/x', '/x:/x']", bind.clone(), ""),
             ("volumes: ['/y:/x/', '/x:/x']", bind.clone(), "has the same target"),
-            ("volumes: ['/x${NO:-}:/x:readonly']", bind.clone(), "the option readonly has no effect"),
+            ("volumes: ['/x${NO:-}:/x:readonly']", bind.clone(), "option `readonly` has no effect"),
             (
                 "volumes: [{type: bind, source: /x, target: /x, bind: {}, volume: {nocopy: true}}]",
                 bind,
-                "volume has no effect",
+                "`volume` has no effect",
             ),
             (
                 "volumes: [{type: bind, source: /x, target: /x}]",
@@ -219,7 +219,7 @@ fn mounts_keep_their_options() {
             (
                 "tmpfs: '/dev/shm:size=1m', shm_size: 2m",
                 tmpfs("/dev/shm", json!({ "SizeBytes": 1 << 20 })),
-                "shm_size has no effect",
+                "`shm_size` has no effect",
             ),
             (
                 "volumes: [{type: tmpfs, target: /t, tmpfs: {mode: 1023}}]",
@@ -282,14 +282,14 @@ fn services_get_their_aliases_on_cluster_networks() {
             (
                 "container_name: b, network_mode: host",
                 json!([{ "Target": "host" }]),
-                "container_name has no effect",
+                "`container_name` has no effect",
             ),
         ],
     );
     check(
         "/TaskTemplate/Networks",
         networks,
-        &[("networks: [h]", json!([{ "Target": "host" }]), "attachable has no effect")],
+        &[("networks: [h]", json!([{ "Target": "host" }]), "`attachable` has no effect")],
     );
     assert_eq!(one(&file("networks: [h]", networks)).networks, []);
 }
@@ -307,7 +307,7 @@ fn link_adds_an_alias_and_a_dependency() {
     );
     assert!(
         notes(&one(&file("links: ['b:c']", "  b: {image: b, network_mode: host}")))
-            .contains("c will not resolve")
+            .contains("\"c\" will not resolve")
     );
 }
 
@@ -319,8 +319,8 @@ fn service_that_must_complete_becomes_a_job() {
         "/Mode",
         waiting,
         &[
-            ("", job(1), "service a runs as a replicated-job"),
-            ("deploy: {replicas: 2, update_config: {delay: 1s}}", job(2), "update_config has no effect"),
+            ("", job(1), "service \"a\" runs as a replicated-job"),
+            ("deploy: {replicas: 2, update_config: {delay: 1s}}", job(2), "`update_config` has no effect"),
             ("deploy: {mode: global}", json!({ "GlobalJob": {} }), "global-job"),
             ("deploy: {mode: replicated-job}", job(1), ""),
         ],
@@ -347,7 +347,7 @@ fn dependency_on_a_missing_service_is_dropped_with_a_note() {
         .map(|one| (one.service.as_str(), one.condition, one.is_required))
         .collect();
     assert_eq!(found, [("b", Condition::Started, false)]);
-    assert!(["no service c", "no service d"].iter().all(|note| notes(&stack).contains(note)));
+    assert!(["no service \"c\"", "no service \"d\""].iter().all(|note| notes(&stack).contains(note)));
 }
 
 #[test]
@@ -370,12 +370,12 @@ fn dots_are_replaced_in_the_names_of_services_and_networks() {
 #[test]
 fn unused_secret_and_options_of_other_drivers_get_a_note() {
     for (rest, expected) in [
-        ("secrets: {s: {file: missing}}", "secret s is not created"),
+        ("secrets: {s: {file: missing}}", "secret \"s\" is not created"),
         (
             "networks: {default: {driver_opts: {com.docker.network.bridge.name: b}}}",
-            "bridge.name has no effect",
+            "bridge.name` has no effect",
         ),
-        ("networks: {default: {driver: macvlan, driver_opts: {parent: eth0}}}", "parent has no effect"),
+        ("networks: {default: {driver: macvlan, driver_opts: {parent: eth0}}}", "`parent` has no effect"),
     ] {
         assert!(notes(&one(&file("", rest))).contains(expected), "{rest}");
     }
@@ -383,26 +383,26 @@ fn unused_secret_and_options_of_other_drivers_get_a_note() {
 
 #[test]
 fn value_that_would_mean_something_else_is_rejected() {
-    let unset = "variable NO decides where data is stored";
+    let unset = "variable \"NO\" determines where data is stored";
     for (keys, rest, expected) in [
-        ("restart: on_failure", "", "restart cannot be \"on_failure\": expected \"no\", always"),
-        ("restart: 'on-failure:x'", "", "restart cannot be"),
+        ("restart: on_failure", "", "invalid value \"on_failure\" for `restart`: expected \"no\", always"),
+        ("restart: 'on-failure:x'", "", "for `restart`: expected"),
         ("volumes: ['${NO}:/data']", "", unset),
         ("volumes: ['${NO}/data:/data']", "", unset),
         ("volumes: [{type: volume, source: $NO, target: /data}]", "", unset),
         ("volumes: ['v:/data']", "volumes: {v: {name: 'data$NO'}}", unset),
-        ("volumes: ['${EMPTY}:/data']", "", "variable EMPTY"),
+        ("volumes: ['${EMPTY}:/data']", "", "variable \"EMPTY\""),
         ("volumes: [':/data']", "", "the source of this mount is empty"),
-        ("tmpfs: '/t:size=big'", "", "invalid tmpfs option size=big"),
+        ("tmpfs: '/t:size=big'", "", "invalid tmpfs option `size=big`"),
         ("secrets: [{source: s, mode: 440}]", "secrets: {s: {content: a}}", "write 0440 or 0670"),
         ("secrets: [{source: s, mode: 600}]", "secrets: {s: {content: a}}", "write 0600"),
-        ("extra_hosts: [h]", "", "needs a name and an address"),
+        ("extra_hosts: [h]", "", "requires a name and an address"),
         ("ports: ['1-65535']", "", "at most 64 ports"),
-        ("depends_on: {dbb: {condition: service_healthy}}", "", "no service dbb"),
-        ("", "  b.c: {image: a}\n  b_c: {image: a}", "would both be named shop_b_c"),
-        ("", "networks: {b.c: , b_c: }", "would both be named shop_b_c"),
+        ("depends_on: {dbb: {condition: service_healthy}}", "", "no service \"dbb\""),
+        ("", "  b.c: {image: a}\n  b_c: {image: a}", "would both be named \"shop_b_c\""),
+        ("", "networks: {b.c: , b_c: }", "would both be named \"shop_b_c\""),
         ("", "networks: {default: {driver_opts: {encrypt: 'true'}}}", "\"encrypt\" is not known"),
-        ("", "networks: {default: {external: maybe}}", "external cannot be"),
+        ("", "networks: {default: {external: maybe}}", "invalid value \"maybe\" for `external`"),
     ] {
         let found = errors(&file(keys, rest));
         assert!(found.contains(expected), "{keys} {rest}: {found}");

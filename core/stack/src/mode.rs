@@ -25,15 +25,16 @@ fn read(fields: &Fields<'_>, is_plausible: fn(u32) -> bool) -> Option<u32> {
     let node = fields.take("mode")?;
     let digits = fields.text("mode")?;
     if !node.is_literal || digits.starts_with('0') {
-        return fields.read("mode", "a mode, as 0440", octal);
+        return fields.read("mode", "a file mode, such as 0440", octal);
     }
-    let mode =
-        fields.read("mode", "a mode, as 0440", |text| text.parse().ok().filter(|mode| *mode <= MAX_MODE))?;
-    let message = format!("mode {digits} is a decimal number, and means 0{mode:o}");
+    let mode = fields.read("mode", "a file mode, such as 0440", |text| {
+        text.parse().ok().filter(|mode| *mode <= MAX_MODE)
+    })?;
+    let message = format!("mode {digits} is decimal and means 0{mode:o}");
     match octal(&digits) {
         None => {}
         Some(_) if is_plausible(mode) => fields.findings.note(node.at, message),
-        Some(_) => fields.findings.error(node.at, format!("{message}: write 0{digits} or 0{mode:o}")),
+        Some(_) => fields.findings.error(node.at, format!("{message}; write 0{digits} or 0{mode:o}")),
     }
     Some(mode)
 }

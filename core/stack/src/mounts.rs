@@ -1,4 +1,4 @@
-//! Volumes and mounts, in the short and the long form.
+//! Volumes and mounts, in the short and long syntax.
 
 use crate::fields::{self, Fields, Findings};
 use crate::objects::Volume;
@@ -26,12 +26,12 @@ pub fn read(service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Mount> {
     let listed = volumes.chain(in_memory).inspect(|(at, mount)| {
         // A placeholder in braces may expand to the beginning of the path.
         if !mount.target.starts_with(['/', '{']) {
-            findings.error(*at, "a mount needs an absolute path in the container, as in data:/var/lib/data");
+            findings.error(*at, "the mount target must be an absolute path, as in `data:/var/lib/data`");
         }
     });
     let mut mounts = last_for_each_target(listed, |mount| &mount.target, findings);
     if mounts.iter().any(|mount| mount.target.trim_end_matches('/') == SHM) {
-        service.ignore("shm_size", "another mount is at /dev/shm");
+        service.ignore("shm_size", "/dev/shm already has a mount");
     } else if let Some(size_bytes) = service.bytes("shm_size") {
         mounts.push(Mount {
             tmpfs: TmpfsOptions { size_bytes, ..TmpfsOptions::default() },
@@ -57,7 +57,7 @@ pub fn last_for_each_target<T: PartialEq>(
         if earlier.1 != item {
             findings.note(
                 earlier.0,
-                format!("this entry has no effect: the one in line {} has the same target", at.line),
+                format!("this entry has no effect: the entry on line {} has the same target", at.line),
             );
         }
         *earlier = (at, item);
@@ -79,8 +79,8 @@ fn volume(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> 
 
 fn empty_source(at: At, findings: &Findings) -> String {
     match findings.empty_variable(at) {
-        Some(name) => format!("the source of this mount is empty: give variable {name} a value"),
-        None => "the source of this mount is empty: name a volume or a path on the host".to_owned(),
+        Some(name) => format!("the source of this mount is empty; set variable \"{name}\""),
+        None => "the source of this mount is empty; specify a volume or a host path".to_owned(),
     }
 }
 
@@ -131,7 +131,7 @@ fn long(fields: &Fields<'_>) -> Result<Mount, String> {
             mount.tmpfs = fields.nested("tmpfs", &keys::TMPFS, tmpfs_options).unwrap_or_default();
             return Ok(mount);
         }
-        _ => return Err(format!("a mount of type {kind} is not supported: use volume, bind or tmpfs")),
+        _ => return Err(format!("mount type \"{kind}\" is not supported; use volume, bind or tmpfs")),
     }
     if let Some(source) = fields.peek("source").filter(|source| source.as_text() == Some("")) {
         return Err(empty_source(source.at, fields.findings));
@@ -180,15 +180,19 @@ fn tmpfs_options(fields: &Fields<'_>) -> TmpfsOptions {
 /// Replaces the source by the volume's name or an absolute path.
 fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> {
     match (mount.kind, mount.source.as_str()) {
-        (Some(MountType::Bind), "") => findings.error(at, "a bind mount needs source: the path on the host"),
+        (Some(MountType::Bind), "") => {
+            findings.error(at, "a bind mount requires `source`, the path on the host")
+        }
         (Some(MountType::Bind), path) => {
-            // A CI job has another directory each time, so a database would start on a new, empty one.
+            // A CI job runs in a different directory each time, so a database would start on a new, empty one.
             if scope.is_remote && !path.starts_with('/') {
                 mount.bind.create_mountpoint = false;
                 let advice = "use a volume, a config or an absolute path";
                 findings.note(
                     at,
-                    format!("this path is relative to this machine, and must exist on the node: {advice}"),
+                    format!(
+                        "this relative path is resolved on this machine, but must exist on the node; {advice}"
+                    ),
                 );
             }
             // A node that lacks a file or a socket would get a directory in its place.
@@ -200,7 +204,12 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
         (_, "") => {}
         (_, key) => {
             let Some(Volume { name, options, locations }) = scope.volumes.get(key) else {
-                findings.error(at, format!("volume {key} is not defined: add it under volumes, as `{key}:`"));
+                findings.error(
+                    at,
+                    format!(
+                        "volume \"{key}\" is not defined; add `{key}:` under the top-level `volumes` key"
+                    ),
+                );
                 return None;
             };
             let pairs = options.labels.iter().chain(&options.driver.options).flat_map(<[_; 2]>::from);

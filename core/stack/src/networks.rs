@@ -28,8 +28,10 @@ pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNet
         let (given, is_external) = name_of(&fields, key, stack);
         let name = without_dots(given.clone(), at, top.findings);
         if let Some(other) = written.insert(name.clone(), given.clone()).filter(|other| *other != given) {
-            top.findings
-                .error(at, format!("networks {other} and {given} would both be named {name}: rename one"));
+            top.findings.error(
+                at,
+                format!("networks \"{other}\" and \"{given}\" would both be named \"{name}\"; rename one"),
+            );
         }
         let spec = match name.parse() {
             _ if is_external => {
@@ -38,7 +40,7 @@ pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNet
             }
             Ok(name) => Some(network_spec(&fields, name, stack)),
             Err(error) => {
-                top.findings.error(at, format!("network {key}: {error}"));
+                top.findings.error(at, format!("network \"{key}\": {error}"));
                 None
             }
         };
@@ -86,7 +88,7 @@ fn set_options(fields: &Fields<'_>, spec: &mut NetworkSpec) {
             {
                 fields
                     .findings
-                    .note(at, format!("the option {option} has no effect: overlay networks do not have it"));
+                    .note(at, format!("option `{option}` has no effect: overlay networks do not support it"));
             }
             Err(error) => fields.findings.error(at, error.to_string()),
         }
@@ -97,13 +99,13 @@ fn subnet(fields: &Fields<'_>) -> IpamConfig {
     let aux_address = |(name, address): (String, String)| {
         let address = address.parse().ok();
         if address.is_none() {
-            fields.findings.error(fields.at, format!("{name} in aux_addresses needs an IP address"));
+            fields.findings.error(fields.at, format!("\"{name}\" in `aux_addresses` must be an IP address"));
         }
         Some((name, address?))
     };
     IpamConfig {
-        subnet: fields.read("subnet", "a subnet, as 10.1.0.0/24", |text| text.parse().ok()),
-        gateway: fields.read("gateway", "an address", |text| text.parse().ok()),
+        subnet: fields.read("subnet", "a subnet, such as 10.1.0.0/24", |text| text.parse().ok()),
+        gateway: fields.read("gateway", "an IP address", |text| text.parse().ok()),
         ip_range: fields.read("ip_range", "a subnet", |text| text.parse().ok()),
         aux_addresses: fields.labels("aux_addresses").into_iter().filter_map(aux_address).collect(),
     }
@@ -113,7 +115,7 @@ fn subnet(fields: &Fields<'_>) -> IpamConfig {
 pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<NetworkAttachment> {
     let findings = service.findings;
     if let Some(mode) = service.text("network_mode").filter(|mode| !mode.is_empty()) {
-        service.ignore("networks", "network_mode takes precedence");
+        service.ignore("networks", "`network_mode` takes precedence");
         let at = service.peek("network_mode").map_or(service.at, |node| node.at);
         return [by_mode(key, mode, at, findings)].into();
     }
@@ -121,7 +123,12 @@ pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Ne
     for (at, mut attachment) in listed(service) {
         let name = &attachment.target;
         let Some(network) = scope.networks.get(name) else {
-            findings.error(at, format!("network {name} is not defined: add it under networks, as `{name}:`"));
+            findings.error(
+                at,
+                format!(
+                    "network \"{name}\" is not defined; add `{name}:` under the top-level `networks` key"
+                ),
+            );
             continue;
         };
         if scope.budget.spend(at, [network.name.len(), key.len()], findings).is_none() {
@@ -132,7 +139,7 @@ pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Ne
         } else if !core::mem::take(&mut attachment.aliases).is_empty() {
             findings.note(
                 at,
-                format!("aliases has no effect: the network {} has no service discovery", network.name),
+                format!("`aliases` has no effect: network \"{}\" has no service discovery", network.name),
             );
         }
         // Two keys can name one network.
@@ -151,7 +158,7 @@ fn plain(target: String) -> NetworkAttachment {
 fn by_mode(key: &str, mode: String, at: At, findings: &Findings) -> NetworkAttachment {
     if mode.parse::<Alias>().is_err() {
         let help = "tasks cannot share a network namespace; use host, bridge, none or a network";
-        findings.error(at, format!("network_mode {mode} is not supported: {help}"));
+        findings.error(at, format!("network mode \"{mode}\" is not supported: {help}"));
     }
     let target = if mode == "default" { "bridge".to_owned() } else { without_dots(mode, at, findings) };
     let mut attachment = plain(target);
@@ -199,14 +206,14 @@ fn attachment(fields: &Fields<'_>) -> NetworkAttachment {
     for option in driver_opts.keys().filter(|option| *option != INTERFACE_SYSCTLS) {
         fields.findings.note(
             fields.at,
-            format!("the option {option} has no effect: only {INTERFACE_SYSCTLS} is supported"),
+            format!("option `{option}` has no effect: only {INTERFACE_SYSCTLS} is supported"),
         );
     }
     driver_opts.retain(|option, _| option == INTERFACE_SYSCTLS);
     NetworkAttachment { aliases: fields.texts("aliases"), driver_opts, ..NetworkAttachment::default() }
 }
 
-/// Adds a name to a service on one of its networks. Returns false if that network has no names.
+/// Adds an alias to a service on one of its networks. Returns false if that network has no service discovery.
 pub fn add_alias(attachment: &mut NetworkAttachment, alias: &str) -> bool {
     let has_names = !is_built_in_network(&attachment.target);
     if has_names {

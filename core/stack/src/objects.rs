@@ -35,7 +35,7 @@ pub fn name_of(fields: &Fields<'_>, key: &str, stack: &str) -> (String, bool) {
     };
     let given = name(fields);
     if given.is_some() && older_name.is_some() && given != older_name {
-        fields.findings.note(fields.at, "external.name has no effect: name takes precedence");
+        fields.findings.note(fields.at, "`external.name` has no effect: `name` takes precedence");
     }
     let scoped = || if is_external { key.to_owned() } else { format!("{stack}_{key}") };
     (given.or(older_name).unwrap_or_else(scoped), is_external)
@@ -44,7 +44,7 @@ pub fn name_of(fields: &Fields<'_>, key: &str, stack: &str) -> (String, bool) {
 /// Notes the keys that describe how to create an object, for one that exists already.
 pub fn ignore_for_external(fields: &Fields<'_>, section: &Section) {
     for key in section.keys().filter(|key| !matches!(*key, "name" | "external")) {
-        fields.ignore(key, "an external object is used as it is");
+        fields.ignore(key, "an external object is used as is");
     }
 }
 
@@ -54,7 +54,7 @@ pub fn without_dots(name: String, at: At, findings: &Findings) -> String {
         return name;
     }
     let label = cluster_name(&name);
-    findings.note(at, format!("{name} is named {label} in the cluster, where this name cannot have dots"));
+    findings.note(at, format!("\"{name}\" is named \"{label}\" in the cluster, because service and network names cannot contain dots"));
     label
 }
 

@@ -1,4 +1,4 @@
-//! Published ports, in the short and the long form.
+//! Published ports, in the short and long syntax.
 
 use crate::fields::{Fields, Findings};
 use crate::yaml::{Node, Value};
@@ -46,7 +46,7 @@ pub fn read(items: &[Node], findings: &Findings) -> Vec<Port> {
 fn too_many(at: At, findings: &Findings) -> Vec<Port> {
     findings.error(
         at,
-        format!("a service can publish at most {MAX_PORTS} ports: use network_mode: host for more"),
+        format!("a service can publish at most {MAX_PORTS} ports; use `network_mode: host` for more"),
     );
     Vec::new()
 }
@@ -81,7 +81,7 @@ impl Entry {
     }
 }
 
-/// An IPv6 address may be in brackets. The inner `None` is for an empty text.
+/// An IPv6 address may be in brackets. The inner `None` is for an empty string.
 fn address(text: &str) -> Option<Option<IpAddr>> {
     let text = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     if text.is_empty() { Some(None) } else { text.parse().ok().map(Some) }
@@ -93,12 +93,12 @@ fn read_entry(item: &Node, findings: &Findings) -> Option<Entry> {
         Value::Text(text) => short(text).or_else(|| {
             findings.error(
                 item.at,
-                format!("port {text:?} cannot be used: expected [IP:]HOST:CONTAINER, as 8080:80"),
+                format!("invalid port {text:?}: expected [IP:]HOST:CONTAINER, such as 8080:80"),
             );
             None
         })?,
         Value::Null | Value::List(_) => {
-            findings.error(item.at, "expected a port, as 8080:80");
+            findings.error(item.at, "expected a port, such as 8080:80");
             return None;
         }
     };
@@ -117,11 +117,11 @@ fn long(fields: &Fields<'_>) -> Option<Entry> {
     let host_ip = fields.read("host_ip", "an IP address", address).flatten();
     // Not an error, because `docker compose config` writes this mode for every port.
     if mode == Some(PublishMode::Ingress) && (Port { host_ip, ..Port::default() }).bound_ip().is_some() {
-        let why = "a port with host_ip is open only on nodes that run a task";
-        fields.findings.note(fields.at, format!("mode: ingress has no effect: {why}"));
+        let why = "a port with `host_ip` is published only on nodes that run a task";
+        fields.findings.note(fields.at, format!("`mode: ingress` has no effect: {why}"));
     }
     if fields.peek("target").is_none() {
-        fields.findings.error(fields.at, "a port needs target: the port in the container");
+        fields.findings.error(fields.at, "a port requires `target`, the container port");
     }
     Some(Entry { targets: target?..=target?, published, protocol, mode, host_ip })
 }

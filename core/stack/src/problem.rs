@@ -4,11 +4,11 @@ use alloc::string::String;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct At {
-    /// The number of the file among those that were read.
+    /// The index of the file among those that were read.
     pub file: usize,
-    /// From 1.
+    /// 1-based.
     pub line: usize,
-    /// From 1, in characters.
+    /// 1-based, in characters.
     pub column: usize,
 }
 

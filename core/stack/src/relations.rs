@@ -1,4 +1,4 @@
-//! What services say about each other: `depends_on` and `links`.
+//! Relations between services: `depends_on` and `links`.
 
 use crate::budget::Budget;
 use crate::fields::{self, Fields, Findings};
@@ -111,7 +111,7 @@ pub fn resolve(
             let Some(&linked) = indices.get(&link.service) else {
                 findings.note(
                     link.at,
-                    format!("this link has no effect: the stack has no service {}", link.service),
+                    format!("this link has no effect: the stack has no service \"{}\"", link.service),
                 );
                 continue;
             };
@@ -141,15 +141,15 @@ pub fn resolve(
     services
 }
 
-/// `docker stack deploy` ignores plain dependencies, so working files have stale ones. It accepts no conditions.
+/// `docker stack deploy` ignores plain dependencies, so files in use may have stale ones. It accepts no conditions.
 fn existing(listed: Vec<(At, Dependency)>, indices: &Indices, findings: &Findings) -> Vec<Dependency> {
     let exists = |(at, dependency): (At, Dependency)| {
         if indices.contains_key(&dependency.service) {
             return Some(dependency);
         }
-        let missing = format!("the stack has no service {}", dependency.service);
+        let missing = format!("the stack has no service \"{}\"", dependency.service);
         if dependency.is_required && dependency.condition != Condition::Started {
-            findings.error(at, format!("this condition can never hold: {missing}"));
+            findings.error(at, format!("this condition can never be met: {missing}"));
         } else {
             findings.note(at, format!("this dependency has no effect: {missing}"));
         }
@@ -215,7 +215,7 @@ fn add_link_alias(
 ) {
     let Link { at, service, alias } = link;
     if alias.parse::<Alias>().is_err() {
-        return findings.note(*at, format!("the name {alias} will not resolve: it is no valid host name"));
+        return findings.note(*at, format!("alias \"{alias}\" will not resolve: it is not a valid hostname"));
     }
     let networks: BTreeSet<String> =
         services.get(from).into_iter().flat_map(StackService::networks).cloned().collect();
@@ -224,8 +224,8 @@ fn add_link_alias(
     for attachment in attachments.filter(|attachment| networks.contains(&attachment.target)) {
         let owners = owners.entry((attachment.target.clone(), alias.to_ascii_lowercase())).or_default();
         if owners.insert(to) && owners.len() > 1 {
-            let why = "and the alias of a link applies to the whole network: use the service's own name";
-            return findings.error(*at, format!("{alias} is also the name of another service, {why}"));
+            let why = "and a link alias applies to the whole network; use the service's own name";
+            return findings.error(*at, format!("\"{alias}\" is also the name of another service, {why}"));
         }
         is_added |= add_alias(attachment, alias);
     }
@@ -233,7 +233,7 @@ fn add_link_alias(
         findings.note(
             *at,
             format!(
-                "the name {alias} will not resolve: {service} shares no cluster network with this service"
+                "alias \"{alias}\" will not resolve: \"{service}\" shares no cluster network with this service"
             ),
         );
     }
@@ -251,7 +251,7 @@ fn make_job(service: &mut StackService, has_restart_policy: bool, findings: &Fin
     }
     .into();
     if !has_restart_policy {
-        // Compose's default: a failure is reported instead of being retried without end.
+        // Compose's default: a failure is reported instead of being retried forever.
         spec.task.restart_policy =
             RestartPolicy { condition: RestartCondition::None, ..RestartPolicy::default() };
     }
@@ -260,12 +260,12 @@ fn make_job(service: &mut StackService, has_restart_policy: bool, findings: &Fin
     findings.note(
         *at,
         format!(
-            "service {key} runs as a {mode} and {restarts}, because another service waits for it to complete"
+            "service \"{key}\" runs as a {mode} and {restarts}, because another service waits for it to complete"
         ),
     );
     for (name, config) in [("update_config", &mut spec.update), ("rollback_config", &mut spec.rollback)] {
         if core::mem::take(config) != UpdateConfig::default() {
-            findings.note(*at, format!("{name} has no effect: a job has no rolling updates"));
+            findings.note(*at, format!("`{name}` has no effect: a job has no rolling updates"));
         }
     }
 }

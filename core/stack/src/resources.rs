@@ -24,7 +24,7 @@ pub fn read_deploy(resources: &Fields<'_>, task: &mut TaskTemplate) {
     });
 }
 
-/// Reads the keys of the service itself. They fill in what `deploy.resources` has left open.
+/// Reads the keys of the service itself. They fill in what `deploy.resources` leaves unset.
 pub fn read_service(service: &Fields<'_>, task: &mut TaskTemplate) {
     let resources = &mut task.resources;
     fill(&mut resources.limits.nano_cpus, cpus(service), service, "cpus");
@@ -44,7 +44,7 @@ pub fn read_service(service: &Fields<'_>, task: &mut TaskTemplate) {
 fn fill<T: Default + PartialEq>(amount: &mut T, given: Option<T>, service: &Fields<'_>, key: &'static str) {
     match given {
         Some(given) if *amount == T::default() => *amount = given,
-        Some(given) if *amount != given => service.ignore(key, "deploy.resources takes precedence"),
+        Some(given) if *amount != given => service.ignore(key, "`deploy.resources` takes precedence"),
         _ => {}
     }
 }
@@ -73,7 +73,7 @@ fn generic_resource(fields: &Fields<'_>) -> Option<GenericResource> {
     if found.is_none() {
         fields
             .findings
-            .error(fields.at, "a generic resource needs discrete_resource_spec with kind and value");
+            .error(fields.at, "a generic resource requires `discrete_resource_spec` with `kind` and `value`");
     }
     found.map(|(kind, value)| discrete(kind, value))
 }

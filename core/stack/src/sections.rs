@@ -62,7 +62,10 @@ fn check_unique_names(services: &[StackService], findings: &Findings) {
     let mut keys = BTreeMap::new();
     for StackService { at, key, name, .. } in services {
         if let Some(other) = keys.insert(name.to_ascii_lowercase(), key) {
-            findings.error(*at, format!("services {other} and {key} would both be named {name}: rename one"));
+            findings.error(
+                *at,
+                format!("services \"{other}\" and \"{key}\" would both be named \"{name}\"; rename one"),
+            );
         }
     }
 }

@@ -22,14 +22,14 @@ pub fn read_service(entry: &Entry, scope: &Scope<'_>, findings: &Findings) -> (S
     let fields = Fields::new(node, &keys::SERVICE, findings);
     let image = fields.text("image").unwrap_or_default().trim().to_owned();
     if image.is_empty() {
-        let hint = fields.peek("build").map_or("", |_| ": build it, push it to a registry, and name it here");
-        findings.error(*at, format!("service {key} needs an image{hint}"));
+        let hint = fields.peek("build").map_or("", |_| "; build one, push it to a registry and set `image`");
+        findings.error(*at, format!("service \"{key}\" has no image{hint}"));
     }
     let name = without_dots(format!("{}_{key}", scope.inputs.stack), *at, findings);
     if name.parse::<DnsName>().is_err() {
         findings.error(
             *at,
-            format!("the service would be called {name:?}: expected at most 63 letters, digits, '-' and '_'"),
+            format!("invalid service name {name:?}: expected at most 63 letters, digits, '-' and '_'"),
         );
     }
     let mut spec = ServiceSpec { name: name.clone(), ..service_spec(key, &image, &fields, scope) };
@@ -63,13 +63,15 @@ fn log_driver(fields: &Fields<'_>) -> Driver {
     }
 }
 
-/// Other services use a container's name as a host name, so it becomes an alias.
+/// Other services use a container's name as a hostname, so it becomes an alias.
 fn add_container_name(fields: &Fields<'_>, spec: &mut ServiceSpec) {
     let is_new = |name: &String| !name.is_empty() && !name.eq_ignore_ascii_case(&spec.name);
     let Some(name) = fields.text("container_name").filter(is_new) else { return };
     if name.parse::<Alias>().is_err() {
-        return fields
-            .ignore("container_name", "the cluster names the containers, and this is no valid host name");
+        return fields.ignore(
+            "container_name",
+            "the cluster names the containers, and this value is not a valid hostname",
+        );
     }
     let mut is_added = false;
     for attachment in &mut spec.task.networks {
@@ -78,7 +80,7 @@ fn add_container_name(fields: &Fields<'_>, spec: &mut ServiceSpec) {
     if !is_added {
         fields.ignore(
             "container_name",
-            "the cluster names the containers, and the service's network has no aliases",
+            "the cluster names the containers, and the service's network does not support aliases",
         );
     }
 }

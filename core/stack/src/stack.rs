@@ -41,11 +41,11 @@ pub struct Dependency {
 pub enum Condition {
     Started,
     Healthy,
-    /// It is a job that has ended well.
+    /// It is a job that completed successfully.
     Completed,
 }
 
-/// The label with the image as it stands in the file. The service itself may name a digest.
+/// The label with the image as written in the file. The service itself may name a digest.
 pub const IMAGE: &str = "com.docker.stack.image";
 
 #[derive(Debug, Clone, PartialEq)]
@@ -94,7 +94,7 @@ impl core::fmt::Debug for Contents {
 }
 
 impl Stack {
-    /// As in `compose.yml:3:5: unknown key replicas`.
+    /// For example, `compose.yml:3:5: unknown key replicas`.
     pub fn show(sources: &[String], problem: &Problem) -> String {
         let At { file, line, column } = problem.at;
         let name = sources.get(file).map_or("", String::as_str);

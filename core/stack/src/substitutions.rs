@@ -9,7 +9,7 @@ use alloc::string::String;
 use core::cmp::Reverse;
 use core::ops::Range;
 
-/// A shorter value is no secret, and would match parts of the message's own words.
+/// A shorter value is not a secret, and would match parts of the message's own words.
 const MIN_HIDDEN_BYTES: usize = 4;
 
 /// For each position in the files: which of the inserted variables are in the value that begins there, at any depth.

@@ -1,4 +1,4 @@
-//! Whole files, as people write them.
+//! Tests with complete stack files.
 
 use crate::*;
 use alloc::borrow::ToOwned;
@@ -66,7 +66,7 @@ pub fn notes(stack: &Stack) -> String {
     stack.notes.iter().map(|note| Stack::show(&stack.sources, note)).collect::<Vec<_>>().join("\n")
 }
 
-/// A service with everything that a file can say of it.
+/// A service that uses every kind of setting.
 pub const FULL: &str = r#"
 version: "3.13"
 services:
@@ -226,7 +226,7 @@ fn smallest_service_has_what_dockers_client_sends() {
 }
 
 #[test]
-fn old_file_in_two_parts_says_what_it_does_not_use() {
+fn legacy_stack_in_two_files_reports_ignored_keys() {
     let compose = "version: '3.7'\nx-common: &common\n  restart: unless-stopped\nservices:\n  web:\n    <<: *common\n    build: .\n    \
                    image: busybox:lab\n    container_name: my-web\n    expose: [\"80\"]\n    links: [cache]\n    privileged: false\n  \
                    cache:\n    <<: *common\n    image: busybox:lab\n    shm_size: 32m\n";
@@ -238,8 +238,8 @@ fn old_file_in_two_parts_says_what_it_does_not_use() {
         let notes = notes(&stack);
         let lines: Vec<&str> = notes.lines().collect();
         assert_eq!(lines.len(), 2, "{notes}");
-        assert!(lines[0].starts_with("compose.yml:7:5: build has no effect: "), "{notes}");
-        assert!(lines[1].starts_with("compose.yml:10:5: expose has no effect: "), "{notes}");
+        assert!(lines[0].starts_with("compose.yml:7:5: `build` has no effect: "), "{notes}");
+        assert!(lines[1].starts_with("compose.yml:10:5: `expose` has no effect: "), "{notes}");
         let [cache, web] = stack.services.as_slice() else { panic!("{:?}", stack.services) };
         assert_eq!(web.spec.to_json()["Mode"]["Replicated"]["Replicas"], 2);
         assert_eq!(web.networks().collect::<Vec<_>>(), ["company_net"]);
@@ -253,43 +253,43 @@ fn old_file_in_two_parts_says_what_it_does_not_use() {
 }
 
 #[test]
-fn what_is_wrong_is_named_with_file_line_and_column() {
+fn errors_have_file_line_and_column() {
     for (text, expected) in [
         (
             "services:\n  web:\n    image: busybox:lab\n    replicas: 2\n",
-            "compose.yml:4:5: service web: unknown key replicas; it belongs under deploy",
+            "compose.yml:4:5: service \"web\": unknown key replicas; it belongs under deploy",
         ),
         (
             "services:\n  web:\n    image: a\n    enviroment: [A=1]\n",
-            "compose.yml:4:5: service web: unknown key enviroment; did you mean environment?",
+            "compose.yml:4:5: service \"web\": unknown key enviroment; did you mean environment?",
         ),
         (
             "services: {web: {build: .}}",
-            "service web needs an image: build it, push it to a registry, and name it here",
+            "service \"web\" has no image; build one, push it to a registry and set `image`",
         ),
-        ("services: {web: {image: a, networks: [back]}}", "network back is not defined"),
-        ("services: {web: {image: a, volumes: ['data:/d']}}", "volume data is not defined"),
-        ("services: {web: {image: a, secrets: [s]}}", "secret s is not defined"),
-        ("services: {web: {image: a, ports: ['x:1']}}", "port \"x:1\" cannot be used"),
-        ("services: {web: {image: a, stop_grace_period: 10}}", "expected a duration, as 10s or 1m30s"),
-        ("services: {web: {image: 'a:${NO:?give a tag}'}}", "variable NO is not set: give a tag"),
+        ("services: {web: {image: a, networks: [back]}}", "network \"back\" is not defined"),
+        ("services: {web: {image: a, volumes: ['data:/d']}}", "volume \"data\" is not defined"),
+        ("services: {web: {image: a, secrets: [s]}}", "secret \"s\" is not defined"),
+        ("services: {web: {image: a, ports: ['x:1']}}", "invalid port \"x:1\""),
+        ("services: {web: {image: a, stop_grace_period: 10}}", "expected a duration, such as 10s or 1m30s"),
+        ("services: {web: {image: 'a:${NO:?give a tag}'}}", "variable \"NO\" is not set: give a tag"),
         (
             "services: {a: {image: a, depends_on: [b]}, b: {image: b, depends_on: [a]}}",
             "depend on each other: a, b",
         ),
-        ("services: {a: {extends: b}, b: {extends: a}}", "extend each other in a circle"),
+        ("services: {a: {extends: b}, b: {extends: a}}", "circular reference"),
         (
             "services: {db: {image: a}, mock: {image: a}, t: {image: a, links: ['mock:DB']}}",
-            "DB is also the name of another service",
+            "\"DB\" is also the name of another service",
         ),
         (
             "services: {a: {image: a, links: ['b:db']}, b: {image: a, links: ['a:db']}}",
-            "db is also the name of another service",
+            "\"db\" is also the name of another service",
         ),
         ("services: {}", "the file has no services"),
         (
             "secrets: {s: {file: nothing}}\nservices: {web: {image: a, secrets: [s]}}",
-            "compose.yml:1:11: cannot read nothing: there is no file nothing",
+            "compose.yml:1:11: cannot read \"nothing\": there is no file nothing",
         ),
     ] {
         let found = errors(text);
@@ -298,7 +298,7 @@ fn what_is_wrong_is_named_with_file_line_and_column() {
     let both = errors("services:\n  web: {image: a, bad: 1}\n  db: {image: b, worse: 2}\n");
     assert_eq!(both.lines().count(), 2, "all at once: {both}");
     let shared = errors("services:\n  web: &base {image: a, bad: 1}\n  db: *base\n");
-    assert_eq!(shared, "compose.yml:2:25: service web: unknown key bad");
+    assert_eq!(shared, "compose.yml:2:25: service \"web\": unknown key bad");
 }
 
 #[test]
@@ -330,9 +330,9 @@ fn services_come_after_those_that_they_depend_on() {
 }
 
 #[test]
-fn unset_variables_are_named() {
+fn unset_variables_are_reported() {
     let stack = one("services: {web: {image: 'a${NO}'}}");
-    assert_eq!(notes(&stack), "compose.yml:1:25: variable NO is not set, and counts as empty");
+    assert_eq!(notes(&stack), "compose.yml:1:25: variable \"NO\" is not set and defaults to an empty string");
     assert_eq!(
         stack.services[0].spec.to_json()["TaskTemplate"]["ContainerSpec"]["Image"],
         Value::from("a".to_string())
@@ -340,7 +340,7 @@ fn unset_variables_are_named() {
 }
 
 #[test]
-fn included_files_keep_their_folder_and_their_variables() {
+fn included_files_keep_their_directory_and_variables() {
     let text = "include: [./db/compose.yml]\nservices: {web: {image: 'w:${TAG}'}}\n\
                 networks: {default: {name: proxy, external: true}}";
     let stack = one(text);
@@ -358,11 +358,11 @@ fn included_files_keep_their_folder_and_their_variables() {
 }
 
 #[test]
-fn includes_that_cannot_work_are_named() {
-    assert!(errors("include: [circle.yml]").contains("included by itself"));
+fn invalid_includes_are_reported() {
+    assert!(errors("include: [circle.yml]").contains("includes itself"));
     assert!(
         errors("include: [none.yml]\nservices: {a: {image: a}}")
-            .contains("compose.yml:1:11: cannot read ./none.yml")
+            .contains("compose.yml:1:11: cannot read \"./none.yml\"")
     );
 }
 
@@ -382,24 +382,24 @@ fn init_that_is_turned_off_reaches_the_container() {
 }
 
 #[test]
-fn schedule_of_a_job_is_named_as_without_effect() {
+fn job_schedule_is_reported_as_ignored() {
     let job =
         "services: {report: {image: a, deploy: {mode: replicated-job, labels: [swarm.schedule=@daily]}}}";
     let notes = notes(&load(&[("compose.yml", job)]).unwrap());
-    assert!(notes.contains("the label swarm.schedule has no effect"), "{notes}");
+    assert!(notes.contains("label \"swarm.schedule\" has no effect"), "{notes}");
 }
 
 #[test]
 fn errors_quote_no_value_of_a_variable_or_of_the_environment() {
     for (service, secret, expected) in [
-        ("environment: {A: 'a${-s3cret}'}", "content: a", "names no variable"),
+        ("environment: {A: 'a${-s3cret}'}", "content: a", "not followed by a variable name"),
         ("init: true", "content: 'a${s3cret'", "no closing brace"),
-        ("init: true", "environment: $PW", "variable ${PW} is not set"),
-        ("init: true", "file: $PW", "cannot read ${PW}"),
-        ("init: $PW", "content: a", "init cannot be \"${PW}\""),
+        ("init: true", "environment: $PW", "variable \"${PW}\" is not set"),
+        ("init: true", "file: $PW", "cannot read \"${PW}\""),
+        ("init: $PW", "content: a", "invalid value \"${PW}\" for `init`"),
         ("ports: [$PW]", "content: a", "${PW}"),
-        ("network_mode: $PW", "content: a", "network_mode ${PW}"),
-        ("user: '${NO:?not $PW}'", "content: a", "variable NO is not set"),
+        ("network_mode: $PW", "content: a", "network mode \"${PW}\""),
+        ("user: '${NO:?not $PW}'", "content: a", "variable \"NO\" is not set"),
     ] {
         let found = errors(&format!(
             "services: {{web: {{image: a, secrets: [s], {service}}}}}\nsecrets: {{s: {{{secret}}}}}"
@@ -420,7 +420,10 @@ fn oversized_input_is_rejected_with_its_limit() {
             "  db: {image: a, configs: [c]}\nconfigs: {c: {file: endless}}",
             "config shop_c is too large: it must be less than 1024000 bytes",
         ),
-        ("  db: {image: a, env_file: endless}", "cannot read endless: it exceeds the limit of 1048576 bytes"),
+        (
+            "  db: {image: a, env_file: endless}",
+            "cannot read \"endless\": it exceeds the limit of 1048576 bytes",
+        ),
         (&aliases, "aliases expand to more than the limit of 16777216 bytes"),
     ] {
         let found = errors(&format!("services:\n  web: {{image: a}}\n{rest}"));

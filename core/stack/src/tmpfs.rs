@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::vec;
 use swarm_spec::{Mount, MountType};
 
-/// More than the kernel has.
+/// More than the number of tmpfs options that the kernel supports.
 const MAX_OPTIONS: usize = 64;
 const DEFAULT_FLAGS: [&str; 4] = ["defaults", "nodev", "noexec", "nosuid"];
 
@@ -25,7 +25,7 @@ pub fn read(text: &str, at: At, findings: &Findings) -> Mount {
     }
     for option in options.split(',').map(str::trim).filter(|option| !option.is_empty()) {
         if let Err(expected) = apply(option, &mut mount) {
-            findings.error(at, format!("invalid tmpfs option {option}: expected {expected}"));
+            findings.error(at, format!("invalid tmpfs option `{option}`: expected {expected}"));
         }
     }
     mount
@@ -36,9 +36,9 @@ fn apply(option: &str, mount: &mut Mount) -> Result<(), &'static str> {
     let tmpfs = &mut mount.tmpfs;
     match option.split_once('=') {
         Some(("size", size)) if !size.ends_with('%') => {
-            tmpfs.size_bytes = values::bytes(size).ok_or("a size, as 64M")?
+            tmpfs.size_bytes = values::bytes(size).ok_or("a size, such as 64M")?
         }
-        Some(("mode", digits)) => tmpfs.mode = mode::octal(digits).ok_or("an octal mode, as 1777")?,
+        Some(("mode", digits)) => tmpfs.mode = mode::octal(digits).ok_or("an octal mode, such as 1777")?,
         Some(("", _) | (_, "")) => return Err("NAME or NAME=VALUE"),
         Some((name, value)) => tmpfs.options.push(vec![name.to_owned(), value.to_owned()]),
         None if matches!(option, "ro" | "rw") => mount.read_only = option == "ro",

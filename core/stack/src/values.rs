@@ -1,4 +1,4 @@
-//! Durations, sizes and words of a shell, as compose files write them.
+//! Parses the durations, sizes and shell commands of Compose files.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -49,7 +49,7 @@ pub fn bytes(text: &str) -> Option<u64> {
     times(number, 1 << shift)
 }
 
-/// Processors in billionths.
+/// A CPU count in nano-CPUs.
 pub fn cpus(text: &str) -> Option<u64> {
     times(text, NS_PER_S)
 }
@@ -62,7 +62,7 @@ fn times(number: &str, unit: u64) -> Option<u64> {
         return None;
     }
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    // Nine digits are enough for nanoseconds and for billionths of a processor.
+    // Nine digits are enough for nanoseconds and for nano-CPUs.
     let digits: String = fraction.chars().take(9).collect();
     let denominator = 10_u64.pow(u32::try_from(digits.len()).ok()?);
     let fraction: u64 = if digits.is_empty() { 0 } else { digits.parse().ok()? };
@@ -128,7 +128,7 @@ pub fn is_respelled_by_compose(text: &str) -> bool {
             is_digits(whole) && is_digits(fraction) && (fraction.ends_with('0') || has_leading_zero(whole))
         }
         None if is_digits(text) => has_leading_zero(text),
-        // As in `1e3`, `1_000` and `2001-01-31`.
+        // For example, `1e3`, `1_000` and `2001-01-31`.
         None => {
             let is_number =
                 text.split_once(['e', 'E']).is_some_and(|(base, power)| is_digits(base) && is_digits(power))
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_sizes_and_processors_are_read_exactly() {
+    fn durations_sizes_and_cpus_are_parsed_exactly() {
         for (text, expected) in
             [("1m30s", Some(90)), ("10s", Some(10)), ("0", Some(0)), ("10", None), ("", None), ("1y", None)]
         {

@@ -45,7 +45,7 @@ impl Expander {
             return Err(format!("variables expand to more than the limit of {MAX_SUBSTITUTED_BYTES} bytes"));
         }
         if self.substitutions > MAX_SUBSTITUTIONS {
-            return Err(format!("variables are used more often than the limit of {MAX_SUBSTITUTIONS} times"));
+            return Err(format!("variable substitutions exceed the limit of {MAX_SUBSTITUTIONS}"));
         }
         Ok(value)
     }
@@ -62,7 +62,8 @@ impl Expander {
                 expanded.push('$');
                 rest = after;
             } else if let Some(after) = after.strip_prefix('{') {
-                let end = closing_brace(after).ok_or("a ${ has no closing brace; write $$ for a dollar")?;
+                let end = closing_brace(after)
+                    .ok_or("`${` has no closing brace; write `$$` for a literal dollar sign")?;
                 let (inside, next) = after.split_at_checked(end).unwrap_or((after, ""));
                 expanded.push_str(&self.value(inside, lookup, depth)?);
                 rest = next.strip_prefix('}').unwrap_or_default();
@@ -83,7 +84,9 @@ impl Expander {
     fn value(&mut self, inside: &str, lookup: Lookup<'_>, depth: usize) -> Result<String, String> {
         let (name, form) = inside.split_at_checked(name_length(inside)).unwrap_or((inside, ""));
         if name.is_empty() {
-            return Err("a ${ names no variable; write $$ for a dollar".into());
+            return Err(
+                "`${` is not followed by a variable name; write `$$` for a literal dollar sign".into()
+            );
         }
         // With a colon, an empty variable counts as not set.
         let (empty_is_set, form) = match form.strip_prefix(':') {
@@ -101,9 +104,9 @@ impl Expander {
             (Some('-' | '?'), _, Some(value)) => Ok(self.insert(name, value)),
             (Some('-'), text, None) | (Some('+'), text, Some(_)) => self.expand_nested(text, lookup, depth + 1),
             (Some('+'), _, None) => Ok(String::new()),
-            (Some('?'), "", None) => Err(format!("variable {name} is not set: it must be set")),
-            (Some('?'), message, None) => Err(format!("variable {name} is not set: {message}")),
-            _ => Err("the form of a variable is not known: use ${NAME}, ${NAME:-default}, ${NAME:?message} or ${NAME:+other}".into()),
+            (Some('?'), "", None) => Err(format!("required variable \"{name}\" is not set")),
+            (Some('?'), message, None) => Err(format!("required variable \"{name}\" is not set: {message}")),
+            _ => Err("invalid interpolation format; use `${NAME}`, `${NAME:-default}`, `${NAME:?message}` or `${NAME:+other}`".into()),
         }
     }
 
@@ -172,11 +175,11 @@ mod tests {
         assert_eq!(expander.expand("a${NO}b", &lookup).as_deref(), Ok("ab"));
         assert_eq!(Vec::from_iter(expander.unset), ["NO"]);
         for (text, said) in [
-            ("${NO:?give a tag}", "variable NO is not set: give a tag"),
-            ("${EMPTY:?}", "variable EMPTY is not set: it must be set"),
-            ("${1}", "write $$ for a dollar"),
+            ("${NO:?give a tag}", "required variable \"NO\" is not set: give a tag"),
+            ("${EMPTY:?}", "required variable \"EMPTY\" is not set"),
+            ("${1}", "write `$$` for a literal dollar sign"),
             ("${TAG", "no closing brace"),
-            ("${TAG/x/y}", "is not known"),
+            ("${TAG/x/y}", "invalid interpolation format"),
         ] {
             let error = Expander::default().expand(text, &lookup).unwrap_err();
             assert!(error.contains(said), "{text}: {error}");

@@ -30,7 +30,8 @@ async fn without_an_engine_only_the_swarms_calls_work() {
     let served = Served::new(&cluster, |dir| dir.join("nothing.sock"));
     let refused = served.ask(&get("/v1.41/containers/a/top"), false).await;
     assert!(
-        refused.starts_with("HTTP/1.1 503 ") && refused.contains("no Docker engine answers"),
+        refused.starts_with("HTTP/1.1 503 ")
+            && refused.contains("the Docker engine on this host is not responding"),
         "{refused}"
     );
     let ping = served.ask("HEAD /_ping HTTP/1.1\r\nHost: docker\r\n\r\n", false).await;
@@ -39,7 +40,7 @@ async fn without_an_engine_only_the_swarms_calls_work() {
     assert!(served.ask(&get("/v1.41/secrets"), false).await.ends_with("\r\n\r\n[]\n"));
 }
 
-/// While the engine does not say which API versions it has, swarmd answers with its own.
+/// Until the engine reports its API versions, swarmd offers its own.
 #[tokio::test]
 async fn hanging_engine_does_not_hold_up_the_swarms_calls() {
     let served = Served::new(&MockCluster::manager(), |dir| dir.join("engine.sock"));
@@ -60,11 +61,11 @@ async fn our_own_socket_is_not_taken_for_an_engines() {
         link
     });
     let refused = served.ask(&get("/images/json"), false).await;
-    assert!(refused.starts_with("HTTP/1.1 503 ") && refused.contains("leads to swarmd itself"), "{refused}");
+    assert!(refused.starts_with("HTTP/1.1 503 ") && refused.contains("is swarmd's own socket"), "{refused}");
 }
 
 #[tokio::test]
-async fn our_answers_offer_the_engines_versions() {
+async fn responses_offer_the_engines_api_versions() {
     let served = Served::new(&MockCluster::manager(), |dir| dir.join("engine.sock"));
     let engine = served.listen("engine.sock");
     let answering = async {

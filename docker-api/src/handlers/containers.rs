@@ -1,4 +1,4 @@
-//! Requests to the engine that name networks of the cluster.
+//! Requests to the engine that name cluster networks.
 
 use super::Api;
 use super::networks::{all, engine_id, pass};
@@ -22,7 +22,7 @@ pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     let mut is_changed = false;
     for reference in named {
         let Some(found) = find(&all, &reference).ok().filter(|found| found.is_of_swarm()) else { continue };
-        // The id is not needed. The call waits until the engine has the network, and refuses a network that is not attachable.
+        // The ID is unused. The call waits until the engine has the network, and rejects a network that is not attachable.
         engine_id(api, found).await?;
         if found.name() != reference {
             rename_in_container(&mut body, &reference, found.name());
@@ -36,7 +36,7 @@ pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     Ok(answer::passed(api.engine.pass(asked.method.clone(), &asked.target, body).await?))
 }
 
-/// Lists or inspects containers. In the engine's answer, the cluster's networks get the cluster's ids.
+/// Lists or inspects containers. In the engine's response, the cluster's networks get the cluster's IDs.
 pub async fn read(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     let is_filtered = asked.query.get("filters").contains("network");
     let (all, answer) = if is_filtered {
@@ -61,7 +61,7 @@ pub async fn create_volume(api: &Api, asked: &Asked) -> Result<Answer, ApiError>
     if !at(&body, "/ClusterVolumeSpec").is_null() {
         return Err(ApiError::new(
             StatusCode::NOT_IMPLEMENTED,
-            "swarmd has no volumes of the cluster, only those of each host",
+            "cluster volumes are not supported; volumes are local to each node",
         ));
     }
     pass(api, asked, &asked.target).await

@@ -66,7 +66,7 @@ struct Merging {
 }
 
 impl Merging {
-    /// Returns `None` once the client has gone.
+    /// Returns `None` once the client has disconnected.
     async fn run(
         self,
         mut engine: Option<Lines>,
@@ -128,7 +128,7 @@ impl Merging {
     }
 }
 
-/// Waits for ever if `end` is `None`. No timer is needed if there is an engine, because the engine ends its own stream at `until`.
+/// Waits forever if `end` is `None`. No timer is needed if there is an engine, because the engine ends its own stream at `until`.
 async fn wait_until(end: Option<i64>) {
     match end {
         Some(end) => {
@@ -139,7 +139,7 @@ async fn wait_until(end: Option<i64>) {
     }
 }
 
-/// `None` when the engine has ended the stream. Waits for ever if there is no engine.
+/// `None` when the engine has ended the stream. Waits forever if there is no engine.
 async fn next_line(engine: &mut Option<Lines>) -> Option<Bytes> {
     match engine {
         Some(lines) => lines.next().await.ok().flatten(),
@@ -147,7 +147,7 @@ async fn next_line(engine: &mut Option<Lines>) -> Option<Bytes> {
     }
 }
 
-/// Waits for ever if there is no stream.
+/// Waits forever if there is no stream.
 async fn next(cluster: &mut Option<Streaming<WatchEventsResponse>>) -> Option<WatchEventsResponse> {
     match cluster {
         Some(stream) => stream.message().await.ok().flatten(),

@@ -101,7 +101,7 @@ struct Reading<S> {
     is_terminal: bool,
     is_job: bool,
     source: Arc<S>,
-    /// The ids of the tasks and containers whose logs were opened.
+    /// The IDs of the tasks and containers whose logs were opened.
     opened: BTreeSet<String>,
     merge: Merge,
 }

@@ -1,4 +1,4 @@
-//! Answers the calls that `route` gives to swarmd: calls the cluster or the engine. The crate's other modules translate the objects.
+//! Handles the requests that `route` assigns to swarmd, by calling the cluster or the engine. The crate's other modules translate the objects.
 
 mod containers;
 mod events;
@@ -24,14 +24,14 @@ use hyper::{Request, StatusCode};
 use std::sync::Arc;
 use swarm_spec::{check_spec_size, check_value_count};
 
-/// Answers the requests of one client.
+/// Handles the requests of one client.
 pub struct Api {
     pub calls: Calls,
     pub engine: Arc<HostEngine>,
 }
 
 impl Api {
-    /// Answers one request. Never fails: an error is an answer, too.
+    /// Handles one request. Never fails: errors become responses.
     pub async fn answer(self: Arc<Self>, request: Request<Incoming>, arrival: &Arrival) -> Answer {
         let facts = self.engine.facts().await;
         let path = request.uri().path();
@@ -47,12 +47,12 @@ impl Api {
             (Ok(_), Route::Plugin) => {
                 Err(ApiError::new(StatusCode::FORBIDDEN, "only root may call swarmd's network plugin"))
             }
-            // Connecting again gives the reason. If it succeeds now, the engine has started meanwhile.
+            // Connecting again gives the reason. If it succeeds now, the engine has just started.
             (Ok(_), Route::Engine) => self
                 .engine
                 .connect()
                 .await
-                .and(Err(ApiError::unavailable("the Docker engine is just starting: try again"))),
+                .and(Err(ApiError::unavailable("the Docker engine is starting; try again"))),
         };
         let answer = answered.unwrap_or_else(|error| answer::error(&error));
         answer::with_server(answer, &facts)
@@ -109,7 +109,7 @@ impl Api {
 fn check_size(call: &Call, body: &[u8]) -> Result<(), ApiError> {
     let checked = match call {
         Call::CreateService | Call::UpdateService(_) => check_spec_size(body).map_err(|e| e.to_string()),
-        _ => check_value_count(body).map_err(|e| format!("the request's body is too large: {e}")),
+        _ => check_value_count(body).map_err(|e| format!("the request body is too large: {e}")),
     };
     checked.map_err(ApiError::bad_request)
 }

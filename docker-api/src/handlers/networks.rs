@@ -1,4 +1,4 @@
-//! `/networks`: answers for the networks of the cluster and of the engine.
+//! `/networks`: serves both cluster and engine networks.
 
 use super::Api;
 use crate::answer::{self, Answer};
@@ -18,7 +18,7 @@ use swarm_proto::{ErrorReason, v1 as pb};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-/// How long to wait until the worker has given a network to the engine.
+/// How long to wait until the worker has created a network in the engine.
 const OFFERED_WITHIN: Duration = Duration::from_secs(5);
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 /// How long the removal of a network waits for the tasks on it. Containers have 10 s to stop unless their service says otherwise.
@@ -48,7 +48,7 @@ pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     Ok(answer::ok(&shown.collect::<Vec<_>>().into()))
 }
 
-/// Returns the engine's ids of the networks that match the filter `dangling`. Only the engine knows which networks its containers use.
+/// Returns the engine's IDs of the networks that match the filter `dangling`. Only the engine knows which networks its containers use.
 async fn unused(api: &Api, values: &[String]) -> Result<Vec<String>, ApiError> {
     let filters = json!({ "dangling": values }).to_string();
     let found = api
@@ -111,7 +111,7 @@ pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     Ok(answer::json(StatusCode::CREATED, &json!({ "Id": id, "Warning": created.warnings.join("; ") })))
 }
 
-/// Creates a network of the cluster. Waits if a removed one is still in the way, because `docker stack deploy` does not try again.
+/// Creates a cluster network. Waits if a removed one is still in the way, because `docker stack deploy` does not try again.
 async fn create_after_closing(
     api: &Api,
     request: pb::CreateNetworkRequest,
@@ -129,7 +129,7 @@ async fn create_after_closing(
     }
 }
 
-/// Waits until the engine has this network of the cluster, so that a container can be created on it. Returns the network as it is then.
+/// Waits until the engine has this cluster network, so that a container can be created on it. Returns the network as it is then.
 /// `engine_id` is `None` if the engine did not get the network.
 pub async fn wait_until_offered(api: &Api, id: &str) -> Result<Option<Listed>, ApiError> {
     let deadline = Instant::now() + OFFERED_WITHIN;
@@ -155,12 +155,12 @@ pub async fn remove(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
     }
 }
 
-/// Removes a network of the cluster. Waits a while for tasks that are stopping: scripts remove their volumes next, and managers below
+/// Removes a cluster network. Waits a while for tasks that are stopping: scripts remove their volumes next, and managers below
 /// `CLOSING_NETWORKS_LEVEL` reject the removal until they have exited.
 async fn remove_unused(api: &Api, id: &str) -> Result<(), ApiError> {
     let deadline = Instant::now() + TASKS_STOP_WITHIN;
     loop {
-        // Check before the attempt, so that a refusal is final only if no task was stopping when the attempt began.
+        // Check before the attempt, so that a rejection is final only if no task was stopping when the attempt began.
         let is_stopping = has_stopping_tasks(api, id).await?;
         let request =
             pb::RemoveNetworkRequest { reference: id.to_owned(), even_ingress: true, ..Default::default() };
@@ -184,13 +184,15 @@ async fn has_stopping_tasks(api: &Api, network: &str) -> Result<bool, ApiError> 
     Ok(tasks.iter().any(|task| !task.wanted && is_on(task)))
 }
 
-/// The engine's own prune would take the cluster's networks away from its stopped containers. So each unused network is removed by itself.
+/// The engine's own prune would take the cluster's networks away from its stopped containers. So each unused network is removed individually.
 pub async fn prune(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     let filters = Filters::parse(asked.query.get("filters"), &["label", "label!", "until"])?;
     let until = match filters.values("until") {
         [] => None,
         [one] => Some(moment::parse(one, moment::now_ms()).ok_or_else(|| {
-            ApiError::bad_request(format!("invalid until {one:?}: expected a time, or a duration as 24h"))
+            ApiError::bad_request(format!(
+                "invalid until filter {one:?}: expected a timestamp or a duration, such as 24h"
+            ))
         })?),
         _ => return Err(ApiError::bad_request("more than one until filter specified")),
     };
@@ -243,7 +245,7 @@ pub async fn change_member(
     pass(api, asked, &format!("{}/networks/{engine_id}/{action}", asked.version_prefix())).await
 }
 
-/// The id under which the engine has one of the cluster's networks. Waits for a network that was just made.
+/// The ID under which the engine has one of the cluster's networks. Waits for a network that was just created.
 pub async fn engine_id(api: &Api, network: &Listed) -> Result<String, ApiError> {
     let name = network.name();
     if !network.is_attachable() {
@@ -260,7 +262,7 @@ pub async fn engine_id(api: &Api, network: &Listed) -> Result<String, ApiError> 
     };
     offered.ok_or_else(|| {
         ApiError::unavailable(format!(
-            "this host's engine does not have network {name} yet: `swarmctl doctor` says why"
+            "network \"{name}\" is not available in this host's Docker engine yet; run `swarmctl doctor` to find out why"
         ))
     })
 }

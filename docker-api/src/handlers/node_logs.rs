@@ -18,9 +18,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub struct NodeLogs {
     pub engine: Arc<HostEngine>,
     pub calls: Calls,
-    /// The id of this node.
+    /// The ID of this node.
     pub own: String,
-    /// The host names of all nodes.
+    /// The hostnames of all nodes.
     pub nodes: BTreeMap<String, String>,
 }
 
@@ -88,7 +88,7 @@ impl NodeLogs {
         })?;
         match answer.into_inner().answer.and_then(|answer| answer.kind) {
             Some(answer::Kind::LogPiece(piece)) => Ok(piece),
-            _ => Err(ApiError::unavailable("the node has answered something else")),
+            _ => Err(ApiError::unavailable("unexpected response from the node")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `/_ping`, `/version` and `/info`: the engine's answers, with the cluster's part put in.
+//! `/_ping`, `/version` and `/info`: the engine's responses, with the swarm fields filled in.
 
 use super::Api;
 use crate::answer::{self, Answer};

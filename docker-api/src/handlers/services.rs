@@ -104,11 +104,10 @@ pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
     Ok(answer::ok(&json!({ "Warnings": warnings })))
 }
 
-/// The spec in the request, with its networks named as the cluster knows them.
+/// The spec in the request, with its network references resolved.
 async fn read_spec(api: &Api, asked: &Asked) -> Result<ServiceSpec, ApiError> {
     let parsed = ServiceSpec::parse(&String::from_utf8_lossy(&asked.body));
-    let mut spec =
-        parsed.map_err(|e| ApiError::bad_request(format!("the request's body is not valid: {e}")))?;
+    let mut spec = parsed.map_err(|e| ApiError::bad_request(format!("invalid request body: {e}")))?;
     if spec.networks_mut().next().is_some() {
         resolve_networks(&mut spec, &all(api).await?)?;
     }
@@ -120,7 +119,7 @@ fn restore_unknown_fields(spec: &mut ServiceSpec, current: &pb::Service, asked: 
     let restored = spec.restore_fields_unknown_to(asked.api_version(), &spec_of(current));
     let names = Vec::from_iter(restored).join(", ");
     (!names.is_empty()).then(|| {
-        format!("kept {names}, which this client does not know; use `swarmctl stack deploy` to change that")
+        format!("kept {names}, which this client does not know; use `swarmctl stack deploy` to change those settings")
     })
 }
 

@@ -31,7 +31,7 @@ struct Listing {
     calls: Calls,
     filters: Filters,
     services: Vec<ServiceSummary>,
-    /// Ids; empty for all, like the next field.
+    /// IDs to filter by. Empty matches all, as in the next field.
     of_services: Vec<String>,
     on_nodes: Vec<String>,
 }
@@ -66,7 +66,7 @@ impl Listing {
             ..Default::default()
         };
         match (self.filters.values("_up-to-date"), self.services.as_slice()) {
-            // The stand-ins depend on all tasks of the service.
+            // The placeholder tasks depend on all tasks of the service.
             ([wanted], [service]) if wanted == "true" && service.is_rolling_out => {
                 let mut all = self.calls.tasks(request).await?;
                 all.tasks.extend(coming_tasks(service, &all.tasks));
@@ -77,7 +77,7 @@ impl Listing {
     }
 }
 
-/// Returns the value if there is exactly one. Otherwise returns an empty text, for which the cluster lists all objects.
+/// Returns the value if there is exactly one. Otherwise returns an empty string, for which the cluster lists all objects.
 fn only(values: &[String]) -> &str {
     match values {
         [one] => one,
@@ -85,7 +85,7 @@ fn only(values: &[String]) -> &str {
     }
 }
 
-/// Resolves each reference to an id. As in Docker, a reference that matches no object is an error.
+/// Resolves each reference to an ID. As in Docker, a reference that matches no object is an error.
 fn ids<T>(
     references: &[String],
     what: &str,

@@ -1,4 +1,4 @@
-//! Requests for services and tasks, to a cluster that gives prepared answers.
+//! Requests for services and tasks, against a mock cluster with canned responses.
 
 use crate::mock::{MockCluster, Served};
 use serde_json::{Value, json};

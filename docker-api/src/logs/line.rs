@@ -17,7 +17,7 @@ pub struct Line {
 #[derive(Debug, Clone, Default)]
 pub struct Shown {
     pub timestamps: bool,
-    /// Key-value pairs that identify the line's task, sorted by key. `None`: not wanted.
+    /// Key-value pairs that identify the line's task, sorted by key. `None` if they were not requested.
     pub details: Option<Vec<(String, String)>>,
 }
 
@@ -45,7 +45,7 @@ impl Shown {
         Line { channel, time: time.to_vec(), text }
     }
 
-    /// A message of swarmd among the lines of a task.
+    /// A message from swarmd, inserted into a task's log.
     pub fn message(&self, text: &str) -> Line {
         let now = rfc3339(u64::try_from(now_ms()).unwrap_or_default());
         // The engine's times have nine decimals.

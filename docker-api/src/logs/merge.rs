@@ -1,4 +1,4 @@
-//! Puts the lines of several tasks in the order of their times.
+//! Merges the log lines of several tasks by timestamp.
 
 use super::line::Line;
 use std::future::poll_fn;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::timeout;
 
-/// How long the merge waits for a task's next line before it goes on with the other tasks.
+/// How long the merge waits for a task's next line before it continues with the other tasks.
 const PATIENCE: Duration = Duration::from_millis(200);
 
 /// The lines of one task, in order.
@@ -51,10 +51,10 @@ impl Merge {
         self.0.is_empty()
     }
 
-    /// The earliest line; `None` once all tasks have ended. Cancelling the wait loses nothing.
+    /// The earliest line; `None` once all tasks have ended. Canceling the wait loses nothing.
     pub async fn next(&mut self) -> Option<Line> {
         loop {
-            // Poll once without waiting: a quiet task may have written something meanwhile.
+            // Poll once without waiting: a quiet task may have written something since.
             poll_fn(|context| Poll::Ready(self.poll(context))).await;
             self.0.retain(|source| source.head.is_some() || !source.has_ended);
             if self.0.is_empty() {
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_come_in_the_order_of_their_times() {
+    async fn lines_are_ordered_by_timestamp() {
         let mut merge = Merge::default();
         let (one, other) = (source(&mut merge), source(&mut merge));
         for time in ["1", "4", "5"] {

@@ -11,7 +11,7 @@ pub struct LogOptions {
     pub stderr: bool,
     pub follow: bool,
     pub timestamps: bool,
-    /// Begin each line with the ids of its task.
+    /// Begin each line with the IDs of its task.
     pub details: bool,
     since: String,
     /// The number of lines of each task, or `all`.
@@ -48,7 +48,7 @@ impl LogOptions {
         Self { tail: "all".to_owned(), ..self.clone() }
     }
 
-    /// The query for the engine of a task. The lines are always wanted with their times, by which they are put in order.
+    /// The query for the engine of a task. It always requests timestamps, because lines are merged by them.
     pub fn engine_query(&self) -> String {
         let flag = |is_set: bool| u8::from(is_set);
         let mut query = format!(
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_options_are_refused() {
+    fn invalid_options_are_rejected() {
         for (query, status) in [("tail=all", 500), ("stdout=1&tail=x", 400), ("stdout=1&tail=-1", 400)] {
             assert_eq!(read(query).unwrap_err().status, status, "{query}");
         }

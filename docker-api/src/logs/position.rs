@@ -1,4 +1,4 @@
-//! Continues a log where the last piece has ended.
+//! Resumes a log where the last chunk ended.
 
 use hyper::body::Bytes;
 use swarm_engine::log::{Splitter, frame};
@@ -55,7 +55,7 @@ mod tests {
     use swarm_engine::log::Channel;
 
     #[test]
-    fn next_request_begins_behind_the_last_whole_entry() {
+    fn next_request_starts_after_the_last_complete_entry() {
         let entry = |text: &str| frame(Channel::Stdout, text.as_bytes(), false);
         let [first, second] =
             ["2026-12-22T04:14:17.044000000Z a\n", "2026-12-22T04:14:18.999999999Z b\n"].map(entry);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use swarm_engine::log::{Channel, Splitter};
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
-/// How many lines of a task, or pieces of an engine's answer, are queued for a slow client.
+/// How many lines of a task, or pieces of an engine's response, are queued for a slow client.
 const QUEUED: usize = 64;
 
 /// A task whose log is read.
@@ -17,7 +17,7 @@ pub struct LoggedTask {
     pub id: String,
     pub service: String,
     pub node: String,
-    /// The container's id or name in the engine.
+    /// The container's ID or name in the engine.
     pub container: String,
     /// True if the container has a terminal.
     pub is_terminal: bool,
@@ -25,7 +25,7 @@ pub struct LoggedTask {
 
 /// Reads logs from the engines of the nodes.
 pub trait LogSource: Send + Sync + 'static {
-    /// Sends the answer of the engine on the task's node to `GET /containers/{container}/logs?{query}`, in pieces of any length, until it
+    /// Sends the response of the engine on the task's node to `GET /containers/{container}/logs?{query}`, in pieces of any length, until it
     /// ends. The error is for the client, and names the node.
     fn read(
         &self,
@@ -56,11 +56,11 @@ async fn read<S: LogSource>(source: &S, task: &LoggedTask, options: &LogOptions,
         tokio::join!(source.read(task, &query, pieces), pass_lines(received, splitter, &shown, lines));
     if let Err(error) = ended {
         let line = match options.follow {
-            // Clients stop reading at an error of the server. The logs of the other tasks must go on, so this is an ordinary line.
+            // Clients stop reading at a server error. The logs of the other tasks must continue, so this is an ordinary line.
             true => shown.message(&error.message),
             false => Line { channel: Channel::Server, time: Vec::new(), text: error.message.into_bytes() },
         };
-        // It fails only if the client has gone.
+        // It fails only if the client has disconnected.
         let _ = lines.send(line).await;
     }
 }

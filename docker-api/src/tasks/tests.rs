@@ -34,7 +34,7 @@ fn with_status(state: TaskState, message: &str, container: &str, failures: u32) 
 }
 
 #[test]
-fn states_have_dockers_words_and_failures_an_error() {
+fn states_have_dockers_names_and_failures_have_an_error() {
     use TaskState::*;
     let services = services(&Filters::default());
     let context = TaskContext::new(&services, &[], &[]);

@@ -26,7 +26,7 @@ pub struct MockEngine {
 }
 
 impl MockEngine {
-    /// Answers the first connection with the engine's version, and each later connection with the next of these answers. A connection is
+    /// Answers the first connection with the engine's version, and each later connection with the next of these responses. A connection is
     /// accepted only after the client has closed the one before.
     pub fn start(answers: Vec<Answer>) -> Self {
         Self::with_version("1.41", answers)

@@ -14,7 +14,7 @@ use swarm_spec::{DeviceRequest, Mount, NetworkAttachment, Resources, TaskTemplat
 /// The only driver option of a network attachment that has an effect. The engine applies it itself.
 pub const INTERFACE_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
-/// A longer text before the `=` of an environment entry is not shown as its name.
+/// The longest text before the `=` of an environment entry that errors show as its name.
 const MAX_VARIABLE_NAME: usize = 64;
 
 /// A field of a container that cannot be expanded.
@@ -132,7 +132,7 @@ pub fn find_invalid_env(env: &[String]) -> Option<String> {
     env.iter().enumerate().find(|(_, entry)| is_invalid(entry)).map(|(index, entry)| env_field(index, entry))
 }
 
-/// As in `Env[2] (PASSWORD)`. The name is left out if it could be a part of a value.
+/// For example, `Env[2] (PASSWORD)`. The name is left out if it could be a part of a value.
 fn env_field(index: usize, entry: &str) -> String {
     let is_name = |name: &str| {
         (1..=MAX_VARIABLE_NAME).contains(&name.len())

@@ -27,7 +27,7 @@ pub enum FileContentsError {
     TooLarge,
 }
 
-/// The contents of the task's files, in their order. `fetched` has the data of each.
+/// The contents of the task's secrets and configs, in order. `fetched` has the data of each.
 pub fn file_contents(
     task: &AssignedTask,
     host: &Host,
@@ -37,7 +37,7 @@ pub fn file_contents(
     let placeholders = placeholders(task, host);
     let template = TaskTemplate::parse(&task.template).map_err(RequestError::from)?;
     let env = expand_env(&template.container.env, &placeholders).map_err(RequestError::from)?;
-    // The last variable of a name counts, and the first file.
+    // For duplicate names, the last variable and the first secret or config win.
     let variables: BTreeMap<&str, &str> = env.iter().filter_map(|entry| entry.split_once('=')).collect();
     let files: BTreeMap<(FileKind, &str), &FileUse> = task
         .files

@@ -34,8 +34,8 @@ pub struct Host {
     pub id: NodeId,
     pub hostname: String,
     pub platform: Platform,
-    /// The socket at which the cluster answers Docker's clients. A container that mounts the engine's socket gets this one, because it would
-    /// see only one node otherwise. Empty: there is none.
+    /// swarmd's Docker API socket. A container that mounts the engine's socket gets this one, because it would
+    /// see only one node otherwise. Empty if there is none.
     pub docker_socket: String,
     pub engine_run: EngineRun,
     /// The version of the engine's API, as in `(1, 41)`.
@@ -46,7 +46,7 @@ pub struct Host {
 #[derive(Debug, Clone)]
 pub struct ContainerNetwork {
     pub id: NetworkId,
-    /// The engine's id or name of it.
+    /// Its ID or name in the engine.
     pub network: String,
     pub ipv4: Option<Ipv4Addr>,
     pub ipv6: Option<Ipv6Addr>,
@@ -55,7 +55,7 @@ pub struct ContainerNetwork {
 /// A secret or config.
 #[derive(Debug, Clone)]
 pub struct ContainerFile {
-    /// Where the host has it.
+    /// The path on the host.
     pub source: String,
     /// The absolute path in the container.
     pub target: String,
@@ -65,7 +65,7 @@ pub struct ContainerFile {
 pub struct ContainerRequest {
     pub name: String,
     pub body: Value,
-    /// The engine takes one network with the container. It has to be connected to these before it starts.
+    /// The create request takes only one network. The container must be connected to these others before it starts.
     pub more_networks: Vec<(String, Value)>,
 }
 
@@ -81,7 +81,7 @@ pub enum RequestError {
     Env(String),
 }
 
-/// `web.1.4tk0qf1n8p0i5x5zvnz4y6v8r`, as in Docker Swarm. Services with a task on every node have the node's id in the middle.
+/// `web.1.4tk0qf1n8p0i5x5zvnz4y6v8r`, as in Docker Swarm. Global services have the node ID in place of the slot.
 pub fn task_name(task: &AssignedTask, node: NodeId) -> String {
     match shown_slot(task) {
         0 => format!("{}.{node}.{}", task.service_name, task.id),
@@ -94,7 +94,7 @@ fn shown_slot(task: &AssignedTask) -> u32 {
     if task.is_job { task.slot.saturating_sub(1) } else { task.slot }
 }
 
-/// `networks`: those of the cluster that the task is on. `files`: the task's secrets and configs.
+/// `networks` are the task's cluster networks, and `files` its secrets and configs.
 pub fn container_request(
     task: &AssignedTask,
     host: &Host,
@@ -115,7 +115,7 @@ pub fn container_request(
     publish(&task.host_ports, &mut config);
     let mut endpoints =
         networks.iter().map(|network| (network.network.clone(), endpoint(network, &template)));
-    // The network that comes with the container must be its mode. After `bridge`, all networks of the cluster are connected later.
+    // The network in the create request must match the network mode. With `bridge`, all cluster networks are connected later.
     if config.host.network_mode.is_empty() {
         let first = endpoints.next();
         config.host.network_mode = first.as_ref().map_or("bridge", |(network, _)| network).to_owned();
@@ -183,11 +183,11 @@ fn file_mount(file: &ContainerFile) -> Mount {
     Mount { kind: Some(MountType::Bind), source, target, read_only: true, ..Mount::default() }
 }
 
-/// Opens ports on this host only.
+/// Publishes ports on this host only.
 fn publish(ports: &[ServicePort], config: &mut ContainerConfig) {
     for port in ports {
         let inside = format!("{}/{}", port.target, port.protocol);
-        // Without a number the engine chooses one.
+        // Without a published port, the engine chooses one.
         let host_port = Some(port.published.map(|port| port.to_string()).unwrap_or_default());
         config.exposed_ports.insert(inside.clone(), json!({}));
         let bindings = config.host.port_bindings.entry(inside).or_default();

@@ -46,7 +46,7 @@ fn environment_that_the_engine_would_quote_in_an_error_is_not_sent() {
 }
 
 #[test]
-fn devices_and_rights_are_passed_on() {
+fn devices_and_privileges_reach_the_engine() {
     let device =
         json!({ "PathOnHost": "/dev/kvm", "PathInContainer": "/dev/kvm", "CgroupPermissions": "rwm" });
     let template = json!({
@@ -80,7 +80,7 @@ fn a_service_can_ask_for_all_gpus() {
 }
 
 #[test]
-fn zero_and_false_are_choices() {
+fn explicit_zero_and_false_are_kept() {
     let request = |spec: Value| {
         let template = json!({ "ContainerSpec": spec });
         container_request(&task(&template), &host(), &[], &[]).unwrap().body

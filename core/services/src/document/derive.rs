@@ -1,4 +1,4 @@
-//! Derives from a spec the values that managers decide by.
+//! Derives from a spec the values that managers base their decisions on.
 
 use super::error::DocumentError;
 use crate::files::read_uses;
@@ -22,7 +22,10 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
     Ok(StoredSpec {
         name: service_name(&spec.name)?,
         labels: spec.labels.clone().into(),
-        mode: spec.mode.resolve().ok_or_else(|| DocumentError::invalid("it must have one mode"))?,
+        mode: spec
+            .mode
+            .resolve()
+            .ok_or_else(|| DocumentError::invalid("a service must have exactly one mode"))?,
         networks,
         ports: spec.endpoint.ports.iter().map(port).collect::<Result<_, _>>()?,
         discovery: spec.endpoint.mode.unwrap_or(Discovery::VirtualAddress),
@@ -93,7 +96,7 @@ fn port(port: &Port) -> Result<ServicePort, DocumentError> {
         PortProtocol::Tcp => Protocol::Tcp,
         PortProtocol::Udp => Protocol::Udp,
         PortProtocol::Sctp => {
-            return Err(DocumentError::NotSupported("ports can be published with tcp or udp, not with sctp"));
+            return Err(DocumentError::NotSupported("sctp ports cannot be published; use tcp or udp"));
         }
     };
     if port.target == 0 {

@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use swarm_model::{ConstraintError, DnsName};
 use swarm_spec::{ParseError, SpecTooLarge};
 
-/// The texts are those of Docker where it has one, because scripts look for them. They reach the audit log, so they quote only what
+/// The messages match Docker's where it has one, because scripts look for them. They reach the audit log, so they quote only what
 /// identifies an object: a name, an image, a mount point or a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentError {

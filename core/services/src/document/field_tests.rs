@@ -20,7 +20,7 @@ enum Effect {
     Task,
     /// Changes what managers or nodes decide, and keeps the containers.
     Orchestration,
-    /// A name for people. It is only returned.
+    /// Informational: stored and returned, but not used.
     Description,
     Warned,
     Rejected,

@@ -29,7 +29,7 @@ pub enum FoundNetwork {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcceptedService {
     pub spec: StoredSpec,
-    /// Name the fields that have no effect.
+    /// Warnings about fields that have no effect.
     pub warnings: Vec<String>,
 }
 
@@ -70,7 +70,7 @@ pub fn read_service(
     Ok(AcceptedService { spec: stored, warnings })
 }
 
-/// The update of an older client, with the addresses that the service's ports are bound to. `None` if it lacks none, or cannot be read.
+/// Restores the `HostIP` values that an older client dropped from its update. `None` if none are missing, or if the update is invalid.
 pub fn with_host_ips(document: &str, stored: &StoredSpec) -> Option<String> {
     if !stored.has_bound_ports() || check_spec_size(document.as_bytes()).is_err() {
         return None;

@@ -19,7 +19,7 @@ use swarm_spec::{
 const MAX_WARNINGS: usize = 20;
 /// In characters. The names of unknown fields come from the client.
 const MAX_PATH: usize = 120;
-const WINDOWS: &str = "it is only for Windows";
+const WINDOWS: &str = "it applies only to Windows";
 
 /// Returns the warnings, or the first rejection.
 pub fn check(spec: &ServiceSpec, previous: Option<&ServiceSpec>) -> Result<Vec<String>, DocumentError> {
@@ -96,7 +96,7 @@ impl Findings {
         }
         for descriptor in task.placement.preferences.iter().map(|one| &one.spread.descriptor) {
             if descriptor.parse::<NodeProperty>().is_err() {
-                let reason = "it names no property of a node, such as node.labels.NAME";
+                let reason = "expected a node attribute, such as `node.labels.NAME`";
                 self.warn(&format!("Placement.Preferences: spread={descriptor}"), reason);
             }
         }
@@ -121,7 +121,7 @@ impl Findings {
             self.reject("Privileges.Seccomp.Profile", seccomp, "expected a JSON object in Base64");
         }
         if seccomp.mode != SeccompMode::Custom && !seccomp.profile.is_empty() {
-            self.reject("Privileges.Seccomp.Profile", seccomp, "a profile needs the mode custom");
+            self.reject("Privileges.Seccomp.Profile", seccomp, "a profile requires the mode \"custom\"");
         }
         for config in container.configs.iter().filter(|config| config.runtime.is_some()) {
             self.reject("Configs[].Runtime", &config.id, WINDOWS);
@@ -135,7 +135,7 @@ impl Findings {
 
     fn check_mount(&mut self, mount: &Mount) {
         if let Some(kind @ (MountType::Image | MountType::NamedPipe | MountType::Cluster)) = mount.kind {
-            let reason = format!("{} mounts are not supported: use bind, volume or tmpfs", kind.as_str());
+            let reason = format!("{} mounts are not supported; use bind, volume or tmpfs", kind.as_str());
             self.reject("Mounts[].Type", &mount.source, &reason);
         } else if !mount.image.subpath.is_empty() {
             self.reject("Mounts[].ImageOptions", &mount.image, "image mounts are not supported");
@@ -194,14 +194,14 @@ impl Findings {
                 self.reject(
                     "Reservations.GenericResources",
                     discrete,
-                    "nodes offer only GPUs: the kind must contain \"gpu\"",
+                    "only GPUs are supported, so the kind must contain \"gpu\"",
                 );
             }
             match &resource.named {
                 Some(named) if is_gpu(&named.kind) => {
                     self.warn("NamedResourceSpec.Value", "the engine chooses the GPU")
                 }
-                Some(_) => self.warn("NamedResourceSpec", "nodes offer only GPUs"),
+                Some(_) => self.warn("NamedResourceSpec", "only GPUs are supported"),
                 None => {}
             }
         }
@@ -211,11 +211,12 @@ impl Findings {
         for attachment in &task.networks {
             let is_built_in = is_built_in_network(&attachment.target);
             if is_built_in && task.networks.len() > 1 && attachment.target != "bridge" {
-                let reason = format!("the network {} cannot be combined with others", attachment.target);
+                let reason =
+                    format!("network \"{}\" cannot be combined with other networks", attachment.target);
                 self.reject("Networks", &attachment.target, &reason);
             }
             if is_built_in && !(attachment.aliases.is_empty() && attachment.driver_opts.is_empty()) {
-                self.warn("Networks[].Aliases or DriverOpts", "they need a cluster network");
+                self.warn("Networks[].Aliases or DriverOpts", "they require a cluster network");
             }
             for option in attachment.driver_opts.keys().filter(|option| *option != INTERFACE_SYSCTLS) {
                 let reason = format!("the only supported option is {INTERFACE_SYSCTLS}");

@@ -25,7 +25,7 @@ fn template() -> Value {
 }
 
 #[test]
-fn what_was_sent_comes_back_with_the_defaults_of_the_api() {
+fn spec_is_returned_with_api_defaults() {
     let sent = json!({
         "Name": "web", "TaskTemplate": template(), "EndpointSpec": { "Ports": [{ "TargetPort": 80 }] }
     });
@@ -93,7 +93,7 @@ fn rejected_value_is_tolerated_while_it_equals_the_stored_one() {
 }
 
 #[test]
-fn decisions_get_what_the_document_says() {
+fn derived_values_match_the_spec() {
     let spec = read(&json!({
         "Name": "db", "Mode": { "Global": {} }, "Labels": null,
         "UpdateConfig": { "Parallelism": 0, "Order": "start-first" },
@@ -136,7 +136,7 @@ fn decisions_get_what_the_document_says() {
 }
 
 #[test]
-fn only_volumes_of_one_node_tie_a_task() {
+fn only_local_volumes_pin_a_task_to_its_node() {
     let volume = |source: &str, options: Value| json!({ "Type": "volume", "Source": source, "Target": format!("/{source}x"), "VolumeOptions": options });
     let nfs = json!({ "DriverConfig": { "Name": "local", "Options": { "type": "nfs", "device": ":/x" } } });
     let mounts = [
@@ -156,7 +156,7 @@ fn only_volumes_of_one_node_tie_a_task() {
 }
 
 #[test]
-fn more_rights_than_usual_are_noticed() {
+fn elevated_privileges_are_detected() {
     for (key, value, expected) in [
         ("CapabilityAdd", json!(["CAP_CHOWN", "setuid"]), false),
         ("CapabilityAdd", json!(["NET_ADMIN"]), true),
@@ -170,13 +170,13 @@ fn more_rights_than_usual_are_noticed() {
 }
 
 #[test]
-fn networks_beside_the_template_count_if_it_has_none() {
+fn legacy_networks_apply_if_the_template_has_none() {
     let spec = read(&json!({ "TaskTemplate": template(), "Networks": [{ "Target": "front" }] })).unwrap();
     assert_eq!((spec.networks.len(), spec.name.as_str()), (1, "unnamed"));
 }
 
 #[test]
-fn a_document_that_cannot_be_used_is_refused_with_the_reason() {
+fn invalid_spec_is_rejected_with_the_reason() {
     let with = |key: &str, value: Value| {
         let mut spec = json!({ "Name": "web", "TaskTemplate": template() });
         spec.as_object_mut().unwrap().insert(key.into(), value);

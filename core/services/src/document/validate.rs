@@ -53,8 +53,8 @@ fn check_bound_ports(spec: &ServiceSpec) -> Result<(), DocumentError> {
     for port in &spec.endpoint.ports {
         let Some(ip) = port.bound_ip() else { continue };
         let reason = match unbindable {
-            _ if port.mode != Some(PublishMode::Host) => "HostIP needs the PublishMode host".into(),
-            Some(network) => format!("ports are not published on the network {}", network.target),
+            _ if port.mode != Some(PublishMode::Host) => "HostIP requires PublishMode \"host\"".into(),
+            Some(network) => format!("ports cannot be published on network \"{}\"", network.target),
             None => continue,
         };
         return Err(DocumentError::Invalid(format!(

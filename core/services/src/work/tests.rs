@@ -23,7 +23,7 @@ fn policy(condition: RestartCondition) -> RestartPolicy {
 }
 
 #[test]
-fn a_failed_container_starts_again_after_a_growing_pause() {
+fn failed_container_restarts_with_backoff() {
     let (mut history, task, policy) = (TaskHistory::default(), task(), policy(RestartCondition::Any));
     assert_eq!(history.next(&task, &policy, None, SECOND).0, Action::Start);
     history.note_start(SECOND);
@@ -64,7 +64,7 @@ fn node_that_takes_no_tasks_stops_them_and_starts_none() {
 }
 
 #[test]
-fn the_policy_decides_how_a_task_ends_for_good() {
+fn restart_policy_decides_the_final_state() {
     for (condition, exit_code, expected) in [
         (RestartCondition::OnFailure, 0, TaskState::Complete),
         (RestartCondition::None, 0, TaskState::Complete),
@@ -87,7 +87,7 @@ fn only_attempts_within_the_window_count() {
     assert_eq!(end("c", 130), TaskState::Failed);
 }
 
-/// The engine reports more about a container after its end, and the managers' answer takes a moment.
+/// The engine reports more about a container after it exits, and the managers' response takes a moment.
 #[test]
 fn a_finished_task_does_not_start_again_before_the_managers_know() {
     for exit_code in [0, 1] {
@@ -100,7 +100,7 @@ fn a_finished_task_does_not_start_again_before_the_managers_know() {
 }
 
 #[test]
-fn an_unwanted_task_stops_and_says_so_once_it_has() {
+fn unwanted_task_reports_shutdown_after_it_stops() {
     let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
     let task = AssignedTask { wanted: false, ..task() };
     let running = container("a", ContainerState::Running(Health::Starting));
@@ -122,7 +122,7 @@ fn a_task_stops_once_others_have_taken_over_its_connections() {
 }
 
 #[test]
-fn the_pauses_of_a_task_that_moved_go_on_to_grow() {
+fn backoff_keeps_growing_after_a_task_moves() {
     let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
     let task = AssignedTask { earlier_failures: 5, ..task() };
     let (action, status) = history.next(&task, &policy, Some(&ended("a", 3)), SECOND);
@@ -131,7 +131,7 @@ fn the_pauses_of_a_task_that_moved_go_on_to_grow() {
 }
 
 #[test]
-fn waiting_for_a_network_is_no_failure() {
+fn waiting_for_a_network_is_not_a_failure() {
     let (mut history, task, policy) = (TaskHistory::default(), task(), policy(RestartCondition::None));
     history.note_wait("the engine has no network front yet".into(), SECOND * 2);
     let (action, status) = history.next(&task, &policy, None, SECOND);
@@ -272,7 +272,7 @@ fn job_that_ends_before_its_stop_signal_is_complete() {
 }
 
 #[test]
-fn oom_kill_is_named() {
+fn oom_kill_is_reported() {
     let killed = container("a", ContainerState::Ended { exit_code: 137, cause: ExitCause::OutOfMemory });
     let (_, status) = TaskHistory::default().next(&task(), &RestartPolicy::default(), Some(&killed), SECOND);
     assert_eq!(status.failure(), Some(FailureReason::OutOfMemory));

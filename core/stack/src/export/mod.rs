@@ -18,7 +18,7 @@ use swarm_model::{FileKind, STACK_LABEL};
 use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
 use unique::{UniqueNames, file_stem};
 
-/// The stack of services that belong to none.
+/// The stack name for services that are not in a stack.
 const OTHERS: &str = "others";
 
 /// The objects of a running swarm, as Docker's API lists them.
@@ -42,7 +42,7 @@ pub struct Exported {
     pub notes: Vec<String>,
 }
 
-/// The stacks by their names.
+/// Exports each stack, in the order of their names in the swarm.
 pub fn export(running: &Running) -> Vec<Exported> {
     let mut stacks: BTreeMap<&str, Vec<&ServiceSpec>> = BTreeMap::new();
     for spec in &running.services {
@@ -90,7 +90,7 @@ fn one_stack(
     config_files: &mut UniqueNames,
 ) -> Exported {
     if stack != names.stack {
-        names.notes.push(format!("the stack {:?} gets the name {stack}", names.stack));
+        names.notes.push(format!("stack {:?} is renamed to \"{stack}\"", names.stack));
     }
     let (mut services, mut by_key) = (Map::new(), BTreeMap::new());
     for spec in specs {
@@ -99,7 +99,7 @@ fn one_stack(
         if format!("{stack}_{key}") != name {
             names
                 .notes
-                .push(format!("service {name} gets the name {stack}_{key}; others still reach it as {key}"));
+                .push(format!("service \"{name}\" is renamed to \"{stack}_{key}\"; other services still reach it as \"{key}\""));
         }
         services.insert(key.clone(), service::describe(&key, spec, &mut names));
         by_key.insert(key, *spec);
@@ -132,7 +132,7 @@ struct Names<'r> {
     keys: BTreeMap<Section, UniqueNames>,
     networks: Keys,
     volumes: Keys,
-    /// The keys in the file by the names in the swarm.
+    /// Maps names in the swarm to keys in the file.
     files: BTreeMap<(FileKind, String), String>,
     notes: Vec<String>,
 }
@@ -175,7 +175,7 @@ impl<'r> Names<'r> {
                 let list = if *kind == FileKind::Secret { &mut secrets } else { &mut configs };
                 list.put(key, json!({ "name": name, "external": true }));
                 let command = format!("swarmctl {kind} create {} FILE", shell_word(name));
-                self.notes.push(format!("{kind} {name} cannot be read: create it with `{command}`"));
+                self.notes.push(format!("{kind} \"{name}\" cannot be exported; create it with `{command}`"));
                 continue;
             };
             let is_new = !config_files.has(name);
@@ -207,7 +207,7 @@ impl<'r> Names<'r> {
         key
     }
 
-    /// Writes the networks of a service. `service`: its key, by which others always find it.
+    /// Writes the networks of a service. `service` is its key, which other services can always resolve.
     fn attach(&mut self, service: &str, attached: &[NetworkAttachment], keys: &mut Keys) {
         let mut networks = Map::new();
         for one in attached {
@@ -244,7 +244,9 @@ impl<'r> Names<'r> {
             let flags: String =
                 flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
             let command = format!("swarmctl network create{flags} {}", shell_word(name));
-            self.notes.push(format!("network {name} belongs to no single stack: create it with `{command}`"));
+            self.notes.push(format!(
+                "network \"{name}\" does not belong to a single stack; create it with `{command}`"
+            ));
             return json!({ "name": name, "external": true });
         }
         let mut network = Keys::default();

@@ -118,7 +118,7 @@ fn container_keys(container: &ContainerSpec) -> Keys {
     service
 }
 
-/// As in `1500ms`: in the largest unit that needs no fraction.
+/// For example, `1500ms`: in the largest unit that needs no fraction.
 fn duration(ns: u64) -> String {
     let units = [(NS_PER_S, "s"), (1_000_000, "ms"), (1_000, "us")];
     let (unit_ns, unit) = units.into_iter().find(|(unit, _)| ns.is_multiple_of(*unit)).unwrap_or((1, "ns"));

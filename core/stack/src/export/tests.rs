@@ -31,7 +31,7 @@ fn exported_file_describes_the_same_service() {
     assert_eq!(shop.stack, "shop");
     assert_eq!(
         shop.notes,
-        ["secret shop_s1 cannot be read: create it with `swarmctl secret create shop_s1 FILE`"]
+        ["secret \"shop_s1\" cannot be exported; create it with `swarmctl secret create shop_s1 FILE`"]
     );
     let again = load(&[("shop.yml", &shop.text)]).unwrap();
     let (before, after) = (&one(FULL).services[0].spec.to_json(), &again.services[0].spec.to_json());
@@ -55,11 +55,14 @@ fn configs_become_files_and_other_objects_are_named() {
     running.services.push(ServiceSpec::read(&alone).unwrap());
     let exported = export(&running);
     let [others, shop] = exported.as_slice() else { panic!("{exported:?}") };
-    assert_eq!(others.notes, ["service db gets the name others_db; others still reach it as db"]);
+    assert_eq!(
+        others.notes,
+        ["service \"db\" is renamed to \"others_db\"; other services still reach it as \"db\""]
+    );
     assert_eq!(
         shop.notes,
         [
-            "network shop_default belongs to no single stack: create it with `swarmctl network create shop_default`"
+            "network \"shop_default\" does not belong to a single stack; create it with `swarmctl network create shop_default`"
         ]
     );
     assert_eq!(shop.files, [("shop_motd.config".to_owned(), "aGk=".to_owned())]);
@@ -130,7 +133,7 @@ fn fields_that_a_stack_file_cannot_express_are_named() {
     let container = json!({ "Env": ["A=1", "TAG"], "Privileges": { "Seccomp": { "Mode": "custom" } } });
     let exported =
         export(&Running { services: [service("shop_web", "shop", &container)].into(), ..Running::default() });
-    let expected = "service shop_web differs in what a stack file cannot express: TaskTemplate.ContainerSpec.Env, \
+    let expected = "service \"shop_web\" has settings that a stack file cannot express: TaskTemplate.ContainerSpec.Env, \
                     TaskTemplate.ContainerSpec.Privileges.Seccomp.Mode";
     assert_eq!(exported[0].notes, [expected]);
     assert!(!exported[0].text.contains("TAG"), "it would get the value of the deploying user's variable");

@@ -33,7 +33,7 @@ pub fn differences(
         Err((sources, problems)) => {
             return problems
                 .iter()
-                .map(|one| format!("edit the file first: {}", Stack::show(&sources, one)))
+                .map(|one| format!("{} (fix this before deploying)", Stack::show(&sources, one)))
                 .collect();
         }
     };
@@ -48,7 +48,7 @@ pub fn differences(
         let mut paths = Vec::new();
         collect_differences("", &before, &after, &mut paths);
         (!paths.is_empty()).then(|| {
-            format!("service {name} differs in what a stack file cannot express: {}", paths.join(", "))
+            format!("service \"{name}\" has settings that a stack file cannot express: {}", paths.join(", "))
         })
     };
     read.services.into_iter().filter_map(compare).collect()

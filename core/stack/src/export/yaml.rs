@@ -1,4 +1,4 @@
-//! Writes values as YAML that people read and change. Any text reads back as the same text, as a key and as a value.
+//! Writes values as human-editable YAML. Any text reads back as the same text, as a key and as a value.
 
 use alloc::format;
 use alloc::string::{String, ToString};

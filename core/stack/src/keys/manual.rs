@@ -14,9 +14,9 @@ const HEAD: &str = "# Compose support
 
 What [`swarmctl stack deploy`](stack-files.md) does with each key of the [Compose specification](https://compose-spec.io):
 
-- **supported**: it is applied. Where it cannot be, such as `replicas` of a global service, a note says so.
-- **ignored**: a note gives its position and the consequence. This includes the keys below it.
-- **rejected**: it is an error, like an unknown key. Keys that begin with `x-` are skipped.
+- **supported**: the key is applied. Where it cannot be, such as `replicas` on a global service, a note says so.
+- **ignored**: the key and everything under it have no effect. A note gives its position and the consequence.
+- **rejected**: the key is an error, like an unknown key. Keys that begin with `x-` are skipped.
 ";
 
 fn code(words: &[&str]) -> String {
@@ -72,6 +72,6 @@ fn manual_matches_the_table() {
     let is_current = std::fs::read_to_string(path).unwrap() == page();
     assert!(
         is_current,
-        "docs/reference/compose-support.md is not current: run `UPDATE_GOLDEN=1 cargo test -p swarm-stack`"
+        "docs/reference/compose-support.md is out of date; run `UPDATE_GOLDEN=1 cargo test -p swarm-stack`"
     );
 }

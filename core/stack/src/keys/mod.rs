@@ -23,16 +23,16 @@ pub struct Section {
 pub struct Row {
     pub keys: &'static [&'static str],
     pub support: Support,
-    /// A remark for the manual. If the key is ignored or rejected: what follows from that, also for the message.
+    /// A remark for the manual. For an ignored or rejected key, it gives the consequence and also appears in the message.
     pub text: &'static str,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
     Supported,
-    /// It asks for what always holds.
+    /// The key requests behavior that always applies.
     Implied,
-    /// With a note, unless its value is one of these, which ask for what happens anyway. This covers the keys below it too.
+    /// Ignored with a note, unless its value is one of these, which match the actual behavior. This covers nested keys too.
     Ignored {
         unless: &'static [&'static str],
     },

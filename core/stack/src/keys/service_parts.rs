@@ -46,7 +46,7 @@ pub static ATTACHMENT: Section = Section {
         ignored(&["interface_name"], "the engine names the interface"),
         ignored(
             &["ipv4_address", "ipv6_address", "link_local_ips", "mac_address"],
-            "the cluster chooses the addresses of tasks; use the service's name",
+            "the cluster assigns task IP addresses; use the service name",
         ),
     ],
 };
@@ -55,7 +55,7 @@ pub static PORT: Section = Section {
     paths: &["services.*.ports"],
     rows: &[
         supported(&["host_ip", "mode", "protocol", "target"], "see [Ports](stack-files.md#ports)"),
-        supported(&["published"], "of a range for one target, the first port is used"),
+        supported(&["published"], "if a range maps to a single target, only its first port is used"),
         ignored(&["app_protocol", "name"], "it only describes the port, and is not stored"),
     ],
 };
@@ -78,10 +78,10 @@ pub static MOUNT: Section = Section {
     paths: &["services.*.volumes"],
     rows: &[
         supported(&["bind", "read_only", "tmpfs", "volume"], ""),
-        supported(&["source", "target"], "a variable that is not set is an error, as in the short syntax"),
+        supported(&["source", "target"], "an unset variable is an error, as in the short syntax"),
         supported(&["type"], "`bind`, `volume` or `tmpfs`; other types are rejected"),
         ignored_unless(&["consistency"], &["consistent", "default"], CONSISTENT),
-        ignored(&["image"], "it is only for mounts of type image"),
+        ignored(&["image"], "it applies only to image mounts"),
     ],
 };
 
@@ -105,7 +105,7 @@ pub static VOLUME_MOUNT: Section = Section {
     rows: &[supported(&["labels", "nocopy", "subpath"], "")],
 };
 
-/// As in `./data:/data:ro,z`.
+/// For example, `./data:/data:ro,z`.
 pub static MOUNT_OPTIONS: Section = Section {
     paths: &["services.*.volumes"],
     rows: &[
@@ -116,13 +116,13 @@ pub static MOUNT_OPTIONS: Section = Section {
     ],
 };
 
-/// As in `seccomp=unconfined`.
+/// For example, `seccomp=unconfined`.
 pub static SECURITY_OPTIONS: Section = Section {
     paths: &["services.*.security_opt"],
     rows: &[
         supported(
             &["apparmor", "seccomp"],
-            "only `unconfined`; instead of a profile, the engine's default applies",
+            "only `unconfined`; any other profile is replaced by the engine's default",
         ),
         supported(&["label", "no-new-privileges"], ""),
         ignored(&["systempaths"], "system paths stay masked"),

@@ -167,7 +167,7 @@ fn every_other_key_is_reported_as_its_row_says() {
             let texts = |problems: Vec<Problem>| {
                 let texts = problems
                     .into_iter()
-                    .map(|one| one.text.replace("service app: ", "").replace("service db: ", ""));
+                    .map(|one| one.text.replace("service \"app\": ", "").replace("service \"db\": ", ""));
                 Vec::from_iter(texts.filter(|text| text.contains(key)))
             };
             load(&text).map(|stack| texts(stack.notes)).map_err(texts)
@@ -179,10 +179,10 @@ fn every_other_key_is_reported_as_its_row_says() {
                 Support::Supported => {}
                 Support::Implied => assert_eq!(with(key, "a"), Ok(Vec::new())),
                 Support::Rejected => {
-                    assert_eq!(with(key, "a"), Err([format!("{key} is not supported: {text}")].into()))
+                    assert_eq!(with(key, "a"), Err([format!("`{key}` is not supported: {text}")].into()))
                 }
                 Support::Ignored { unless } => {
-                    assert_eq!(with(key, "a"), Ok([format!("{key} has no effect: {text}")].into()));
+                    assert_eq!(with(key, "a"), Ok([format!("`{key}` has no effect: {text}")].into()));
                     unless.iter().for_each(|value| assert_eq!(with(key, value), Ok(Vec::new())));
                 }
             }
@@ -207,7 +207,7 @@ fn every_option_is_applied_or_reported_as_its_row_says() {
             .map(|keys| load(&format!("volumes: {{v: }}\nservices: {{a: {{image: a, {keys}}}}}")).unwrap());
         assert_eq!(with.services != without.services, row.support == Support::Supported, "{option}");
         let note = matches!(row.support, Support::Ignored { .. })
-            .then(|| format!("the option {option} has no effect: {}", row.text));
+            .then(|| format!("option `{option}` has no effect: {}", row.text));
         assert_eq!(with.notes.first().map(|note| &note.text), note.as_ref());
     }
 }

@@ -18,9 +18,9 @@ pub static FILE: Section = Section {
             &["x-env-file-format"],
             "`docker` or `compose`: how `env_file` is read; not a key of the specification",
         ),
-        implied(&["version"], "all versions are read alike"),
+        implied(&["version"], "all versions are treated the same"),
         ignored(&["models"], "nodes have no model runner"),
-        ignored(&["name"], "the command line names the stack"),
+        ignored(&["name"], "the stack name comes from the command line"),
     ],
 };
 
@@ -33,7 +33,7 @@ pub static NETWORK: Section = Section {
         supported(&["attachable", "enable_ipv6", "internal", "ipam", "labels", "name"], ""),
         supported(
             &["driver_opts"],
-            "the options of `swarmctl network create`; those of other drivers get a note",
+            "the options of `swarmctl network create`; options of other drivers produce a note",
         ),
         supported(&["external"], "also the networks `host`, `bridge` and `none` of each node"),
         ignored_unless(
@@ -62,7 +62,7 @@ pub static VOLUME: Section = Section {
     paths: &["volumes.*"],
     rows: &[
         supported(&["driver", "external", "labels"], ""),
-        supported(&["driver_opts", "name"], "a variable that is not set is an error in `name` and `device`"),
+        supported(&["driver_opts", "name"], "an unset variable is an error in `name` and `device`"),
     ],
 };
 
@@ -71,7 +71,10 @@ pub static SECRET_OR_CONFIG: Section = Section {
     rows: &[
         supported(&["content", "environment", "external", "file", "labels", "name"], ""),
         supported(&["template_driver"], "only `golang`"),
-        rejected(&["driver", "driver_opts"], "the cluster stores secrets itself; use file or environment"),
+        rejected(
+            &["driver", "driver_opts"],
+            "the cluster stores secrets itself; use `file` or `environment`",
+        ),
     ],
 };
 

@@ -63,7 +63,7 @@ impl Loader<'_> {
             for (line, difference) in differences {
                 let help = match Some(line) == last {
                     true => format!(
-                        ". To read env files as Compose does, {USE_COMPOSE}; the format `docker` keeps the values and hides these notes"
+                        ". To read env files as Compose does, {USE_COMPOSE}; the `docker` format keeps the values and hides these notes"
                     ),
                     false => String::new(),
                 };
@@ -100,7 +100,7 @@ impl Loader<'_> {
             fields.read("format", "raw", |text| (text == "raw").then_some(Format::Raw)).unwrap_or(format);
         fields.finish();
         if path.is_none() {
-            self.findings.error(item.at, "env_file needs path");
+            self.findings.error(item.at, "an `env_file` entry requires `path`");
         }
         Some((path.filter(|path| is_required || (self.inputs.exists)(path))?, format))
     }

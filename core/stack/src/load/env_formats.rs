@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub const USE_COMPOSE: &str =
-    "add `x-env-file-format: compose` to the stack file, or use --env-file-format compose";
+    "add `x-env-file-format: compose` to the stack file, or use `--env-file-format compose`";
 
 /// A variable, and the line that sets it.
 #[derive(Clone)]
@@ -72,16 +72,19 @@ impl Reading {
             let text = match on_line(docker, *line).filter(|docker| docker.key == *key) {
                 Some(docker) if docker.value == *value => return None,
                 Some(docker) => {
-                    format!("{key} is taken as written, but Compose would {}", change(file, docker))
+                    format!(
+                        "the value of \"{key}\" is used literally, but Compose would {}",
+                        change(file, docker)
+                    )
                 }
                 // A name alone that only an earlier line sets changes nothing.
                 None if matches!(written(file, *line), Some(Written::Inherited)) => return None,
-                None => format!("this line does not set {key}, but in Compose it would"),
+                None => format!("this line does not set \"{key}\", but in Compose it would"),
             };
             Some((*line, text)).filter(|_| !is_overridden(key))
         };
         let rejected = self.error.iter().map(|EnvProblem { line, text }| {
-            (*line, format!("the file is taken as written, but Compose would reject this line: {text}"))
+            (*line, format!("the file is read literally, but Compose would reject this line: {text}"))
         });
         self.lines.iter().filter_map(describe).chain(rejected).collect()
     }

@@ -79,7 +79,7 @@ impl Loader<'_> {
                 let (name, base) = (&id.name, &base.name);
                 self.findings.error(
                     extends.at,
-                    format!("service {name} cannot extend {base}: they extend each other in a circle"),
+                    format!("service \"{name}\" cannot extend \"{base}\": circular reference"),
                 );
                 return None;
             }
@@ -88,8 +88,8 @@ impl Loader<'_> {
         while let Some((child, at)) = chain.pop() {
             let in_earlier = || earlier.get(id.name.as_str()).copied().filter(|_| id.file.is_none());
             let Some(base) = bases.services.get(&id).or_else(in_earlier) else {
-                let place = id.file.map(|file| format!(" in {file}")).unwrap_or_default();
-                self.findings.error(at, format!("there is no service {}{place} to extend", id.name));
+                let place = id.file.map(|file| format!(" in \"{file}\"")).unwrap_or_default();
+                self.findings.error(at, format!("cannot extend service \"{}\": not found{place}", id.name));
                 return None;
             };
             self.spend(at, base.size())?;
@@ -123,7 +123,8 @@ impl Loader<'_> {
             }
         };
         let Some(name) = name else {
-            self.findings.error(extends.at, "extends needs service: the name of the service to extend");
+            self.findings
+                .error(extends.at, "`extends` requires `service`, the name of the service to extend");
             return None;
         };
         let Some(path) = path else { return Some(ServiceId { file: child.file.clone(), name }) };

@@ -67,11 +67,11 @@ impl Loader<'_> {
             _ => (texts(item, &self.findings), None, Vec::new()),
         };
         let Some(first) = paths.first().filter(|path| !path.is_empty()) else {
-            self.findings.error(item.at, "include needs the path of a file");
+            self.findings.error(item.at, "`include` requires a file path");
             return None;
         };
         if first.contains("://") || first.starts_with("git@") {
-            self.findings.error(item.at, "only local files can be included: download the file first");
+            self.findings.error(item.at, "only local files can be included; download the file first");
             return None;
         }
         let rebased = |paths: &[String]| paths.iter().map(|path| join(directory, path)).collect();
@@ -105,7 +105,7 @@ impl Loader<'_> {
 
     fn check_chain(&self, paths: &[String], chain: &[String]) -> Result<(), String> {
         if let Some(path) = paths.first().filter(|path| chain.contains(path)) {
-            return Err(format!("{path} is included by itself, directly or through other files"));
+            return Err(format!("\"{path}\" includes itself, directly or through other files"));
         }
         if chain.len() >= MAX_INCLUDE_DEPTH {
             return Err(format!("includes are nested deeper than the limit of {MAX_INCLUDE_DEPTH} levels"));
@@ -118,7 +118,7 @@ impl Loader<'_> {
 
     /// The variables that only an included file has: those of the env files that `include` names, or of `.env` in its directory.
     fn own_variables(&self, include: &Include, outer: Lookup<'_>) -> Option<BTreeMap<String, String>> {
-        // A directory with this name is a virtual environment of Python.
+        // A directory with this name is a Python virtual environment.
         let is_file =
             |path: &String| (self.inputs.exists)(path) && !(self.inputs.exists)(&format!("{path}/"));
         let default = Some(join(&include.directory, ".env")).filter(is_file);
@@ -144,7 +144,7 @@ impl Loader<'_> {
     fn collect(&self, section: &str, included: &mut Node, objects: &mut Keyed<Entry>) {
         let Some(node) = included.remove(section) else { return };
         let Value::Map(entries) = node.value else {
-            return self.findings.error(node.at, format!("{section} needs keys and values"));
+            return self.findings.error(node.at, format!("`{section}` must be a mapping"));
         };
         for entry in entries {
             objects.add(entry.key.clone(), entry, |first, later| {
@@ -157,7 +157,7 @@ impl Loader<'_> {
                     (&first.key, self.sources.borrow().get(first.at.file).cloned().unwrap_or_default());
                 self.findings.note(
                     later.at,
-                    format!("{section}.{key} is merged with that of {file}, which takes precedence"),
+                    format!("`{section}.{key}` is merged with its definition in \"{file}\", which takes precedence"),
                 );
                 Entry { node: merge(&[section, key], later.node, first.node), ..first }
             });

@@ -50,7 +50,7 @@ struct Loader<'i> {
 
 /// A group of files that share a directory and variables: the stack's own files, or one entry of `include`.
 struct Project<'p> {
-    /// Where its relative paths begin, relative to the stack's directory.
+    /// The base directory of its relative paths, relative to the stack's directory.
     directory: &'p str,
     variables: Lookup<'p>,
     /// The paths of the included files that lead to it, and its own.
@@ -115,7 +115,7 @@ impl Loader<'_> {
             None => Vec::new(),
             Some(Node { value: Value::Map(entries), .. }) => entries,
             Some(other) => {
-                self.findings.error(other.at, "services needs keys and values");
+                self.findings.error(other.at, "`services` must be a mapping");
                 return None;
             }
         };
@@ -123,7 +123,7 @@ impl Loader<'_> {
         let is_extension =
             |entry: &mut Entry| entry.key.starts_with("x-") && entry.node.get("image").is_none();
         for Entry { key, at, .. } in services.extract_if(.., is_extension) {
-            self.findings.note(at, format!("{key} is not deployed: it has no image"));
+            self.findings.note(at, format!("\"{key}\" is not deployed: it has no image"));
         }
         if services.is_empty() {
             self.findings.error(root.at, "the file has no services");
@@ -155,7 +155,7 @@ impl Loader<'_> {
         let documents = yaml::read(self.add_source(&source.name), &source.text);
         let prepare = |document: Node| {
             if !matches!(document.value, Value::Map(_)) {
-                self.findings.error(document.at, "the file needs keys and values");
+                self.findings.error(document.at, "the top level of the file must be a mapping");
                 return None;
             }
             self.spend(document.at, document.size())?;
@@ -180,10 +180,10 @@ impl Loader<'_> {
     }
 
     fn readable<T>(&self, at: At, path: &str, result: Result<T, String>) -> Option<T> {
-        result.map_err(|error| self.findings.error(at, format!("cannot read {path}: {error}"))).ok()
+        result.map_err(|error| self.findings.error(at, format!("cannot read \"{path}\": {error}"))).ok()
     }
 
-    /// Returns the number of the file.
+    /// Returns the index of the file.
     fn add_source(&self, name: &str) -> usize {
         let mut sources = self.sources.borrow_mut();
         sources.push(name.into());
@@ -216,7 +216,9 @@ impl Loader<'_> {
 
     /// Sorts errors or notes, and hides the values of variables in them. Unset variables are added to both, because they often cause errors.
     fn report(&self, mut problems: Vec<Problem>) -> Vec<Problem> {
-        let unset = |(at, name)| Problem::new(at, format!("variable {name} is not set, and counts as empty"));
+        let unset = |(at, name)| {
+            Problem::new(at, format!("variable \"{name}\" is not set and defaults to an empty string"))
+        };
         problems.sort();
         problems.dedup();
         self.substitutions.borrow().hide_values(&mut problems, &self.expander.borrow().inserted);

@@ -46,7 +46,7 @@ fn neighbors(edges: &BTreeSet<(usize, usize)>, index: usize) -> impl Iterator<It
     edges.range((index, 0)..(index + 1, 0)).map(|(_, other)| *other)
 }
 
-/// Every service that still waits does so for another one that waits, so each path ends in a cycle.
+/// Every remaining service depends on another remaining one, so each path ends in a cycle.
 fn cycle(waits_for: &BTreeSet<(usize, usize)>, start: usize) -> Vec<usize> {
     let path = || core::iter::successors(Some(start), |index| neighbors(waits_for, *index).next());
     let mut seen = BTreeSet::new();

@@ -27,20 +27,20 @@ impl Loader<'_> {
             let Some(profile) = needed else { return true };
             self.findings.note(
                 service.at,
-                format!("service {} is left out: enable it with --profile {profile}", service.key),
+                format!("service \"{}\" is skipped; enable it with `--profile {profile}`", service.key),
             );
             inactive.insert(service.key.clone(), profile);
             false
         });
         for profile in active.difference(&known) {
-            self.findings.note(start, format!("no service has the profile {profile}"));
+            self.findings.note(start, format!("no service has the profile \"{profile}\""));
         }
         if services.is_empty() {
             let profiles = Vec::from_iter(BTreeSet::from_iter(inactive.into_values())).join(", ");
             self.findings.error(
                 start,
                 format!(
-                    "every service has a profile, and none is active: use --profile with one of {profiles}"
+                    "every service has a profile and none is active; use `--profile` with one of {profiles}"
                 ),
             );
             return None;
@@ -73,7 +73,7 @@ impl Loader<'_> {
                 self.findings.error(
                     at,
                     format!(
-                        "service {key} needs {name}, which is left out: enable it with --profile {profile}"
+                        "service \"{key}\" depends on \"{name}\", which is skipped; enable it with `--profile {profile}`"
                     ),
                 );
             }

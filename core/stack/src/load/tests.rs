@@ -58,8 +58,8 @@ fn services_of_inactive_profiles_are_left_out() {
     assert_eq!(
         notes(&stack),
         [
-            "c.yml:2:3: no service has the profile tool",
-            "c.yml:3:3: service debug is left out: enable it with --profile tools"
+            "c.yml:2:3: no service has the profile \"tool\"",
+            "c.yml:3:3: service \"debug\" is skipped; enable it with `--profile tools`"
         ]
     );
     for profile in ["all", "*"] {
@@ -72,7 +72,9 @@ fn reference_to_inactive_service_is_rejected() {
     for key in ["depends_on: [db]", "depends_on: {db: {condition: service_started}}", "links: ['db:store']"] {
         let text = format!("services: {{web: {{image: a, {key}}}, db: {{image: a, profiles: [data]}}}}");
         assert!(
-            load(&[("c.yml", &text)]).unwrap_err().contains("service web needs db, which is left out"),
+            load(&[("c.yml", &text)])
+                .unwrap_err()
+                .contains("service \"web\" depends on \"db\", which is skipped"),
             "{key}"
         );
     }
@@ -86,9 +88,16 @@ fn env_file_keeps_dockers_values_and_notes_each_difference() {
     assert_eq!(env(&stack), ["A=\"s3cret\"", "B=s3cret # why", "C=$HOST", "D=1", "E=plain", "OWN=1"]);
     let found = notes(&stack);
     assert_eq!(found.len(), 3, "{found:?}");
-    assert_eq!(found[0], "e:1:1: A is taken as written, but Compose would remove the quotes");
-    assert_eq!(found[1], "e:2:1: B is taken as written, but Compose would remove the comment after it");
-    assert!(found[2].starts_with("e:3:1: C is taken as written, but Compose would replace the variables"));
+    assert_eq!(found[0], "e:1:1: the value of \"A\" is used literally, but Compose would remove the quotes");
+    assert_eq!(
+        found[1],
+        "e:2:1: the value of \"B\" is used literally, but Compose would remove the comment after it"
+    );
+    assert!(
+        found[2].starts_with(
+            "e:3:1: the value of \"C\" is used literally, but Compose would replace the variables"
+        )
+    );
 
     let by_flag = Options { env_file_format: Some(EnvFileFormat::Compose), ..Options::default() };
     let by_key = format!("x-env-file-format: compose\n{text}");
@@ -140,7 +149,9 @@ fn including_file_overrides_included_service() {
     );
     assert_eq!(
         notes(&stack),
-        ["./b.yml:1:12: services.web is merged with that of ./sub/a.yml, which takes precedence"]
+        [
+            "./b.yml:1:12: `services.web` is merged with its definition in \"./sub/a.yml\", which takes precedence"
+        ]
     );
 }
 

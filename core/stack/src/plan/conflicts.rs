@@ -1,4 +1,4 @@
-//! Finds the reasons why a stack cannot be deployed to this cluster, as far as no manager is needed to see them.
+//! Finds the reasons why a stack cannot be deployed to this cluster, except those that only a manager can detect.
 
 use super::Deployed;
 use super::services::changes_mode;
@@ -24,7 +24,9 @@ pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
 fn similar_stack(name: &str, stack: &Stack, deployed: &Deployed) -> Option<Problem> {
     let mut stacks = deployed.services.values().filter_map(|service| service.stack());
     let other = stacks.find(|other| *other != name && other.eq_ignore_ascii_case(name))?;
-    let text = format!("there is a stack {other}: use that spelling to update it, or choose another name");
+    let text = format!(
+        "stack \"{other}\" already exists and differs only in case; use that spelling to update it, or choose another name"
+    );
     Some(Problem::new(stack.services.first()?.at, text))
 }
 
@@ -32,7 +34,7 @@ fn network_conflict(network: &StackNetwork, deployed: &Deployed) -> Option<Strin
     let name = &network.name;
     let is_missing = network.spec.is_none() && !deployed.networks.contains_key(name);
     is_missing.then(|| {
-        format!("external network {name} does not exist: create it with `swarmctl network create --attachable=false {name}`")
+        format!("external network \"{name}\" does not exist; create it with `swarmctl network create --attachable=false {name}`")
     })
 }
 
@@ -43,13 +45,13 @@ fn file_conflict(file: &StackFile, deployed: &Deployed) -> Option<String> {
     }
     match (&file.contents, deployed.files.get(&(kind, name.clone()))) {
         (None, None) => Some(format!(
-            "external {kind} {name} does not exist: create it with `swarmctl {kind} create {name} FILE`"
+            "external {kind} \"{name}\" does not exist; create it with `swarmctl {kind} create {name} FILE`"
         )),
         // In an update, no data would mean unchanged data.
-        (Some(contents), _) if contents.data.is_empty() => Some(format!("{kind} {name} is empty")),
-        (Some(contents), Some(known)) if contents.is_template != known.is_template => {
-            Some(format!("{kind} {name} exists, and its template_driver cannot change: give it another name"))
-        }
+        (Some(contents), _) if contents.data.is_empty() => Some(format!("{kind} \"{name}\" is empty")),
+        (Some(contents), Some(known)) if contents.is_template != known.is_template => Some(format!(
+            "cannot change the `template_driver` of existing {kind} \"{name}\"; use a different name"
+        )),
         _ => None,
     }
 }
@@ -58,18 +60,20 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
     let (name, level) = (&service.name, deployed.feature_level);
     // A manager would reject the request as a whole, without naming the service.
     if let Err(reason) = check_spec_size(service.spec.to_json().to_string().as_bytes()) {
-        return Some(format!("service {name}: {reason}"));
+        return Some(format!("service \"{name}\": {reason}"));
     }
     // An older manager accepts the address as an unknown field, and opens the port on all addresses.
     if level < BOUND_PORTS_LEVEL && service.spec.endpoint.ports.iter().any(|port| port.bound_ip().is_some()) {
         return Some(format!(
-            "service {name} binds a port to one address, which needs feature level {BOUND_PORTS_LEVEL}, and the cluster is at {level}: \
-             upgrade all managers first"
+            "service \"{name}\" binds a port to a host IP, which requires feature level {BOUND_PORTS_LEVEL}, but the cluster is at \
+             level {level}; upgrade all managers first"
         ));
     }
     let known = deployed.services.get(name)?;
     if let Some(other) = known.stack().filter(|other| *other != stack) {
-        return Some(format!("service {name} belongs to stack {other}: rename it in one of the stacks"));
+        return Some(format!(
+            "service \"{name}\" belongs to stack \"{other}\"; rename it in one of the stacks"
+        ));
     }
     if !changes_mode(&known.spec, &service.spec) {
         return None;
@@ -78,11 +82,11 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
     // Only a service that becomes a job is recreated. Otherwise that would be an outage, or turn a migration into an endless loop.
     if to.is_job() {
         return known.has_irreplaceable_login.then(|| {
-            format!("service {name} is recreated as a job, and would lose its registry login: add --with-registry-auth")
+            format!("service \"{name}\" would lose its registry login when it is recreated as a job; add `--with-registry-auth`")
         });
     }
     Some(format!(
-        "service {name} cannot change its mode from {} to {} while it exists: remove it first with `swarmctl service rm {name}`",
+        "service \"{name}\" cannot change its mode from {} to {}; remove it first with `swarmctl service rm {name}`",
         from.name(),
         to.name()
     ))

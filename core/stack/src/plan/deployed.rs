@@ -40,7 +40,7 @@ pub struct DeployedService {
     pub is_rollout_paused: bool,
     /// A task has failed, and the restart policy allows no further attempt.
     pub has_given_up: bool,
-    /// No task has ever been stable or completed, none runs, and they wait for their next attempt.
+    /// No task has ever been stable or completed, and all tasks are waiting to be restarted.
     pub is_backing_off: bool,
 }
 

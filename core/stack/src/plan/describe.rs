@@ -53,7 +53,7 @@ impl Step {
 }
 
 impl Change {
-    /// As in `image 1.4 → 1.5, environment STAGE`.
+    /// For example, `image 1.4 → 1.5, environment STAGE`.
     pub fn list(changes: &[Self]) -> String {
         join(changes, ", ")
     }

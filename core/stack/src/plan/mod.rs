@@ -29,7 +29,7 @@ pub struct Plan {
     /// The stack's name.
     pub stack: String,
     pub steps: Vec<Step>,
-    /// Removes the pruned services that are in no other service's way. Runs last, and only if nothing has failed.
+    /// Removes the pruned services that block no other service. Runs last, and only if nothing has failed.
     pub cleanup: Vec<Step>,
     /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
     pub orphans: Vec<String>,

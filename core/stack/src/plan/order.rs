@@ -33,7 +33,7 @@ fn fixed_ports(spec: &ServiceSpec) -> BTreeSet<FixedPort> {
     spec.endpoint.ports.iter().filter_map(fixed_port).collect()
 }
 
-/// A service and its place in the order. Other services are given by their index.
+/// A service and its position in the order. Other services are given by their index.
 struct Node<'s> {
     service: &'s StackService,
     known: Option<&'s DeployedService>,
@@ -44,7 +44,7 @@ struct Node<'s> {
     given_ports: BTreeSet<FixedPort>,
     takers: BTreeSet<usize>,
     dependents: Vec<usize>,
-    /// How many of its dependencies and holders have not had their turn.
+    /// How many of its dependencies and holders are not ordered yet.
     blockers: usize,
 }
 
@@ -103,7 +103,7 @@ fn release_for<'s>(
     turns: &mut Vec<Turn<'s>>,
 ) -> Vec<usize> {
     let Some(taker) = nodes.get(&taker) else { return Vec::new() };
-    // The ports stay open if the taker will not be deployed.
+    // The ports stay open if the service that takes them over will not be deployed.
     let (holders, after) = (taker.holders.clone(), taker.dependencies.clone());
     let mut unblocked = Vec::new();
     for holder in holders {

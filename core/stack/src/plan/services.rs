@@ -81,7 +81,7 @@ fn update(
         return Action::KeepService;
     }
     let mut spec = Box::new(with_existing_values(service.spec.clone(), before));
-    // Only new tasks start without the delay that the old ones have built up.
+    // Only new tasks start without the backoff that the old ones have built up.
     if known.is_backing_off && changes == [Change::RetryTasks] {
         spec.task.force_update = spec.task.force_update.wrapping_add(1);
     }

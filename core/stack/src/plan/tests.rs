@@ -144,12 +144,12 @@ fn only_a_service_that_becomes_a_job_is_recreated() {
     assert_eq!(lines, ["- service shop_a (mode global → global-job)", "+ service shop_a"]);
     let conflicts = texts(&plan("shop", &one(&file("replicated")), &deployed, false).unwrap_err());
     assert!(
-        conflicts[0].starts_with("2: service shop_a cannot change its mode from global to replicated"),
+        conflicts[0].starts_with("2: service \"shop_a\" cannot change its mode from global to replicated"),
         "{conflicts:?}"
     );
     service(&mut deployed, "shop_a").has_irreplaceable_login = true;
     let conflicts = texts(&plan("shop", &one(&file("global-job")), &deployed, false).unwrap_err());
-    assert!(conflicts[0].ends_with("add --with-registry-auth"), "{conflicts:?}");
+    assert!(conflicts[0].ends_with("add `--with-registry-auth`"), "{conflicts:?}");
 }
 
 #[test]
@@ -224,9 +224,9 @@ fn conflicts_with_the_cluster_are_reported_together() {
     let causes: BTreeSet<&str> =
         conflicts.iter().filter_map(|text| text.rsplit_once(": ")).map(|(cause, _)| cause).collect();
     let expected = [
-        "2: service shop_a_b belongs to stack shop_a",
-        "4: external network n does not exist",
-        "5: external secret s does not exist",
+        "2: service \"shop_a_b\" belongs to stack \"shop_a\"",
+        "4: external network \"n\" does not exist",
+        "5: external secret \"s\" does not exist",
         "5: secret shop_big is too large",
     ];
     assert_eq!(causes, expected.into());
@@ -244,10 +244,14 @@ fn settings_that_an_existing_volume_or_network_keeps_get_a_warning() {
     assert_eq!(plan_for(&file("/old", false), &deployed).warnings, []);
     let warnings = texts(&plan_for(&file("/new", true), &deployed).warnings);
     assert!(
-        warnings[0].starts_with("2: network shop_default exists with other settings (internal)"),
+        warnings[0]
+            .starts_with("2: network \"shop_default\" already exists with different settings (internal)"),
         "{warnings:?}"
     );
-    assert!(warnings[1].starts_with("1: volume shop_d keeps its old driver and driver_opts"), "{warnings:?}");
+    assert!(
+        warnings[1].starts_with("1: volume \"shop_d\" keeps its old `driver` and `driver_opts`"),
+        "{warnings:?}"
+    );
 
     // After `stack rm`, only the engine knows the old options.
     deployed.services.clear();
@@ -258,7 +262,7 @@ fn settings_that_an_existing_volume_or_network_keeps_get_a_warning() {
     };
     deployed.volumes.push(DeployedVolume { name: "shop_d".into(), hostname: "h2".into(), driver });
     assert_eq!(plan_for(&file("/old", false), &deployed).warnings, []);
-    assert!(plan_for(&file("/new", false), &deployed).warnings[0].text.contains("driver_opts on h2:"));
+    assert!(plan_for(&file("/new", false), &deployed).warnings[0].text.contains("`driver_opts` on h2;"));
 }
 
 /// `owners[n]` is the service that publishes port 8000 + n. A service depends on an earlier one if that one's bit is set in its mask.

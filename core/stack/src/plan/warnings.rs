@@ -50,7 +50,7 @@ fn changed_network(network: &StackNetwork, deployed: &Deployed) -> Option<String
         settings.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect();
     (!changed.is_empty()).then(|| {
         format!(
-            "network {} exists with other settings ({}) and keeps them: remove the stack first, or give the network another name",
+            "network \"{}\" already exists with different settings ({}) and is not updated; remove the stack first, or rename the network",
             network.name,
             changed.join(", ")
         )
@@ -67,10 +67,7 @@ fn shared_file(stack: &str, file: &StackFile, deployed: &Deployed) -> Option<Str
         .filter(|(_, user)| user.stack() != Some(stack) && user.uses(kind, &known.id));
     let others: Vec<&str> = others.map(|(name, _)| name.as_str()).collect();
     (!others.is_empty()).then(|| {
-        format!(
-            "the new data of {kind} {name} also updates services outside this stack: {}",
-            others.join(", ")
-        )
+        format!("changing {kind} \"{name}\" also updates services outside this stack: {}", others.join(", "))
     })
 }
 
@@ -86,8 +83,8 @@ fn movable_bind(service: &StackService, deployed: &Deployed) -> Option<String> {
     let is_at_risk = |mount: &&Mount| mount.bind.create_mountpoint && !mount.read_only;
     let target = &spec.task.container.mounts.iter().find(is_at_risk)?.target;
     Some(format!(
-        "service {} starts with an empty {target} if it moves to another node: use a volume, a placement constraint, or \
-         create_host_path: false",
+        "service \"{}\" starts with an empty {target} if it moves to another node; use a volume, a placement constraint, or \
+         `create_host_path: false`",
         service.name
     ))
 }
@@ -115,7 +112,7 @@ fn changed_volume(mount: &Mount, service: &StackService, deployed: &Deployed) ->
         hosts.join(", ")
     };
     Some(format!(
-        "volume {name} keeps its old driver and driver_opts on {place}: give it another name, or remove it there with `docker volume rm`"
+        "volume \"{name}\" keeps its old `driver` and `driver_opts` on {place}; rename it, or remove it there with `docker volume rm`"
     ))
 }
 

@@ -10,7 +10,7 @@ use granit_parser::{ErrorKind, Event, Marker, Parser, ScalarStyle, ScanError, St
 
 const MAX_DEPTH: usize = 64;
 const MAX_DOCUMENTS: usize = 100;
-/// For what the anchors and aliases of one file copy.
+/// Limits how much the anchors and aliases of one file may copy.
 const MAX_COPIED_VALUES: usize = 1_000_000;
 const MAX_COPIED_BYTES: usize = 16 << 20;
 
@@ -33,7 +33,7 @@ pub fn read(file: usize, text: &str) -> Result<Vec<Node>, Problem> {
     reader.documents()
 }
 
-/// The lines whose indentation has white space other than spaces, with the first such character. That is valid inside of a value.
+/// The lines whose indentation has whitespace other than spaces, with the first such character. That is valid inside of a value.
 fn odd_indents(text: &str) -> BTreeMap<usize, char> {
     let odd = |line: &str| line.trim_start_matches(' ').chars().next().filter(|first| first.is_whitespace());
     text.lines().zip(1..).filter_map(|(line, number)| Some((number, odd(line)?))).collect()
@@ -75,7 +75,7 @@ impl<'t> Reader<'t> {
             return too_deep(at);
         }
         self.indent_error(at.line)
-            .unwrap_or_else(|| Problem::new(at, format!("this is not YAML: {}", error.info())))
+            .unwrap_or_else(|| Problem::new(at, format!("invalid YAML: {}", error.info())))
     }
 
     fn indent_error(&self, line: usize) -> Option<Problem> {
@@ -176,7 +176,10 @@ impl<'t> Reader<'t> {
                     (value.into_owned(), matches!(style, ScalarStyle::Plain { .. }), at)
                 }
                 (_, at) => {
-                    return Err(Problem::new(at, "a key must be a string; quote a value that begins with {"));
+                    return Err(Problem::new(
+                        at,
+                        "a key must be a string; quote a value that starts with `{`",
+                    ));
                 }
             };
             let (event, value_at) = self.next()?;
@@ -187,10 +190,7 @@ impl<'t> Reader<'t> {
                     _ => merged.push(node),
                 }
             } else if let Some(line) = lines.insert(key.clone(), at.line) {
-                return Err(Problem::new(
-                    at,
-                    format!("key {key} is there twice: the first is in line {line}"),
-                ));
+                return Err(Problem::new(at, format!("key `{key}` is defined twice, first on line {line}")));
             } else {
                 entries.push(Entry { key, at, node });
             }
@@ -198,7 +198,7 @@ impl<'t> Reader<'t> {
         // The mapping's own keys take precedence over merged ones, and earlier merges over later ones.
         for node in merged {
             let Value::Map(more) = node.value else {
-                return Err(Problem::new(node.at, "<< needs a mapping"));
+                return Err(Problem::new(node.at, "the value of `<<` must be a mapping"));
             };
             entries.extend(
                 more.into_iter().filter(|entry| lines.insert(entry.key.clone(), entry.at.line).is_none()),
@@ -278,8 +278,8 @@ mod tests {
         assert_eq!(error("services:\n  web:\n\timage: busybox:lab\n"), "3:1: a tab cannot indent YAML");
         assert_eq!(error("a:\n\u{a0} b: 1\n"), "2:1: a no-break space (U+00A0) cannot indent YAML");
         let script = "s: |\n  a\n  \tb\n  \u{a0}c\n";
-        assert_eq!(error(&format!("{script}s: 2\n")), "5:1: key s is there twice: the first is in line 1");
-        assert!(error(&format!("{script}a: [1\nb: 2\n")).contains("this is not YAML"));
+        assert_eq!(error(&format!("{script}s: 2\n")), "5:1: key `s` is defined twice, first on line 1");
+        assert!(error(&format!("{script}a: [1\nb: 2\n")).contains("invalid YAML"));
     }
 
     #[test]
