@@ -51,7 +51,7 @@ pub async fn read(client: &mut UnixStream, arrival: &Arrival) -> Result<Option<B
             return Ok(Some(begun));
         }
     }
-    let message = format!("the request's headers are larger than the limit of {MAX_HEAD} bytes");
+    let message = format!("the request headers exceed the limit of {MAX_HEAD} bytes");
     Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, message))
 }
 
@@ -86,7 +86,7 @@ impl Head {
         self.bytes
     }
 
-    /// Everything that was read, with `close` added to the header `Connection`, so that the connection ends with the answer.
+    /// Everything that was read, with `close` added to the header `Connection`, so that the connection ends with the response.
     pub fn closing(&self) -> Vec<u8> {
         let mut bytes =
             format!("{} {} HTTP/1.{}\r\n", self.method, self.target, self.minor_version).into_bytes();

@@ -1,4 +1,4 @@
-//! Shows and reads points in time as Docker's clients and engines write them, in milliseconds since the epoch.
+//! Formats and parses Docker's timestamps. Values are in milliseconds since the epoch.
 
 use std::time::SystemTime;
 use swarm_model::duration;
@@ -11,7 +11,7 @@ pub fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// A time for clients. Go's programs cannot read an answer with an empty time, so an unknown one is Go's zero.
+/// A time for clients. Go clients cannot parse an empty time, so an unknown one becomes Go's zero time.
 pub fn show(epoch_ms: u64) -> String {
     match epoch_ms {
         0 => "0001-01-01T00:00:00Z".to_owned(),

@@ -1,4 +1,4 @@
-//! Durations, sizes and words of a shell, as compose files write them.
+//! Parses the durations, sizes and shell commands of Compose files.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -26,7 +26,7 @@ pub fn bytes(text: &str) -> Option<u64> {
     decimal(number, 1 << shift)
 }
 
-/// Processors in billionths.
+/// A CPU count in nano-CPUs.
 pub fn cpus(text: &str) -> Option<u64> {
     decimal(text, 1_000_000_000)
 }
@@ -89,7 +89,7 @@ pub fn is_respelled_by_compose(text: &str) -> bool {
             is_digits(whole) && is_digits(fraction) && (fraction.ends_with('0') || has_leading_zero(whole))
         }
         None if is_digits(text) => has_leading_zero(text),
-        // As in `1e3`, `1_000` and `2001-01-31`.
+        // For example, `1e3`, `1_000` and `2001-01-31`.
         None => {
             let is_number =
                 text.split_once(['e', 'E']).is_some_and(|(base, power)| is_digits(base) && is_digits(power))
