@@ -37,7 +37,7 @@ cleanup() {
   trap - EXIT INT TERM
   if [ "$code" -ne 0 ] && [ -n "$dir" ]; then
     for n in $(seq "$hosts"); do
-      [ -s "$dir/host$n.log" ] && { printf -- '--- the end of host%s: swarmd\n' "$n"; tail -n 20 "$dir/host$n.log"; } >&2
+      [ -s "$dir/host$n.log" ] && { printf -- '--- last log lines of swarmd on host%s\n' "$n"; tail -n 20 "$dir/host$n.log"; } >&2
     done
   fi
   # Hides the shell's messages about killed children.
@@ -48,7 +48,7 @@ cleanup() {
   [ "${#created[@]}" -eq 0 ] || rmdir "${created[@]}" || true
   exec 2>&"$stderr"
   [ -n "$dir" ] && rm -rf "$dir"
-  [ "$code" -eq 0 ] || echo "demo: failed; its hosts are gone again" >&2
+  [ "$code" -eq 0 ] || echo "demo: failed; its hosts were removed" >&2
   exit "$code"
 }
 trap cleanup EXIT
@@ -56,7 +56,7 @@ trap 'exit 130' INT
 trap 'exit 143' TERM
 
 prepare() {
-  [ "$(id -u)" -eq 0 ] || die "making network namespaces needs root: run it as root"
+  [ "$(id -u)" -eq 0 ] || die "creating network namespaces requires root; run the demo as root"
   deploy/packages.sh iproute2 nftables iputils-ping procps dnsutils
   bin=${SWARM_BIN_DIR:-${CARGO_TARGET_DIR:-target}/debug}
   # Without optimization, which is the quickest to build.
@@ -82,7 +82,7 @@ hold() {
   parent=$!
   pipe[n]=$fd
   for try in $(seq 200); do [ -e "$ready" ] && break; sleep 0.02; done
-  [ -e "$ready" ] || die "the namespaces of host$n could not be made"
+  [ -e "$ready" ] || die "cannot create the namespaces of host$n"
   holder[n]=$(tr -d ' ' <"/proc/$parent/task/$parent/children")
 }
 
@@ -112,7 +112,7 @@ make_hosts() {
 at() {
   local n=$1; shift
   printf '\033[1mhost%s#\033[0m %s\n' "$n" "$*"
-  answer=$(inside "$n" timeout 60 "$@") || { local code=$?; [ -z "$answer" ] || printf '%s\n' "$answer"; die "host$n: \`$*\` ended with exit code $code"; }
+  answer=$(inside "$n" timeout 60 "$@") || { local code=$?; [ -z "$answer" ] || printf '%s\n' "$answer"; die "host$n: \`$*\` exited with code $code"; }
   [ -z "$answer" ] || printf '%s\n' "$answer"
 }
 
@@ -121,7 +121,7 @@ start_daemon() {
   printf '\033[1mhost%s#\033[0m swarmd &\n' "$n"
   enter "$n" swarmd >"$dir/host$n.log" 2>&1 &
   for try in $(seq 250); do inside "$n" swarmctl info >/dev/null 2>&1 && return 0; sleep 0.02; done
-  die "the daemon on host$n does not answer"
+  die "the daemon on host$n does not respond"
 }
 
 wait_until_ready() {
@@ -241,7 +241,7 @@ for from in 1 2 3; do
   done
 done
 at 2 swarmctl exec box2 -- dig +short box3
-[ -n "$answer" ] || die "dig found no address of box3"
+[ -n "$answer" ] || die "dig found no address for box3"
 
 if [ -z "$no_stack" ]; then show_stack; else say "Skipping the stack: $no_stack"; fi
 

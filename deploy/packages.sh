@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# packages.sh NAME…: installs those of these Debian packages that are missing. Needs root only if one is.
+# packages.sh NAME…: installs the named Debian packages. Needs root only if one is missing.
 set -euo pipefail
 missing=()
 for name in "$@"; do

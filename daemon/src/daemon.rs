@@ -75,15 +75,14 @@ impl Daemon {
         match self.phase() {
             Phase::Outside { .. } => Ok(()),
             Phase::Joining(_) => Err(Status::failed_precondition(
-                "this node is already joining a swarm: use `swarmctl leave` to cancel that, or `swarmctl info` to \
-                 see its progress",
+                "this node is already joining a swarm; run `swarmctl leave` to cancel, or `swarmctl info` to see the progress",
             )),
             Phase::Member(_) => Err(Status::failed_precondition(
-                "this node is already part of a swarm: run `swarmctl leave` first",
+                "this node is already part of a swarm; run `swarmctl leave` first",
             )),
             Phase::Locked(_) => Err(Status::failed_precondition(
-                "this node is already part of a swarm, as a manager that is locked: `swarmctl unlock` unlocks it, \
-                 and `swarmctl leave --force` removes it from that swarm",
+                "this node is already part of a swarm, as a locked manager; run `swarmctl unlock` to unlock it, or \
+                 `swarmctl leave --force` to leave that swarm",
             )),
         }
     }
@@ -108,7 +107,7 @@ impl Daemon {
             ))),
             Phase::Locked(_) => Err(Status::unavailable(LOCKED_MESSAGE)),
             Phase::Outside { .. } => Err(Status::unavailable(
-                "this node is not part of a swarm: use `swarmctl init` to create one or `swarmctl join` to join one",
+                "this node is not part of a swarm; use `swarmctl init` to create one or `swarmctl join` to join one",
             )),
         }
     }
@@ -157,7 +156,7 @@ fn not_a_manager(running: &RunningNode) -> String {
     let others = running.managers().into_iter().filter(|addr| *addr != own);
     let managers: Vec<String> = others.map(|addr| addr.to_string()).collect();
     format!(
-        "this node is not a manager: run the command on one of its managers ({})",
+        "this node is not a manager; run the command on one of its managers ({})",
         if managers.is_empty() { "none known".to_owned() } else { managers.join(", ") }
     )
 }

@@ -1,4 +1,4 @@
-# Alerts for clusters of swarmd. Each says which command to run. `swarmctl doctor` names the hosts and says how to mend a problem.
+# Alert rules for swarmd clusters. Each alert names the command to run. `swarmctl doctor` shows the affected hosts and the fix.
 groups:
   - name: swarmd
     rules:
@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: The managers of {{ $labels.job }} have no quorum
           description: >-
-            Nothing can be created, changed or removed. What runs goes on.
+            Nothing can be created, changed or removed. Running containers keep running.
             Run `swarmctl doctor` on a manager that is up.
 
       - alert: SwarmdManagerLocked
@@ -23,7 +23,7 @@ groups:
           severity: critical
         annotations:
           summary: The manager on {{ $labels.instance }} is locked
-          description: It has restarted, and waits for the unlock key. Run `swarmctl unlock` there.
+          description: It restarted and is waiting for the unlock key. Run `swarmctl unlock` on that host.
 
       - alert: SwarmdBroken
         expr: max by (job, code) (swarmd_cluster_findings{severity="broken", code!="quorum-lost"}) > 0
@@ -32,7 +32,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has a problem: {{ $labels.code }}"
-          description: Something does not work now. Run `swarmctl doctor` on a manager.
+          description: Part of the cluster is not working. Run `swarmctl doctor` on a manager.
 
       - alert: SwarmdAtRisk
         expr: max by (job, code) (swarmd_cluster_findings{severity="risk"}) > 0
@@ -41,7 +41,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} is at risk: {{ $labels.code }}"
-          description: Everything works, but the next fault may break something. Run `swarmctl doctor` on a manager.
+          description: Everything works, but the next failure may cause an outage. Run `swarmctl doctor` on a manager.
 
       - alert: SwarmdServiceShort
         expr: >-
@@ -51,8 +51,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.job }}: service {{ $labels.service }} has too few containers"
-          description: Run `swarmctl doctor` on a manager. It says why they do not run.
+          summary: "{{ $labels.job }}: service {{ $labels.service }} has fewer running tasks than desired"
+          description: Run `swarmctl doctor` on a manager to see why the tasks are not running.
 
       - alert: SwarmdSilent
         expr: up{job=~"swarmd.*"} == 0
@@ -60,7 +60,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: swarmd on {{ $labels.instance }} gives no metrics
+          summary: swarmd on {{ $labels.instance }} cannot be scraped
           description: >-
             Run `swarmctl node ls` on a manager. If the node is Down, start the host, or run `systemctl start swarmd` there.
-            If it is Ready, look at `metrics-addr` and the firewall there.
+            If it is Ready, check `metrics-addr` and the firewall there.

@@ -30,7 +30,7 @@ tests:
             exp_annotations:
               summary: The managers of swarmd have no quorum
               description: >-
-                Nothing can be created, changed or removed. What runs goes on. Run `swarmctl doctor` on a manager that is up.
+                Nothing can be created, changed or removed. Running containers keep running. Run `swarmctl doctor` on a manager that is up.
       # The lost quorum has an alert of its own.
       - alertname: SwarmdBroken
         eval_time: 10m
@@ -51,7 +51,7 @@ tests:
             exp_annotations:
               summary: The managers of swarmd have no quorum
               description: >-
-                Nothing can be created, changed or removed. What runs goes on. Run `swarmctl doctor` on a manager that is up.
+                Nothing can be created, changed or removed. Running containers keep running. Run `swarmctl doctor` on a manager that is up.
 
   - name: a manager is locked after its restart
     interval: 30s
@@ -69,7 +69,7 @@ tests:
           - exp_labels: {job: swarmd, instance: host1, state: locked, severity: critical}
             exp_annotations:
               summary: The manager on host1 is locked
-              description: It has restarted, and waits for the unlock key. Run `swarmctl unlock` there.
+              description: It restarted and is waiting for the unlock key. Run `swarmctl unlock` on that host.
 
   - name: two managers report the same broken nodes, and one reports a risk
     interval: 30s
@@ -78,7 +78,7 @@ tests:
         values: 2x200
       - series: swarmd_cluster_findings{job="swarmd",instance="host2",code="node-down",severity="broken"}
         values: 2x200
-      # This problem is mended before the alert fires.
+      # This problem is fixed before the alert fires.
       - series: swarmd_cluster_findings{job="swarmd",instance="host1",code="interface-down",severity="broken"}
         values: 1x6 stale
       - series: swarmd_cluster_findings{job="swarmd",instance="host1",code="network-full",severity="risk"}
@@ -93,7 +93,7 @@ tests:
           - exp_labels: {job: swarmd, code: node-down, severity: critical}
             exp_annotations:
               summary: "swarmd has a problem: node-down"
-              description: Something does not work now. Run `swarmctl doctor` on a manager.
+              description: Part of the cluster is not working. Run `swarmctl doctor` on a manager.
       - alertname: SwarmdAtRisk
         eval_time: 59m
         exp_alerts: []
@@ -103,7 +103,7 @@ tests:
           - exp_labels: {job: swarmd, code: network-full, severity: warning}
             exp_annotations:
               summary: "swarmd is at risk: network-full"
-              description: Everything works, but the next fault may break something. Run `swarmctl doctor` on a manager.
+              description: Everything works, but the next failure may cause an outage. Run `swarmctl doctor` on a manager.
 
   - name: neither swarmd on one host nor another program gives metrics
     interval: 30s
@@ -123,10 +123,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: swarmd, instance: host2, severity: warning}
             exp_annotations:
-              summary: swarmd on host2 gives no metrics
+              summary: swarmd on host2 cannot be scraped
               description: >-
                 Run `swarmctl node ls` on a manager. If the node is Down, start the host, or run `systemctl start swarmd` there.
-                If it is Ready, look at `metrics-addr` and the firewall there.
+                If it is Ready, check `metrics-addr` and the firewall there.
 
   - name: a service lacks a container for longer than an update takes
     interval: 1m
@@ -148,5 +148,5 @@ tests:
         exp_alerts:
           - exp_labels: {job: swarmd, service: shop_web, severity: warning}
             exp_annotations:
-              summary: "swarmd: service shop_web has too few containers"
-              description: Run `swarmctl doctor` on a manager. It says why they do not run.
+              summary: "swarmd: service shop_web has fewer running tasks than desired"
+              description: Run `swarmctl doctor` on a manager to see why the tasks are not running.

@@ -1,4 +1,4 @@
-# Reads the metrics of swarmd. Goes to /etc/prometheus/prometheus.yml on the host that runs Prometheus, with alerts.yml beside it.
+# Scrapes swarmd. Copy this file to /etc/prometheus/prometheus.yml on the host that runs Prometheus, with alerts.yml beside it.
 # If Prometheus has a configuration already, add the job and the rule file to that one.
 global:
   scrape_interval: 15s
@@ -7,7 +7,7 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  # For each further cluster, copy this job. Its name must begin with "swarmd", because the alerts look for that.
+  # For each additional cluster, copy this job. Its name must begin with "swarmd", because the alerts look for that.
   - job_name: swarmd
     static_configs:
       # Every host of the cluster, with the port of its `metrics-addr`.

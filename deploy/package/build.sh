@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# build.sh [deb] [rpm] [tar]: makes these packages of swarmd in target/package. Without arguments, all three.
-#   SWARM_BIN_DIR=DIR      package the programs in DIR instead of building them
+# build.sh [deb] [rpm] [tar]: builds these swarmd packages in target/package. Without arguments, all three.
+#   SWARM_BIN_DIR=DIR      package the binaries in DIR instead of building them
 #   SWARM_PACKAGE_DIR=DIR  put the packages there
-#   DEBFULLNAME, DEBEMAIL  the maintainer whom the .deb package names
+#   DEBFULLNAME, DEBEMAIL  the maintainer of the .deb package
 #
 # The same file tree is packed three times, with dpkg-deb, rpmbuild and tar, in seconds. cargo-deb and cargo-generate-rpm
 # would have to be compiled for minutes first, and each needs its own list of the same files.
@@ -46,7 +46,7 @@ umask 022
 tree=$work/tree
 symbols=$work/symbols
 
-# program NAME PATH: installs a program without its debug information. That goes to the path where gdb and backtraces look
+# program NAME PATH: installs a binary without its debug information. That goes to the path where gdb and backtraces look
 # for it.
 program() {
   local to=$tree/$2 debug=$symbols/usr/lib/debug/$2.debug
@@ -63,7 +63,7 @@ text() { install -D -m 644 "$1" "$tree/$2"; }
 stage() {
   program swarmd usr/bin/swarmd
   program swarmctl usr/bin/swarmctl
-  # One program serves both kinds of container runtimes. It detects which one calls it.
+  # One binary serves both kinds of container runtimes. It detects which one calls it.
   program swarm-cni usr/lib/cni/swarm
   mkdir -p "$tree/usr/lib/netavark"
   ln -s ../cni/swarm "$tree/usr/lib/netavark/swarm"
@@ -100,14 +100,14 @@ make_deb() {
   local root=$work/deb glibc
   cp -a "$tree" "$root"
   mkdir "$root/DEBIAN"
-  # Debian reserves the usual folder for the administrator.
+  # Debian reserves the usual directory for the administrator.
   mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
   printf 'swarmd (%s) stable; urgency=medium\n\n  * Release %s.\n\n -- %s  %s\n' "$version" "$version" \
     "$maintainer" "$(date -Ru -d "@$SOURCE_DATE_EPOCH")" |
     gzip -9n >"$root/usr/share/doc/swarmd/changelog.gz"
   install -m 755 $here/debian/{postinst,prerm,postrm} "$root/DEBIAN/"
   echo /etc/swarmd/swarmd.toml >"$root/DEBIAN/conffiles"
-  # The newest version of the C library that a program needs.
+  # The newest version of the C library that any binary needs.
   glibc=$(objdump -T "$SWARM_BIN_DIR"/{swarmd,swarmctl,swarm-cni} | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1)
   sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@GLIBC@/${glibc#GLIBC_}/" \
     -e "s/@MAINTAINER@/${maintainer//[\/&]/\\&}/" \
@@ -128,7 +128,7 @@ make_rpm() {
     --define "tree $root" --define "released $version" $here/rpm/swarmd.spec
 }
 
-# archive TREE FILE: packs files without their folders, so that unpacking at / does not change existing folders.
+# archive TREE FILE: packs files without their directories, so that unpacking at / does not change existing directories.
 archive() {
   (cd "$1" && find . ! -type d -printf '%P\0' | sort -z) |
     tar -C "$1" --null -T - --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c | gzip -n >"$2"

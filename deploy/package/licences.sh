@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# licences.sh: prints the licences of all libraries that are linked into the programs. Each text appears once, with its
-# libraries. Most licences require this when a program is distributed.
+# licences.sh: prints the licenses of all libraries that are linked into the binaries. Each text appears once, with its
+# libraries. Most licenses require this when a binary is distributed.
 set -euo pipefail
 shopt -s nullglob
 cd "$(dirname "$0")/../.."
@@ -11,7 +11,7 @@ libraries=$(cargo tree --locked -e normal --prefix none -f '{p} {l}' -p swarmd -
 declare -A owner users texts
 while read -r name version licence; do
   files=("$sources"/*/"$name-${version#v}"/{LICEN[SC]E,COPYING,COPYRIGHT,NOTICE,licen[sc]e}*)
-  [ ${#files[@]} -gt 0 ] || echo "$name ${version#v} comes without a text. Its licence: $licence"
+  [ ${#files[@]} -gt 0 ] || echo "$name ${version#v} ships no license text. Its license: $licence"
   for file in "${files[@]}"; do [ ! -f "$file" ] || owner[$file]=$name; done
 done <<<"$libraries"
 

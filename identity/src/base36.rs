@@ -28,7 +28,7 @@ pub(crate) fn encode(number: &[u8; 32]) -> String {
     text.iter().map(|c| char::from(*c)).collect()
 }
 
-/// The value of a digit. Upper case is refused, so that a token has only one spelling.
+/// The value of a digit. Upper case is rejected, so that a token has only one spelling.
 pub(crate) fn digit(character: u8) -> Option<u8> {
     match character {
         b'0'..=b'9' => Some(character - b'0'),

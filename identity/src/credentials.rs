@@ -15,9 +15,9 @@ use std::sync::Arc;
 pub enum CredentialsError {
     #[error("the identity cannot be used for TLS: {0}")]
     Tls(#[from] rustls::Error),
-    #[error("the new certificate is that of node {given} while this node is {ours}")]
+    #[error("the new certificate is for node {given}, but this node is {ours}")]
     OtherNode { ours: swarm_model::NodeId, given: swarm_model::NodeId },
-    #[error("the new certificate is of cluster {given} while this node belongs to {ours}")]
+    #[error("the new certificate is for cluster {given}, but this node belongs to {ours}")]
     OtherCluster { ours: swarm_model::ClusterId, given: swarm_model::ClusterId },
 }
 
@@ -63,7 +63,7 @@ impl Credentials {
         Ok(())
     }
 
-    /// This node's id, role and cluster, as in its current certificate.
+    /// This node's ID, role and cluster, as in its current certificate.
     pub fn peer(&self) -> Peer {
         self.current.load().identity.peer().clone()
     }

@@ -1,5 +1,5 @@
 //! Reads small files that an operator names: tokens, keys, certificates, passphrases, settings. Their size is
-//! limited, and a pipe without a writer is refused instead of waited for.
+//! limited, and a pipe without a writer is rejected instead of waited for.
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::fs::{File, Metadata, OpenOptions};
@@ -16,11 +16,11 @@ const MAX_BYTES: u64 = 64 << 10;
 pub enum FileError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is a folder, and a file is expected")]
+    #[error("it is a directory, not a file")]
     Folder,
-    #[error("it is larger than {} KiB: is it the right file?", MAX_BYTES >> 10)]
+    #[error("it is larger than {} KiB; is it the right file?", MAX_BYTES >> 10)]
     TooLarge,
-    #[error("it is a pipe that nobody writes to")]
+    #[error("it is a pipe with no writer")]
     SilentPipe,
     #[error(transparent)]
     TextDecodeError(#[from] TextDecodeError),
@@ -104,7 +104,7 @@ mod tests {
     use std::io::Write;
 
     #[test]
-    fn folders_large_files_and_silent_pipes_are_refused() {
+    fn directories_large_files_and_silent_pipes_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let error = |path: &Path| GivenFile::open(path).and_then(GivenFile::read).unwrap_err();

@@ -14,7 +14,7 @@ pub enum KeyError {
     Pem(#[from] PemError),
     #[error("the private key is not an ECDSA P-256 key")]
     NotP256,
-    #[error("could not make a private key: {0}")]
+    #[error("could not generate a private key: {0}")]
     Make(String),
 }
 

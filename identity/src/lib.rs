@@ -1,7 +1,7 @@
 //! Everything that proves who a peer is: the root CA, join tokens, certificates, TLS, and the code that dials
 //! and accepts connections between nodes.
 //!
-//! A node's identity is its certificate: CN is the node id, OU the role, O the cluster id. The certificate
+//! A node's identity is its certificate: CN is the node ID, OU the role, O the cluster ID. The certificate
 //! does not contain the node's address. A user's certificate has another OU and cannot be used by a server.
 //!
 //! TLS is version 1.3 only and sessions are never resumed. A resumed session would skip the check of the

@@ -20,8 +20,8 @@ pub struct UnlockKey(Zeroizing<[u8; 32]>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not an unlock key: it must be {PREFIX} and {TEXT_CHARS} more characters; `swarmctl unlock-key` on an unlocked \
-     manager shows it"
+    "not an unlock key: expected {PREFIX} followed by {TEXT_CHARS} characters; run `swarmctl unlock-key` on an unlocked \
+     manager to see the key"
 )]
 pub struct UnlockKeyError;
 

@@ -23,7 +23,7 @@ pub enum IdentityError {
     KeyMismatch,
     #[error("the node's certificate was not issued by the cluster's root CA")]
     NotIssuedByRoot,
-    #[error("the certificate was issued by another CA than the one the join token names (digest {expected})")]
+    #[error("the certificate was not issued by the CA in the join token (digest {expected})")]
     OtherRoot { expected: CaDigest },
 }
 

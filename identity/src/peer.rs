@@ -31,7 +31,7 @@ pub struct Peer {
 pub enum PeerError {
     #[error("not a certificate (X.509, DER)")]
     Encoding,
-    #[error("the certificate has {found} {field} fields in its subject where 1 is expected")]
+    #[error("the certificate has {found} {field} fields in its subject, expected 1")]
     Count { field: &'static str, found: usize },
     #[error("the certificate's {field} is {found:?}, which is not {expected}")]
     Field { field: &'static str, found: String, expected: &'static str },
@@ -118,7 +118,7 @@ pub(crate) fn to_ms(seconds: i64) -> u64 {
     u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000)
 }
 
-/// Returns the only value of a subject field. Several values are refused, because different programs might
+/// Returns the only value of a subject field. Several values are rejected, because different programs might
 /// use different ones.
 fn single_value<'a>(
     field: &'static str,

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use swarm_model::pem::{Block, CERTIFICATE, blocks};
 use zeroize::Zeroizing;
 
-/// The most certificates in one text. Our own texts have up to four.
+/// The maximum number of certificates in one text. Our own texts have up to four.
 const MAX_CERTIFICATES: usize = 16;
 /// Characters per line, as is usual for PEM.
 const LINE_CHARS: usize = 64;
@@ -22,33 +22,31 @@ const BEGIN: &[u8] = b"-----BEGIN ";
 /// Why a text is not the expected PEM. No variant contains a part of the text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PemError {
-    #[error("it is empty: PEM is expected")]
+    #[error("it is empty, expected PEM")]
     Empty,
-    #[error("it is DER: `openssl {} -inform DER -in FILE -out FILE.pem` converts it to PEM", .expected.tool())]
+    #[error("it is DER; convert it to PEM with `openssl {} -inform DER -in FILE -out FILE.pem`", .expected.tool())]
     Der { expected: PemKind },
-    #[error("it is not PEM: no line in it says -----BEGIN {}-----", .expected.label())]
+    #[error("it is not PEM: it has no -----BEGIN {}----- line", .expected.label())]
     NotPem { expected: PemKind },
-    #[error("a {label} in it is damaged or cut short")]
+    #[error("a {label} in it is damaged or truncated")]
     Damaged { label: String },
-    #[error("it holds a private key and no certificate: are the two files swapped?")]
+    #[error("it contains a private key and no certificate; are the two files swapped?")]
     KeyAlone,
-    #[error("it holds a certificate and no private key: are the two files swapped?")]
+    #[error("it contains a certificate and no private key; are the two files swapped?")]
     CertificateAlone,
-    #[error("it holds a public key where the private key is expected")]
+    #[error("it contains a public key, not a private key")]
     PublicKey,
     #[error(
-        "its private key is encrypted: decrypt it with `openssl pkey -in FILE -out PLAIN`, and delete PLAIN \
-         afterwards"
+        "its private key is encrypted; decrypt it with `openssl pkey -in FILE -out PLAIN`, and delete PLAIN afterwards"
     )]
     Encrypted,
-    #[error("it holds no {}", .expected.label())]
+    #[error("it contains no {}", .expected.label())]
     Missing { expected: PemKind },
     #[error(
-        "it holds {found} certificates where 1 is expected: give only the root, without certificates that it issued \
-         or that issued it"
+        "it contains {found} certificates, expected 1; provide only the root, without the rest of the chain"
     )]
     Several { found: usize },
-    #[error("it holds more than {MAX_CERTIFICATES} certificates")]
+    #[error("it contains more than {MAX_CERTIFICATES} certificates")]
     TooMany,
 }
 
@@ -120,7 +118,7 @@ pub(crate) fn private_key(pem: &[u8]) -> Result<Zeroizing<Vec<u8>>, PemError> {
     for block in blocks(&text) {
         match block {
             Ok(block) if is_encrypted(&block) => return Err(PemError::Encrypted),
-            // Keys with another algorithm are refused later, with a better error.
+            // Keys with another algorithm are rejected later, with a better error.
             Ok(block) if matches!(block.label, "PRIVATE KEY" | "RSA PRIVATE KEY") => return decode(&block),
             Ok(block) if block.label == "EC PRIVATE KEY" => return Ok(sec1_to_pkcs8(&decode(&block)?)),
             Err(cut) if cut.label.ends_with("PRIVATE KEY") => return Err(damaged(cut.label)),
@@ -141,7 +139,7 @@ fn decode_text(pem: &[u8], expected: PemKind) -> Result<Cow<'_, str>, PemError> 
     }
 }
 
-/// Recognises the formats of `openssl pkcs8` and `openssl ec`.
+/// Recognizes the formats of `openssl pkcs8` and `openssl ec`.
 fn is_encrypted(block: &Block<'_>) -> bool {
     block.label == "ENCRYPTED PRIVATE KEY"
         || (block.label.ends_with("PRIVATE KEY") && block.words().any(|word| word.starts_with("Proc-Type:")))
@@ -172,7 +170,7 @@ fn missing(text: &str, expected: PemKind) -> PemError {
     }
 }
 
-/// Converts an EC key (SEC 1, RFC 5915) to PKCS#8. A key on another curve is refused later.
+/// Converts an EC key (SEC 1, RFC 5915) to PKCS#8. A key on another curve is rejected later.
 fn sec1_to_pkcs8(sec1: &[u8]) -> Zeroizing<Vec<u8>> {
     let key = der_element(OCTET_STRING, &[sec1]);
     der_element(SEQUENCE, &[P256_PREFIX, &key])
@@ -268,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn key_that_is_not_p256_is_refused() {
+    fn key_that_is_not_p256_is_rejected() {
         for (label, der) in
             [("EC PRIVATE KEY", vec![SEQUENCE, 0x03, 0x02, 0x01, 0x01]), ("PRIVATE KEY", vec![SEQUENCE, 0])]
         {

@@ -1,6 +1,6 @@
 //! Proves that a node still has the key of its expired certificate, so that a manager renews the certificate.
 //!
-//! TLS refuses an expired certificate. The node therefore connects without one, sends the old certificate
+//! TLS rejects an expired certificate. The node therefore connects without one, sends the old certificate
 //! along with its request (`RenewExpired`), and signs the request with the old key.
 //!
 //! The manager that receives the request decides from its own records, without asking the other managers.
@@ -23,11 +23,11 @@ const CONTEXT: &[u8] = b"swarm: renewal of an expired certificate, by its key\0"
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
-    #[error("the certificate shown is not PEM, or not one of a node")]
+    #[error("the presented certificate is not a node certificate in PEM format")]
     Certificate,
-    #[error("the certificate shown was not issued by this cluster's CA")]
+    #[error("the presented certificate was not issued by this cluster's CA")]
     NotOurs,
-    #[error("the request is not signed by the key of the certificate shown")]
+    #[error("the request is not signed by the key of the presented certificate")]
     Signature,
 }
 

@@ -1,4 +1,4 @@
-//! Random ids and secrets from the operating system.
+//! Random IDs and secrets from the operating system.
 
 use ring::rand::{SecureRandom, SystemRandom};
 use swarm_model::Id;

@@ -1,4 +1,4 @@
-//! Join tokens. A token contains the digest of the root CA and a secret. A joining node recognises the
+//! Join tokens. A token contains the digest of the root CA and a secret. A joining node recognizes the
 //! cluster by the digest, and the cluster admits the node because of the secret.
 
 use crate::{base36, pem};
@@ -60,10 +60,10 @@ pub struct JoinToken {
 /// The fault in one part of a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PartFault {
-    #[error("has {found} characters where {expected} are expected")]
+    #[error("has {found} characters, expected {expected}")]
     Length { found: usize, expected: usize },
     /// The position of the wrong character, counted from 1.
-    #[error("has something other than 0-9a-z at its character {at}")]
+    #[error("has a character other than 0-9a-z at position {at}")]
     Character { at: usize },
     #[error("is not a SHA-256 digest")]
     Value,
@@ -78,7 +78,7 @@ pub enum TokenError {
     Parts { found: usize },
     #[error("join token is malformed: it does not begin with SWMTKN-; copy the whole token")]
     Prefix,
-    #[error("join token has version {found:?} where 1 is expected: it was made by a newer release")]
+    #[error("join token has version {found:?} instead of 1; it was created by a newer release")]
     Version { found: String },
     #[error("join token is malformed: its CA digest (the third part) {0}; copy the whole token")]
     Digest(PartFault),

@@ -13,12 +13,12 @@ use zeroize::Zeroizing;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UserIdentityError {
     #[error(
-        "it does not contain both a certificate and a root CA (PEM): is it a file that `swarmctl user create` made?"
+        "it does not contain both a certificate and a root CA (PEM); was it created by `swarmctl user create`?"
     )]
     Certificates,
     #[error("its certificate cannot be used: {0}")]
     Certificate(#[from] PeerError),
-    #[error("its certificate belongs to a node: users need a file made by `swarmctl user create`")]
+    #[error("its certificate belongs to a node; users need a file created by `swarmctl user create`")]
     Node,
     #[error("its key cannot be used: {0}")]
     Key(#[from] KeyError),

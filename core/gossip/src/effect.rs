@@ -49,7 +49,7 @@ pub enum Effect {
         of: Number,
     },
     /// A message came from `of` itself. `asks`: it is a probe out of turn, as from [`crate::Gossip::ask`]. `answers`:
-    /// it is the answer to such a probe.
+    /// it is the response to such a probe.
     Heard {
         of: Number,
         asks: bool,

@@ -8,13 +8,13 @@ use crate::frame::{HEADER_BYTES, MAX_STREAM_FRAME, Number, TAG_BYTES};
 use crate::message::{Digest, Kind, MAX_FIXED_BYTES, Malformed, Message, UPDATE_BYTES};
 use alloc::vec::Vec;
 
-/// The most member updates that fit into one message.
+/// The maximum number of member updates that fit into one message.
 pub(crate) const MAX_UPDATES: usize =
     (MAX_STREAM_FRAME - HEADER_BYTES - TAG_BYTES - MAX_FIXED_BYTES) / UPDATE_BYTES;
-/// The most messages in which one side may send all it knows. They have space for about 50,000 members.
+/// The maximum number of messages in which one side may send all it knows. They have space for about 50,000 members.
 const MAX_MESSAGES: u32 = 18;
 
-/// The effects of a message that came over a stream, and the answer to it.
+/// The effects of a message that came over a stream, and the response to it.
 #[derive(Debug)]
 pub struct StreamReply {
     pub effects: Vec<Effect>,
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_exchange_is_refused() {
+    fn endless_exchange_is_rejected() {
         let mut endless = Exchange::responder(A, digest(2));
         endless.accept(A, &message(Kind::Digest(digest(1)))).unwrap();
         let full = crate::Update {

@@ -33,7 +33,7 @@ impl Identity for MemberId {
     }
 }
 
-/// The most bytes of a foca packet. The message made from it has a longer header, which names members by their node
+/// The maximum size of a foca packet. The message made from it has a longer header, which names members by their node
 /// numbers instead of their slots. It must still fit into a datagram.
 pub(crate) const MAX_FOCA_PACKET: usize = 1000;
 /// Padding. It makes an update as long in foca's packet as in the message that is sent, so foca puts no more updates

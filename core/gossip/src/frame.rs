@@ -8,11 +8,11 @@
 //! Each frame is sealed with a key derived from one of the cluster's keys, the sender and its boot number. A node
 //! never uses a boot number twice, so the counter alone serves as the nonce and no counter has to be kept on disk.
 //! The next boot number is taken from the clock, if that is ahead of the number on disk. So a copied or restored
-//! state folder does not lead to the same number again.
+//! state directory does not lead to the same number again.
 //!
 //! The header and the receiver's number are authenticated too, so a frame captured on the way is useless at any other
 //! member. A node that holds the cluster's keys could still seal a frame in another member's name. That is why gossip
-//! is only advice; managers act on what comes through sessions, which are authenticated by certificates.
+//! is only advisory; managers act on what comes through sessions, which are authenticated by certificates.
 
 use alloc::vec::Vec;
 use swarm_model::NodeId;
@@ -26,12 +26,12 @@ pub const MAX_MESSAGE: usize = MAX_DATAGRAM - HEADER_BYTES - TAG_BYTES;
 /// Holds the states of 2,800 members.
 pub const MAX_STREAM_FRAME: usize = 64 * 1024;
 
-/// A node's id as 16 bytes.
+/// A node's ID as 16 bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Number(pub [u8; 16]);
 
 impl Number {
-    /// `None` for an id that was not made from 16 bytes.
+    /// `None` for an ID that was not made from 16 bytes.
     pub fn of(node: &NodeId) -> Option<Self> {
         node.to_bytes().map(Self)
     }
@@ -41,7 +41,7 @@ impl Number {
     }
 }
 
-/// The unencrypted beginning of a frame. Anybody can forge it. It is authenticated only when the frame is opened.
+/// The unencrypted beginning of a frame. Anyone can forge it. It is authenticated only when the frame is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     /// The last byte of the key's generation. That is enough to tell the keys apart: at most three are in use.

@@ -72,9 +72,9 @@ impl Inbox {
     }
 
     /// Sets the latest boot number that is plausible by now. Without this limit, a node that has a key could send one
-    /// frame with a very high boot number in a member's name, and that member's own frames would be dropped for ever.
+    /// frame with a very high boot number in a member's name, and that member's own frames would be dropped forever.
     ///
-    /// If this node's clock was ahead and goes back, boots that were accepted meanwhile are no longer plausible. Their senders begin
+    /// If this node's clock was ahead and goes back, boots that were accepted in the meantime are no longer plausible. Their senders begin
     /// again with lower numbers.
     pub fn set_latest_boot(&mut self, boot: u32) {
         if boot < self.latest_boot {

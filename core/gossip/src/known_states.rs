@@ -1,7 +1,7 @@
 //! A copy of what foca knows of each member, indexed by slot.
 //!
-//! foca searches its whole member list for each piece of news, and most news that arrives is already known. A
-//! look-up in this copy shows at once whether there is anything new. The copy must order news exactly as foca does; a
+//! foca searches its whole member list for each update, and most updates that arrive are already known. A
+//! look-up in this copy shows at once whether there is anything new. The copy must order updates exactly as foca does; a
 //! debug build compares the two at every tick.
 
 use crate::foca_codec::MemberId;
@@ -86,7 +86,7 @@ impl KnownStates {
         self.get(member.id().slot).is_some_and(|known| KnownState::from_foca(member).supersedes(&known))
     }
 
-    /// Updates the copy with news that foca also gets, or already has.
+    /// Updates the copy with an update that foca also gets, or already has.
     pub(crate) fn record(&mut self, member: &Member<MemberId>) {
         let known = KnownState::from_foca(member);
         let place = usize::try_from(member.id().slot).ok().and_then(|slot| self.0.get_mut(slot));
@@ -103,7 +103,7 @@ mod tests {
     /// The order of SWIM (section 4.2), extended by runs: anything of a later run wins over anything of an earlier
     /// one.
     #[test]
-    fn later_news_supersedes_earlier_news() {
+    fn later_update_supersedes_earlier_one() {
         let known = |run, incarnation, state| {
             KnownState::from_foca(&Member::new(MemberId { slot: 0, run }, incarnation, state))
         };

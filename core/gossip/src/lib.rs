@@ -1,6 +1,6 @@
 //! Gossip between nodes: which members are alive, found out by probing each other, without a manager.
 //!
-//! The result is advice. It never creates, moves or deletes anything.
+//! The result is advisory. It never creates, moves or deletes anything.
 //!
 //! The crate is `no_std`: it has no sockets, clocks or ciphers. The caller passes the time with each event, and a seed
 //! for random numbers. Whatever has to be sent or done is returned as an [`Effect`].

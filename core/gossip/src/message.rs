@@ -1,10 +1,10 @@
 //! The messages in gossip frames, and how they are encoded.
 //!
-//! These are SWIM's messages, each with news of members and accusations, the heartbeat, and the two messages of a
+//! These are SWIM's messages, each with member updates and accusations, the heartbeat, and the two messages of a
 //! push-pull exchange. The sender is not in the message but in the frame. The length of the frame bounds every length
 //! here, and bytes left over at the end are an error.
 //!
-//! Two numbers order the news of a member. `run` is the number of the member's run. A new run begins when the member's
+//! Two numbers order the updates about a member. `run` is the number of the member's run. A new run begins when the member's
 //! daemon starts, and when the member learns that it was declared dead or that a copy of it has gossiped.
 //! `incarnation` is SWIM's counter within one run: the member raises it to refute a suspicion.
 
@@ -18,7 +18,7 @@ pub struct MemberRun {
     pub run: u32,
 }
 
-/// The state of a member in the opinion of the one that sends the news.
+/// The state of a member in the opinion of the one that sends the update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SwimState {
     Alive,
@@ -26,7 +26,7 @@ pub enum SwimState {
     Down,
 }
 
-/// One piece of news about a member.
+/// An update about one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Update {
     pub member: MemberRun,
@@ -35,7 +35,7 @@ pub struct Update {
     pub state: SwimState,
 }
 
-/// `accuser` probed `target` itself and got no answer. Each further accuser shortens the time until `target` is
+/// `accuser` probed `target` itself and got no response. Each further accuser shortens the time until `target` is
 /// declared dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Accusation {
@@ -97,14 +97,14 @@ pub struct Message {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a message of gossip")]
+#[error("not a gossip message")]
 pub struct Malformed;
 
 /// The encoded size of an [`Update`].
 pub const UPDATE_BYTES: usize = 23;
 /// The encoded size of an [`Accusation`].
 pub const ACCUSATION_BYTES: usize = 38;
-/// The most bytes of a message without updates and accusations: kind, run, incarnation, probe and member, two counts.
+/// The maximum size of a message without updates and accusations: kind, run, incarnation, probe and member, two counts.
 pub const MAX_FIXED_BYTES: usize = 1 + 4 + 2 + 21 + 2 + 1;
 
 impl Message {
@@ -279,7 +279,7 @@ impl Reader<'_> {
         Ok(Accusation { target, incarnation, accuser: Number(self.chunk()?) })
     }
 
-    /// A count larger than the remaining bytes allow is refused before any memory is reserved for it.
+    /// A count larger than the remaining bytes allow is rejected before any memory is reserved for it.
     fn list<T>(
         &mut self,
         count: usize,

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn counter_below_the_window_is_refused() {
+    fn counter_below_the_window_is_rejected() {
         let mut window = ReplayWindow::default();
         window.accept(500);
         assert!(window.is_new(500 - 127) && !window.is_new(500 - 128));

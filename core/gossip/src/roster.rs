@@ -1,7 +1,7 @@
 //! The members of the cluster, as the managers list them.
 //!
 //! Inside the crate a member is identified by its slot, a small number. foca keeps many copies of that, and a slot
-//! takes a tenth of the space of an id and an address. Members simulated in one process share one roster, so the
+//! takes a tenth of the space of an ID and an address. Members simulated in one process share one roster, so the
 //! roster does not say which member is "this" one.
 
 use crate::frame::Number;
@@ -17,7 +17,7 @@ pub(crate) struct RosterEntry {
     pub addr: SocketAddr,
 }
 
-/// A slot is never reused. Otherwise foca could send news of a member that has left as news of the member that got its
+/// A slot is never reused. Otherwise foca could send an update about a member that has left as one about the member that got its
 /// slot.
 #[derive(Debug, Default, Clone)]
 pub struct Roster {

@@ -1,4 +1,4 @@
-//! Periods, timeouts and factors of the gossip protocol. The defaults for probes, news and suspicions are those of
+//! Periods, timeouts and factors of the gossip protocol. The defaults for probes, updates and suspicions are those of
 //! HashiCorp's memberlist for a local network, because they have proved themselves in many clusters.
 
 use crate::foca_codec::MAX_FOCA_PACKET;
@@ -10,13 +10,13 @@ use foca::PeriodicParams;
 pub struct Settings {
     /// Each member probes one other in each period.
     pub probe_period_ms: u64,
-    /// How long a probe waits for an answer before other members are asked to probe too.
+    /// How long a probe waits for a response before other members are asked to probe too.
     pub probe_timeout_ms: u64,
     pub indirect_probes: usize,
-    /// News is sent once in this period, to `gossip_fanout` members.
+    /// Updates are sent once in this period, to `gossip_fanout` members.
     pub gossip_period_ms: u64,
     pub gossip_fanout: usize,
-    /// Each piece of news is sent this many times for each digit of the number of members.
+    /// Each update is sent this many times for each digit of the number of members.
     pub retransmit_factor: u32,
     /// A suspect is declared dead after at least this many probe periods times the decimal logarithm of the number of
     /// members.
@@ -98,7 +98,7 @@ impl Settings {
         if members < wanted.saturating_add(2) { 0 } else { wanted }
     }
 
-    /// How often a piece of news is sent: the factor times the number of digits of `members`.
+    /// How often an update is sent: the factor times the number of digits of `members`.
     pub(crate) fn transmissions(&self, members: usize) -> u8 {
         let digits = members.checked_ilog10().unwrap_or(0) + 1;
         u8::try_from(digits.saturating_mul(self.retransmit_factor)).unwrap_or(u8::MAX).max(1)

@@ -6,7 +6,7 @@ use crate::roster::Slot;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-/// The most accusations that wait to be sent. This is enough for about 300 suspects, each with as many accusers as can
+/// The maximum number of accusations that wait to be sent. This is enough for about 300 suspects, each with as many accusers as can
 /// shorten its timeout.
 const MAX_QUEUED: usize = 1024;
 
@@ -15,7 +15,7 @@ const MAX_QUEUED: usize = 1024;
 pub(crate) struct Suspect {
     pub run: u32,
     pub incarnation: u16,
-    /// Members that probed the suspect and got no answer. This member may be among them.
+    /// Members that probed the suspect and got no response. This member may be among them.
     pub accusers: BTreeSet<Slot>,
     /// When this member's own probe of the suspect failed.
     pub since: Option<u64>,

@@ -53,7 +53,7 @@ impl RosterView {
             }
             Kind::Announce => FocaMessage::Announce,
             Kind::Feed => FocaMessage::Feed,
-            // A heartbeat is handled as a gossip message without news.
+            // A heartbeat is handled as a gossip message without updates.
             Kind::Gossip | Kind::Heartbeat => FocaMessage::Gossip,
             Kind::TurnUndead(_) => FocaMessage::TurnUndead,
             Kind::Digest(_) | Kind::AllKnown => return None,

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 /// How far the clocks of two hosts may differ, in seconds.
 pub const MAX_AHEAD_S: u32 = 24 * 3600;
 
-/// The most numbers that are remembered.
+/// The maximum number of remembered run numbers.
 const MAX_KEPT: usize = 64;
 
 /// The numbers of a node's last runs, in their order.

@@ -21,7 +21,7 @@ pub struct Config {
     pub host_pid: Option<i32>,
     /// `None`: no Docker engine is used.
     pub docker: Option<DockerConfig>,
-    /// The socket for Docker's clients; `None`: there is none.
+    /// The Docker API socket; `None`: there is none.
     pub docker_api_socket: Option<PathBuf>,
     pub fast_path: FastPath,
     pub services: Services,
@@ -31,21 +31,21 @@ pub struct Config {
 
 impl Args {
     /// # Errors
-    /// The file cannot be read, it has an unknown key, or the host name is missing or invalid.
+    /// The file cannot be read, it has an unknown key, or the hostname is missing or invalid.
     pub fn resolve(self) -> anyhow::Result<Config> {
         let file = self.config.as_deref().map_or_else(|| parse(""), read)?;
         let hostname = match self.hostname.or(file.hostname) {
             Some(name) => name,
             None => {
                 let own = nix::unistd::gethostname()
-                    .context("cannot read this host's name; give it with --hostname")?;
+                    .context("cannot read the system's hostname; set one with `--hostname`")?;
                 as_dns_name(&own.to_string_lossy())
             }
         };
         if !is_dns_name(&hostname) {
             bail!(
-                "host name {hostname:?} is not usable: expected a DNS name, labels of 1 to 63 letters, digits, '-' or '_' with \
-                 dots between them (--hostname)"
+                "invalid `--hostname` {hostname:?}: expected a DNS name (labels of 1 to 63 letters, digits, '-' or '_', \
+                 separated by dots)"
             );
         }
         let run_dir = absolute(self.run_dir.or(file.run_dir), "/run/swarmd")?;
@@ -83,7 +83,7 @@ fn docker(socket: Option<PathBuf>, plugins: Option<PathBuf>) -> anyhow::Result<O
     Ok(Some(DockerConfig { socket, plugins: absolute(plugins, "/run/docker/plugins")? }))
 }
 
-/// The socket for Docker's clients. `engine`: the engine's own, to which requests are passed on.
+/// The Docker API socket. `engine`: the engine's own, to which requests are passed on.
 fn docker_api(
     given: Option<PathBuf>,
     run_dir: &Path,
@@ -93,24 +93,24 @@ fn docker_api(
         return Ok(None);
     }
     let socket = absolute(Some(given.unwrap_or_else(|| run_dir.join("docker.sock"))), "")?;
-    // Folders are compared with their links resolved, because /var/run is a link to /run.
+    // Directories are compared with their links resolved, because /var/run is a link to /run.
     let place = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
     let is_at =
         |other: &Path| socket == other || place(&socket).is_some_and(|here| Some(here) == place(other));
     if engine.is_some_and(is_at) {
         bail!(
-            "docker-socket and docker-api-socket are both {}: docker-socket is the engine's own socket, \
-             docker-api-socket the one that swarmd serves",
+            "`docker-socket` and `docker-api-socket` are both {}; `docker-socket` is the Docker engine's socket, and \
+             `docker-api-socket` is the one that swarmd serves",
             socket.display()
         );
     }
     if ["swarmd.sock", PLUGIN_SOCKET].iter().any(|name| is_at(&run_dir.join(name))) {
-        bail!("{} is used by swarmd itself: choose another path for docker-api-socket", socket.display());
+        bail!("{} is already used by swarmd; choose another path for `docker-api-socket`", socket.display());
     }
     Ok(Some(socket))
 }
 
-/// Turns the system's host name into a DNS name, and says so on stderr if the two differ. The kernel allows any bytes in a host name,
+/// Turns the system's hostname into a DNS name, and says so on stderr if the two differ. The kernel allows any bytes in a hostname,
 /// but other nodes print and look up the name.
 pub(super) fn as_dns_name(own: &str) -> String {
     let plain: String =
@@ -120,8 +120,7 @@ pub(super) fn as_dns_name(own: &str) -> String {
     let name = labels.join(".");
     if name != own {
         eprintln!(
-            "swarmd: this host's name {own:?} is not a DNS name: the node is called {name:?}; choose another with \
-             --hostname"
+            "swarmd: hostname {own:?} is not a DNS name, so the node is named {name:?}; choose another name with `--hostname`"
         );
     }
     name
@@ -133,5 +132,5 @@ fn is_allowed_in_label(c: char) -> bool {
 
 fn absolute(given: Option<PathBuf>, default: &str) -> anyhow::Result<PathBuf> {
     let path = given.unwrap_or_else(|| default.into());
-    std::path::absolute(&path).with_context(|| format!("{} is not a usable path", path.display()))
+    std::path::absolute(&path).with_context(|| format!("invalid path {}", path.display()))
 }

@@ -40,7 +40,7 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Args> {
     {
         let name = key.to_ascii_lowercase().replace('_', "-");
         if !KEYS.contains(&name.as_str()) {
-            bail!("{key} is not a setting: expected one of {}", KEYS.join(", "));
+            bail!("unknown setting `{key}`, expected one of {}", KEYS.join(", "));
         }
         match value {
             toml::Value::String(value) if value.trim().is_empty() => {}
@@ -48,13 +48,13 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Args> {
                 let value = value.trim();
                 if PATHS.contains(&name.as_str()) && is_relative(value) {
                     bail!(
-                        "{key} must be an absolute path, not {value:?}; variables of a shell are not known here"
+                        "`{key}` must be an absolute path, not {value:?}; shell variables are not expanded"
                     );
                 }
                 flags.push(format!("--{name}={value}"));
             }
             toml::Value::Integer(value) => flags.push(format!("--{name}={value}")),
-            other => bail!("{key} must be text in quotes, but is of the type {}", other.type_str()),
+            other => bail!("`{key}` must be a quoted string, found {}", other.type_str()),
         }
     }
     Args::try_parse_from(flags).map_err(|error| {
@@ -65,14 +65,14 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Args> {
     })
 }
 
-/// A message for the most common mistake: text without quotes, as in `log-level = info`. `None` for any other mistake.
+/// A message for the most common mistake: an unquoted string, as in `log-level = info`. `None` for any other mistake.
 fn without_quotes(text: &str, error: &toml::de::Error) -> Option<anyhow::Error> {
     let before = text.get(..error.span()?.start)?;
     let number = before.matches('\n').count() + 1;
     let (key, value) = text.lines().nth(number - 1)?.split_once('=')?;
     let (key, value) = (key.trim(), value.split('#').next()?.trim());
     let is_text = !value.is_empty() && !value.contains(['"', '\'']) && value.parse::<i64>().is_err();
-    is_text.then(|| anyhow::anyhow!("line {number}: text needs quotes: {key} = \"{value}\""))
+    is_text.then(|| anyhow::anyhow!("line {number}: strings must be quoted, as in `{key} = \"{value}\"`"))
 }
 
 fn is_relative(path: &str) -> bool {

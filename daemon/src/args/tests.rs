@@ -101,16 +101,19 @@ fn settings_are_read_in_common_spellings() {
 #[test]
 fn wrong_setting_is_named_with_the_expected_value() {
     for (text, expected) in [
-        ("metrics-addr = \":7947\"", "127.0.0.1:7947 serves only this host, 0.0.0.0:7947"),
-        ("metrics-addr = 7947", "the address is missing"),
+        ("metrics-addr = \":7947\"", "127.0.0.1:7947 for this host only, or 0.0.0.0:7947"),
+        ("metrics-addr = 7947", "missing IP address"),
         ("log-format = \"smoke\"", "text, json"),
-        ("hostname = true", "hostname must be text in quotes"),
+        ("hostname = true", "`hostname` must be a quoted string"),
         ("state-dir = \"/a\"\nstate_dir = \"/b\"", "multiple times"),
-        ("state-dir = /a", "line 1: text needs quotes: state-dir = \"/a\""),
-        ("run-dir = \"/a\"\nlog-level = info # all", "line 2: text needs quotes: log-level = \"info\""),
-        ("metrics-addr = 127.0.0.1:9323", "text needs quotes"),
-        ("metrics-addr = [::1]:9323", "text needs quotes"),
-        ("hostname = 01-node", "text needs quotes"),
+        ("state-dir = /a", "line 1: strings must be quoted, as in `state-dir = \"/a\""),
+        (
+            "run-dir = \"/a\"\nlog-level = info # all",
+            "line 2: strings must be quoted, as in `log-level = \"info\"",
+        ),
+        ("metrics-addr = 127.0.0.1:9323", "strings must be quoted"),
+        ("metrics-addr = [::1]:9323", "strings must be quoted"),
+        ("hostname = 01-node", "strings must be quoted"),
         ("state-dir = \"$HOME/state\"", "absolute path"),
         ("state-dir = \"/home/$USER/state\"", "absolute path"),
         ("docker-socket = \"tcp://127.0.0.1:2375\"", "unix://PATH"),
@@ -124,11 +127,11 @@ fn wrong_setting_is_named_with_the_expected_value() {
 fn paths_in_flags_are_read_as_in_the_file() {
     let state_dir = |path| Args::try_parse_from(["swarmd", "--state-dir", path]).map(|args| args.state_dir);
     assert_eq!(state_dir("/srv/swarmd ").unwrap(), Some("/srv/swarmd".into()));
-    assert!(state_dir("$HOME/state").unwrap_err().to_string().contains("variables of a shell"));
+    assert!(state_dir("$HOME/state").unwrap_err().to_string().contains("shell variables"));
 }
 
 #[test]
-fn socket_for_docker_clients_is_never_the_engines() {
+fn docker_api_socket_is_never_the_engines() {
     let resolve =
         |flags: &[&str]| Args::parse_from(["swarmd", "--hostname", "h"].iter().chain(flags)).resolve();
     let socket = |flags: &[&str]| resolve(flags).unwrap().docker_api_socket;
@@ -146,7 +149,7 @@ fn socket_for_docker_clients_is_never_the_engines() {
 }
 
 #[test]
-fn flag_overrides_the_file_and_unknown_keys_are_refused() {
+fn flag_overrides_the_file_and_unknown_keys_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("swarmd.toml");
     std::fs::write(

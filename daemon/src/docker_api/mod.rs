@@ -1,4 +1,4 @@
-//! Serves Docker's clients. `swarm-docker-api` answers them; this module connects it to the daemon.
+//! Serves the Docker API. `swarm-docker-api` handles the requests; this module connects it to the daemon.
 
 mod socket;
 
@@ -38,11 +38,11 @@ impl DockerApi {
             let opened = async {
                 match self.listener {
                     Some(listener) => listener,
-                    None => retry("Docker's clients", || socket::open(&path)).await,
+                    None => retry("Docker clients", || socket::open(&path)).await,
                 }
             };
             let Some(listener) = stop.run_until_cancelled(opened).await else { return };
-            tracing::info!(socket = %path.display(), "serving Docker's clients");
+            tracing::info!(socket = %path.display(), "serving the Docker API");
             serve(listener, self.config, LocalCalls::new(calls), stop).await;
         });
         ServedApi { serving, socket }
@@ -55,7 +55,7 @@ pub struct ServedApi {
 }
 
 impl ServedApi {
-    /// Call this after `stop` was cancelled.
+    /// Call this after `stop` was canceled.
     pub async fn finish(self, within: std::time::Duration) {
         let _ = tokio::time::timeout(within, self.serving).await;
         socket::close(&self.socket);

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use swarm_model::HostRoutes;
 use swarm_worker::{CachedReading, addresses_in_use};
 
-/// The bridge through which sandboxes of this host reach the outside.
+/// The bridge through which sandboxes of this host reach external networks.
 const GATEWAY_BRIDGE: &str = "swarm_gwbridge";
 
 /// Prefixes of bridges that container engines, libvirt and swarmd create. Other hosts cannot reach their addresses.

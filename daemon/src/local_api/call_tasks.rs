@@ -1,6 +1,6 @@
 //! Runs each call of the local socket in its own task, so that a change is completed even if its caller disconnects.
 //!
-//! If `swarmctl leave` is interrupted, the host leaves nevertheless; only the answer is lost. If `leave` or `init` ended halfway,
+//! If `swarmctl leave` is interrupted, the host leaves anyway; only the response is lost. If `leave` or `init` ended halfway,
 //! the host would be neither a member nor outside a cluster.
 //!
 //! A call that only reads ends when its caller disconnects. So does a call of `join`, which only waits: the join itself runs in the
@@ -35,7 +35,7 @@ impl CallTasks {
         Self { routes: routes.prepare(), changes: TaskTracker::new() }
     }
 
-    /// Refuses new changes and waits for the running ones. Returns false if some are not complete in time.
+    /// Rejects new changes and waits for the running ones. Returns false if some are not complete in time.
     pub async fn finish(&self, within: Duration) -> bool {
         self.changes.close();
         tokio::time::timeout(within, self.changes.wait()).await.is_ok()
@@ -81,14 +81,12 @@ fn task_failed(error: &JoinError) -> http::Response<Body> {
     if error.is_cancelled() {
         return stopping();
     }
-    Status::internal(
-        "swarmd failed while handling this request: see its log, and check what was changed before you try again",
-    )
-    .into_http()
+    Status::internal("internal error in swarmd; see its log, and check what was changed before you try again")
+        .into_http()
 }
 
 fn stopping() -> http::Response<Body> {
-    Status::unavailable("swarmd is stopping: try again when it runs").into_http()
+    Status::unavailable("swarmd is stopping; try again after it has restarted").into_http()
 }
 
 #[cfg(test)]

@@ -106,7 +106,7 @@ async fn call_that_reads_or_waits_ends_with_its_caller() {
 }
 
 #[tokio::test]
-async fn new_change_is_refused_while_the_daemon_stops() {
+async fn new_change_is_rejected_while_the_daemon_stops() {
     let calls = Calls::new();
     assert!(calls.tasks.finish(SOON).await);
     assert_eq!(calls.ask("Leave").await, Code::Unavailable);

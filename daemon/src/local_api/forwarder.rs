@@ -62,8 +62,6 @@ async fn forward(channel: Channel, mut request: http::Request<Body>) -> Result<h
     *request.headers_mut() = as_local_operator(metadata)?.into_headers();
     let answer = channel.oneshot(request).await;
     answer.map_err(|e| {
-        Status::unavailable(format!(
-            "the manager to which this request was forwarded does not answer any more: {e}"
-        ))
+        Status::unavailable(format!("the manager that this request was forwarded to stopped responding: {e}"))
     })
 }

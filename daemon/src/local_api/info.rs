@@ -92,7 +92,7 @@ fn member(running: &RunningNode, common: pb::InfoResponse) -> pb::InfoResponse {
 fn tunnel(tunnel: &Tunnel) -> pb::Tunnel {
     let (state, reason, generation) = match &tunnel.state {
         PeerState::Verified { generation, .. } => ("verified", String::new(), *generation),
-        PeerState::Moving => ("moving", "by an earlier key, until the next one is verified".to_owned(), 0),
+        PeerState::Moving => ("moving", "using the previous key until the new one is verified".to_owned(), 0),
         PeerState::Pending(why) => ("pending", (*why).to_owned(), 0),
         PeerState::Refused(why) => ("refused", why.clone(), 0),
     };

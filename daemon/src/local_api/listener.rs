@@ -24,7 +24,7 @@ pub struct ConnectionLimits {
 
 pub const LIMITS: ConnectionLimits =
     ConnectionLimits { max_connections: 2_048, first_bytes_within: Duration::from_secs(5) };
-/// The most connections that are accepted but not yet served.
+/// The maximum number of connections that are accepted but not yet served.
 const QUEUED: usize = 16;
 
 /// A connection to the local socket.
@@ -99,12 +99,12 @@ impl AsyncRead for LocalConnection {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.first_bytes_timeout.poll_expired(cx).is_ready() {
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the caller sent nothing")));
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client sent nothing")));
         }
         if !self.first_bytes_timeout.is_met() && self.replaced.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                "a newer caller took its place",
+                "evicted by a newer connection",
             )));
         }
         let before = buf.filled().len();

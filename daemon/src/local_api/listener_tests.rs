@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 const LONG: Duration = Duration::from_secs(20);
 
-/// A listening socket in its own folder, and the stream of connections it accepts.
+/// A listening socket in its own directory, and the stream of connections it accepts.
 fn open(limits: ConnectionLimits) -> (TempDir, PathBuf, impl Stream<Item = LocalConnection> + Unpin) {
     let dir = tempfile::tempdir().expect("cannot create a temporary folder");
     let path = dir.path().join("socket");

@@ -33,12 +33,12 @@ pub fn calls(daemon: &Arc<Daemon>) -> CallTasks {
     CallTasks::new(Routes::new(local).add_service(forwarder))
 }
 
-/// Answers calls until `stop` is cancelled. `socket`: the task that binds the socket.
+/// Answers calls until `stop` is canceled. `socket`: the task that binds the socket.
 pub async fn serve(socket: JoinHandle<UnixListener>, calls: CallTasks, stop: CancellationToken) {
     let Some(Ok(socket)) = stop.run_until_cancelled(socket).await else { return };
     let callers = listener::accept_connections(socket, listener::LIMITS);
     let server = swarm_identity::local_server();
     if let Err(error) = server.serve_with_incoming_shutdown(calls, callers, stop.cancelled()).await {
-        tracing::error!(%error, "the local socket is no longer served");
+        tracing::error!(%error, "stopped serving the local socket");
     }
 }

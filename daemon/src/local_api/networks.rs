@@ -9,7 +9,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};
 
 /// # Errors
-/// This host is outside any cluster, or the manager on it refuses.
+/// This host is outside any cluster, or the manager on it rejects the request.
 pub async fn list(
     daemon: &Daemon,
     asked: Request<pb::ListLocalNetworksRequest>,
@@ -23,7 +23,7 @@ pub async fn list(
         return Ok(Response::new(pb::ListLocalNetworksResponse { networks }));
     }
     if let Ok(control) = daemon.control() {
-        // The caller says whether it accepts an outdated answer. The manager says whether its answer may be outdated.
+        // The caller says whether it accepts an outdated response. The manager says whether its response may be outdated.
         let mut request = Request::new(pb::ListNetworksRequest {});
         copy_key(ACCEPT_STALE, asked.metadata(), request.metadata_mut());
         match control.list_networks(request).await {
@@ -33,7 +33,7 @@ pub async fn list(
                 networks.extend(answer.into_inner().networks.into_iter().map(of_cluster));
             }
             Err(status) if status.code() == Code::Unavailable => {
-                tracing::warn!(reason = status.message(), "network ls answers from this host's assignment");
+                tracing::warn!(reason = status.message(), "listing networks from this node's assignment");
             }
             Err(status) => return Err(status),
         }

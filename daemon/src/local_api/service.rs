@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Time for the caller of `run` to start its command, from the event Ready to the step Started.
+/// Timeout for the caller of `run` to start its command, from the event Ready to the step Started.
 const START_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Calls that need a manager use `Daemon::worker`. The others use `Daemon::local_worker`, which also works while this host's manager
@@ -42,8 +42,8 @@ impl LocalService {
         opened.close(call(request.into_inner())).await
     }
 
-    /// Like [`Self::audited`], for a change of one sandbox. The log and `call` get its name and id, because the request may have only a
-    /// part of the id.
+    /// Like [`Self::audited`], for a change of one sandbox. The log and `call` get its name and ID, because the request may have only a
+    /// part of the ID.
     async fn audited_sandbox<R: Audited, T>(
         &self,
         request: Request<R>,
@@ -91,7 +91,7 @@ impl Local for LocalService {
     }
 
     async fn ask_host(&self, request: Request<pb::AskHostRequest>) -> Answer<pb::AskHostResponse> {
-        // A trace sends packets in a sandbox's name. Other questions change nothing.
+        // A trace sends packets in a sandbox's name. Other requests change nothing.
         let kind = request.get_ref().question.as_ref().and_then(|question| question.kind.as_ref());
         let is_trace = matches!(kind, Some(question::Kind::Trace(_)));
         let ask = async |asked: pb::AskHostRequest| {
@@ -152,7 +152,7 @@ impl Local for LocalService {
         let worker = self.0.local_worker()?;
         let sandboxes = worker.list(request.into_inner().all);
         let status = worker.status();
-        // If managers refuse this node, the cluster may no longer know the sandboxes listed here.
+        // If managers reject this node, the cluster may no longer know the sandboxes listed here.
         let refused = status.is_refused.then_some(status.session_error);
         let warnings =
             refused.map(|why| format!("no manager accepts this node: {why}")).into_iter().collect();
@@ -268,7 +268,7 @@ async fn run(
     Ok(())
 }
 
-/// Returns the id of the sandbox once its command runs. `None` if the caller disconnected before that.
+/// Returns the ID of the sandbox once its command runs. `None` if the caller disconnected before that.
 async fn begin(
     worker: &WorkerHandle,
     create: pb::RunCreate,
@@ -285,7 +285,7 @@ async fn begin(
     }
     let step = tokio::time::timeout(START_DEADLINE, next(steps)).await;
     let Ok(Some(Step::Started(started))) = step.unwrap_or(Ok(None)) else {
-        return Err(Status::cancelled("the command was not started: the sandbox is removed"));
+        return Err(Status::cancelled("the command was not started, so the sandbox was removed"));
     };
     let running = pending.started(started.pid).await?;
     let id = running.id.clone();

@@ -26,7 +26,7 @@ pub fn check_path(run_dir: &Path) -> anyhow::Result<()> {
     let path = path(run_dir);
     if path.as_os_str().len() > MAX_PATH_BYTES {
         bail!(
-            "cannot listen on {}: the path of a socket has at most {MAX_PATH_BYTES} bytes; choose a shorter --run-dir",
+            "cannot listen on {}: socket paths are limited to {MAX_PATH_BYTES} bytes; choose a shorter `--run-dir`",
             path.display()
         );
     }
@@ -54,8 +54,8 @@ pub async fn retry(callers: &str, open: impl Fn() -> anyhow::Result<UnixListener
     }
 }
 
-/// Binds `<run-dir>/swarmd.sock` with mode 0660. An existing socket is replaced. It was left by a daemon that has ended: a running
-/// daemon would have a lock on the folder, and this one would not have started.
+/// Binds `<run-dir>/swarmd.sock` with mode 0660. An existing socket is replaced. It was left by a daemon that has exited: a running
+/// daemon would have a lock on the directory, and this one would not have started.
 fn bind(run_dir: &Path) -> anyhow::Result<UnixListener> {
     let path = path(run_dir);
     remove_leftover(&path);
@@ -65,7 +65,7 @@ fn bind(run_dir: &Path) -> anyhow::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Removes an earlier socket, or an empty folder: container engines make one if a container mounts the socket before it exists.
+/// Removes an earlier socket, or an empty directory: container engines make one if a container mounts the socket before it exists.
 pub fn remove_leftover(path: &Path) {
     let _ = std::fs::remove_file(path).or_else(|_| std::fs::remove_dir(path));
 }
@@ -76,7 +76,7 @@ pub fn allow_group(path: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("cannot set the mode of {}", path.display()))?;
     if let Ok(Some(group)) = Group::from_name(GROUP) {
         chown(path, None, Some(group.gid))
-            .with_context(|| format!("cannot give {} to group {GROUP}", path.display()))?;
+            .with_context(|| format!("cannot change the group of {} to \"{GROUP}\"", path.display()))?;
     }
     Ok(())
 }

@@ -49,7 +49,7 @@ pub async fn init(daemon: &Arc<Daemon>, request: pb::InitRequest) -> Result<pb::
         }
         Err(status) => {
             if let Err(error) = daemon.state.forget() {
-                tracing::error!(%error, "the files of a failed init could not be removed");
+                tracing::error!(%error, "cannot remove the files of the failed init");
             }
             Err(status)
         }
@@ -65,7 +65,7 @@ fn address_flags(request: &pb::InitRequest) -> AddressFlags<'_> {
     }
 }
 
-/// Warns of each address pool that one of this host's routes covers completely. Subnets are taken from it nevertheless, because the
+/// Warns of each address pool that one of this host's routes covers completely. Subnets are taken from it anyway, because the
 /// operator chose it.
 fn pool_warnings(settings: &ClusterSettings) -> Vec<String> {
     let routes = host::routes();
@@ -74,7 +74,7 @@ fn pool_warnings(settings: &ClusterSettings) -> Vec<String> {
     if settings.has_default_pools() { Vec::new() } else { routes.warnings(pools).collect() }
 }
 
-/// Locks the files of a new manager, for an older `swarmctl` that does not send a separate request for that. If the answer with the
+/// Locks the files of a new manager, for an older `swarmctl` that does not send a separate request for that. If the response with the
 /// key is lost, `swarmctl unlock-key` shows the key while this manager runs.
 async fn lock(daemon: &Daemon) -> Result<String, Status> {
     let request = pb::SetLockRequest { lock: pb::Lock::On.into(), ..Default::default() };
@@ -145,8 +145,8 @@ fn check_level(request: &pb::InitRequest, features: u32) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "a task history, log entries for slow followers and a number of forced rotations need feature level {SERVICES_LEVEL}, \
-         but swarmd runs with --feature-level {features}: leave them out, or start swarmd without that flag"
+        "the settings for task history, log entries for slow followers and forced CA rotation require feature level \
+         {SERVICES_LEVEL}, but swarmd runs with `--feature-level {features}`; omit them, or start swarmd without that flag"
     )))
 }
 
@@ -171,7 +171,7 @@ fn settings(request: &pb::InitRequest) -> Result<ClusterSettings, Status> {
     })?;
     let pools = pools.iter().map(pool).collect::<Result<_, _>>()?;
     Ok(ClusterSettings {
-        // `ClusterSettings::check_requested` refuses a length that is too large.
+        // `ClusterSettings::check_requested` rejects a length that is too large.
         subnet_prefix: u8::try_from(prefix).unwrap_or(u8::MAX),
         data_path_port,
         cert_expiry_ms: or(request.cert_expiry_ms, ClusterSettings::DEFAULT_CERT_EXPIRY_MS),
@@ -186,7 +186,7 @@ fn settings(request: &pb::InitRequest) -> Result<ClusterSettings, Status> {
     })
 }
 
-/// A /48 of fd00::/8 with a random global id (RFC 4193 §3.2).
+/// A /48 of fd00::/8 with a random global ID (RFC 4193 §3.2).
 fn unique_local(random: [u8; 5]) -> Ipv6Net {
     let [a, b, c, d, e] = random;
     let word = |high, low| u16::from_be_bytes([high, low]);

@@ -14,7 +14,7 @@ use tonic::Status;
 /// # Errors
 /// This host is a manager and `force` is false, or a step failed. `leave` can then be repeated.
 pub async fn leave(daemon: &Arc<Daemon>, force: bool) -> Result<LeaveResponse, Status> {
-    // If the join completes before it can be cancelled, this host leaves again, even if it has become a manager.
+    // If the join completes before it can be canceled, this host leaves again, even if it has become a manager.
     let was_joining = match daemon.phase() {
         Phase::Joining(joining) => {
             joining.cancel();
@@ -30,8 +30,8 @@ pub async fn leave(daemon: &Arc<Daemon>, force: bool) -> Result<LeaveResponse, S
             Ok(LeaveResponse { farewell: LeaveNotice::JoinCancelled.into(), ..Default::default() })
         }
         Phase::Locked(_) if !force => Err(Status::failed_precondition(
-            "this manager is locked: the cluster cannot be told that it leaves; unlock it first, or use \
-             `swarmctl leave --force`, and `swarmctl node demote` and `node rm` on another manager",
+            "this manager is locked and cannot notify the cluster that it is leaving; unlock it first, or run `swarmctl \
+             leave --force` here, then `swarmctl node demote` and `swarmctl node rm` on another manager",
         )),
         Phase::Locked(locked) => {
             locked.worker.stop_tasks().await;
@@ -64,13 +64,13 @@ pub fn resume(daemon: &Arc<Daemon>) {
     });
 }
 
-/// Must be called before anything is stopped, so that a refused `leave` changes nothing.
+/// Must be called before anything is stopped, so that a rejected `leave` changes nothing.
 fn check_may_leave(running: &RunningNode, force: bool) -> Result<(), Status> {
     if running.is_manager() && !force {
         return Err(Status::failed_precondition(
-            "this node is a manager: if there are others, demote it first (`swarmctl node demote self`), and then run \
-             `swarmctl leave`; `swarmctl leave --force` removes its vote at once, and if it is the last manager, the \
-             cluster is lost",
+            "this node is a manager; if there are others, demote it first (`swarmctl node demote self`), then run \
+             `swarmctl leave`. `swarmctl leave --force` removes it from Raft immediately; if it is the last manager, \
+             the cluster is lost",
         ));
     }
     Ok(())

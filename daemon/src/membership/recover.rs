@@ -1,7 +1,7 @@
 //! `init --force-new-cluster`: this host's manager continues alone with everything it knows.
 //!
-//! A new Raft folder is built from this manager's log and snapshot. In it the other managers are removed, and the cluster has a new
-//! epoch. The complete folder then replaces the old one in a single exchange of directories, so one of the two is complete even
+//! A new Raft directory is built from this manager's log and snapshot. In it the other managers are removed, and the cluster has a new
+//! epoch. The complete directory then replaces the old one in a single exchange of directories, so one of the two is complete even
 //! after a crash. Just before the exchange the other managers are asked once more. If they have a quorum again, or if another
 //! manager is about to continue alone too, the recovery ends without a change.
 
@@ -30,7 +30,7 @@ pub async fn force_new_cluster(daemon: &Arc<Daemon>, advertise: &str) -> Result<
     daemon.must_be_unlocked()?;
     let Phase::Member(running) = daemon.phase() else {
         return Err(Status::failed_precondition(
-            "this node is not part of a swarm: --force-new-cluster continues from the files of a manager",
+            "this node is not part of a swarm; `--force-new-cluster` requires the state of a manager",
         ));
     };
     let member = with_advertise_address(running.member(), advertise)?;
@@ -59,7 +59,7 @@ fn with_advertise_address(member: Membership, advertise: &str) -> Result<Members
 async fn check_quorum_is_lost(running: &RunningNode) -> Result<OtherManagers, Status> {
     let Some(server) = running.manager_server() else {
         return Err(Status::failed_precondition(
-            "this node is not a manager: run --force-new-cluster on one that was, with its state folder",
+            "this node is not a manager; use `--force-new-cluster` on a manager that still has its state directory",
         ));
     };
     let quorum_is_lost = async {
@@ -70,7 +70,7 @@ async fn check_quorum_is_lost(running: &RunningNode) -> Result<OtherManagers, St
     };
     if tokio::time::timeout(QUORUM_LOST_WITHIN, quorum_is_lost).await.is_err() {
         return Err(Status::failed_precondition(
-            "the managers have a quorum: use `swarmctl node demote` and `node rm` to remove some of them",
+            "the managers have a quorum; to remove a manager, use `swarmctl node demote` and `swarmctl node rm`",
         ));
     }
     server.manager.prepare_to_continue_alone().await.map_err(Status::failed_precondition)
@@ -96,16 +96,16 @@ async fn continue_alone(
     let recovered: PreparedRecovery =
         recover(&config, &survivor).await.map_err(|e| internal(e.to_string()))?;
     let epoch = recovered.cluster.epoch;
-    // Building the new folder took a while, and the other managers may be back.
+    // Building the new directory took a while, and the other managers may be back.
     let again = others.check_again(running.credentials.clone()).await;
     again.map_err(|reason| Status::failed_precondition(format!("{reason}; nothing was changed")))?;
     daemon.state.set_identity(&recovered.identity).map_err(|e| internal(e.to_string()))?;
     let former = others.peers().map(|peer| peer.addr).collect();
     let member =
         Membership { managers: vec![member.advertise], listed: Default::default(), former, ..member };
-    daemon.state.set_member(&member).map_err(|e| internal(format!("node.json could not be stored: {e}")))?;
+    daemon.state.set_member(&member).map_err(|e| internal(format!("cannot write node.json: {e}")))?;
     let kept = recovered.replace().await.map_err(|e| internal(e.to_string()))?;
-    tracing::warn!(%epoch, kept = %kept.display(), "this manager continues alone; its old files are kept");
+    tracing::warn!(%epoch, kept = %kept.display(), "forced a new cluster with this node as the only manager; its old Raft files are kept");
     running.set_member(member);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `rejoin`: connects this node to its cluster again after all addresses have changed. An operator names a manager's new address.
 //!
-//! Nothing is changed before a manager of the same cluster has answered. `rejoin` is also the only way for a worker to return to an
+//! Nothing is changed before a manager of the same cluster has responded. `rejoin` is also the only way for a worker to return to an
 //! earlier epoch. This is allowed only if the managers of the earlier epoch know of the later one and declined to follow it. The
 //! worker then gives up the later epoch.
 
@@ -19,21 +19,21 @@ use swarm_model::{Epoch, Lineage, LineageRelation, Role};
 use swarm_proto::v1 as pb;
 use tonic::{Code, Status};
 
-/// Time for the managers to find each other and elect a leader, once `rejoin` has run on enough of them.
+/// Timeout for the managers to find each other and elect a leader, once `rejoin` has run on enough of them.
 const QUORUM_WITHIN: Duration = Duration::from_secs(10);
-/// Time for a manager to say whether this node is on record.
+/// Timeout for a manager to say whether this node is on record.
 const MEMBER_WITHIN: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 
 /// # Errors
-/// This host is not a member, or no manager of its cluster answers at the given addresses. Nothing was changed then.
+/// This host is not a member, or no manager of its cluster responds at the given addresses. Nothing was changed then.
 pub async fn rejoin(daemon: &Arc<Daemon>, request: pb::RejoinRequest) -> Result<pb::RejoinResponse, Status> {
     let (running, answer, lost) = {
         let _guard = daemon.lock_membership().await;
         daemon.must_be_unlocked()?;
         let Phase::Member(running) = daemon.phase() else {
             return Err(Status::failed_precondition(
-                "this node is not part of a swarm: use `swarmctl join` with a token to become a member of one",
+                "this node is not part of a swarm; use `swarmctl join` with a token to join one",
             ));
         };
         let remotes = super::join::parse_managers("rejoin", &request.remote_addrs)?;
@@ -71,14 +71,14 @@ fn answer(running: &RunningNode, addr: String, found: &FoundManager) -> pb::Rejo
     }
 }
 
-/// Fails if this node was removed from the cluster while it was away. If the manager cannot answer, for example because it has no
+/// Fails if this node was removed from the cluster while it was away. If the manager cannot respond, for example because it has no
 /// quorum yet, the node counts as a member.
 async fn check_still_member(running: &RunningNode, addr: &str) -> Result<(), Status> {
     let asked = tokio::time::timeout(MEMBER_WITHIN, certificate::refusal_reason(running, addr)).await;
     match asked {
         Ok(Some(why)) => Err(Status::failed_precondition(format!(
-            "according to {addr} this node is not a member any more ({why}): run `swarmctl leave --force` here and \
-             join again; nothing was changed"
+            "according to {addr}, this node is not a member anymore ({why}); run `swarmctl leave --force` here and join \
+             again; nothing was changed"
         ))),
         Ok(None) | Err(_) => Ok(()),
     }
@@ -144,8 +144,8 @@ fn with_requested_addresses(
     Ok(member.with_addresses(found, typed.stored))
 }
 
-/// The first of these addresses at which a manager of this cluster answers. All are asked at the same time, because most of them
-/// may not answer.
+/// The first of these addresses at which a manager of this cluster responds. All are asked at the same time, because most of them
+/// may not respond.
 async fn find_manager(running: &RunningNode, remotes: &[String]) -> Result<(String, FoundManager), Status> {
     let dialler = Dialler::new(running.credentials.clone());
     let (mut failures, mut code) = (Vec::new(), Code::Unavailable);
@@ -169,7 +169,7 @@ async fn find_manager(running: &RunningNode, remotes: &[String]) -> Result<(Stri
 fn check_manager(running: &RunningNode, addr: &str, found: FoundManager) -> Result<FoundManager, Status> {
     if found.node == Some(running.member().node) {
         return Err(Status::invalid_argument(format!(
-            "{addr} is this node itself: give the address of a manager on another host"
+            "{addr} is this node itself; specify the address of a manager on another host"
         )));
     }
     let own = running.lineage();

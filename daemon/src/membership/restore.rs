@@ -27,7 +27,7 @@ use swarm_model::{Availability, Cluster, Role, check_labels};
 use swarm_proto::{enum_field_or, v1 as pb, v1::restore_part::Part};
 use tonic::{Status, Streaming};
 
-/// Time for the next piece of the backup to arrive.
+/// Timeout for the next piece of the backup to arrive.
 const PIECE_DEADLINE: Duration = Duration::from_secs(30);
 /// Slightly more than the largest backup. Reading stops here if the file is not a backup.
 const MAX_BYTES: usize = (1 << 30) + (1 << 20);
@@ -37,7 +37,7 @@ pub async fn read_begin(parts: &mut Streaming<pb::RestorePart>) -> Result<pb::Re
     match next(parts).await? {
         Some(Part::Begin(begin)) => Ok(begin),
         Some(Part::Piece(_)) | None => {
-            Err(Status::invalid_argument("the first part of a restore must be its settings"))
+            Err(Status::invalid_argument("the first message of a restore must contain its settings"))
         }
     }
 }
@@ -66,7 +66,7 @@ pub async fn restore(
         }
         Err(status) => {
             if let Err(error) = daemon.state.forget() {
-                tracing::error!(%error, "the files of a failed restore could not be removed");
+                tracing::error!(%error, "cannot remove the files of the failed restore");
             }
             Err(status)
         }
@@ -131,7 +131,7 @@ async fn make(
 ) -> Result<Arc<RunningNode>, Status> {
     let internal = |e: String| Status::internal(e);
     let cluster = backup.state.cluster().cloned();
-    let cluster = cluster.ok_or_else(|| Status::invalid_argument("there is no cluster in this backup"))?;
+    let cluster = cluster.ok_or_else(|| Status::invalid_argument("the backup contains no cluster"))?;
     let member = newcomer.member(&cluster);
     let made_by = backup.made.version.clone();
     daemon.state.mark_unfinished().map_err(|e| internal(e.to_string()))?;
@@ -142,7 +142,7 @@ async fn make(
     let credentials = stored_credentials(&daemon.state)?;
     let epoch = recovered.cluster.epoch;
     recovered.install().await.map_err(|e| internal(e.to_string()))?;
-    tracing::warn!(%epoch, cluster = %cluster.id, made_by, "this host continues a cluster from a backup");
+    tracing::warn!(%epoch, cluster = %cluster.id, made_by, "restored a cluster from a backup");
     let data_path_port = cluster.settings.data_path_port;
     daemon.launcher.start_restored(Start { member, credentials, data_path_port }).await
 }
@@ -198,11 +198,11 @@ async fn collect(parts: &mut Streaming<pb::RestorePart>) -> Result<Vec<u8>, Stat
     let mut file = Vec::new();
     while let Some(part) = next(parts).await? {
         let Part::Piece(piece) = part else {
-            return Err(Status::invalid_argument("a restore begins only once"));
+            return Err(Status::invalid_argument("the settings of a restore must be sent only once"));
         };
         if file.len() + piece.len() > MAX_BYTES {
             return Err(Status::invalid_argument(format!(
-                "the file is larger than any backup: more than {MAX_BYTES} bytes; check which file was given"
+                "the file is larger than any backup (more than {MAX_BYTES} bytes); check that it is the right file"
             )));
         }
         file.extend_from_slice(&piece);
@@ -216,6 +216,7 @@ async fn collect(parts: &mut Streaming<pb::RestorePart>) -> Result<Vec<u8>, Stat
 
 async fn next(parts: &mut Streaming<pb::RestorePart>) -> Result<Option<Part>, Status> {
     let part = tokio::time::timeout(PIECE_DEADLINE, parts.message()).await;
-    let late = |_| Status::deadline_exceeded("the rest of the backup did not arrive: nothing was changed");
+    let late =
+        |_| Status::deadline_exceeded("timed out waiting for the rest of the backup; nothing was changed");
     Ok(part.map_err(late)??.and_then(|part| part.part))
 }

@@ -10,7 +10,7 @@ use swarm_model::Role;
 /// outside any cluster.
 ///
 /// # Errors
-/// A file of the state folder is damaged or contradicts another one. The daemon then does not start.
+/// A file of the state directory is damaged or contradicts another one. The daemon then does not start.
 pub async fn resume(daemon: &Arc<Daemon>) -> anyhow::Result<()> {
     if let Some(member) = daemon.state.member()? {
         if member.role == Role::Manager && daemon.state.is_locked()? {
@@ -28,8 +28,8 @@ pub async fn resume(daemon: &Arc<Daemon>) -> anyhow::Result<()> {
     let dir = daemon.state.path().display().to_string();
     if let Some(there) = daemon.state.file_without_membership()? {
         anyhow::bail!(
-            "node.json is missing in {dir} while {} is there: restore it from a backup of that folder, or move all of it \
-             away and join again",
+            "node.json is missing in {dir}, but {} exists; restore it from a backup, or move the whole directory away \
+             and join again",
             there.display()
         );
     }

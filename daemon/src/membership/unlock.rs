@@ -34,7 +34,7 @@ pub async fn unlock(daemon: &Arc<Daemon>, request: pb::UnlockRequest) -> Result<
                 Ok(locked) => daemon.set_phase(Phase::Locked(locked)),
                 Err(error) => daemon.launcher.fatal.report(format!("{error:#}")),
             }
-            Err(Status::internal(format!("the key is right, but this manager cannot start: {error:#}")))
+            Err(Status::internal(format!("the key is correct, but this manager cannot start: {error:#}")))
         }
     }
 }

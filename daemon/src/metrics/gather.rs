@@ -1,4 +1,4 @@
-//! Collects this host's metrics. Their names must not change, because dashboards and alarms use them.
+//! Collects this host's metrics. Their names must not change, because dashboards and alerts use them.
 
 use super::networks::of_networks;
 use super::text::{Metric, number};
@@ -15,10 +15,14 @@ use swarm_worker::WorkerHandle;
 pub async fn samples(daemon: &Daemon) -> Vec<Metric> {
     let phase = daemon.phase();
     let mut metrics = vec![
-        Metric::gauge("swarmd_build_info", "Always 1; the version of this daemon is a label.", 1.0)
+        Metric::gauge("swarmd_build_info", "Always 1, labeled with the daemon's version.", 1.0)
             .by("version", [(env!("CARGO_PKG_VERSION"), 1)]),
-        Metric::gauge("swarmd_membership", "1 for the state that this host is in, 0 for the others.", 0.0)
-            .by("state", memberships(&phase)),
+        Metric::gauge(
+            "swarmd_membership",
+            "1 for this host's current membership state, 0 for the other states.",
+            0.0,
+        )
+        .by("state", memberships(&phase)),
     ];
     match phase {
         Phase::Member(running) => {
@@ -84,7 +88,7 @@ fn of_certificate(running: &RunningNode) -> Vec<Metric> {
     vec![
         Metric::gauge(
             "swarmd_certificate_expiry_timestamp_seconds",
-            "When this node's certificate ends, in seconds since the epoch.",
+            "Expiry time of this node's certificate, in seconds since the Unix epoch.",
             number(running.credentials.validity().until_ms / 1000),
         ),
         Metric::gauge(
@@ -94,12 +98,12 @@ fn of_certificate(running: &RunningNode) -> Vec<Metric> {
         ),
         Metric::counter(
             "swarmd_certificate_renewals_total",
-            "Certificates this node got in place of an older one.",
+            "Renewals of this node's certificate.",
             renewals.done(),
         ),
         Metric::counter(
             "swarmd_certificate_renewal_failures_total",
-            "Attempts to renew this node's certificate, or to take the cluster's roots, that failed.",
+            "Failed attempts to renew this node's certificate or update its root CAs.",
             renewals.failed(),
         ),
     ]
@@ -126,11 +130,11 @@ fn of_worker(worker: &WorkerHandle) -> Vec<Metric> {
         ),
         Metric::counter(
             "swarmd_reconcile_repairs_total",
-            "Kernel objects put back because somebody else changed them.",
+            "Kernel objects repaired after an external change.",
             status.repairs,
         ),
-        Metric::counter("swarmd_reconcile_errors_total", "Steps in the kernel that failed.", status.failures),
-        Metric::counter("swarmd_dns_queries_total", "Queries for names by sandboxes.", 0)
+        Metric::counter("swarmd_reconcile_errors_total", "Failed kernel operations.", status.failures),
+        Metric::counter("swarmd_dns_queries_total", "DNS queries from sandboxes.", 0)
             .by("result", [("answered", status.names_answered), ("forwarded", status.names_forwarded)]),
         Metric::counter(
             "swarmd_fast_path_packets_total",
@@ -168,49 +172,49 @@ fn of_manager(figures: &Figures) -> Vec<Metric> {
             "1 while this manager knows a leader.",
             flag(figures.has_leader),
         ),
-        Metric::gauge("swarmd_raft_term", "The term of Raft.", number(figures.term)),
-        Metric::gauge("swarmd_raft_applied_index", "The last entry applied here.", number(figures.applied)),
+        Metric::gauge("swarmd_raft_term", "Current Raft term.", number(figures.term)),
+        Metric::gauge("swarmd_raft_applied_index", "Last applied Raft index.", number(figures.applied)),
         Metric::gauge(
             "swarmd_raft_last_index",
-            "The last entry in the log here.",
+            "Index of the last entry in this manager's Raft log.",
             number(figures.last_index),
         ),
-        Metric::gauge("swarmd_raft_voters", "Managers that vote.", number(figures.voters as u64)),
+        Metric::gauge("swarmd_raft_voters", "Voting managers.", number(figures.voters as u64)),
         Metric::gauge(
             "swarmd_sessions",
-            "Sessions of nodes that are open with this manager.",
+            "Open node sessions on this manager.",
             number(figures.sessions as u64),
         ),
-        Metric::gauge("swarmd_nodes", "Nodes on record, by state.", 0.0).by("state", nodes),
+        Metric::gauge("swarmd_nodes", "Nodes in the cluster, by state.", 0.0).by("state", nodes),
         Metric {
             samples: figures.round_trips.iter().map(round_trip).collect(),
             ..Metric::gauge(
                 "swarmd_round_trip_seconds",
-                "How long the last answer of each other node to this manager took.",
+                "Latest round-trip time between this manager and each other node.",
                 0.0,
             )
         },
-        Metric::gauge("swarmd_networks", "Networks of the cluster.", number(figures.networks as u64)),
-        Metric::gauge("swarmd_endpoints", "Endpoints of the cluster.", number(figures.endpoints as u64)),
+        Metric::gauge("swarmd_networks", "Networks in the cluster.", number(figures.networks as u64)),
+        Metric::gauge("swarmd_endpoints", "Endpoints in the cluster.", number(figures.endpoints as u64)),
         service_containers(
             "swarmd_service_containers_running",
-            "Containers of each service that run.",
+            "Running tasks, by service.",
             figures.services.iter().map(|(service, [running, _])| (service, *running)),
         ),
         service_containers(
             "swarmd_service_containers_wanted",
-            "Containers of each service that should run. For a job, how often it is to run.",
+            "Desired tasks, by service. For a job, the desired number of completions.",
             figures.services.iter().map(|(service, [_, wanted])| (service, *wanted)),
         ),
         count_findings(
             "swarmd_cluster_findings",
-            "Problems in the whole cluster, by kind: one for each cause, and the same on each manager.",
+            "Problems in the whole cluster, by kind. Each cause counts once, and all managers report the same value.",
             figures.findings.iter().map(|merged| &merged.finding),
         ),
         Metric::counter("swarmd_audit_lines_total", "Lines written to the audit log.", figures.audit_lines),
         Metric::counter(
             "swarmd_audit_lines_lost_total",
-            "Calls that are not in the audit log: it could not keep up, or strangers were refused too often.",
+            "Calls missing from the audit log because it could not keep up, or because too many unauthenticated clients were rejected.",
             figures.audit_lines_lost,
         ),
     ]

@@ -17,13 +17,13 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Connections at the same time. Above the limit, a new one replaces the oldest that waits for its caller.
 const CONNECTIONS: Cap = Cap { total: 64, per_address: 16 };
-/// Time to read a request and send the answer.
+/// Time to read a request and send the response.
 const DEADLINE: Duration = Duration::from_secs(5);
 const HEAD_BYTES: usize = 8 * 1024;
 
 /// Answers requests until the task is aborted. If the address cannot be used yet, the daemon runs without metrics until it can.
 pub async fn serve(addr: SocketAddr, daemon: Arc<Daemon>) {
-    let listener = bind_port_when_possible(addr, "metrics are served").await;
+    let listener = bind_port_when_possible(addr, "metrics").await;
     tracing::info!(addr = %listener.local_addr().unwrap_or(addr), "serving metrics");
     let page = || {
         let daemon = daemon.clone();
@@ -55,7 +55,7 @@ async fn serve_page<P: Future<Output = String> + Send + 'static>(
                         slot.spare(false);
                         page
                     };
-                    // A client that disconnects or is too slow gets no answer.
+                    // A client that disconnects or is too slow gets no response.
                     let answer = tokio::time::timeout(DEADLINE, answer(stream, page));
                     let _ = slot.ended.run_until_cancelled(answer).await;
                 });
@@ -72,9 +72,9 @@ async fn answer(mut stream: TcpStream, page: impl Future<Output = String>) -> st
     let head = read_head(&mut stream).await?;
     let (status, body) = match request_kind(&head) {
         RequestKind::Metrics => ("200 OK", page.await),
-        RequestKind::OtherPath => ("404 Not Found", "the metrics are at /metrics\n".to_owned()),
-        RequestKind::OtherMethod => ("405 Method Not Allowed", "ask by GET\n".to_owned()),
-        RequestKind::NotHttp => ("400 Bad Request", "this is not an HTTP request\n".to_owned()),
+        RequestKind::OtherPath => ("404 Not Found", "metrics are served at /metrics\n".to_owned()),
+        RequestKind::OtherMethod => ("405 Method Not Allowed", "method not allowed; use GET\n".to_owned()),
+        RequestKind::NotHttp => ("400 Bad Request", "malformed HTTP request\n".to_owned()),
     };
     let head = format!(
         "HTTP/1.1 {status}\r\nContent-Type: {}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
@@ -141,7 +141,7 @@ mod tests {
         }
     }
 
-    /// A container can open such connections, and Prometheus must still get its answer.
+    /// A container can open such connections, and Prometheus must still get its response.
     #[tokio::test]
     async fn idle_connections_do_not_stop_the_metrics() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

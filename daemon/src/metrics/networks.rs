@@ -81,7 +81,7 @@ mod tests {
     use swarm_worker::NetworkTraffic;
 
     #[test]
-    fn traffic_is_labelled_with_network_and_direction() {
+    fn traffic_is_labeled_with_network_and_direction() {
         let traffic = |bytes| Traffic { bytes, packets: 1, dropped: 0 };
         let network = |scope| NetworkFigures {
             name: "web".parse().unwrap(),

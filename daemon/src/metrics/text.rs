@@ -36,7 +36,7 @@ impl Metric {
 }
 
 /// Converts a count. Exact up to 2^53, which no metric here reaches.
-#[expect(clippy::cast_precision_loss, reason = "Prometheus has no other numbers")]
+#[expect(clippy::cast_precision_loss, reason = "Prometheus values are always f64")]
 pub fn number(value: u64) -> f64 {
     value as f64
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// Time for the current step to complete after a cancellation. Without the manager's answer, this host would not know what must be
+/// Time for the current step to complete after a cancellation. Without the manager's response, this host would not know what must be
 /// undone.
 const FINISH_STEP: Duration = Duration::from_secs(3);
 
@@ -47,7 +47,7 @@ mod tests {
     use tonic::Code;
 
     #[tokio::test]
-    async fn cancelled_join_gives_its_step_time_to_complete() {
+    async fn canceled_join_gives_its_step_time_to_complete() {
         let cancellation = JoinCancellation::default();
         let soon = tokio::time::timeout(
             FINISH_STEP / 100,

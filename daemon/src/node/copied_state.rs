@@ -1,17 +1,17 @@
-//! Refuses to start a manager from a copied state folder while the original still runs.
+//! Refuses to start a manager from a copied state directory while the original still runs.
 //!
 //! Two daemons with the same files would give one manager two votes, so only the daemon that is already running keeps running.
 //! Before a manager starts, it looks for another daemon with its own identity: at the address in its files, and at the newest
-//! address that the other managers know for this node. If no daemon answers at either address, this one starts as the manager. If
+//! address that the other managers know for this node. If no daemon responds at either address, this one starts as the manager. If
 //! the other managers know another address, this manager reports its own with a higher count of moves, so that they use it instead.
 //!
 //! If the other daemon ran as the manager after the files were copied, it may have voted and acknowledged log entries, and these
-//! files do not contain that. A voter must not forget its votes or entries: openraft ends a leader that sees a follower's log
+//! files do not contain that. A voter must not forget its votes or entries: openraft stops a leader that sees a follower's log
 //! become shorter. So Raft's files are removed here, and this manager joins Raft as a new member.
 //!
-//! A copy may start nevertheless, for example while it cannot reach the original. Other nodes protect themselves from it:
+//! A copy may start anyway, for example while it cannot reach the original. Other nodes protect themselves from it:
 //! - Managers refuse to use the copy's address while another process with the same identity answers at the original's address.
-//! - While a worker is on record as present, it gets a new session, or is removed when it leaves, only if it names its last
+//! - While a worker is recorded as present, it gets a new session, or is removed when it leaves, only if it names its last
 //!   session. A copy cannot do that, because the last session is not stored in any file.
 //! - Gossip has no such record, and believes the run with the highest number, which may be the copy's. But gossip messages go to
 //!   the address on record. From them the original learns the copy's number, and begins a run with a higher one.
@@ -23,7 +23,7 @@ use std::time::Duration;
 use swarm_identity::{Credentials, Dialler};
 use swarm_manager::last_known_address;
 
-/// Time for another daemon with this node's identity to answer.
+/// Timeout for another daemon with this node's identity to answer.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The membership that this manager may start with.
@@ -64,8 +64,8 @@ async fn check_not_at(addr: SocketAddr, member: &Membership, dialler: &Dialler) 
     }
     match tokio::time::timeout(ANSWER_DEADLINE, dialler.to_node(addr, member.node)).await {
         Ok(Ok(_)) => bail!(
-            "another swarmd with the identity of this node ({}) answers at {addr}, so one of the two state folders is a \
-             copy of the other: stop that swarmd, or remove this folder and join as a new node",
+            "another swarmd with the identity of this node ({}) is running at {addr}, so one of the two state \
+             directories is a copy of the other; stop that swarmd, or remove this state directory and join as a new node",
             member.node
         ),
         Ok(Err(_)) | Err(_) => Ok(()),

@@ -10,9 +10,9 @@ use tonic::Status;
 
 /// A running join.
 pub struct Joining {
-    /// Cancelled when the daemon stops. The join continues at the next start.
+    /// Canceled when the daemon stops. The join continues at the next start.
     pub stop: CancellationToken,
-    /// Cancelled by `leave`. The join ends for good, unless it is about to succeed.
+    /// Canceled by `leave`. The join ends permanently, unless it is about to succeed.
     pub cancellation: JoinCancellation,
     pub last_error: Mutex<String>,
     pub outcome: watch::Sender<Option<Result<pb::JoinResponse, Status>>>,
@@ -23,7 +23,7 @@ impl Joining {
         Arc::new(Self {
             stop: CancellationToken::new(),
             cancellation: JoinCancellation::default(),
-            last_error: Mutex::new("no manager has answered yet".into()),
+            last_error: Mutex::new("no manager has responded yet".into()),
             outcome: watch::Sender::new(None),
         })
     }

@@ -23,10 +23,10 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 /// Logged if the port of a manager cannot be bound when the daemon starts.
-const OTHER_ADDRESS: &str = "other nodes cannot reach this manager yet: if its address has changed for good, run `swarmctl rejoin \
-                             --advertise-addr IP MANAGER`";
+const OTHER_ADDRESS: &str = "other nodes cannot reach this manager yet; if its address has changed permanently, run \
+    `swarmctl rejoin --advertise-addr IP MANAGER`";
 
-/// Starts this host's worker and manager, with the daemon's settings and state folder.
+/// Starts this host's worker and manager, with the daemon's settings and state directory.
 pub struct Launcher {
     pub config: Arc<Config>,
     pub state: StateDir,
@@ -50,7 +50,7 @@ impl Launcher {
         self.finish_start(start, server, made).await
     }
 
-    /// Starts the only manager of a restored cluster, whose Raft folder is already complete.
+    /// Starts the only manager of a restored cluster, whose Raft directory is already complete.
     pub async fn start_restored(&self, start: Start) -> Result<Arc<RunningNode>, Status> {
         let server = self.start_manager(&start).await?;
         let has_cluster = server.wait_for_quorum().await;
@@ -106,15 +106,15 @@ impl Launcher {
         let dir = self.state.certificates();
         let Some(identity) = self.state.identity()? else {
             bail!(
-                "{} is missing while node.json says that this host is a member: restore it, or remove the state folder and join again",
+                "{} is missing, but node.json says that this host is a member; restore it, or remove the state directory and join again",
                 dir.display()
             );
         };
         if identity.peer().node != member.node {
-            bail!("{} belongs to another node than node.json", dir.display());
+            bail!("{} belongs to a different node than node.json", dir.display());
         }
         if member.role == Role::Worker {
-            self.state.remove_raft().context("cannot remove the files from when this host was a manager")?;
+            self.state.remove_raft().context("cannot remove this node's leftover manager files")?;
         }
         let credentials = Credentials::new(identity)?;
         let before = member.clone();
@@ -162,9 +162,9 @@ impl Launcher {
         let StartingMember { member, raft_is_outdated } = check_not_a_copy(member, credentials).await?;
         if raft_is_outdated {
             tracing::warn!(
-                "another daemon ran as this manager on a copy of these files: Raft starts again here as a new member"
+                "another daemon ran as this manager on a copy of this state directory; rejoining Raft as a new member"
             );
-            self.state.remove_raft().context("cannot remove the outdated files of Raft")?;
+            self.state.remove_raft().context("cannot remove the outdated Raft files")?;
         }
         Ok(member)
     }
@@ -231,7 +231,7 @@ impl Launcher {
     /// The port cannot be bound, or Raft's files cannot be used.
     pub fn start_manager<'a>(&'a self, start: &'a Start) -> BoxFuture<'a, Result<ManagerServer, Status>> {
         Box::pin(async move {
-            // The port is bound first. If it is taken, Raft's folder stays untouched.
+            // The port is bound first. If it is taken, Raft's directory stays untouched.
             let credentials = start.credentials.clone();
             match Listener::bind(start.member.listen, credentials, Limits::default()).await {
                 Ok(listener) => self.start_manager_at(start, listener).await,
@@ -282,7 +282,7 @@ impl Launcher {
         let room = check_space_for_manager(&self.state.raft(), state_bytes);
         room.map_err(|e| {
             Status::failed_precondition(format!(
-                "{e}; make room, or use another disk (swarmd --state-dir). Nothing was changed"
+                "{e}; free some space, or use another disk (`swarmd --state-dir`). Nothing was changed"
             ))
         })
     }

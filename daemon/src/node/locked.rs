@@ -9,15 +9,15 @@ use futures::future::BoxFuture;
 use swarm_worker::{Dial, WorkerHandle};
 use tonic::transport::Channel;
 
-pub const LOCKED_MESSAGE: &str = "this manager is locked: unlock it with `swarmctl unlock` and the unlock key, which \
-     `swarmctl unlock-key` shows on an unlocked manager";
+pub const LOCKED_MESSAGE: &str = "this manager is locked; unlock it with `swarmctl unlock` and the unlock key, which \
+    `swarmctl unlock-key` shows on an unlocked manager";
 
 pub struct LockedManager {
     pub member: Membership,
     pub worker: WorkerHandle,
 }
 
-/// Refuses each connection to a manager.
+/// Rejects each connection to a manager.
 pub struct UnreachableManagers;
 
 impl Dial for UnreachableManagers {

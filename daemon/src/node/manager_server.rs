@@ -11,11 +11,11 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// Time for a single manager to become the leader. It needs no other manager for that.
+/// Timeout for a single manager to become the leader. It needs no other manager for that.
 const QUORUM_WITHIN: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(20);
 const STOP_DEADLINE: Duration = Duration::from_secs(1);
-/// Time to send the last answers before connections are closed. Streams to other managers do not end by themselves.
+/// Time to send the last responses before connections are closed. Streams to other managers do not end by themselves.
 const LAST_ANSWERS: Duration = Duration::from_millis(100);
 
 pub struct ManagerServer {
@@ -64,7 +64,7 @@ impl ManagerServer {
         };
         tokio::time::timeout(QUORUM_WITHIN, quorum)
             .await
-            .map_err(|_| Status::unavailable("the managers have no quorum: see `swarmctl info`"))
+            .map_err(|_| Status::unavailable("the managers have no quorum; see `swarmctl info`"))
     }
 
     /// The address at which this host's worker reaches the manager: the advertised one, unless that belongs to a NAT gateway.
@@ -87,7 +87,7 @@ impl ManagerServer {
 }
 
 impl Drop for ManagerServer {
-    /// If the task that owned this server was cancelled before it called `stop`, the port and Raft are stopped here, because
+    /// If the task that owned this server was canceled before it called `stop`, the port and Raft are stopped here, because
     /// nothing else can stop them any more.
     fn drop(&mut self) {
         let (Some(server), Ok(runtime)) = (self.server.get_mut().take(), Handle::try_current()) else {
@@ -116,11 +116,11 @@ async fn end(manager: &Manager, stop: &Stop, server: Option<JoinHandle<()>>, con
 
 async fn serve(listener: Listener, manager: Manager, stop: CancellationToken) {
     if let Err(error) = swarm_identity::serve(listener, manager.tls_routes(), stop).await {
-        tracing::error!(%error, "the port for nodes is no longer served");
+        tracing::error!(%error, "stopped serving the manager port");
     }
 }
 
-/// Ends the process when Raft ends although nobody stopped it, for example after a storage error, or when another daemon runs with
+/// Exits the process when Raft stops although nobody stopped it, for example after a storage error, or when another daemon runs with
 /// this manager's identity. The network objects in the kernel stay.
 async fn end_with_raft(fatal: FatalError, manager: Manager, stop: CancellationToken) {
     tokio::select! {

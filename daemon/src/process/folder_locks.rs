@@ -1,7 +1,7 @@
-//! Locks the state folder and the run-time folder, so that no two daemons use the same one.
+//! Locks the state directory and the runtime directory, so that no two daemons use the same one.
 //!
-//! Each lock is an advisory lock on a file. The kernel releases it when the process ends, so a killed daemon does not block the
-//! next one. Anybody who can open a file can lock it, even for reading only. So only root can open these files.
+//! Each lock is an advisory lock on a file. The kernel releases it when the process exits, so a killed daemon does not block the
+//! next one. Anyone who can open a file can lock it, even for reading only. So only root can open these files.
 
 use anyhow::{Context, bail};
 use nix::errno::Errno;
@@ -13,26 +13,29 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 const FILE: &str = "swarmd.lock";
-/// The local socket, in the run-time folder: see `local_api/socket.rs`.
+/// The local socket, in the runtime directory: see `local_api/socket.rs`.
 const SOCKET: &str = "swarmd.sock";
 
-/// The locks on both folders. Kept until the process ends.
+/// The locks on both directories. Kept until the process exits.
 pub struct FolderLocks {
     _locks: [Flock<File>; 2],
 }
 
 impl FolderLocks {
-    /// Creates missing folders (state 0700, run 0755) and locks both.
+    /// Creates missing directories (state 0700, run 0755) and locks both.
     ///
     /// # Errors
-    /// Another daemon uses one of them, or a folder cannot be created.
+    /// Another daemon uses one of them, or a directory cannot be created.
     pub fn acquire(state_dir: &Path, run_dir: &Path) -> anyhow::Result<Self> {
         make(state_dir, 0o700)?;
         std::fs::set_permissions(state_dir, Permissions::from_mode(0o700))
             .with_context(|| format!("cannot make {} private", state_dir.display()))?;
         make(run_dir, 0o755)?;
         if state_dir.canonicalize()? == run_dir.canonicalize()? {
-            bail!("state-dir and run-dir are both {}: they must be two folders", run_dir.display());
+            bail!(
+                "`state-dir` and `run-dir` are both {}; they must be different directories",
+                run_dir.display()
+            );
         }
         replace_readable_file(run_dir)?;
         Ok(Self { _locks: [lock(state_dir, "state")?, lock(run_dir, "run-time")?] })
@@ -44,7 +47,7 @@ fn make(dir: &Path, mode: u32) -> anyhow::Result<()> {
         .recursive(true)
         .mode(mode)
         .create(dir)
-        .with_context(|| format!("cannot make the folder {}", dir.display()))
+        .with_context(|| format!("cannot create directory {}", dir.display()))
 }
 
 /// Removes the lock file if every user can open it, as in earlier releases; `lock` then creates a private one. Changing its mode would
@@ -63,7 +66,7 @@ fn replace_readable_file(run_dir: &Path) -> anyhow::Result<()> {
         if !is_readable()? {
             return Ok(());
         }
-        // Kept until the file is gone, so that no such daemon starts meanwhile.
+        // Kept until the file is gone, so that no such daemon starts in the meantime.
         let _lock = match Flock::lock(File::open(&path)?, FlockArg::LockExclusiveNonblock) {
             // The lock alone does not show who holds it. Only root can listen at the socket.
             Err(_) if UnixStream::connect(run_dir.join(SOCKET)).is_ok() => {
@@ -89,7 +92,7 @@ fn lock(dir: &Path, what: &str) -> anyhow::Result<Flock<File>> {
         .mode(0o600)
         .open(&path)
         .with_context(|| format!("cannot open {}", path.display()))?;
-    // The state folder may have the file of an earlier release.
+    // The state directory may have the file of an earlier release.
     file.set_permissions(Permissions::from_mode(0o600))
         .with_context(|| format!("cannot make {} private", path.display()))?;
     match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
@@ -100,7 +103,10 @@ fn lock(dir: &Path, what: &str) -> anyhow::Result<Flock<File>> {
 }
 
 fn in_use(dir: &Path, what: &str) -> anyhow::Error {
-    anyhow::anyhow!("the {what} folder {} is in use by another swarmd: give this one its own", dir.display())
+    anyhow::anyhow!(
+        "the {what} directory {} is in use by another swarmd; each daemon needs its own",
+        dir.display()
+    )
 }
 
 #[cfg(test)]
@@ -108,14 +114,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_folder_for_both_is_refused() {
+    fn one_directory_for_both_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let refused = FolderLocks::acquire(dir.path(), dir.path()).err().unwrap();
-        assert!(refused.to_string().contains("two folders"), "{refused}");
+        assert!(refused.to_string().contains("different directories"), "{refused}");
     }
 
     #[test]
-    fn second_daemon_is_refused_until_the_first_has_ended() {
+    fn second_daemon_is_rejected_until_the_first_has_ended() {
         let dir = tempfile::tempdir().unwrap();
         let (state, one, two) = (dir.path().join("s"), dir.path().join("r1"), dir.path().join("r2"));
         let first = FolderLocks::acquire(&state, &one).unwrap();
@@ -151,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn daemon_of_an_earlier_release_keeps_its_folder() {
+    fn daemon_of_an_earlier_release_keeps_its_directory() {
         let dir = tempfile::tempdir().unwrap();
         let (state, run) = (dir.path().join("s"), dir.path().join("r"));
         let held = lock_readable_file(&run);

@@ -12,7 +12,7 @@ const NO_DATE: &str = "\"\"";
 const FILES: [(&str, &str); 4] = [
     ("/etc/swarmd/swarmd.toml", "Configuration file of the packaged service; it explains each setting."),
     ("/var/lib/swarmd", "Identity and state of this host. Never copy it to a second host."),
-    ("/run/swarmd/swarmd.sock", "Socket for swarmctl, open to root and to members of the group swarm."),
+    ("/run/swarmd/swarmd.sock", "Socket for swarmctl, open to root and to members of the swarm group."),
     (
         "/run/swarmd/netns",
         "Named network namespaces. Traffic passes through them while the daemon is stopped.",
@@ -34,7 +34,7 @@ fn write(page: &mut Vec<u8>) -> io::Result<()> {
         .section("8")
         .date(NO_DATE)
         .source(concat!("swarmd ", env!("CARGO_PKG_VERSION")))
-        .manual("Networks across hosts")
+        .manual("swarmd Manual")
         .render(page)?;
     let mut roff = Roff::new();
     roff.control("SH", ["FILES"]);

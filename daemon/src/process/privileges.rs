@@ -6,7 +6,7 @@ use anyhow::bail;
 const NEEDED: [(u32, &str, &str); 3] = [
     (10, "CAP_NET_BIND_SERVICE", "to answer DNS on port 53 inside sandboxes"),
     (12, "CAP_NET_ADMIN", "to program links, addresses and routes"),
-    (21, "CAP_SYS_ADMIN", "to make and enter network namespaces"),
+    (21, "CAP_SYS_ADMIN", "to create and enter network namespaces"),
 ];
 
 /// # Errors

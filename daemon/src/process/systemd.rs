@@ -14,7 +14,7 @@ pub fn ready() {
     notify(&[NotifyState::Ready]);
 }
 
-/// Says why the daemon ends.
+/// Reports why the daemon exits.
 pub fn failed(reason: &str) {
     notify(&[NotifyState::Status(reason)]);
 }
@@ -38,7 +38,7 @@ pub fn is_there() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// True if the daemon stops because the whole host does. False if systemd does not answer.
+/// True if the daemon stops because the whole host does. False if systemd does not respond.
 pub async fn host_stops() -> bool {
     if !is_there() {
         return false;
@@ -52,7 +52,7 @@ pub async fn host_stops() -> bool {
 /// Asks systemd to keep a descriptor for the next run, under this name.
 pub fn keep(name: &str, descriptor: BorrowedFd<'_>) {
     if let Err(error) = send(&format!("FDSTORE=1\nFDNAME={name}"), &[descriptor.as_raw_fd()]) {
-        tracing::debug!(%error, "systemd does not keep {name}");
+        tracing::debug!(%error, "cannot store file descriptor {name} in systemd");
     }
 }
 
@@ -89,6 +89,6 @@ fn kept() -> Vec<(i32, String)> {
 
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        tracing::debug!(%error, "systemd was not reached");
+        tracing::debug!(%error, "cannot notify systemd");
     }
 }

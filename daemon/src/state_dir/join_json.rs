@@ -8,10 +8,10 @@ use swarm_identity::{KeyError, NodeKey};
 use swarm_model::{Availability, RequestId};
 use zeroize::Zeroize;
 
-/// A join that is not complete. It is tried again, also after a restart, until it succeeds, is refused, or is cancelled by `leave`.
+/// A join that is not complete. It is tried again, also after a restart, until it succeeds, is rejected, or is canceled by `leave`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingJoin {
-    /// Secret. The file has mode 0600 in a 0700 folder, and is removed when the join ends.
+    /// Secret. The file has mode 0600 in a 0700 directory, and is removed when the join ends.
     pub token: String,
     pub remotes: Vec<String>,
     pub advertise: SocketAddr,
@@ -24,7 +24,7 @@ pub struct PendingJoin {
     #[serde(default, rename = "wishes")]
     pub typed_addresses: Option<TypedAddresses>,
     pub request: RequestId,
-    /// The node's private key (PEM, secret). If the answer to a request was lost, a manager sends it again only for the same key.
+    /// The node's private key (PEM, secret). If the response to a request was lost, a manager sends it again only for the same key.
     /// Empty in a file of an older release.
     #[serde(default)]
     pub key: String,

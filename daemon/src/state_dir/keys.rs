@@ -33,8 +33,8 @@ pub struct OpenKeys {
 #[derive(Debug, thiserror::Error)]
 pub enum UnlockError {
     #[error(
-        "this is not the key that locked this manager: `swarmctl unlock-key` on an unlocked manager shows it; a \
-         manager that was down while the key was rotated or the lock was removed needs the key from before"
+        "this is not the key that locked this manager; run `swarmctl unlock-key` on an unlocked manager to see it. A \
+         manager that was down while the key was rotated or autolock was turned off needs the previous key"
     )]
     WrongKey,
     #[error("this manager is not locked")]
@@ -130,13 +130,13 @@ fn ring(path: &Path, bytes: &[u8]) -> io::Result<StoreKey> {
     let (keys, rest) = bytes.as_chunks::<KEY>();
     StoreKey::from_ring(keys).filter(|_| rest.is_empty()).ok_or_else(|| {
         let found = bytes.len();
-        let text = format!("{} is damaged: {found} bytes where {KEY} are expected", path.display());
+        let text = format!("{} is damaged: expected {KEY} bytes, found {found}", path.display());
         io::Error::new(io::ErrorKind::InvalidData, text)
     })
 }
 
 fn locked(path: &Path) -> io::Error {
-    let text = format!("{} is locked: use `swarmctl unlock`", path.display());
+    let text = format!("{} is locked; run `swarmctl unlock`", path.display());
     io::Error::new(io::ErrorKind::PermissionDenied, text)
 }
 
@@ -154,7 +154,7 @@ fn encode(held: &OpenKeys) -> Zeroizing<Vec<u8>> {
     }
 }
 
-/// The path of the key file in a state folder.
+/// The path of the key file in a state directory.
 pub fn file(state: &Path) -> PathBuf {
     state.join("raft.key")
 }

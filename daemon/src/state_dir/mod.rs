@@ -1,9 +1,9 @@
-//! Reads and writes the daemon's files in the state folder: `node.json` of a member, `join.json` of an unfinished join, keys and
-//! Raft's folder.
+//! Reads and writes the daemon's files in the state directory: `node.json` of a member, `join.json` of an unfinished join, keys and
+//! Raft's directory.
 //!
 //! Files are replaced whole, so a crash leaves either the old or the new one. A host without `node.json` and `join.json` is
 //! outside any cluster. Its leftover files are removed at the start only if the file `unfinished` is there, which says that a join,
-//! an init or a leave was interrupted. Otherwise `node.json` was lost, and the folder is left alone.
+//! an init or a leave was interrupted. Otherwise `node.json` was lost, and the directory is left alone.
 
 pub mod join_json;
 pub mod keys;
@@ -25,7 +25,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 /// This file exists while the host is becoming a member or is leaving.
 const UNFINISHED: &str = "unfinished";
 
-/// The state folder, except for the files that the worker and the manager own.
+/// The state directory, except for the files that the worker and the manager own.
 #[derive(Debug, Clone)]
 pub struct StateDir {
     path: PathBuf,
@@ -138,12 +138,12 @@ impl StateDir {
         self.keys().load(&key_file(&self.path), |bytes| write_bytes(&self.path, "raft.key", bytes))
     }
 
-    /// The folder in which Raft's former files are kept after a recovery, or after the cluster continued without this manager.
+    /// The directory in which Raft's former files are kept after a recovery, or after the cluster continued without this manager.
     pub fn old_raft(&self) -> PathBuf {
         self.path.join("raft.old")
     }
 
-    /// Raft's folder, the old one that a recovery keeps, and the new one that an interrupted recovery leaves. Raft's own folder is
+    /// Raft's directory, the old one that a recovery keeps, and the new one that an interrupted recovery leaves. Raft's own directory is
     /// last, so that it exists until everything else is removed.
     fn raft_dirs(&self) -> [PathBuf; 3] {
         [self.old_raft(), self.path.join("raft.new"), self.raft()]
@@ -154,7 +154,7 @@ impl StateDir {
     /// If the cluster continued without this manager, its files may hold entries that exist nowhere else. They are then kept as
     /// `raft.old`, with their key. Can be repeated after a crash.
     pub fn remove_raft(&self) -> io::Result<()> {
-        // `followed` returns the later epoch in which the cluster continued, if the folder records one.
+        // `followed` returns the later epoch in which the cluster continued, if the directory records one.
         if followed(&self.raft()).is_some() {
             remove_dir(&self.old_raft())?;
             std::fs::rename(self.raft(), self.old_raft())?;
@@ -173,7 +173,7 @@ impl StateDir {
     /// Removes Raft's files, because this manager joins Raft again as a new member. Keeps their key, and the files of an earlier
     /// recovery.
     pub fn discard_raft(&self) -> io::Result<()> {
-        // Moved first, so that a crash leaves all files or none. An interrupted recovery leaves the same folder, and it is removed
+        // Moved first, so that a crash leaves all files or none. An interrupted recovery leaves the same directory, and it is removed
         // in the same way.
         let doomed = self.path.join("raft.new");
         remove_dir(&doomed)?;
@@ -224,7 +224,7 @@ fn write<T: Serialize>(dir: &Path, name: &str, content: &T) -> io::Result<()> {
     write_bytes(dir, name, &serde_json::to_vec_pretty(content)?)
 }
 
-/// Replaces a file whole: writes a temporary file, syncs it, renames it and syncs the folder.
+/// Replaces a file whole: writes a temporary file, syncs it, renames it and syncs the directory.
 fn write_bytes(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     while_others_run(|| replace_file(dir, name, content))
 }

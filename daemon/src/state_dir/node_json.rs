@@ -28,7 +28,7 @@ pub struct Membership {
     #[serde(default)]
     pub listed_ms: BTreeMap<SocketAddr, u64>,
     /// The managers in the last list. `managers` keeps addresses of former managers for a while. When this manager checks at its
-    /// start whether its files are a copy, it ignores answers from nodes that are not listed here. Empty: not known.
+    /// start whether its files are a copy, it ignores responses from nodes that are not listed here. Empty: not known.
     #[serde(default)]
     pub listed: BTreeSet<NodeId>,
     /// Managers' DNS names (`HOST:PORT`) as an operator gave them. They are kept without a time limit, because a name can get a

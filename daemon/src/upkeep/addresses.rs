@@ -3,9 +3,9 @@
 //! An address is valid until its node reports another one. Each node counts how often its own advertised address has changed
 //! (`moves`), so others can tell which of two reports is newer, whichever way each arrived. Managers exchange their addresses
 //! without a quorum, and try the reported address and the one on record at the same time. A wrong address does no harm: the
-//! certificate shows which node answers. The leader writes a reported address into Raft's membership only after the leader, or
+//! certificate shows which node responds. The leader writes a reported address into Raft's membership only after the leader, or
 //! another manager on its behalf, has connected to that address. The node's record is updated after that. A voter keeps its Raft
-//! id.
+//! ID.
 
 use super::known_managers::KnownManagers;
 use crate::daemon::Daemon;
@@ -22,7 +22,7 @@ use tonic::Status;
 /// Time between two checks of this host's addresses.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Time for a manager to answer a connection from an address that would replace a lost one.
+/// Timeout for a manager to answer a connection from an address that would replace a lost one.
 const PROOF_WITHIN: Duration = Duration::from_secs(2);
 
 /// Runs until this host leaves or stops.
@@ -31,8 +31,8 @@ pub async fn maintain(daemon: Arc<Daemon>, running: Arc<RunningNode>) {
     let work = async {
         let mut network = NetworkReader::default();
         loop {
-            // The first check runs at once, to record which network card has the address. If the address is lost later, that record
-            // shows on which card it may return.
+            // The first check runs at once, to record which interface has the address. If the address is lost later, that record
+            // shows on which interface it may return.
             if let Err(status) = update_if_changed(&daemon, &running, &network.read()).await {
                 tracing::warn!(reason = status.message(), "this node's addresses could not be updated yet");
             }
@@ -73,7 +73,7 @@ fn with_next_addresses(
     member.with_next_addresses(member.next_addresses(network, proven)?)
 }
 
-/// Returns the address that can replace a lost one if only another network card has an address left. A manager must be reachable
+/// Returns the address that can replace a lost one if only another interface has an address left. A manager must be reachable
 /// from it.
 async fn proven_address(running: &RunningNode, network: &CurrentNetwork) -> Option<IpAddr> {
     let member = running.member();
@@ -151,7 +151,7 @@ async fn restart_manager(
 
 fn store(daemon: &Daemon, member: &Membership) -> Result<(), Status> {
     let stored = daemon.state.set_member(member);
-    stored.map_err(|e| Status::internal(format!("node.json could not be stored: {e}")))
+    stored.map_err(|e| Status::internal(format!("cannot write node.json: {e}")))
 }
 
 fn now_ms() -> u64 {

@@ -26,25 +26,23 @@ impl KnownManagers {
     /// Call it only while there is a session. Time without a session must not count against an address, because no manager
     /// could have listed it then. The time of an address that was never listed starts now.
     pub fn updated(&self, listed: &[SocketAddr], now_ms: u64) -> Self {
-        let listed_at = |addr: &SocketAddr| {
-            let before = self.listed_ms.get(addr).copied().unwrap_or(now_ms);
-            let due = now_ms.saturating_sub(before) >= UPDATE_EVERY_MS;
-            if listed.contains(addr) && due { now_ms } else { before }
-        };
-        let mut addresses: Vec<SocketAddr> = listed.to_vec();
-        let others = self.addresses.iter().filter(|addr| !listed.contains(addr));
-        addresses.extend(others.filter(|addr| now_ms.saturating_sub(listed_at(addr)) < FORGET_AFTER_MS));
-        // Removes duplicates and keeps the order.
-        let mut seen = Vec::new();
-        addresses.retain(|addr| {
-            !seen.contains(addr) && {
-                seen.push(*addr);
-                true
+        let mut next = Self::default();
+        for &addr in listed.iter().chain(&self.addresses) {
+            if next.addresses.len() == MAX_ADDRESSES {
+                break;
             }
-        });
-        addresses.truncate(MAX_ADDRESSES);
-        let listed_ms = addresses.iter().map(|addr| (*addr, listed_at(addr))).collect();
-        Self { addresses, listed_ms }
+            let is_listed = listed.contains(&addr);
+            let last_listed_ms = self.listed_ms.get(&addr).copied().unwrap_or(now_ms);
+            let age_ms = now_ms.saturating_sub(last_listed_ms);
+            let is_expired = !is_listed && age_ms >= FORGET_AFTER_MS;
+            if is_expired || next.addresses.contains(&addr) {
+                continue;
+            }
+            let needs_refresh = is_listed && age_ms >= UPDATE_EVERY_MS;
+            next.addresses.push(addr);
+            next.listed_ms.insert(addr, if needs_refresh { now_ms } else { last_listed_ms });
+        }
+        next
     }
 }
 

@@ -41,7 +41,9 @@ async fn run(daemon: &Daemon, running: &RunningNode) {
                     continue;
                 }
                 Ok(false) => {}
-                Err(error) => tracing::warn!("this manager's files could not be locked as wanted: {error:#}"),
+                Err(error) => {
+                    tracing::warn!("cannot apply the autolock setting to this manager's files: {error:#}");
+                }
             }
         }
         lock_worker_files(daemon, running);
@@ -70,9 +72,11 @@ pub async fn wait_until_sealed(daemon: &Daemon) -> Result<(), Status> {
     };
     match tokio::time::timeout(DEADLINE, running.stop.run_until_cancelled(done)).await {
         Ok(Some(())) => Ok(()),
-        Ok(None) => Err(Status::unavailable("the lock was changed, but this manager is stopping")),
+        Ok(None) => {
+            Err(Status::unavailable("the autolock setting was changed, but this manager is stopping"))
+        }
         Err(_) => Err(Status::unavailable(
-            "the lock was changed, but this manager's own files are not encrypted again yet: see its log",
+            "the autolock setting was changed, but this manager's files are not re-encrypted yet; see its log",
         )),
     }
 }
@@ -86,7 +90,9 @@ async fn apply_wanted_lock(
     let wanted = match manager.wanted_lock().await {
         WantedLock::Unknown => return Ok(false),
         WantedLock::Off => None,
-        WantedLock::On(key) => Some(key.0.parse::<UnlockKey>().context("the cluster's unlock key")?),
+        WantedLock::On(key) => {
+            Some(key.0.parse::<UnlockKey>().context("cannot parse the cluster's unlock key")?)
+        }
     };
     if is_sealed_as_wanted(daemon, wanted.as_ref()) {
         return Ok(true);
@@ -98,13 +104,13 @@ async fn apply_wanted_lock(
     if !running.is_manager() || is_sealed_as_wanted(daemon, wanted.as_ref()) {
         return Ok(running.is_manager());
     }
-    let held = daemon.state.keys().held().context("the keys are not open")?;
+    let held = daemon.state.keys().held().context("the encryption keys are not loaded")?;
     let locked = wanted.is_some();
     if held.unlock != wanted {
         daemon.state.set_keys(OpenKeys { ring: held.ring.succeeded_by(random::bytes()), unlock: wanted })?;
     }
     reseal(daemon, manager).await?;
-    tracing::info!(locked, "this manager's files are encrypted with new keys");
+    tracing::info!(locked, "re-encrypted this manager's files with new keys");
     Ok(true)
 }
 
@@ -117,11 +123,11 @@ fn is_sealed_as_wanted(daemon: &Daemon, wanted: Option<&UnlockKey>) -> bool {
 }
 
 async fn reseal(daemon: &Daemon, manager: &Manager) -> anyhow::Result<()> {
-    let held = daemon.state.keys().held().context("the keys are not open")?;
-    let identity = daemon.state.identity()?.context("the certificate is gone")?;
+    let held = daemon.state.keys().held().context("the encryption keys are not loaded")?;
+    let identity = daemon.state.identity()?.context("the certificate is missing")?;
     daemon.state.set_identity(&identity)?;
-    manager.change_key(&held.ring).await.context("Raft's files")?;
+    manager.change_key(&held.ring).await.context("cannot re-encrypt the Raft files")?;
     let alone = held.ring.without_earlier_keys();
-    manager.change_key(&alone).await.context("Raft's files")?;
+    manager.change_key(&alone).await.context("cannot re-encrypt the Raft files")?;
     Ok(daemon.state.set_keys(OpenKeys { ring: alone, ..held })?)
 }

@@ -10,7 +10,7 @@
 Name: swarmd
 Version: %{released}
 Release: 1
-Summary: Cluster manager for container networks
+Summary: Container orchestrator that replaces Docker Swarm
 License: Apache-2.0
 # Fedora and RHEL give nftables the epoch 1. Without it, every version of theirs would count as new enough.
 Requires: nftables >= 1:1.0.4
@@ -20,9 +20,10 @@ Requires(pre): shadow-utils
 Requires(post): systemd
 
 %description
-swarmd connects containers, virtual machines and network namespaces on many
-hosts as if they were on one switch. They reach each other by name.
-Their connections go on while the daemon or the managers are down.
+swarmd runs services across a cluster of hosts and works with existing stack
+files and docker commands. Its overlay networks connect containers, virtual
+machines and network namespaces, with service discovery by name. Traffic
+keeps flowing while the daemon or the managers are down.
 
 %install
 cp -a %{tree}/. %{buildroot}/
@@ -34,9 +35,9 @@ if ! getent group swarm >/dev/null; then
 fi
 
 %post
-# Files of an installation by hand. systemd and the shell prefer them to the files of this package.
+# Leftovers of a manual installation. systemd and the shell prefer them to the files of this package.
 for old in /etc/systemd/system/swarmd.service /usr/local/bin/swarmd /usr/local/bin/swarmctl; do
-  [ ! -f "$old" ] || echo "warning: $old overrides the file of this package: remove it unless you want that." >&2
+  [ ! -f "$old" ] || echo "warning: $old overrides the file of this package; remove it unless that is intended." >&2
 done
 # This also works in an image build, where systemd does not run.
 [ "$1" -gt 1 ] || systemctl --no-reload enable swarmd || :
@@ -44,7 +45,7 @@ if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
   # Connections of containers continue while the daemon restarts.
   if [ "$1" -gt 1 ]; then systemctl try-restart swarmd; else systemctl start swarmd; fi ||
-    echo "swarmd did not start: see journalctl -u swarmd" >&2
+    echo "swarmd did not start; see journalctl -u swarmd" >&2
 fi || :
 
 %preun

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
 const DEFAULT_PORT: u16 = 2377;
-/// More than the 253 characters that DNS allows (RFC 1035 §2.3.4), so longer text is no host name.
+/// More than the 253 characters that DNS allows (RFC 1035 §2.3.4), so longer text is no hostname.
 const MAX_CHARACTERS: usize = 300;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,13 +25,13 @@ pub struct Address {
 pub enum AddressError {
     #[error("no address was given: expected HOST:PORT")]
     Empty,
-    #[error("address {given:?} has no usable port: expected HOST:PORT with a port from 1 to 65535")]
+    #[error("address {given:?} has an invalid port: expected HOST:PORT with a port from 1 to 65535")]
     Port { given: String },
-    #[error("address {given:?} is ambiguous: write an IPv6 address in brackets, as in [2001:db8::1]:2377")]
+    #[error("address {given:?} is ambiguous; write an IPv6 address in brackets, as in [2001:db8::1]:2377")]
     Brackets { given: String },
-    #[error("address {given:?} has no IPv6 address in its brackets: expected as in [2001:db8::1]:2377")]
+    #[error("address {given:?} has no IPv6 address in its brackets; expected a form like [2001:db8::1]:2377")]
     Ipv6 { given: String },
-    #[error("address {given:?} names no host: expected an IP address or a host name")]
+    #[error("address {given:?} has no valid host: expected an IP address or a host name")]
     Host { given: String },
 }
 

@@ -7,7 +7,7 @@ use rustls::{AlertDescription, CertificateError, Error};
 use std::io;
 use swarm_model::NodeId;
 
-/// The address that is dialled, the credentials in use and the expected server.
+/// The address that is dialed, the credentials in use and the expected server.
 pub(super) struct DialContext<'a> {
     pub(super) addr: String,
     pub(super) mode: &'a ClientMode,
@@ -80,13 +80,13 @@ impl DialContext<'_> {
 
 /// A node that was away while the root CA was replaced accepts the new root by a cross certificate, which the
 /// old root signed. No further CA certificate is allowed below a cross certificate. So after two replacements
-/// the chain is refused with a path length error.
+/// the chain is rejected with a path length error.
 fn describe_certificate_error(why: &CertificateError) -> String {
     let why = why.to_string();
     match why.contains("PathLenConstraintViolated") {
-        true => "its root CA is not the successor of the one known here: the root was replaced more than once while \
-                 this node was away; if this lasts for more than a minute, run `swarmctl leave --force` here and \
-                 join again"
+        true => "its root CA is not the successor of the one this node trusts, because the root was rotated more than \
+            once while this node was offline; if this persists for more than a minute, run `swarmctl leave --force` \
+            here and join again"
             .to_owned(),
         false => why,
     }
@@ -112,7 +112,7 @@ fn alert_received(addr: String, alert: AlertDescription) -> DialError {
         A::BadCertificate | A::UnsupportedCertificate | A::CertificateUnknown | A::AccessDenied => {
             "it is not valid there"
         }
-        other => return DialError::Protocol { addr, why: format!("it answered with the alert {other:?}") },
+        other => return DialError::Protocol { addr, why: format!("it sent TLS alert {other:?}") },
     };
     DialError::Refused { addr, why: why.to_owned() }
 }

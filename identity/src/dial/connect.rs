@@ -22,7 +22,7 @@ use tokio_rustls::client::TlsStream;
 
 /// Longest time until a connection is usable.
 pub const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
-/// The most addresses of one host name that are tried.
+/// The maximum number of addresses of one hostname that are tried.
 const MAX_ADDRESSES: usize = 8;
 
 pub(super) enum ClientMode {
@@ -115,7 +115,7 @@ async fn connect_tcp(address: &Address, deadline: Instant) -> Result<TcpStream, 
     let addrs = resolve(address, deadline).await?;
     let mut last = None;
     for (tried, addr) in addrs.iter().enumerate() {
-        // An address that does not answer must leave time for the next ones.
+        // An address that does not respond must leave time for the next ones.
         let left = deadline.saturating_duration_since(Instant::now());
         let share = left / u32::try_from(addrs.len() - tried).unwrap_or(1);
         match timeout_at(Instant::now() + share, TcpStream::connect(addr)).await {
@@ -125,7 +125,7 @@ async fn connect_tcp(address: &Address, deadline: Instant) -> Result<TcpStream, 
                 return Ok(stream);
             }
             Ok(Err(error)) => last = Some((addr, describe_tcp_error(&error))),
-            Err(_) => last = Some((addr, format!("no answer within {} ms", share.as_millis()))),
+            Err(_) => last = Some((addr, format!("no response within {} ms", share.as_millis()))),
         }
     }
     let (addr, why) = last.map(|(addr, why)| (addr.to_string(), why)).unwrap_or_default();
@@ -151,7 +151,7 @@ async fn resolve(address: &Address, deadline: Instant) -> Result<Vec<SocketAddr>
     };
     let failed = |why: String| DialError::NotResolvable { name: name.clone(), why };
     let found = match timeout_at(deadline, lookup_host((name.as_str(), address.port))).await {
-        Err(_) => return Err(failed("the resolver did not answer in time".to_owned())),
+        Err(_) => return Err(failed("the DNS lookup timed out".to_owned())),
         Ok(Err(error)) => return Err(failed(error.to_string())),
         Ok(Ok(found)) => found.take(MAX_ADDRESSES).collect::<Vec<_>>(),
     };

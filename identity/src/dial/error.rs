@@ -7,7 +7,7 @@ use std::io;
 use swarm_model::{ClusterId, NodeId};
 use tonic::{Code, Status};
 
-/// `addr` is always the dialled address.
+/// `addr` is always the dialed address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     #[error(transparent)]
@@ -19,48 +19,47 @@ pub enum DialError {
     #[error("{addr} accepted the connection but did not finish the handshake within {after_ms} ms")]
     Silent { addr: String, after_ms: u64 },
     #[error(
-        "{addr} closed the connection before the handshake was done: it may be overloaded or shutting down; try again"
+        "{addr} closed the connection during the handshake; it may be overloaded or shutting down, so try again"
     )]
     Closed { addr: String },
-    #[error("{addr} does not speak TLS: is this the port of a manager (2377 by default)?")]
+    #[error("{addr} does not speak TLS; is this a manager's port (2377 by default)?")]
     NotTls { addr: String },
-    #[error("{addr} speaks TLS, but not as a manager does: {why}")]
+    #[error("{addr} speaks TLS, but is not a manager: {why}")]
     Protocol { addr: String, why: String },
     #[error("{addr} belongs to another cluster: its certificate was not issued by this cluster's CA")]
     ForeignCa { addr: String },
     #[error(
-        "{addr} belongs to another cluster than the join token, or its root CA was replaced since: the token names the CA {expected}{}",
-        presented.map(|p| format!(", the manager shows {p}")).unwrap_or_default()
+        "{addr} belongs to another cluster than the join token, or its root CA has been rotated: the token expects CA {expected}{}",
+        presented.map(|p| format!(", but the manager presented {p}")).unwrap_or_default()
     )]
     DigestMismatch { addr: String, expected: CaDigest, presented: Option<CaDigest> },
     #[error("{addr} belongs to another cluster: its certificate names cluster {cluster}")]
     OtherCluster { addr: String, cluster: ClusterId },
-    #[error("{addr} is another node than {expected}: its certificate is for {presented}")]
+    #[error("{addr} is not node {expected}: its certificate is for {presented}")]
     WrongNode { addr: String, expected: NodeId, presented: String },
     #[error("{addr} is not a manager: its certificate is for {presented}")]
     NotAManager { addr: String, presented: String },
     #[error(
-        "the certificate of {addr} becomes valid only in {behind_s} s: this host's clock is behind by at least that \
+        "the certificate of {addr} becomes valid only in {behind_s} s, so this host's clock is behind by at least that \
          much; set the clock"
     )]
     NotYetValid { addr: String, behind_s: u64 },
     #[error(
-        "the certificate of {addr} expired {since_s} s ago by this host's clock: that node must renew it, or this \
-         clock is ahead"
+        "the certificate of {addr} expired {since_s} s ago by this host's clock; that node must renew it, or this clock \
+         is ahead"
     )]
     Expired { addr: String, since_s: u64 },
     #[error("the certificate of {addr} cannot be used: {why}")]
     BadCertificate { addr: String, why: String },
     #[error(
-        "this node's own certificate expired {since_s} s ago by this host's clock: set the clock, or leave and join \
-         again"
+        "this node's own certificate expired {since_s} s ago by this host's clock; set the clock, or leave and join again"
     )]
     OwnExpired { since_s: u64 },
-    #[error("{addr} refused this node's certificate: {why}")]
+    #[error("{addr} rejected this node's certificate: {why}")]
     Refused { addr: String, why: String },
-    #[error("{addr} refused this node's certificate: it has expired by that manager's clock")]
+    #[error("{addr} rejected this node's certificate: it has expired by that manager's clock")]
     ExpiredThere { addr: String },
-    #[error("TLS cannot be set up: {why}")]
+    #[error("cannot set up TLS: {why}")]
     Tls { why: String },
 }
 
@@ -69,12 +68,12 @@ pub enum DialError {
 pub enum DialErrorKind {
     /// The request itself is wrong. Retrying does not help.
     Usage,
-    /// No manager answered. Another address may work, or a later attempt.
+    /// No manager responded. Another address may work, or a later attempt.
     Unreachable,
     /// The server's certificate is not valid now, or is not that of the expected manager. No request was
     /// sent.
     Untrusted,
-    /// The expected manager refused our certificate. Or the certificate has expired, so we did not connect.
+    /// The expected manager rejected our certificate. Or the certificate has expired, so we did not connect.
     Refused,
 }
 
@@ -102,7 +101,7 @@ impl DialError {
         }
     }
 
-    /// Returns whether the two sides seem to trust different root CAs. Either side may have refused the
+    /// Returns whether the two sides seem to trust different root CAs. Either side may have rejected the
     /// certificate of the other.
     pub fn has_other_root(&self) -> bool {
         matches!(self, Self::ForeignCa { .. } | Self::BadCertificate { .. } | Self::Refused { .. })

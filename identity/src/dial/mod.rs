@@ -1,7 +1,7 @@
 //! Dials managers. Every connection to a manager's port 2377 is made here.
 //!
 //! With TLS 1.3 the client finishes the handshake before the server has checked the client's certificate. A
-//! refusal would then only show on the first RPC, with varying status codes. The dialler therefore waits for
+//! rejection would then only show on the first RPC, with varying status codes. The dialer therefore waits for
 //! the server's first bytes (its HTTP/2 settings) before it returns a channel. If a channel later fails to
 //! reconnect, the `DialError` is in the source chain of the failed RPC's `Status`: see
 //! `DialError::of_status`.

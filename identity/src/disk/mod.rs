@@ -1,7 +1,7 @@
-//! Stores a node's identity in the folder `certificates`: `swarm-root-ca.crt` and `swarm-node.crt` (mode
+//! Stores a node's identity in the directory `certificates`: `swarm-root-ca.crt` and `swarm-node.crt` (mode
 //! 0644), and `swarm-node.key` (0600).
 //!
-//! The folder is replaced as a whole. A crash leaves the three old files or the three new ones, never a key
+//! The directory is replaced as a whole. A crash leaves the three old files or the three new ones, never a key
 //! next to the certificate of another key.
 
 mod sealing;
@@ -29,19 +29,19 @@ pub enum StoreError {
     #[error("could not {doing} {}: {source}", path.display())]
     Io { doing: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "{} is missing while its directory is there: restore it from a backup, or remove the directory and join again",
+        "{} is missing, but its directory exists; restore it from a backup, or remove the directory and join again",
         path.display()
     )]
     Missing { path: PathBuf },
     #[error(
-        "{} can be read by other users than its owner (mode {mode:04o}), who may know the key: set mode 0600 if you \
-         are sure that nobody has read it, otherwise remove the directory and join again",
+        "{} can be read by other users (mode {mode:04o}), so the key may be compromised; set mode 0600 if you are sure \
+         that nobody has read it, otherwise remove the directory and join again",
         path.display()
     )]
     Exposed { path: PathBuf, mode: u32 },
-    #[error("{} is too large: files of an identity have at most {MAX_BYTES} bytes", path.display())]
+    #[error("{} is too large: identity files are limited to {MAX_BYTES} bytes", path.display())]
     TooLarge { path: PathBuf },
-    #[error("{} is locked: use `swarmctl unlock`", path.display())]
+    #[error("{} is locked; run `swarmctl unlock`", path.display())]
     Locked { path: PathBuf },
     #[error("the identity in {} cannot be used: {source}", dir.display())]
     Invalid { dir: PathBuf, source: IdentityError },
@@ -57,7 +57,7 @@ impl NodeIdentity {
     /// Like [`NodeIdentity::load`], for a key that may be sealed.
     pub fn load_with_sealing(dir: &Path, sealing: &NodeKeySealing) -> Result<Option<Self>, StoreError> {
         swap::remove_leftovers(dir)?;
-        if !dir.try_exists().map_err(io_error("look for", dir))? {
+        if !dir.try_exists().map_err(io_error("check for", dir))? {
             return Ok(None);
         }
         let path = dir.join(KEY);
@@ -77,8 +77,8 @@ impl NodeIdentity {
     /// operator's root certificate unchanged, and that file could contain the key too.
     fn remove_ca_key_from_files(&self, dir: &Path) {
         tracing::warn!(
-            "the root CA's private key is in this node's certificate files, and is now removed from them: anybody who \
-             has read it can issue certificates for the cluster, so replace the root CA with `swarmctl ca --rotate`"
+            "removed the root CA's private key from this node's certificate files; anyone who has read it can issue \
+             certificates for the cluster, so replace the root CA with `swarmctl ca --rotate`"
         );
         let written = read_key(&dir.join(KEY)).and_then(|key| self.write(dir, &key));
         if let Err(reason) = written {
@@ -86,7 +86,7 @@ impl NodeIdentity {
         }
     }
 
-    /// Replaces the contents of `dir` atomically and durably. The parent folder must exist. Blocks on the
+    /// Replaces the contents of `dir` atomically and durably. The parent directory must exist. Blocks on the
     /// disk.
     pub fn store(&self, dir: &Path) -> Result<(), StoreError> {
         self.store_with_sealing(dir, &NodeKeySealing::none())
@@ -117,7 +117,7 @@ impl NodeIdentity {
 
 fn read_key(path: &Path) -> Result<Zeroizing<Vec<u8>>, StoreError> {
     let file = open(path)?;
-    let mode = file.metadata().map_err(io_error("look at", path))?.mode() & 0o7777;
+    let mode = file.metadata().map_err(io_error("stat", path))?.mode() & 0o7777;
     if mode & 0o077 != 0 {
         return Err(StoreError::Exposed { path: path.to_owned(), mode });
     }
@@ -126,7 +126,7 @@ fn read_key(path: &Path) -> Result<Zeroizing<Vec<u8>>, StoreError> {
 
 fn read_text(path: &Path) -> Result<String, StoreError> {
     let bytes = read(open(path)?, path)?;
-    // Text that is not UTF-8 is not PEM either. `NodeIdentity::new` refuses it.
+    // Text that is not UTF-8 is not PEM either. `NodeIdentity::new` rejects it.
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -139,7 +139,7 @@ fn open(path: &Path) -> Result<File, StoreError> {
 
 fn read(file: File, path: &Path) -> Result<Zeroizing<Vec<u8>>, StoreError> {
     // All memory is reserved at once, because a growing vector leaves parts of the key in freed memory.
-    let size = file.metadata().map_err(io_error("look at", path))?.len().min(MAX_BYTES) as usize;
+    let size = file.metadata().map_err(io_error("stat", path))?.len().min(MAX_BYTES) as usize;
     let mut bytes = Zeroizing::new(Vec::with_capacity(size + 1));
     file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(io_error("read", path))?;
     if bytes.len() as u64 > MAX_BYTES {

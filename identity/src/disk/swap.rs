@@ -1,7 +1,7 @@
-//! Replaces a folder as a whole.
+//! Replaces a directory as a whole.
 //!
-//! The new files are written to a second folder with a fixed name, synced, and exchanged with the old folder
-//! by one rename. A crash can leave the second folder behind, incomplete or outdated, so a second folder is
+//! The new files are written to a second directory with a fixed name, synced, and exchanged with the old directory
+//! by one rename. A crash can leave the second directory behind, incomplete or outdated, so a second directory is
 //! deleted and never read.
 
 use super::{StoreError, io_error};
@@ -21,7 +21,7 @@ pub(super) struct NewFile<'a> {
 pub(super) fn replace(dir: &Path, files: &[NewFile<'_>]) -> Result<(), StoreError> {
     remove_leftovers(dir)?;
     let swap = swap_path(dir);
-    DirBuilder::new().mode(0o700).create(&swap).map_err(io_error("make directory", &swap))?;
+    DirBuilder::new().mode(0o700).create(&swap).map_err(io_error("create directory", &swap))?;
     files.iter().try_for_each(|file| write_file(&swap.join(file.name), file))?;
     sync_dir(&swap)?;
     exchange(&swap, dir)?;
@@ -49,7 +49,7 @@ pub(super) fn remove_leftovers(dir: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// The second folder: `.<name>.swap` next to `dir`.
+/// The second directory: `.<name>.swap` next to `dir`.
 fn swap_path(dir: &Path) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     dir.with_file_name(format!(".{name}.swap"))
@@ -73,7 +73,7 @@ fn write_file(path: &Path, new: &NewFile<'_>) -> Result<(), StoreError> {
 }
 
 fn exchange(new: &Path, dir: &Path) -> Result<(), StoreError> {
-    if !dir.try_exists().map_err(io_error("look for", dir))? {
+    if !dir.try_exists().map_err(io_error("check for", dir))? {
         return fs::rename(new, dir).map_err(io_error("create", dir));
     }
     renameat2(AT_FDCWD, new, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)

@@ -32,7 +32,7 @@ fn check_usages(cert: &X509Certificate<'_>) -> Result<(), CaError> {
             }
             ExtendedKeyUsage(usage) if !(usage.any || (usage.server_auth && usage.client_auth)) => {
                 return Err(CaError::Usage {
-                    what: "of servers and of clients: its extended key usage does not allow both",
+                    what: "for servers and clients: its extended key usage does not allow both",
                 });
             }
             // Name constraints are checked by `self_check`.

@@ -20,7 +20,7 @@ pub enum CaError {
     Pem(#[from] PemError),
     #[error("the root CA certificate is damaged: it is not an X.509 certificate")]
     Certificate,
-    #[error("the certificate is not a CA certificate: its basic constraints do not say CA")]
+    #[error("the certificate is not a CA certificate: its basic constraints lack CA:TRUE")]
     NotACa,
     #[error("the root CA's key cannot be used: {0}")]
     Key(#[from] KeyError),
@@ -32,14 +32,14 @@ pub enum CaError {
     RequestEncoding,
     #[error("the signing request's signature does not prove possession of its key")]
     RequestSignature,
-    #[error("the signing request's key is not ECDSA P-256, the only kind that is signed")]
+    #[error("the signing request's key is not ECDSA P-256, the only supported key type")]
     RequestKey,
-    #[error("the root CA's certificate expired {since_s} s ago: the cluster needs a new CA")]
+    #[error("the root CA's certificate expired {since_s} s ago; the cluster needs a new CA")]
     RootExpired { since_s: u64 },
-    #[error("a certificate valid from {from_ms} to {until_ms} ms cannot be made")]
+    #[error("cannot issue a certificate valid from {from_ms} to {until_ms} ms")]
     Validity { from_ms: u64, until_ms: u64 },
     #[error(
-        "the root CA certificate is not self-signed: it was issued by {issuer}; give a root, not an intermediate CA"
+        "the root CA certificate is not self-signed: it was issued by {issuer}; use a root, not an intermediate CA"
     )]
     NotSelfSigned { issuer: String },
     #[error(
@@ -49,8 +49,8 @@ pub enum CaError {
     #[error("the root CA's certificate is not valid before {in_s} s from now")]
     RootNotYetValid { in_s: u64 },
     #[error(
-        "the root CA's certificate ends in {}, and the certificates it is to issue are valid for {}: give a root \
-         that is valid for longer, or shorten the certificates with --cert-expiry",
+        "the root CA's certificate expires in {}, but node certificates are valid for {}; use a root that is valid for \
+         longer, or lower `--cert-expiry`",
         format_duration(*.left_ms), format_duration(*.needed_ms)
     )]
     EndsTooSoon { left_ms: u64, needed_ms: u64 },
@@ -59,8 +59,8 @@ pub enum CaError {
     #[error("the root CA's certificate may not be used to issue certificates {what}")]
     Usage { what: &'static str },
     #[error(
-        "the certificate of {whose} that this root CA issues would be refused in the cluster ({when}): {why}; give a root \
-         that restricts neither names nor usages"
+        "the cluster would reject a certificate that this root CA issues for {whose} ({when}): {why}; use a root that \
+         restricts neither names nor usages"
     )]
     NotTaken { whose: &'static str, when: &'static str, why: String },
     #[error("could not sign the certificate: {0}")]

@@ -6,7 +6,7 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
 
-/// Refuses names that rcgen would encode differently, because verifiers compare the bytes of issuer and
+/// Rejects names that rcgen would encode differently, because verifiers compare the bytes of issuer and
 /// subject.
 pub(super) fn copy_subject(cert: &CertificateDer<'_>) -> Result<DistinguishedName, CaError> {
     let (_, parsed) = X509Certificate::from_der(cert).map_err(|_| CaError::Certificate)?;

@@ -10,7 +10,7 @@ const MAX_BYTES: usize = 4_096;
 /// Prefix of the hashed message, so that no digest made for another purpose can be equal.
 const CONTEXT: &[u8] = b"swarm: a request and the key it is for\0";
 
-/// Hashes `what` together with the public key of a signing request. Used for request ids, so that only the
+/// Hashes `what` together with the public key of a signing request. Used for request IDs, so that only the
 /// holder of the key can repeat a request.
 pub fn hash_with_request_key(what: &str, csr_der: &[u8]) -> Result<[u8; 16], CaError> {
     let key = public_key(csr_der)?;

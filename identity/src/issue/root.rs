@@ -43,7 +43,7 @@ impl RootCa {
         Self::new(cert.der().clone(), key)
     }
 
-    /// Takes a root CA from an operator. Refuses a root that cannot issue certificates that are valid for
+    /// Takes a root CA from an operator. Rejects a root that cannot issue certificates that are valid for
     /// `lifetime_ms`.
     pub fn external(cert: &str, key: &str, now_ms: u64, lifetime_ms: u64) -> Result<Self, CaError> {
         let cert = pem::certificate(cert.as_bytes())?;
@@ -57,7 +57,7 @@ impl RootCa {
         Ok(root)
     }
 
-    /// Refuses a root if the cluster's nodes would not accept its certificates.
+    /// Rejects a root if the cluster's nodes would not accept its certificates.
     pub fn check_issued_certificates(&self, now_ms: u64, lifetime_ms: u64) -> Result<(), CaError> {
         self_check::check_issued_certificates(self, now_ms, lifetime_ms)
     }
@@ -84,7 +84,7 @@ impl RootCa {
         Ok(params.signed_by(&*other.key.pair()?, &issuer)?.pem())
     }
 
-    /// Refuses a certificate that is not a CA's, and a key that does not belong to the certificate. `cert`
+    /// Rejects a certificate that is not a CA's, and a key that does not belong to the certificate. `cert`
     /// and `key` may be the same text, which contains both.
     pub fn from_pem(cert: &str, key: &str) -> Result<Self, CaError> {
         Self::new(pem::certificate(cert.as_bytes())?, NodeKey::from_pem(key.as_bytes())?)
@@ -145,7 +145,7 @@ impl RootCa {
     }
 }
 
-/// Returns the end of the certificate's validity. Refuses the certificate if it is not a CA's or has another
+/// Returns the end of the certificate's validity. Rejects the certificate if it is not a CA's or has another
 /// public key.
 fn check_ca(cert: &CertificateDer<'_>, public_key: &[u8]) -> Result<u64, CaError> {
     let (rest, parsed) = X509Certificate::from_der(cert).map_err(|_| CaError::Certificate)?;

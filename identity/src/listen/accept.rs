@@ -43,22 +43,22 @@ pub(super) struct Queues {
 /// Why a connection is closed without being served.
 #[derive(Debug, thiserror::Error)]
 enum AcceptError {
-    #[error("the handshake took too long")]
+    #[error("the handshake timed out")]
     Slow,
     /// Nodes connect like this to find out whether the port is open.
-    #[error("the caller left without sending anything")]
+    #[error("the client disconnected without sending anything")]
     Left,
     #[error("the handshake failed: {0}")]
     Handshake(#[from] io::Error),
-    #[error("the certificate names nobody: {0}")]
+    #[error("the certificate has no valid identity: {0}")]
     Subject(#[from] PeerError),
-    #[error("the certificate is of cluster {0}")]
+    #[error("the certificate is for cluster {0}")]
     Cluster(ClusterId),
-    #[error("its place was needed for a newer handshake")]
+    #[error("evicted by a newer handshake")]
     Displaced,
     #[error("too many connections are open")]
     Full,
-    #[error("nobody serves connections any more")]
+    #[error("the server has stopped")]
     Closed,
 }
 
@@ -74,7 +74,7 @@ impl Handshaker {
         (tcp, addr): (TcpStream, SocketAddr),
         waits_for_turn: &AtomicBool,
     ) -> Result<Conn, AcceptError> {
-        // Small answers are sent at once. If the kernel refuses the option, they are only slower.
+        // Small responses are sent at once. If the kernel refuses the option, they are only slower.
         let _ = tcp.set_nodelay(true);
         let acceptor = TlsAcceptor::from(self.credentials.server_config());
         let handshake = async {
@@ -182,14 +182,14 @@ fn spawn_handshake(
             handshaker.connections.count_handshake(result.is_ok());
         }
         if let Err(why) = result {
-            tracing::debug!(%addr, %why, "refused a connection");
+            tracing::debug!(%addr, %why, "rejected a connection");
         }
     });
 }
 
 /// How long to wait after a failed accept. Errors of a single connection need no pause. If the process or the
 /// host has run out of a resource, accept fails again at once, and without a pause the loop would use the
-/// whole processor.
+/// whole CPU.
 pub fn pause_after(error: &io::Error, failures: u32) -> Duration {
     let exhausted = [Errno::EMFILE, Errno::ENFILE, Errno::ENOBUFS, Errno::ENOMEM];
     match error.raw_os_error().map(Errno::from_raw) {

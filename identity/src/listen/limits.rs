@@ -52,7 +52,7 @@ impl Default for Limits {
     }
 }
 
-/// Counts connections and refuses those above the limit.
+/// Counts connections and rejects those above the limit.
 pub(super) struct ConnectionLimiter {
     cap: Cap,
     counts: Mutex<Counts>,

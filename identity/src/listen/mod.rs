@@ -1,7 +1,7 @@
 //! Accepts connections on a manager's TCP port 2377, and limits how many there are.
 //!
-//! Callers without a certificate are called strangers. They are accepted because joining nodes have no
-//! certificate yet. All others are called members here: nodes and users. Their certificate must be issued by our
+//! Unauthenticated clients (those without a certificate) are accepted because joining nodes have no
+//! certificate yet. All other clients are called members here: nodes and users. Their certificate must be issued by our
 //! CA for our cluster. Each handshake runs in its own task with a deadline, so slow callers delay nobody.
 //!
 //! The manager decides what callers may do.
@@ -45,16 +45,16 @@ use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The most accepted connections that wait to be served. Members and strangers have separate queues.
+/// The maximum number of accepted connections that wait to be served. Members and strangers have separate queues.
 const WAITING_CONNECTIONS: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
     #[error(
-        "address {addr} is in use by another process: stop it, or choose another port with --listen-addr"
+        "address {addr} is in use by another process; stop it, or choose another port with `--listen-addr`"
     )]
     InUse { addr: SocketAddr },
-    #[error("{addr} is not an address of this host: choose one with --listen-addr")]
+    #[error("{addr} is not an address of this host; choose one with `--listen-addr`")]
     NotLocal { addr: SocketAddr },
     #[error("not permitted to listen on {addr}: ports below 1024 need CAP_NET_BIND_SERVICE")]
     NotPermitted { addr: SocketAddr },
@@ -113,7 +113,7 @@ impl Listener {
     }
 
     /// Accepts connections on the current runtime until the stream of members is dropped. The servers must
-    /// speak only HTTP/2 (tonic's default), because dialling nodes wait for the server's HTTP/2 settings.
+    /// speak only HTTP/2 (tonic's default), because dialing nodes wait for the server's HTTP/2 settings.
     pub(super) fn incoming(self) -> Incoming {
         let (to_members, members) = mpsc::channel(WAITING_CONNECTIONS);
         let (to_strangers, strangers) = mpsc::channel(WAITING_CONNECTIONS);
@@ -122,7 +122,7 @@ impl Listener {
         let accepting = async move {
             let tcp = match bound {
                 Some(tcp) => tcp,
-                None => bind_port_when_possible(addr, "this manager listens for other nodes").await,
+                None => bind_port_when_possible(addr, "cluster management").await,
             };
             accept::accept(tcp, self.handshaker, queues).await;
         };

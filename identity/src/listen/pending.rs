@@ -66,7 +66,7 @@ pub struct PendingConnection<G: Group> {
     owner: Arc<PendingConnections<G>>,
     group: G,
     number: u64,
-    /// Cancelled when a newer connection takes the slot.
+    /// Canceled when a newer connection takes the slot.
     pub ended: CancellationToken,
     /// Set this while the connection is to be spared.
     pub is_spared: Arc<AtomicBool>,

@@ -1,6 +1,6 @@
 //! Binds TCP ports, also those that cannot be bound yet.
 //!
-//! An address may be missing when the daemon starts: a lease arrives late, or the host has moved. The daemon must run nevertheless,
+//! An address may be missing when the daemon starts: a lease arrives late, or the host has moved. The daemon must run anyway,
 //! because without it nobody can correct the address.
 
 use nix::errno::Errno;
@@ -27,21 +27,21 @@ fn lacks_family(error: &io::Error) -> bool {
     matches!(errno, Some(Errno::EAFNOSUPPORT | Errno::EADDRNOTAVAIL))
 }
 
-/// Binds a port as soon as that is possible. Logs a warning if it is not possible at once. `use_of_port`: for the log, as in "metrics are
-/// served".
+/// Binds a port, retrying until that succeeds. Logs one warning if the first attempt fails.
+/// `use_of_port` names the purpose in the log, as in "metrics".
 pub async fn bind_port_when_possible(addr: SocketAddr, use_of_port: &str) -> TcpListener {
     let mut is_reported = false;
     loop {
         match bind_port(addr).await {
             Ok(tcp) => {
                 if is_reported {
-                    tracing::info!(%addr, "{use_of_port} from now on");
+                    tracing::info!(%addr, "listening for {use_of_port}");
                 }
                 return tcp;
             }
             Err(error) if !is_reported => {
                 is_reported = true;
-                tracing::warn!("{use_of_port} at {addr} as soon as that is possible: {}", reason(&error));
+                tracing::warn!("cannot listen on {addr} for {use_of_port} yet: {}; retrying", reason(&error));
             }
             Err(_) => {}
         }
@@ -66,7 +66,7 @@ mod tests {
     async fn port_in_use_is_bound_once_it_is_free() {
         let taken = bind_port("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = taken.local_addr().unwrap();
-        let bound = tokio::spawn(bind_port_when_possible(addr, "the test listens"));
+        let bound = tokio::spawn(bind_port_when_possible(addr, "the test"));
         assert!(bind_port(addr).await.is_err());
         drop(taken);
         let bound = timeout(Duration::from_secs(10), bound).await.expect("not bound in time").unwrap();

@@ -42,7 +42,7 @@ impl ReceiveLimiter {
         self.sent = self.sent.saturating_add(bytes);
     }
 
-    /// When to check again after a refusal.
+    /// When to check again after a read was postponed.
     pub(super) fn next_check(&self) -> Instant {
         self.refilled_at + CHECK_INTERVAL
     }

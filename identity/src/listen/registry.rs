@@ -29,7 +29,7 @@ struct HandshakeCounters {
 }
 
 struct NodeConnections {
-    /// Cancelled to close all connections of the node.
+    /// Canceled to close all connections of the node.
     cut: CancellationToken,
     open: usize,
 }
@@ -77,7 +77,7 @@ impl Connections {
     /// Closes all connections of a node immediately. The node can connect again while its certificate is
     /// valid. The permission table decides what the node may do then.
     pub fn close_node(&self, node: NodeId) {
-        // The token is cancelled while the lock is held, because a `RegisteredConnection` that is dropped
+        // The token is canceled while the lock is held, because a `RegisteredConnection` that is dropped
         // sees by its token that its entry was removed.
         let mut nodes = self.nodes.lock();
         if let Some(entry) = nodes.remove(&node) {
@@ -116,7 +116,7 @@ impl Connections {
 pub(super) struct RegisteredConnection {
     connections: Connections,
     node: Option<NodeId>,
-    /// Cancelled to close the connection.
+    /// Canceled to close the connection.
     pub(super) cut: CancellationToken,
 }
 

@@ -15,19 +15,19 @@ use tonic::service::Routes;
 pub struct Served {
     pub members: Routes,
     /// The same methods as for members. Their limit for the size of messages can be [`STRANGER_BYTES`],
-    /// because larger requests are refused anyway.
+    /// because larger requests are rejected anyway.
     pub strangers: Routes,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    #[error("no thread for callers without a certificate: {0}")]
+    #[error("cannot start the thread for unauthenticated clients: {0}")]
     Thread(#[from] io::Error),
     #[error("{0}")]
     Server(#[from] tonic::transport::Error),
 }
 
-/// Accepts and serves connections until `stop` is cancelled.
+/// Accepts and serves connections until `stop` is canceled.
 ///
 /// # Errors
 /// The host cannot start a thread, or the server fails.
@@ -44,7 +44,7 @@ pub async fn serve(listener: Listener, served: Served, stop: CancellationToken) 
     Ok(())
 }
 
-/// Starts the thread for strangers. Cancelling `ended` closes their connections without waiting for requests.
+/// Starts the thread for strangers. Canceling `ended` closes their connections without waiting for requests.
 fn serve_strangers(
     service: StrangerService,
     strangers: ConnectionQueue,
@@ -54,7 +54,7 @@ fn serve_strangers(
     let work = move || {
         let served = stranger_server().serve_with_incoming(service, strangers);
         if let Some(Err(error)) = runtime.block_on(ended.run_until_cancelled(served)) {
-            tracing::error!(%error, "callers without a certificate are no longer served");
+            tracing::error!(%error, "stopped serving unauthenticated clients");
         }
         runtime.shutdown_background();
     };

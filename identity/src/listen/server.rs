@@ -3,10 +3,10 @@
 use std::time::Duration;
 use tonic::transport::Server;
 
-/// Open streams on one connection. More are refused, and well-behaved clients wait.
+/// Open streams on one connection. More are rejected, and well-behaved clients wait.
 pub const MAX_STREAMS: u32 = 1_024;
-/// Streams of a connection that the client cancelled before they were handled. A client may cancel all its
-/// requests if answers are slow. The default of 20 would then close the connection with all its other
+/// Streams of a connection that the client canceled before they were handled. A client may cancel all its
+/// requests if responses are slow. The default of 20 would then close the connection with all its other
 /// streams.
 pub const MAX_RESETS: usize = MAX_STREAMS as usize;
 /// Streams of a connection that the server ended because of protocol errors.

@@ -58,7 +58,7 @@ impl Service<http::Request<Body>> for StrangerService {
 
 /// The server is stopping, or a handler has panicked.
 fn unavailable() -> http::Response<Body> {
-    Status::unavailable("this manager does not answer now: try again").into_http()
+    Status::unavailable("this manager is temporarily unavailable; try again").into_http()
 }
 
 /// A request body that fails if it is too long or takes too long.

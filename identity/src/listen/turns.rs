@@ -1,6 +1,6 @@
 //! Lets handshakes compute in turn, so that thousands of nodes that connect at once do not delay Raft's heartbeats.
 //!
-//! A handshake keeps a processor busy for about half a millisecond. Without turns, all of them would be in the
+//! A handshake keeps a CPU busy for about half a millisecond. Without turns, all of them would be in the
 //! runtime's queue, and everything else in this process would wait behind them.
 
 use std::future::{Future, poll_fn};
@@ -16,7 +16,7 @@ use tokio_util::sync::PollSemaphore;
 pub(super) struct Turns(Arc<Semaphore>);
 
 impl Turns {
-    /// Allows as many turns at a time as half of the processors.
+    /// Allows as many turns at a time as half of the CPUs.
     pub(super) fn new() -> Self {
         let processors = available_parallelism().map_or(1, usize::from);
         Self::of((processors / 2).max(1))
@@ -36,7 +36,7 @@ impl Turns {
             if turn.is_none() {
                 turn = ready!(turns.poll_acquire(context));
                 // Let other ready tasks run first. Otherwise handshakes would run back to back on a host with
-                // one processor. This always returns `Pending`; the next poll has the turn and skips this block.
+                // one CPU. This always returns `Pending`; the next poll has the turn and skips this block.
                 ready!(pin!(yield_now()).poll(context));
             }
             let result = work.as_mut().poll(context);

@@ -47,7 +47,7 @@ async fn work_that_waits_for_its_caller_stops_nobody() {
     assert_eq!(first.await.unwrap(), Ok("done"));
 }
 
-/// On a host with one processor, all tasks share one thread.
+/// On a host with one CPU, all tasks share one thread.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn other_tasks_run_between_handshakes() {
     const COUNT: usize = 20;

@@ -19,11 +19,11 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// Why a certificate is not that of the expected server, although it may be valid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerMismatch {
-    #[error("no certificate of the chain has the expected digest")]
+    #[error("no certificate in the chain has the expected digest")]
     Digest { presented: Option<CaDigest> },
-    #[error("the certificate is of cluster {cluster}")]
+    #[error("the certificate is for cluster {cluster}")]
     Cluster { cluster: ClusterId },
-    #[error("the certificate is that of worker {node}")]
+    #[error("the certificate is for worker {node}")]
     Worker { node: NodeId },
     #[error(transparent)]
     Subject(#[from] PeerError),
@@ -31,7 +31,7 @@ pub(crate) enum PeerMismatch {
 
 #[derive(Debug)]
 enum TrustAnchor {
-    /// For nodes and users: the cluster's roots, and the cluster id that the certificate must have.
+    /// For nodes and users: the cluster's roots, and the cluster ID that the certificate must have.
     Cluster { inner: Arc<WebPkiServerVerifier>, cluster: ClusterId },
     /// For joining nodes, which know only the digest of the root. The server sends the root in its chain.
     Pinned(CaDigest),

@@ -52,7 +52,7 @@ fn certificate_names_node_role_and_cluster() {
     }
 }
 
-/// The request asks for another node id, the manager role and further extensions.
+/// The request asks for another node ID, the manager role and further extensions.
 #[test]
 fn subject_and_extensions_of_a_request_are_ignored() {
     let cluster = Cluster::new();
@@ -98,7 +98,7 @@ fn only_p256_requests_that_prove_their_key_are_signed() {
 
 /// The request contains another node's public key.
 #[test]
-fn request_for_somebody_elses_key_is_refused() {
+fn request_for_somebody_elses_key_is_rejected() {
     let cluster = Cluster::new();
     let (_, mine) = new_key_and_csr().expect("a key");
     let theirs = NodeKey::generate().expect("a key").csr().expect("a request");
@@ -150,7 +150,7 @@ fn ca_read_from_a_file_with_its_key_never_sends_the_key() {
 }
 
 #[test]
-fn ca_with_mismatched_key_or_certificate_is_refused() {
+fn ca_with_mismatched_key_or_certificate_is_rejected() {
     let (one, other) = (Cluster::new(), Cluster::new());
     let key = |c: &Cluster| c.ca.key_pem().expect("PEM").to_string();
     let refused = |cert: &str, key: &str| RootCa::from_pem(cert, key).expect_err("refused");
@@ -185,7 +185,7 @@ fn no_certificate_outlives_the_root() {
 }
 
 #[test]
-fn identity_with_mismatched_parts_is_refused() {
+fn identity_with_mismatched_parts_is_rejected() {
     let (ours, other) = (Cluster::new(), Cluster::new());
     let (key, csr) = new_key_and_csr().expect("a key");
     let chain = ours.ca.sign(&csr, &ours.subject(Role::Worker), valid()).expect("signed");

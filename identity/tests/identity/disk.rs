@@ -107,7 +107,7 @@ fn interrupted_store_leaves_the_old_identity() {
     }
 }
 
-/// Simulates a kill after the folders were exchanged and before the old one was removed.
+/// Simulates a kill after the directories were exchanged and before the old one was removed.
 #[test]
 fn interrupted_cleanup_leaves_the_new_identity() {
     let (state, cluster) = (State::new(), Cluster::new());
@@ -122,7 +122,7 @@ fn interrupted_cleanup_leaves_the_new_identity() {
     new.store(&state.certificates()).expect("stored again");
 }
 
-/// Environment variable with the folder for the process that will be killed.
+/// Environment variable with the directory for the process that will be killed.
 const STORE_UNTIL_KILLED: &str = "SWARM_IDENTITY_TEST_STORE";
 
 /// This is not a test. `kill_in_the_middle` runs it in another process and kills that process.
@@ -151,8 +151,8 @@ fn killed_store_leaves_one_complete_identity() {
     }
 }
 
-/// If a store removed the folder for a moment, a kill would rarely happen in that moment. So a thread checks
-/// all the time that the folder exists.
+/// If a store removed the directory for a moment, a kill would rarely happen in that moment. So a thread checks
+/// all the time that the directory exists.
 #[test]
 fn identity_exists_at_every_moment_of_a_store() {
     let (state, cluster) = (State::new(), Cluster::new());
@@ -206,7 +206,7 @@ fn missing_file_is_named_in_the_error() {
 }
 
 #[test]
-fn key_of_another_identity_is_refused() {
+fn key_of_another_identity_is_rejected() {
     let (state, other, cluster) = (State::new(), State::new(), Cluster::new());
     cluster.node(Role::Worker).store(&state.certificates()).expect("stored");
     cluster.node(Role::Worker).store(&other.certificates()).expect("stored");
@@ -216,7 +216,7 @@ fn key_of_another_identity_is_refused() {
 }
 
 #[test]
-fn broken_files_are_refused_and_left_unchanged() {
+fn broken_files_are_rejected_and_left_unchanged() {
     let cluster = Cluster::new();
     for (name, bytes) in [
         ("swarm-node.key", &b""[..]),

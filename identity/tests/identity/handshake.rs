@@ -93,9 +93,9 @@ async fn manager_of_another_cluster_is_refused() {
     assert_eq!(error, DialError::ForeignCa { addr: manager.at() });
 }
 
-/// Two clusters share a CA. They differ in the certificate's field O, which contains the cluster id.
+/// Two clusters share a CA. They differ in the certificate's field O, which contains the cluster ID.
 #[tokio::test]
-async fn other_cluster_with_the_same_ca_is_refused() {
+async fn other_cluster_with_the_same_ca_is_rejected() {
     let cluster = Cluster::new();
     let foreign = Subject { cluster: random::new_id(), ..cluster.subject(Role::Manager) };
     let identity = cluster.certify(&foreign, Validity::starting(now_ms(), DAY_MS));
@@ -107,7 +107,7 @@ async fn other_cluster_with_the_same_ca_is_refused() {
 }
 
 #[tokio::test]
-async fn expired_manager_is_refused_with_its_age() {
+async fn expired_manager_is_rejected_with_its_age() {
     let cluster = Cluster::new();
     let past = Validity { from_ms: now_ms() - 2 * DAY_MS, until_ms: now_ms() - DAY_MS };
     let identity = cluster.certify(&cluster.subject(Role::Manager), past);
@@ -130,9 +130,9 @@ async fn clock_behind_is_reported_in_seconds() {
     assert!(matches!(&error, DialError::NotYetValid { behind_s, .. } if about_a_day(*behind_s)), "{error}");
 }
 
-/// The error comes before anything is sent, because a manager's refusal would say less.
+/// The error comes before anything is sent, because a manager's rejection would say less.
 #[tokio::test]
-async fn expired_node_is_refused_before_dialling() {
+async fn expired_node_is_rejected_before_dialing() {
     let cluster = Cluster::new();
     let manager = Manager::of(&cluster).await;
     let past = Validity { from_ms: now_ms() - 2 * DAY_MS, until_ms: now_ms() - DAY_MS };
@@ -146,7 +146,7 @@ async fn expired_node_is_refused_before_dialling() {
 /// With TLS 1.3 the client finishes the handshake before the server has checked the client's certificate.
 /// Nevertheless the dial must fail, and not only a later RPC.
 #[tokio::test]
-async fn refused_client_certificate_fails_the_dial() {
+async fn rejected_client_certificate_fails_the_dial() {
     let cluster = Cluster::new();
     let manager = Manager::of(&cluster).await;
     // Trusts our CA, but its own certificate is not valid yet.
@@ -185,7 +185,7 @@ async fn each_connection_failure_has_its_own_error() {
 }
 
 #[tokio::test]
-async fn manager_is_dialled_by_host_name() {
+async fn manager_is_dialed_by_host_name() {
     let cluster = Cluster::new();
     let manager = Manager::of(&cluster).await;
     let dialler = cluster.dialler(Role::Worker);

@@ -114,8 +114,8 @@ async fn tls_resumption_is_not_offered() {
     }
 }
 
-/// A certificate of another CA is refused in the handshake. A certificate of our CA for another cluster is
-/// refused after the handshake. Neither client receives a byte.
+/// A certificate of another CA is rejected in the handshake. A certificate of our CA for another cluster is
+/// rejected after the handshake. Neither client receives a byte.
 #[tokio::test]
 async fn client_certificate_of_another_cluster_gets_no_answer() {
     let (cluster, other) = (Cluster::new(), Cluster::new());
@@ -164,7 +164,7 @@ fn tls12_hello() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn other_alpn_protocols_are_refused() {
+async fn other_alpn_protocols_are_rejected() {
     let cluster = Cluster::new();
     let manager = Manager::of(&cluster).await;
     connect(&manager, &client(b"http/1.1")).await.expect_err("no common protocol");
@@ -318,7 +318,7 @@ async fn callers_that_do_not_speak_tls_are_disconnected() {
 
 /// The server accepts the connection and sends nothing.
 #[tokio::test]
-async fn dialling_a_silent_server_times_out() {
+async fn dialing_a_silent_server_times_out() {
     let cluster = Cluster::new();
     let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let addr = socket.local_addr().expect("bound").to_string();

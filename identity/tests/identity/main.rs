@@ -1,4 +1,4 @@
-//! Tests of this crate's public API, on loopback and in temporary folders.
+//! Tests of this crate's public API, on loopback and in temporary directories.
 
 mod address;
 mod ca;

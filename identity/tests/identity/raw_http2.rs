@@ -8,9 +8,9 @@ use h2::{Reason, SendStream};
 use http::{HeaderMap, Request};
 use swarm_model::Role;
 
-/// The path of a method that never answers.
+/// The path of a method that never responds.
 pub const PENDING: &str = "/swarm.v1.Ca/Renew";
-/// The path of a method that answers at once.
+/// The path of a method that responds at once.
 pub const PROMPT: &str = "/swarm.v1.Ca/GetRootCa";
 
 pub struct RawClient {

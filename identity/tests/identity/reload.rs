@@ -99,7 +99,7 @@ async fn moving_address(first: SocketAddr) -> (String, watch::Sender<SocketAddr>
 }
 
 #[test]
-fn credentials_of_another_node_or_cluster_are_refused() {
+fn credentials_of_another_node_or_cluster_are_rejected() {
     let (cluster, other) = (Cluster::new(), Cluster::new());
     let credentials = cluster.credentials(Role::Worker);
     let before = credentials.peer();

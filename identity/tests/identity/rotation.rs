@@ -68,9 +68,9 @@ fn s70_each_unusable_root_has_its_own_error() {
         (good.clone(), other_key, "does not belong to its certificate"),
         (expired, expired_key, "expired"),
         (later, later_key, "not valid before"),
-        (no_ca, no_ca_key, "do not say CA"),
-        (short, short_key, "ends in 0 h 29 min, and the certificates it is to issue are valid for 1 h 0 min"),
-        (names, names_key, "would be refused in the cluster"),
+        (no_ca, no_ca_key, "lack CA:TRUE"),
+        (short, short_key, "expires in 0 h 29 min, but node certificates are valid for 1 h 0 min"),
+        (names, names_key, "the cluster would reject"),
         (code, code_key, "its extended key usage does not allow both"),
         (usage, usage_key, "its key usage does not allow it"),
         (odd, odd_key, "critical extension 1.2.3.4"),
@@ -118,7 +118,7 @@ fn s67_cross_certificate_makes_new_root_trusted_by_old() {
         let alone = updated.with_roots(&trusted).unwrap();
         assert_eq!((alone.issuing_root(), alone.ca_digest()), (Some(digest), digest));
         assert!(Credentials::new(alone).is_ok());
-        // Certificates of the old root are refused once the old root is no longer trusted.
+        // Certificates of the old root are rejected once the old root is no longer trusted.
         let late = identity(&old, old.cert_pem());
         assert!(late.with_roots(&trusted).is_err());
         assert_eq!(CaDigest::of_pem(&both), Some(old.digest()));

@@ -134,7 +134,7 @@ struct IdentityEcho(Arc<Calls>);
 
 #[tonic::async_trait]
 impl Ca for IdentityEcho {
-    /// Returns the caller's role and node id, or `stranger`.
+    /// Returns the caller's role and node ID, or `stranger`.
     async fn get_root_ca(
         &self,
         request: Request<GetRootCaRequest>,
@@ -158,7 +158,7 @@ impl Ca for IdentityEcho {
         Err(Status::unimplemented("not asked here"))
     }
 
-    /// Never answers.
+    /// Never responds.
     async fn renew(&self, _: Request<RenewRequest>) -> Result<Response<IssueResponse>, Status> {
         let _open = OpenCall::new(&self.0);
         std::future::pending().await

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 pub(super) const OUT_OF_TURN: u8 = 0;
 
 impl Gossip {
-    /// Probes a member now. Its answer is reported as [`Effect::Heard`]. If there is none, the member is not suspected
+    /// Probes a member now. Its response is reported as [`Effect::Heard`]. If there is none, the member is not suspected
     /// for that.
     pub fn ask(&mut self, now: u64, of: &Number) -> Vec<Effect> {
         self.advance_clock(now);

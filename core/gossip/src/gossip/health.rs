@@ -8,7 +8,7 @@ use foca::{Member, Message as FocaMessage, State};
 
 /// If a timer fires more than this many milliseconds late, this member was not running, while the others were.
 const PAUSED_MS: u64 = 200;
-/// After a pause no timer fires for this time, so that the messages that arrived meanwhile are handled first.
+/// After a pause no timer fires for this time, so that the messages that arrived in the meantime are handled first.
 const CATCH_UP_MS: u64 = 100;
 
 pub(super) struct Probe {
@@ -63,7 +63,7 @@ impl Gossip {
         }
     }
 
-    /// If another member suspects this one, this one was slow to answer. That raises `awareness` once for each
+    /// If another member suspects this one, this one was slow to respond. That raises `awareness` once for each
     /// incarnation: `counted_suspicions` is the first incarnation that has not raised it yet.
     pub(super) fn count_own_suspicion(&mut self, member: &Member<MemberId>) {
         let is_self_suspected = member.id() == self.foca.identity() && member.state() == State::Suspect;

@@ -2,7 +2,7 @@
 //!
 //! Nodes stop sending connections for a published port to a dead host within two seconds. Random probes can take
 //! three seconds to find a dead host. So a member whose endpoints get such connections sends a heartbeat twice a
-//! second to three others. If a heartbeat is overdue, the receiver probes the member. If there is no answer, it tells
+//! second to three others. If a heartbeat is overdue, the receiver probes the member. If there is no response, it tells
 //! everybody that it suspects the member.
 //!
 //! Such a suspicion does not start the timer that declares a member dead; only failed regular probes do. A lost
@@ -24,9 +24,9 @@ const RECEIVERS: usize = 3;
 const PERIOD_MS: u64 = 500;
 /// How late a heartbeat may be before the member is probed.
 const LATE_MS: u64 = 200;
-/// How long the answer to that probe may take.
+/// How long the response to that probe may take.
 const ANSWER_MS: u64 = 400;
-/// After this many answers without a heartbeat the member is no longer watched, because it sends its heartbeats to
+/// After this many responses without a heartbeat the member is no longer watched, because it sends its heartbeats to
 /// others.
 const MAX_ANSWERS: u8 = 3;
 
@@ -39,9 +39,9 @@ pub(super) struct Heartbeats {
 }
 
 struct Watched {
-    /// Fires when the next heartbeat, or the answer to a probe, is overdue.
+    /// Fires when the next heartbeat, or the response to a probe, is overdue.
     timer: TimerKey,
-    /// A probe waits for its answer.
+    /// A probe waits for its response.
     is_asked: bool,
     /// How many probes the member has answered since its last heartbeat.
     answers: u8,
@@ -75,7 +75,7 @@ impl Gossip {
         receivers.iter().for_each(|to| self.send_message(to, Kind::Heartbeat, Vec::new()));
     }
 
-    /// Notes that a message came from a member. A member that answers but sends no more heartbeats has chosen other
+    /// Notes that a message came from a member. A member that responds but sends no more heartbeats has chosen other
     /// receivers.
     pub(super) fn watch_heartbeat(&mut self, slot: Slot, is_heartbeat: bool) {
         let watched = self.heartbeats.watched.get(&slot);
@@ -111,7 +111,7 @@ impl Gossip {
         self.heartbeats.watched.insert(slot, Watched { timer, is_asked: true, answers });
     }
 
-    /// Tells everybody that a silent member is suspected. If other news has cleared the member since the last time,
+    /// Tells everybody that a silent member is suspected. If another update has cleared the member since the last time,
     /// the suspicion is sent again.
     pub(super) fn suspect_silent(&mut self, slot: Slot, output: &mut FocaOutput) {
         let Some(known) = self.known.get(slot).filter(|known| known.state() != State::Down) else {

@@ -1,8 +1,8 @@
 //! Handles messages that arrive as datagrams.
 //!
-//! A message meant for an earlier run of this member is answered all the same, so a restart causes no suspicion: the
-//! sender learns the new run from the answer. Only the news of this member's own death must name the current run.
-//! News from a member's earlier run is ignored.
+//! A message meant for an earlier run of this member is answered anyway, so a restart causes no suspicion: the
+//! sender learns the new run from the response. Only an update about this member's own death must name the current run.
+//! Updates from a member's earlier run are ignored.
 
 use super::Gossip;
 use crate::effect::Effect;
@@ -45,7 +45,7 @@ impl Gossip {
             false => Vec::new(),
         };
         members.iter().for_each(|member| self.apply_news(member.clone(), &mut output));
-        // A message for an earlier run of this member is answered as if it were for the current run. The news of this
+        // A message for an earlier run of this member is answered as if it were for the current run. An update about this
         // member's death applies only to the run that it names.
         let dst = run_declared_dead.map_or(*self.foca.identity(), |run| MemberId { slot: ME, run });
         let header = Header { src, src_incarnation: message.incarnation, dst, message: foca_message };
@@ -59,8 +59,8 @@ impl Gossip {
         Ok(self.carry_out(output))
     }
 
-    /// The news in a message that this member takes into account. News from a member that it considers dead, or from an
-    /// earlier run of a member, is ignored. News that this member itself is suspected raises its `awareness`.
+    /// The updates in a message that this member takes into account. Updates from a member that it considers dead, or from an
+    /// earlier run of a member, are ignored. An update saying that this member itself is suspected raises its `awareness`.
     pub(super) fn accepted_news(&mut self, updates: &[Update], src: MemberId) -> Vec<Member<MemberId>> {
         let is_current = |known: &KnownState| known.run == src.run && known.state() != State::Down;
         if !self.known.get(src.slot).is_some_and(|known| is_current(&known)) {
@@ -121,7 +121,7 @@ mod tests {
         gossip
     }
 
-    /// Handles a message of the second member, in its run `run`, with news of the third.
+    /// Handles a message of the second member, in its run `run`, with an update about the third.
     fn receive_news(
         gossip: &mut Gossip,
         run: u32,

@@ -1,4 +1,4 @@
-//! Follows the roster, gives foca the news of members, and contacts dead members in case they are back.
+//! Follows the roster, passes member updates to foca, and contacts dead members in case they are back.
 
 use super::{Gossip, TimerEvent};
 use crate::effect::Effect;
@@ -21,7 +21,7 @@ const MIN_RESTART_S: u32 = 5;
 
 impl Gossip {
     /// Sets the members of the cluster. `roster` must be derived from the previous one with [`Roster::with_members`],
-    /// so that members keep their slots. A new member counts as alive until a probe or other news says otherwise.
+    /// so that members keep their slots. A new member counts as alive until a probe or another update says otherwise.
     pub fn set_roster(&mut self, now: u64, roster: &Arc<Roster>) -> Vec<Effect> {
         self.advance_clock(now);
         let before = core::mem::replace(&mut self.roster.shared, roster.clone());
@@ -62,13 +62,13 @@ impl Gossip {
         self.unheard_members = self.unheard_members.saturating_sub(usize::from(known.run == 0));
     }
 
-    /// Gives news to foca, which passes it on to other members. Does nothing if foca knows the news already.
+    /// Gives an update to foca, which passes it on to other members. Does nothing if foca knows the update already.
     pub(super) fn apply_news(&mut self, news: Member<MemberId>, output: &mut FocaOutput) {
         self.give_to_foca(news, true, output);
     }
 
-    /// Like `apply_news`, for the first news of a member. While this member knows few others, it does not pass the news
-    /// on: the others hear it anyway, and in a large cluster the news of all members at once would keep everybody busy.
+    /// Like `apply_news`, for the first update about a member. While this member knows few others, it does not pass the update
+    /// on: the others hear it anyway, and in a large cluster updates about all members at once would keep everybody busy.
     pub(super) fn apply_first_news(&mut self, news: Member<MemberId>, output: &mut FocaOutput) {
         self.give_to_foca(news, self.knows_most_members(), output);
     }
@@ -104,7 +104,7 @@ impl Gossip {
     }
 
     /// Tells a dead member which of its runs this member considers dead. If a copy of the dead member's files has
-    /// gossiped in a later run, the answers of the original are ignored. This message tells the original why.
+    /// gossiped in a later run, the responses of the original are ignored. This message tells the original why.
     fn send_death_notice(&mut self, slot: Slot, run: u32) {
         if let Some(to) = self.roster.member(slot).copied() {
             let message = self.encode_message(Kind::TurnUndead(run), Vec::new());

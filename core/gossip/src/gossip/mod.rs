@@ -3,14 +3,14 @@
 //! foca implements SWIM, but not its extension Lifeguard (Dadgar, Phillips, Currey 2018). This module adds that. foca
 //! itself needs no change, because it leaves its timers and packets to its caller. These rules are added:
 //! - A slow member probes less often and waits longer before it accuses others. A timer that fires late shows that
-//!   the member was not running. Its clock then leaves out that time, so that messages that arrived meanwhile are
+//!   the member was not running. Its clock then leaves out that time, so that messages that arrived in the meantime are
 //!   handled before anybody is suspected.
-//! - If a member's own probe of a suspect fails, it sends an accusation that names itself, in addition to foca's news.
+//! - If a member's own probe of a suspect fails, it sends an accusation that names itself, in addition to foca's update.
 //!   The more members accuse a suspect, the sooner it is declared dead.
 //! - A probe tells a suspected member that it is suspected, so it can refute that early.
 //!
 //! The sender of a message is the member in whose name its frame was sealed. Any node that holds the cluster's gossip
-//! keys can seal frames in another member's name (see `frame.rs`), so gossip is only advice.
+//! keys can seal frames in another member's name (see `frame.rs`), so gossip is only advisory.
 
 mod contact;
 mod health;
@@ -56,7 +56,7 @@ enum TimerEvent {
     SendHeartbeat,
     /// A heartbeat is overdue: probe the member.
     HeartbeatOverdue(Slot),
-    /// The answer to that probe is overdue too: suspect the member.
+    /// The response to that probe is overdue too: suspect the member.
     AnswerOverdue(Slot),
 }
 
@@ -137,7 +137,7 @@ impl Gossip {
         gossip
     }
 
-    /// Sets the highest run that any member can plausibly be in. News of higher runs is ignored: a member declared
+    /// Sets the highest run that any member can plausibly be in. Updates about higher runs are ignored: a member declared
     /// dead in the highest possible run could never refute that.
     pub fn set_latest_run(&mut self, run: u32) {
         self.latest_run = run;
@@ -257,7 +257,7 @@ impl Gossip {
         let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         match timer {
             Timer::ProbeRandomMember(_) | Timer::SendIndirectProbe { .. } => {
-                // A slow member probes less often, and waits longer for answers.
+                // A slow member probes less often, and waits longer for responses.
                 let after = after.saturating_mul(u64::from(self.awareness) + 1);
                 self.start_timer(after, TimerEvent::Foca(timer));
                 None

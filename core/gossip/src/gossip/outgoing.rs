@@ -13,34 +13,37 @@ use alloc::vec::Vec;
 use foca::Message as FocaMessage;
 
 impl Gossip {
-    /// Sends a packet that foca has produced.
+    /// Translates a packet that foca produced into a [`Message`] and sends it.
+    ///
+    /// foca identifies the receiver by its roster slot; messages and effects identify it by its node number.
     pub(super) fn send_foca_packet(&mut self, packet: &[u8]) {
         let Ok((header, members)) = foca_codec::decode_packet(packet) else { return };
-        let (Some(to), Some(kind)) = (
-            self.roster.member(header.dst.slot).copied(),
-            self.roster.wire_kind(&header.message, &header.dst),
-        ) else {
-            return;
-        };
+        let slot = header.dst.slot;
+        let Some(to) = self.roster.member(slot).copied() else { return };
+        let Some(kind) = self.roster.wire_kind(&header.message, &header.dst) else { return };
+
         self.incarnation = header.src_incarnation;
-        if let FocaMessage::Ping(number) = header.message {
-            self.probe = Some(Probe { slot: header.dst.slot, number, answered: false });
+        if let FocaMessage::Ping(probe_number) = header.message {
+            self.probe = Some(Probe { slot, number: probe_number, answered: false });
             self.effects.push(Effect::Probe { of: to.number });
         }
+
         let mut updates: Vec<Update> =
             members.iter().filter_map(|member| self.roster.wire_update(member)).collect();
-        if matches!(kind, Kind::Ping(_)) && !updates.iter().any(|update| update.member.number == to.number) {
-            updates.extend(self.suspicion_notice(header.dst.slot, &to));
+        let mentions_receiver = updates.iter().any(|update| update.member.number == to.number);
+        if matches!(kind, Kind::Ping(_)) && !mentions_receiver {
+            updates.extend(self.suspicion_notice(slot, &to));
         }
-        let accusations_that_fit =
-            MAX_MESSAGE.saturating_sub(MAX_FIXED_BYTES + UPDATE_BYTES * updates.len()) / ACCUSATION_BYTES;
-        let accusations = self.suspicions.take_accusations(accusations_that_fit);
-        let (run, incarnation) = (header.src.run, header.src_incarnation);
-        let message = Message { kind, run, incarnation, updates, accusations };
+
+        // Accusations fill the space that the updates leave.
+        let free_bytes = MAX_MESSAGE.saturating_sub(MAX_FIXED_BYTES + UPDATE_BYTES * updates.len());
+        let accusations = self.suspicions.take_accusations(free_bytes / ACCUSATION_BYTES);
+        let message =
+            Message { kind, run: header.src.run, incarnation: header.src_incarnation, updates, accusations };
         self.effects.push(Effect::Send { to: to.number, addr: to.addr, message: message.encode() });
     }
 
-    /// The news for a probe that tells the probed member that it is suspected. `None` if it is not.
+    /// The update that tells a probed member that it is suspected, so that it can refute that. `None` if it is not suspected.
     fn suspicion_notice(&self, slot: u32, to: &RosterEntry) -> Option<Update> {
         let suspect = self.suspicions.by_slot.get(&slot).filter(|_| !self.settings.is_plain_swim())?;
         let member = MemberRun { number: to.number, run: suspect.run };

@@ -3,7 +3,7 @@
 //! First each side sends a digest of what it knows. If the digests differ, both send everything. Each member does
 //! this once a minute, and about every second while it hears of new members. So a thousand members that join at once
 //! know each other within seconds; datagrams alone would take minutes. While nothing changes, the exchanges cost a
-//! few bytes a second, however large the cluster is. They also deliver news whose datagrams were lost.
+//! few bytes a second, however large the cluster is. They also deliver updates whose datagrams were lost.
 //!
 //! A member that the other side reports dead is only suspected at first, unless nothing is known of that run of it. It
 //! gets the longest time to refute its death. So when two halves of a cluster find each other again, nobody is
@@ -23,8 +23,8 @@ use alloc::vec::Vec;
 use foca::{Member, State};
 use rand::RngExt;
 
-/// The pause after an exchange that brought the first news of a member. While members are unknown, the pause doubles
-/// after each exchange without such news.
+/// The pause after an exchange that brought the first update about a member. While members are unknown, the pause doubles
+/// after each exchange without such an update.
 pub(super) const QUICK_EXCHANGE_MS: u64 = 1000;
 /// Much is unknown if more than one in this many members is known only from the roster.
 const MUCH_UNKNOWN: usize = 16;

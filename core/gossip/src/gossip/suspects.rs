@@ -11,7 +11,7 @@ use foca::{Member, State, Timer};
 
 impl Gossip {
     /// Called when a member answered neither this member's probe nor those of the members that this one asked for help.
-    /// Starts the timeout of the suspect and returns the suspect. `None` if its timeout runs already, or if newer news
+    /// Starts the timeout of the suspect and returns the suspect. `None` if its timeout runs already, or if a newer update
     /// has replaced the suspicion.
     pub(super) fn start_suspicion(
         &mut self,
@@ -39,7 +39,7 @@ impl Gossip {
         Some(id.slot)
     }
 
-    /// Brings the suspicion of a member into line with what foca knows.
+    /// Synchronizes the suspicion of a member with foca's state.
     pub(super) fn update_suspicion(&mut self, slot: Slot) {
         match self.known.get(slot).filter(|known| known.state() == State::Suspect) {
             Some(known) => {
@@ -223,7 +223,7 @@ mod tests {
     }
 
     /// Only members whose own probe failed start a suspect's timeout. A member that has no such timeout, and missed
-    /// the news of the death, must learn of it over a stream.
+    /// the update about the death, must learn of it over a stream.
     #[test]
     fn missed_death_is_learned_over_a_stream() {
         // The probe period is so long that this member's own probes find nothing during the test.

@@ -1,6 +1,6 @@
 //! A member that follows the rules of HashiCorp's memberlist, for a comparison in the same simulated network.
 //!
-//! These are probes, suspicions that every member times itself, a queue that sends the least-sent news first, and
+//! These are probes, suspicions that every member times itself, a queue that sends the least-sent update first, and
 //! awareness, with the settings for a local network (`DefaultLANConfig`). Two costs are left out in memberlist's
 //! favour: what it sends over TCP, and the space of names in a packet (see `ITEM_ROOM`).
 
@@ -24,7 +24,7 @@ const MAX_AWARENESS: u64 = 8;
 const GOSSIP_TO_DEAD_MS: u64 = 30_000;
 /// `UDPBufferSize`.
 const PACKET: usize = 1400;
-/// The space that is counted for one piece of news in a packet. memberlist itself needs about 80 bytes.
+/// The space that is counted for one update in a packet. memberlist itself needs about 80 bytes.
 const ITEM_ROOM: usize = 40;
 /// Sizes in the encoding used here.
 const HEADER_BYTES: usize = 9;
@@ -326,7 +326,7 @@ impl Memberlist {
         self.out.push(Effect::Send { to: number(to), addr: addr(to), message });
     }
 
-    /// Queues news for the others, in place of any earlier news of the same member.
+    /// Queues an update for the others, replacing any earlier update about the same member.
     fn broadcast(&mut self, item: Item) {
         self.counter += 1;
         self.queue.retain(|queued| queued.item.node != item.node);

@@ -129,7 +129,7 @@ fn replayed_packets_change_no_verdict() {
     }
 }
 
-/// F19: neither a member without processor time nor a clock that jumps makes other members look dead.
+/// F19: neither a member without CPU time nor a clock that jumps makes other members look dead.
 #[test]
 fn pauses_and_clock_jumps_kill_nobody() {
     for seed in seeds() {

@@ -1,4 +1,4 @@
-//! Compares local health awareness with plain SWIM, when some members get hardly any processor time.
+//! Compares local health awareness with plain SWIM, when some members get hardly any CPU time.
 
 use crate::scenarios::seeds;
 use std::thread;
@@ -29,7 +29,7 @@ fn false_deaths(settings: &Settings, seed: u64) -> u64 {
     world.false_deaths
 }
 
-/// When a starved member runs again, its timers are due before it has read the messages that arrived meanwhile.
+/// When a starved member runs again, its timers are due before it has read the messages that arrived in the meantime.
 #[test]
 fn starved_members_kill_few_healthy_ones() {
     let plain = Settings { max_awareness: 0, exchange_period_ms: 0, ..Settings::default() };

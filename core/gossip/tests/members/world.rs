@@ -32,7 +32,7 @@ pub enum Event {
 pub struct Member<M> {
     pub protocol: M,
     pub running: bool,
-    /// The member gets no processor time until then.
+    /// The member gets no CPU time until then.
     pub starved_until: u64,
     /// The member is starved now and then, so declaring it dead may be right.
     pub starves: bool,
@@ -47,7 +47,7 @@ pub struct Member<M> {
     pub island: usize,
     /// Members whose own probe of this one failed.
     pub missed_by: BTreeSet<usize>,
-    /// How many members it has heard news of.
+    /// How many members it has heard of.
     pub met: usize,
     /// Its verdict on each member that it does not consider alive.
     doubted: BTreeMap<usize, Verdict>,
@@ -155,7 +155,7 @@ impl<M: Protocol> World<M> {
         self.members[member].starved_until = self.now + self.rng.random_range(0..1000);
     }
 
-    /// Gives every member the roster and runs `prepare` on it, on all processors: for ten thousand members that is a
+    /// Gives every member the roster and runs `prepare` on it, on all CPUs: for ten thousand members that is a
     /// hundred million entries.
     fn settle_in(&mut self, prepare: &(impl Fn(usize, &mut M) + Sync)) {
         self.list_all();

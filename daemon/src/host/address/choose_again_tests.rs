@@ -89,7 +89,7 @@ fn lost_address_is_kept_until_it_returns() {
 }
 
 #[test]
-fn new_lease_of_the_same_card_is_followed() {
+fn new_lease_of_the_same_interface_is_followed() {
     for typed in ["", "eth0"] {
         let mut node = TestNode::new(typed, "");
         assert_eq!(node.sees(&[("eth1", "10.7.0.1"), ("eth0", "10.1.0.2")]), both("10.1.0.2"));
@@ -113,7 +113,7 @@ fn new_lease_is_found_beside_a_virtual_address() {
 }
 
 #[test]
-fn another_card_is_used_only_while_a_manager_answers_there() {
+fn another_interface_is_used_only_while_a_manager_answers_there() {
     let other = Network {
         addresses: host(&[("eth1", "10.7.0.1")]),
         empty: vec!["eth0"],
@@ -132,7 +132,7 @@ fn another_card_is_used_only_while_a_manager_answers_there() {
 }
 
 #[test]
-fn card_with_another_name_is_followed() {
+fn interface_with_another_name_is_followed() {
     for typed in ["", "eth0"] {
         let mut node = TestNode::new(typed, "");
         assert_eq!(node.sees(&[("ens3", "10.1.0.1")]), both("10.1.0.1"));
@@ -147,7 +147,7 @@ fn card_with_another_name_is_followed() {
 }
 
 #[test]
-fn typed_ip_stays_and_data_path_has_its_own_card() {
+fn typed_ip_stays_and_data_path_has_its_own_interface() {
     let two = [("eth0", "10.1.0.2"), ("eth1", "10.4.0.4")];
     assert_eq!(TestNode::new("10.1.0.1", "").sees(&two), both("10.1.0.1"));
     assert_eq!(TestNode::new("", "10.1.0.1").sees(&two), ("10.1.0.2".into(), "10.1.0.1".into()));

@@ -4,8 +4,8 @@
 //! whatever address is left, it could cut itself off. So the rules are, in this order:
 //! 1. The node goes back to an address that it has used before.
 //! 2. An address that the host still has is kept.
-//! 3. If the card of the lost address has another one, that is a new lease, and the node moves there.
-//! 4. An address of another card is used only if a manager answers there.
+//! 3. If the interface of the lost address has another one, that is a new lease, and the node moves there.
+//! 4. An address of another interface is used only if a manager responds there.
 //! 5. Otherwise the lost address is kept, until the host has it again.
 
 use super::HostAddress;
@@ -16,7 +16,7 @@ use std::net::IpAddr;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsedAddresses(Vec<HostAddress>);
 
-/// The most addresses that are remembered. The oldest is forgotten first.
+/// The maximum number of remembered addresses. The oldest is forgotten first.
 const MAX_USED: usize = 4;
 
 impl UsedAddresses {
@@ -86,7 +86,7 @@ impl Surroundings<'_> {
         if host.iter().any(|address| address.ip == current) {
             return certain(current);
         }
-        // After a reboot, a card may have another name.
+        // After a reboot, an interface may have another name.
         let exists = |name: &&str| self.network.has_interface(name);
         let typed = interface.filter(exists);
         let towards_managers = self.managers.iter().find_map(|manager| self.source(*manager));
@@ -105,7 +105,7 @@ impl Surroundings<'_> {
         }
     }
 
-    /// The address of a card that replaces `lost`. If there are several, as with the virtual addresses of keepalived, the kernel's
+    /// The address of an interface that replaces `lost`. If there are several, as with the virtual addresses of keepalived, the kernel's
     /// routes decide.
     fn address_on(&self, card: &str, lost: IpAddr) -> Option<IpAddr> {
         let on_card: Vec<IpAddr> =
@@ -115,7 +115,7 @@ impl Surroundings<'_> {
         routed.into_iter().find(|ip| on_card.contains(ip)).or(same_family)
     }
 
-    /// The address to use if the card that had `lost` is not known, and no route leads to a manager. That is the source address
+    /// The address to use if the interface that had `lost` is not known, and no route leads to a manager. That is the source address
     /// towards `lost`, or else the host's only address of the same family.
     fn any_address(&self, lost: IpAddr) -> Option<IpAddr> {
         let mut same_family =

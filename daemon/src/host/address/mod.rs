@@ -32,7 +32,7 @@ pub enum AddressError {
     Several(Vec<HostAddress>),
     #[error("could not find an IP address to advertise on this host; specify one with --advertise-addr")]
     NoneFound,
-    #[error("{flag} {given:?}: must be a non-zero IP address, one that others can reach")]
+    #[error("{flag} {given:?}: must be a non-zero IP address that other nodes can reach")]
     Zero { flag: &'static str, given: String },
     #[error("{flag} {given:?} cannot be reached by other nodes: it is a multicast or broadcast address")]
     NotUnicast { flag: &'static str, given: String },
@@ -49,15 +49,15 @@ pub enum AddressError {
     DataPathUnclear { advertised: IpAddr, has: Vec<HostAddress> },
     #[error("{flag} {interface}: this host has no interface of that name with a usable address; it has {}", list(.has))]
     InterfaceWithout { flag: &'static str, interface: String, has: Vec<HostAddress> },
-    #[error("interface {interface} has several addresses ({}); name one of them with {flag}", list(.has))]
+    #[error("interface {interface} has several addresses ({}); specify one with `{flag}`", list(.has))]
     InterfaceSeveral { flag: &'static str, interface: String, has: Vec<HostAddress> },
-    #[error("{flag} {given:?}: {port:?} is not a port, expected 1 to 65535")]
+    #[error("{flag} {given:?}: invalid port {port:?}, expected 1 to 65535")]
     BadPort { flag: &'static str, given: String, port: String },
     #[error(
-        "{flag} {given:?} is a loopback address, at which other nodes reach themselves and not this host; it has {}", list(.has)
+        "{flag} {given:?} is a loopback address, which other nodes cannot reach; this host has {}", list(.has)
     )]
     Loopback { flag: &'static str, given: String, has: Vec<HostAddress> },
-    #[error("{flag} takes no port: {given:?}")]
+    #[error("{flag} {given:?} must not include a port")]
     PortNotTaken { flag: &'static str, given: String },
     #[error("{flag} {given:?} must be an {} address, because this host's data path uses {data_path}",
             if data_path.is_ipv4() { "IPv4" } else { "IPv6" })]
@@ -107,8 +107,9 @@ impl ChosenAddresses {
         if is_local(ip, host) {
             return (port != listen_port).then(|| {
                 format!(
-                    "{} is advertised, but swarmd listens on port {listen_port}: other nodes reach this one only if the \
-                     advertised port is forwarded there; without --listen-addr swarmd listens on the advertised port",
+                    "{} is advertised, but swarmd listens on port {listen_port}, so other nodes can reach this node \
+                     only if the advertised port is forwarded there; without --listen-addr, swarmd listens on the \
+                     advertised port",
                     self.advertise
                 )
             });
@@ -117,16 +118,16 @@ impl ChosenAddresses {
             return None;
         }
         Some(format!(
-            "{ip} is advertised, but is not an address of this host (it has {}): other nodes reach this one only if \
-             a NAT or proxy forwards their connections, and its containers only at {}; if that is translated too, name \
-             the outer address with --data-path-advertise-addr",
+            "{ip} is advertised, but is not an address of this host (it has {}), so other nodes can reach this node \
+             only through a NAT or proxy, and its containers only at {}; if that address is translated too, set the \
+             external address with --data-path-advertise-addr",
             list(host),
             self.data_path
         ))
     }
 }
 
-/// Refuses loopback addresses, unless all managers (`peers`) are on loopback too, which is a cluster on a single host.
+/// Rejects loopback addresses, unless all managers (`peers`) are on loopback too, which is a cluster on a single host.
 pub fn check_reachable(
     peers: &[IpAddr],
     typed: AddressFlags<'_>,
@@ -330,7 +331,7 @@ fn interface_address(
             false => AddressError::NotAnAddress {
                 flag,
                 given: given.into(),
-                port: if flag == "--data-path-addr" { "" } else { ", each with or without :PORT" },
+                port: if flag == "--data-path-addr" { "" } else { ", optionally with :PORT" },
             },
         });
     }

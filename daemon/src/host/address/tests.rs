@@ -44,8 +44,8 @@ fn all_forms_of_an_address_are_read() {
         ("0.0.0.0", Err("non-zero IP")),
         ("::", Err("non-zero IP")),
         ("224.0.0.1", Err("multicast")),
-        ("10.0.0.1:0", Err("is not a port")),
-        ("10.0.0.1:99999", Err("is not a port")),
+        ("10.0.0.1:0", Err("invalid port")),
+        ("10.0.0.1:99999", Err("invalid port")),
         ("10.0.0.256", Err("neither an IP address nor an interface")),
         ("not an address", Err("neither an IP address nor an interface")),
     ];
@@ -80,7 +80,7 @@ fn data_path_address_must_belong_to_this_host() {
     let warning = behind_nat.warning(&one).unwrap();
     assert!(warning.contains("10.9.9.9 is advertised") && warning.contains("10.1.0.1 on eth0"), "{warning}");
     assert_eq!(chosen("").unwrap().warning(&addresses), None);
-    assert!(chosen("10.1.0.2:80").unwrap_err().to_string().contains("takes no port"));
+    assert!(chosen("10.1.0.2:80").unwrap_err().to_string().contains("must not include a port"));
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn specific_listen_address_is_also_advertised() {
 }
 
 #[test]
-fn loopback_is_refused_if_managers_are_on_other_hosts() {
+fn loopback_is_rejected_if_managers_are_on_other_hosts() {
     let addresses = host(&[("eth0", "10.1.0.1")]);
     let may = |advertise: &str, peer: &str| {
         let typed = AddressFlags { advertise, ..AddressFlags::default() };

@@ -50,7 +50,7 @@ pub async fn attempt(
             Err(why) if why.kind() == ErrorKind::AddrInUse => daemon.launcher.swarm_mode_conflict().await,
             _ => None,
         };
-        // Managers refuse a new manager that cannot listen (`FailedPrecondition`). The error then also says why it cannot.
+        // Managers reject a new manager that cannot listen (`FailedPrecondition`). The error then also says why it cannot.
         let explain_refusal = |status: Status| match (&port, conflict) {
             _ if status.code() != Code::FailedPrecondition => status,
             (Err(_), Some(conflict)) => Status::failed_precondition(conflict),
@@ -87,13 +87,13 @@ fn cannot_listen(pending: &PendingJoin, why: &std::io::Error, refused: &Status) 
         _ => format!("cannot be used ({why})"),
     };
     Status::failed_precondition(format!(
-        "{}: address {} {what}; choose another with --listen-addr",
+        "{}: address {} {what}; choose another with `--listen-addr`",
         refused.message(),
         pending.listen
     ))
 }
 
-/// Asks the managers in turn, until one issues a certificate or gives a refusal that another attempt would not change. If none
+/// Asks the managers in turn, until one issues a certificate or gives a rejection that another attempt would not change. If none
 /// does, the error contains the failures of all.
 async fn ask_managers(
     remotes: &[String],
@@ -113,7 +113,7 @@ async fn ask_managers(
         }
     }
     match wrong_cluster {
-        // There is no other address that might answer later.
+        // There is no other address that might respond later.
         Some(status) if remotes.len() == 1 => Err(status),
         _ => Err(Status::unavailable(failures.join("; "))),
     }
@@ -168,7 +168,7 @@ async fn ask(
         Err(e) => {
             return Err(match e.kind() {
                 // This also happens if another program uses the port. A manager may use it later, so the error counts as "no
-                // manager answered".
+                // manager responded".
                 DialErrorKind::Unreachable => AskError::Failed(Status::unavailable(e.to_string())),
                 DialErrorKind::Untrusted => AskError::WrongCluster(e.to_status()),
                 DialErrorKind::Usage | DialErrorKind::Refused => AskError::Failed(e.to_status()),
@@ -179,7 +179,7 @@ async fn ask(
     match tokio::time::timeout(ISSUE_DEADLINE, client.issue(request)).await {
         Ok(answer) => Ok(answer.map(tonic::Response::into_inner)?),
         Err(_) => {
-            let late = format!("{remote} did not answer within {} s", ISSUE_DEADLINE.as_secs());
+            let late = format!("{remote} did not respond within {} s", ISSUE_DEADLINE.as_secs());
             Err(Status::unavailable(late).into())
         }
     }
@@ -216,9 +216,9 @@ fn translation_warning(pending: &PendingJoin, seen: &str) -> Option<String> {
     let own = pending.data_path;
     (!is_typed && !host::has(outer)).then(|| {
         format!(
-            "the manager sees this host at {outer}, so a NAT gateway translates its address {own}: containers here \
-             reach only hosts that can send to {own}. If the gateway passes UDP and TCP for {outer} on to this host, run \
-             `swarmctl rejoin --data-path-advertise-addr {outer} {}`",
+            "the manager sees this host at {outer}, so a NAT gateway translates its address {own}, and containers here \
+             can reach only hosts that can send to {own}. If the gateway forwards UDP and TCP for {outer} to this host, \
+             run `swarmctl rejoin --data-path-advertise-addr {outer} {}`",
             pending.remotes.first().map_or("MANAGER", String::as_str)
         )
     })
@@ -228,7 +228,7 @@ fn is_name(remote: &str) -> bool {
     remote.parse::<SocketAddr>().is_err()
 }
 
-/// Checks the manager's answer and stores the certificate. `node.json` is not written yet.
+/// Checks the manager's response and stores the certificate. `node.json` is not written yet.
 fn store_identity(
     daemon: &Daemon,
     pending: &PendingJoin,
@@ -236,14 +236,14 @@ fn store_identity(
     key: NodeKey,
     issued: &pb::IssueResponse,
 ) -> Result<(Start, Vec<ManagerPeer>), Status> {
-    let refuse = |e: String| Status::internal(format!("the manager's answer cannot be used: {e}"));
+    let refuse = |e: String| Status::internal(format!("invalid response from the manager: {e}"));
     let identity = NodeIdentity::issued(key, &issued.certificate_chain, &token.digest())
         .map_err(|e| refuse(e.to_string()))?;
     let peer = identity.peer().clone();
     let role: Role = enum_field("role", issued.role)?;
     let matches_certificate = parse("node", &issued.node, "an id") == Ok(peer.node) && role == peer.role;
     if !matches_certificate {
-        return Err(refuse("it names another node or role than its certificate".into()));
+        return Err(refuse("its node ID or role does not match its certificate".into()));
     }
     let managers: Vec<ManagerPeer> =
         issued.managers.iter().cloned().map(TryInto::try_into).collect::<Result<_, _>>()?;
@@ -284,5 +284,5 @@ async fn undo_admission(credentials: &Credentials, managers: &[ManagerPeer]) {
             return;
         }
     }
-    tracing::warn!("no manager could be told that this node did not join after all");
+    tracing::warn!("cannot notify any manager that the join was aborted");
 }

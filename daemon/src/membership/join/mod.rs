@@ -1,7 +1,7 @@
 //! `join`: makes this host a member of a cluster, with a join token and the addresses of managers.
 //!
-//! Before the first manager is asked, the request is written to disk with a request id and the node's key. A retry sends the same
-//! id and key, so managers recognise the same join. If a manager refuses it, the request is removed from disk. If no manager
+//! Before the first manager is asked, the request is written to disk with a request ID and the node's key. A retry sends the same
+//! ID and key, so managers recognize the same join. If a manager rejects it, the request is removed from disk. If no manager
 //! answers in time, the caller is told so, and the daemon keeps trying.
 
 use crate::daemon::{Daemon, Phase};
@@ -21,13 +21,13 @@ mod attempt;
 
 use attempt::Joined;
 
-/// How long the caller of `join` waits while no manager answers.
+/// How long the caller of `join` waits while no manager responds.
 const REPLY_WITHIN: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(1);
 const RESOLVE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// # Errors
-/// The request is invalid, a manager refused it, or the join was stopped. Only if the daemon stops, the files of the join stay,
+/// The request is invalid, a manager rejected it, or the join was stopped. Only if the daemon stops, the files of the join stay,
 /// and the next start continues it.
 pub async fn join(daemon: &Arc<Daemon>, request: pb::JoinRequest) -> Result<pb::JoinResponse, Status> {
     let joining = {
@@ -37,7 +37,7 @@ pub async fn join(daemon: &Arc<Daemon>, request: pb::JoinRequest) -> Result<pb::
         daemon
             .state
             .set_pending(&pending)
-            .map_err(|e| Status::internal(format!("cannot store the join: {e}")))?;
+            .map_err(|e| Status::internal(format!("cannot save the pending join: {e}")))?;
         start_join(daemon, pending)
     };
     let mut outcome = joining.outcome.subscribe();
@@ -61,7 +61,7 @@ fn start_join(daemon: &Arc<Daemon>, pending: PendingJoin) -> Arc<Joining> {
     joining
 }
 
-/// Tries until this host is a member, is refused, or the join is stopped.
+/// Tries until this host is a member, is rejected, or the join is stopped.
 async fn run(daemon: Arc<Daemon>, joining: Arc<Joining>, pending: PendingJoin) {
     loop {
         // Held for one attempt, so that `leave` finds either a running join or a member, not a half-made member.
@@ -92,7 +92,7 @@ async fn run(daemon: Arc<Daemon>, joining: Arc<Joining>, pending: PendingJoin) {
             Err(_) if joining.cancellation.is_cancelled() => break,
             Err(refused) if is_final(&refused) => return end_refused(&daemon, &joining, refused),
             Err(error) => {
-                tracing::warn!(error = error.message(), "join: trying again");
+                tracing::warn!(error = error.message(), "join failed, retrying");
                 *joining.last_error.lock() = error.message().to_owned();
             }
         }
@@ -105,22 +105,22 @@ async fn run(daemon: Arc<Daemon>, joining: Arc<Joining>, pending: PendingJoin) {
     }
     let why = match joining.cancellation.is_cancelled() {
         true => "the join was stopped by `leave`",
-        false => "the daemon is stopping: the join continues when it starts again",
+        false => "the daemon is stopping; the join resumes when it restarts",
     };
     joining.outcome.send_replace(Some(Err(Status::cancelled(why))));
 }
 
 fn end_refused(daemon: &Daemon, joining: &Joining, refused: Status) {
-    tracing::warn!(error = refused.message(), "join: refused");
+    tracing::warn!(error = refused.message(), "join rejected");
     let last_error = refused.message().to_owned();
     if let Err(error) = daemon.state.forget() {
-        tracing::error!(%error, "the files of the failed join could not be removed");
+        tracing::error!(%error, "cannot remove the files of the failed join");
     }
     daemon.set_phase(Phase::Outside { last_error });
     joining.outcome.send_replace(Some(Err(refused)));
 }
 
-/// False if another attempt may succeed: no manager answered, there is no leader, or the managers are overloaded.
+/// False if another attempt may succeed: no manager responded, there is no leader, or the managers are overloaded.
 fn is_final(status: &Status) -> bool {
     !matches!(
         status.code(),
@@ -158,12 +158,12 @@ fn parse_request(request: &pb::JoinRequest, resolved: &[SocketAddr]) -> Result<P
     })
 }
 
-/// Refuses this host's own address: the join would wait for itself.
+/// Rejects this host's own address: the join would wait for itself.
 fn must_be_another_host(remote: &str, listen: SocketAddr) -> Result<(), Status> {
     let Ok(addr) = remote.parse::<SocketAddr>() else { return Ok(()) };
     if crate::host::has(addr.ip()) && addr.port() == listen.port() {
         return Err(Status::invalid_argument(format!(
-            "{remote} is this host itself: give the address of a manager on another host"
+            "{remote} is this host itself; specify the address of a manager on another host"
         )));
     }
     Ok(())
@@ -181,7 +181,7 @@ pub async fn resolve_managers(remotes: &[String]) -> Vec<SocketAddr> {
 /// The managers as typed, each with a port.
 pub fn parse_managers(verb: &str, given: &[String]) -> Result<Vec<String>, Status> {
     match given {
-        [] => Err(Status::invalid_argument(format!("{verb} needs the address of a manager: HOST:PORT"))),
+        [] => Err(Status::invalid_argument(format!("{verb} needs the address of a manager (HOST:PORT)"))),
         given => given.iter().map(|one| parse_manager(one)).collect(),
     }
 }

@@ -36,7 +36,7 @@ pub struct LogFilter {
 /// # Errors
 /// The level is not known.
 pub fn filter(given: &str) -> anyhow::Result<LogFilter> {
-    let unknown = || format!("log level {given:?} is not known: expected error, warn, info, debug or trace");
+    let unknown = || format!("unknown log level {given:?}, expected error, warn, info, debug or trace");
     let normalized = normalize(given)?;
     let level = normalized.as_str();
     // The parser would read an unknown single word as the name of a module, and the log would contain only lines of that module.
@@ -58,7 +58,7 @@ pub fn filter(given: &str) -> anyhow::Result<LogFilter> {
 fn normalize(given: &str) -> anyhow::Result<String> {
     if given.contains(';') {
         bail!(
-            "log level {given:?} has a semicolon: put a comma between the parts, as in info,swarm_worker=debug"
+            "log level {given:?} contains a semicolon; separate the parts with a comma, as in `info,swarm_worker=debug`"
         );
     }
     let parts = given.split(',').map(str::trim).filter(|part| !part.is_empty());

@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
-/// Enough for some hundred lines.
+/// Enough for a few hundred lines.
 const MOST_BYTES: usize = 96 * 1024;
 
 static RECENT: Mutex<RecentLines> = Mutex::new(RecentLines { lines: VecDeque::new(), bytes: 0 });

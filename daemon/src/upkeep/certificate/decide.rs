@@ -54,7 +54,7 @@ pub fn next_step(status: &CertificateStatus<'_>) -> Step {
     if status.named_issuing.is_some() && status.named_issuing != status.issuing && !out_of_time {
         return Step::Renew { due: Due::Root };
     }
-    // `u64::MAX` does not mean for ever: the caller limits each wait and then asks again.
+    // `u64::MAX` does not mean forever: the caller limits each wait and then asks again.
     match status.renew_at_ms.saturating_sub(status.now_ms) {
         0 if status.renewed_recently => Step::Wait { for_ms: u64::MAX },
         _ if out_of_time && status.renewed_recently => Step::Wait { for_ms: u64::MAX },

@@ -124,10 +124,11 @@ impl CertificateKeeper {
     /// Trusts the given root CAs (PEM) from now on. The certificate stays the same.
     async fn trust(&self, roots: &str) -> Result<(), Status> {
         let _guard = self.daemon.lock_membership().await;
-        let refuse = |e: String| Status::failed_precondition(format!("the cluster's root CAs: {e}"));
+        let refuse =
+            |e: String| Status::failed_precondition(format!("cannot use the cluster's root CAs: {e}"));
         let identity = self.running.credentials.with_roots(roots).map_err(|e| refuse(e.to_string()))?;
         self.running.replace_identity(&self.daemon.state, identity)?;
-        tracing::info!("this node trusts the root CAs that its manager named");
+        tracing::info!("updated this node's trusted root CAs");
         Ok(())
     }
 
@@ -139,14 +140,14 @@ impl CertificateKeeper {
         let role_differs = self.running.credentials.peer().role != identity.peer().role;
         // `upkeep/role` changes the role. Only a worker without a valid certificate takes one for another role here.
         if role_differs && (due != Due::OutOfTime || self.running.is_manager()) {
-            return Err(Status::aborted("the role of this node is about to change: that comes first"));
+            return Err(Status::aborted("waiting for this node's role change to complete"));
         }
         self.running.replace_identity(&self.daemon.state, identity)?;
         drop(guard);
         self.running.renewals.add_renewal();
         self.seed = seed();
         self.renewed = Some(tokio::time::Instant::now());
-        tracing::info!(?due, "this node's certificate is renewed");
+        tracing::info!(?due, "renewed this node's certificate");
         check_new_root(due, wanted, self.running.credentials.issuing_root())
     }
 }
@@ -156,9 +157,9 @@ impl CertificateKeeper {
 /// issues them.
 fn check_new_root(due: Due, wanted: Option<CaDigest>, issued: Option<CaDigest>) -> Result<(), Status> {
     match due {
-        Due::Root if wanted != issued => Err(Status::aborted(
-            "the certificate was renewed, but not yet by the root CA that the cluster is changing to",
-        )),
+        Due::Root if wanted != issued => {
+            Err(Status::aborted("the certificate was renewed, but not yet issued by the new root CA"))
+        }
         Due::Root | Due::Age | Due::OutOfTime => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! Gets a new certificate for this node from any manager that answers.
+//! Gets a new certificate for this node from any manager that responds.
 
 use crate::node::running::RunningNode;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use tonic::{Code, Status};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// A new certificate, which is not in use yet, and the managers at the time of the answer.
+/// A new certificate, which is not in use yet, and the managers at the time of the response.
 pub struct RenewedCertificate {
     pub identity: NodeIdentity,
-    /// The managers that the answer lists.
+    /// The managers that the response lists.
     pub managers: Vec<ManagerPeer>,
 }
 
@@ -42,17 +42,17 @@ pub fn other_managers(running: &RunningNode) -> Vec<String> {
 }
 
 /// # Errors
-/// No manager answered, or this node is no longer a member.
+/// No manager responded, or this node is no longer a member.
 pub async fn renew(running: &RunningNode) -> Result<RenewedCertificate, Status> {
     let (key, csr_der) = new_key_and_csr().map_err(|e| Status::internal(e.to_string()))?;
     let mut last = Status::unavailable("no other manager is known");
     for addr in other_managers(running) {
         match tokio::time::timeout(DEADLINE, ask(running, &addr, csr_der.clone())).await {
             Ok(Ok(answer)) => return read_answer(key, running, answer),
-            // A manager reads the newest records before it refuses, so this answer is final.
+            // A manager reads the newest records before it rejects a node, so this response is final.
             Ok(Err(status)) if status.code() == Code::PermissionDenied => return Err(status),
             Ok(Err(status)) => last = status,
-            Err(_) => last = Status::unavailable(format!("{addr} did not answer within {DEADLINE:?}")),
+            Err(_) => last = Status::unavailable(format!("{addr} did not respond within {DEADLINE:?}")),
         }
     }
     Err(last)
@@ -70,7 +70,7 @@ pub async fn renew_for_same_role(running: &RunningNode, expired: bool) -> Result
     if let Some(server) = running.manager_server() {
         let asked = server.manager.renew_own(&csr_der, expired);
         let answer = tokio::time::timeout(DEADLINE, asked).await;
-        let late = |_| Status::unavailable(format!("the managers did not answer within {DEADLINE:?}"));
+        let late = |_| Status::unavailable(format!("the managers did not respond within {DEADLINE:?}"));
         return read_answer(key, running, answer.map_err(late)??);
     }
     if !expired {
@@ -84,13 +84,13 @@ pub async fn renew_for_same_role(running: &RunningNode, expired: bool) -> Result
             Ok(Ok(answer)) => return read_answer(key, running, answer),
             Ok(Err(status)) if status.code() == Code::PermissionDenied => return Err(status),
             Ok(Err(status)) => last = status,
-            Err(_) => last = Status::unavailable(format!("{addr} did not answer within {DEADLINE:?}")),
+            Err(_) => last = Status::unavailable(format!("{addr} did not respond within {DEADLINE:?}")),
         }
     }
     Err(last)
 }
 
-/// Asks the manager at `addr` for a certificate, and returns its reason if it refuses. `None` if it does not refuse, or cannot answer
+/// Asks the manager at `addr` for a certificate, and returns its reason if it rejects the request. `None` if it accepts it, or cannot respond
 /// now.
 ///
 /// Only this request makes a manager say why it does not accept the node. A certificate that it issues instead is not needed.
@@ -114,7 +114,7 @@ async fn ask_with_expired_certificate(
 }
 
 /// Reports every failed dial as `Unavailable`, so that the other managers are still asked. A failed TLS handshake does not mean that
-/// the node was removed: both sides refuse valid certificates if a clock is wrong or the root CA was replaced meanwhile.
+/// the node was removed: both sides reject valid certificates if a clock is wrong or the root CA was replaced in the meantime.
 fn unreached(error: DialError) -> Status {
     Status::unavailable(error.to_string())
 }
@@ -127,7 +127,7 @@ async fn ask(running: &RunningNode, addr: &str, csr_der: Vec<u8>) -> Result<pb::
     let survey = RecoveryClient::new(channel.clone()).survey(request).await?.into_inner();
     let theirs = swarm_proto::lineage(survey.epoch, &survey.past);
     if let Some(reason) = own.refusal(&theirs) {
-        return Err(Status::aborted(format!("the answer of {addr} is ignored: {reason}")));
+        return Err(Status::aborted(format!("ignoring the response from {addr}: {reason}")));
     }
     // Whether a manager changes to a later epoch is decided elsewhere (`role`), not by a renewal.
     if running.is_manager() && own.relation_to(&theirs) == LineageRelation::Later {
@@ -143,7 +143,7 @@ fn read_answer(
     running: &RunningNode,
     answer: pb::IssueResponse,
 ) -> Result<RenewedCertificate, Status> {
-    let refuse = |e: String| Status::internal(format!("the manager's answer cannot be used: {e}"));
+    let refuse = |e: String| Status::internal(format!("invalid response from the manager: {e}"));
     let root = running.credentials.root_ca_pem();
     let identity =
         NodeIdentity::new(key, &answer.certificate_chain, &root).map_err(|e| refuse(e.to_string()))?;

@@ -36,11 +36,11 @@ fn renewal_warning(trouble: &str, until_ms: u64, now_ms: u64) -> Option<String> 
 fn root_warning(until_ms: u64, now_ms: u64) -> Option<String> {
     let when = match until_ms.checked_sub(now_ms) {
         Some(left) if left >= ROOT_WARNING_MS => return None,
-        Some(left) => format!("ends in {}", format_span(left)),
-        None => format!("ended {} ago", format_span(now_ms - until_ms)),
+        Some(left) => format!("expires in {}", format_span(left)),
+        None => format!("expired {} ago", format_span(now_ms - until_ms)),
     };
     Some(format!(
-        "the cluster's root CA {when}, and no certificate outlives it: replace it with `swarmctl ca --rotate`, or \
+        "the cluster's root CA {when}, and no certificate outlives it; replace it with `swarmctl ca --rotate`, or \
          extend your own root CA with `swarmctl ca --rotate --ca-cert FILE --ca-key FILE`"
     ))
 }
@@ -54,9 +54,9 @@ fn unreachable_nodes_warning(nodes: &[String]) -> Option<String> {
     };
     (!nodes.is_empty()).then(|| {
         format!(
-            "sandboxes here cannot reach sandboxes on {named}{more}: the data-path address of those nodes is of another \
-             IP family than this host's, or is no unicast address; give all nodes data-path addresses of the same family \
-             with --data-path-addr"
+            "sandboxes here cannot reach sandboxes on {named}{more}: their data-path address is in a different IP \
+             family than this host's, or is not a unicast address; give all nodes data-path addresses of the same \
+             family with `--data-path-addr`"
         )
     })
 }
@@ -66,7 +66,7 @@ pub fn clock_warning(ahead_ms: i64) -> Option<String> {
     let which = if ahead_ms < 0 { "behind" } else { "ahead of" };
     (ahead_ms.unsigned_abs() > HARMLESS_MS).then(|| {
         format!(
-            "this host's clock is {} {which} its manager's: correct it, because certificates tolerate at most {}",
+            "this host's clock is {} {which} its manager's; synchronize it, because certificates tolerate at most {}",
             format_span(ahead_ms.unsigned_abs()),
             format_span(HARMLESS_MS)
         )
@@ -101,8 +101,8 @@ mod tests {
     fn s70_root_that_expires_soon_gives_a_warning() {
         assert_eq!(root_warning(ROOT_WARNING_MS, 0), None);
         let said = root_warning(ROOT_WARNING_MS - MINUTE_MS, 0).unwrap();
-        assert!(said.contains("ends in 29 d 23 h") && said.contains("ca --rotate"), "{said}");
-        assert!(root_warning(0, 2 * MINUTE_MS).unwrap().contains("ended 2 min ago"));
+        assert!(said.contains("expires in 29 d 23 h") && said.contains("ca --rotate"), "{said}");
+        assert!(root_warning(0, 2 * MINUTE_MS).unwrap().contains("expired 2 min ago"));
     }
 
     #[test]

@@ -24,7 +24,7 @@ use tonic::{Code, Status};
 
 /// Time until the next attempt. The leader needs a moment to remove a manager from Raft.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The longest time between two attempts, reached while no manager answers.
+/// The longest time between two attempts, reached while no manager responds.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// The next step towards the wanted role.
@@ -36,7 +36,7 @@ enum Step {
     JoinRaft,
     /// Raft removed this manager while it was away, and the cluster wants it as a manager again. It must join Raft as a new member.
     JoinRaftAgain,
-    /// This manager's files were set back to an earlier state. It must join Raft as a new member, which replaces it there.
+    /// This manager's files were restored from a snapshot. It must join Raft as a new member, which replaces it there.
     ReplaceRaftMember,
     BecomeWorker,
 }
@@ -107,15 +107,15 @@ impl RoleKeeper {
                         Err(_) => return,
                     },
                     later = self.wait_for_later_epoch() => {
-                        tracing::warn!(epoch = %later, "the cluster continued without this manager: it becomes a worker");
+                        tracing::warn!(epoch = %later, "the cluster continued without this manager; demoting it to a worker");
                         // Otherwise the worker could go back to a manager of the earlier epoch that still runs.
                         self.running.worker.expect_epoch(later);
                         superseded = true;
                     }
                     () = self.wait_until_replaceable() => {
-                        tracing::warn!("this manager joins Raft again as a new member, because its files were set back");
+                        tracing::warn!("rejoining Raft as a new member, because this manager's files were restored from a snapshot");
                         if let Err(status) = self.perform(Step::ReplaceRaftMember).await {
-                            tracing::warn!(reason = status.message(), "this manager has not joined Raft again yet");
+                            tracing::warn!(reason = status.message(), "this manager has not rejoined Raft yet");
                         }
                     }
                     () = removal::wait_until_removed(&self.running) => {
@@ -130,11 +130,7 @@ impl RoleKeeper {
             match self.perform(step).await {
                 Ok(()) => (pause, superseded) = (PAUSE, false),
                 Err(status) => {
-                    tracing::info!(
-                        ?step,
-                        reason = status.message(),
-                        "the change of role is not complete yet"
-                    );
+                    tracing::info!(?step, reason = status.message(), "the role change is not complete yet");
                     superseded = superseded && self.recheck_later_epoch().await;
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(LONGEST_PAUSE);
@@ -224,7 +220,7 @@ impl RoleKeeper {
     async fn become_manager(&self) -> Result<(), Status> {
         let answer = certificate::renew(&self.running).await?;
         if answer.role() != Role::Manager {
-            return Err(Status::aborted("the wanted role has changed again"));
+            return Err(Status::aborted("the desired role has changed again"));
         }
         self.running.replace_identity(&self.daemon.state, answer.identity)?;
         let member = Membership { role: Role::Manager, ..self.running.member() };
@@ -249,15 +245,14 @@ impl RoleKeeper {
         Ok(())
     }
 
-    /// If this is interrupted, the manager has no files or no vote, and the next steps are the same as after a lost folder.
+    /// If this is interrupted, the manager has no files or no vote, and the next steps are the same as after a lost directory.
     async fn replace_raft_member(&self) -> Result<(), Status> {
         if let Some(server) = self.running.manager_server() {
             server.stop().await;
             self.running.set_manager_server(None);
         }
         let discarded = self.daemon.state.discard_raft();
-        discarded
-            .map_err(|e| Status::internal(format!("Raft's outdated files could not be removed: {e}")))?;
+        discarded.map_err(|e| Status::internal(format!("cannot remove the outdated Raft files: {e}")))?;
         let (member, credentials) = (self.running.member(), self.running.credentials.clone());
         let start = Start { member, credentials, data_path_port: 0 };
         let server = self.daemon.launcher.start_manager(&start).await?;
@@ -279,7 +274,7 @@ impl RoleKeeper {
         let node = self.running.member().node;
         if answer.managers.iter().any(|manager| manager.node == node) {
             return Err(Status::aborted(
-                "this node is still one of the managers: the leader has yet to remove it from Raft",
+                "this node is still one of the managers; waiting for the leader to remove it from Raft",
             ));
         }
         let managers = answer.managers.iter().map(|manager| manager.addr).collect();
@@ -293,7 +288,7 @@ impl RoleKeeper {
             // The cluster wants this node as a manager again before the demotion is complete. Raft has already removed it, and
             // accepts it only as a new member.
             Role::Manager if runs_manager => self.stop_manager(managers).await,
-            Role::Manager => Err(Status::aborted("the cluster wants this node as a manager again")),
+            Role::Manager => Err(Status::aborted("this node was promoted again")),
         }
     }
 
@@ -302,7 +297,7 @@ impl RoleKeeper {
     async fn stop_manager(&self, managers: Vec<SocketAddr>) -> Result<(), Status> {
         // The lock must be removed while `node.json` still says manager: a worker cannot be unlocked after a restart.
         let open = self.daemon.state.remove_lock();
-        open.map_err(|e| Status::internal(format!("this node's key could not be unlocked: {e}")))?;
+        open.map_err(|e| Status::internal(format!("cannot unlock this node's key: {e}")))?;
         self.store(Membership { role: Role::Worker, managers, ..self.running.member() })?;
         if let Some(server) = self.running.manager_server() {
             server.stop().await;
@@ -311,14 +306,14 @@ impl RoleKeeper {
         self.daemon
             .state
             .remove_raft()
-            .map_err(|e| Status::internal(format!("Raft's files could not be removed: {e}")))
+            .map_err(|e| Status::internal(format!("cannot remove the Raft files: {e}")))
     }
 
     fn store(&self, member: Membership) -> Result<(), Status> {
         self.daemon
             .state
             .set_member(&member)
-            .map_err(|e| Status::internal(format!("the role could not be stored: {e}")))?;
+            .map_err(|e| Status::internal(format!("cannot save the role: {e}")))?;
         self.running.worker.set_seeds(member.seeds());
         self.running.set_member(member);
         Ok(())

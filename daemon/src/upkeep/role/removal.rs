@@ -22,7 +22,7 @@ pub async fn wait_until_removed(running: &RunningNode) {
 }
 
 /// True if this host runs a manager and cannot learn its role from another manager: it has no session, or only a session with
-/// itself while there is no quorum. A manager that was removed from Raft notices only that the others no longer answer.
+/// itself while there is no quorum. A manager that was removed from Raft notices only that the others no longer respond.
 async fn hears_from_no_manager(running: &RunningNode) -> bool {
     let Some(server) = running.manager_server() else { return false };
     match running.worker.status().session_manager {
@@ -32,7 +32,7 @@ async fn hears_from_no_manager(running: &RunningNode) -> bool {
     }
 }
 
-/// A manager reads the newest records before it answers, so its answer can be trusted. If no manager answers, this host may still
+/// A manager reads the newest records before it answers, so its response can be trusted. If no manager responds, this host may still
 /// be one of them.
 fn is_removed(answer: Result<RenewedCertificate, Status>, node: NodeId) -> bool {
     match answer {
