@@ -41,7 +41,7 @@ fn root_warning(until_ms: u64, now_ms: u64) -> Option<String> {
         None => format!("ended {} ago", approximate_ms(now_ms - until_ms)),
     };
     Some(format!(
-        "the cluster's root CA {when}, and no certificate outlives it: replace it with `swarmctl ca --rotate`, or \
+        "the cluster's root CA {when}, and no certificate outlives it; replace it with `swarmctl ca --rotate`, or \
          extend your own root CA with `swarmctl ca --rotate --ca-cert FILE --ca-key FILE`"
     ))
 }
@@ -55,9 +55,9 @@ fn unreachable_nodes_warning(nodes: &[String]) -> Option<String> {
     };
     (!nodes.is_empty()).then(|| {
         format!(
-            "sandboxes here cannot reach sandboxes on {named}{more}: the data-path address of those nodes is of another \
-             IP family than this host's, or is no unicast address; give all nodes data-path addresses of the same family \
-             with --data-path-addr"
+            "sandboxes here cannot reach sandboxes on {named}{more}: their data-path address is in a different IP \
+             family than this host's, or is not a unicast address; give all nodes data-path addresses of the same \
+             family with `--data-path-addr`"
         )
     })
 }
@@ -92,8 +92,8 @@ mod tests {
     fn s70_root_that_expires_soon_gives_a_warning() {
         assert_eq!(root_warning(ROOT_WARNING_MS, 0), None);
         let said = root_warning(ROOT_WARNING_MS - MINUTE_MS, 0).unwrap();
-        assert!(said.contains("ends in 29 d 23 h") && said.contains("ca --rotate"), "{said}");
-        assert!(root_warning(0, 2 * MINUTE_MS).unwrap().contains("ended 2 min ago"));
+        assert!(said.contains("expires in 29 d 23 h") && said.contains("ca --rotate"), "{said}");
+        assert!(root_warning(0, 2 * MINUTE_MS).unwrap().contains("expired 2 min ago"));
     }
 
     #[test]
