@@ -89,9 +89,7 @@ impl Applier {
 }
 
 fn apply_error(index: u64, error: StateMachineError) -> io::Error {
-    io::Error::other(format!(
-        "entry {index} of the log cannot be applied: {error}; this manager stops rather than guess"
-    ))
+    io::Error::other(format!("cannot apply log entry {index}: {error}; this manager is stopping"))
 }
 
 impl RaftStateMachine<Types> for Applier {
@@ -133,7 +131,7 @@ impl RaftStateMachine<Types> for Applier {
         // Restore before saving. If this version cannot read the snapshot, it must not be saved: every later start
         // would fail on it.
         self.machine.get_mut().restore(index, &snapshot).map_err(|error| {
-            io::Error::other(format!("the snapshot at entry {index} cannot be restored: {error}"))
+            io::Error::other(format!("cannot restore the snapshot at entry {index}: {error}"))
         })?;
         let (snapshots, meta_to_save) = (self.snapshots.clone(), meta.clone());
         blocking(move || match snapshots.is_newest(meta_to_save.last_log_id.as_ref())? {

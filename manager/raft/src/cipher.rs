@@ -33,7 +33,7 @@ pub const OVERHEAD: usize = HEADER + TAG;
 /// Why a record could not be sealed or opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CipherError {
-    #[error("the system returned no random numbers for a new key")]
+    #[error("cannot get random bytes from the system for a new key")]
     NoRandomness,
     #[error("the record is shorter than any record this version writes")]
     Short,

@@ -15,7 +15,7 @@ pub enum StartError {
 
 /// Why no Raft directory was created. An existing one is unchanged.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot make a new Raft store in {dir}: {reason}")]
+#[error("cannot create a Raft store in {dir}: {reason}")]
 pub struct SeedError {
     pub dir: String,
     pub reason: String,
@@ -28,13 +28,13 @@ pub enum ProposeError {
     #[error("this manager is not the leader{}", leader_hint(.0))]
     NotLeader(Option<(u64, Member)>),
     /// The command may still be committed. Only a retry with the same request id is safe.
-    #[error("no majority of managers confirmed the change in time; whether it will happen is unknown")]
+    #[error("a majority of managers did not confirm the change in time; the outcome is unknown")]
     Unknown,
     /// Nothing was written.
-    #[error("the change is {bytes} bytes, more than the {limit} that one Raft entry may have; split it")]
+    #[error("the change is {bytes} bytes, more than the limit of {limit} for a Raft entry; split it")]
     TooLarge { bytes: usize, limit: usize },
     /// Nothing was written. Proposals work again as soon as there is space.
-    #[error("the disk under this manager's Raft log is full; free some space there, or ask another manager")]
+    #[error("the disk that holds this manager's Raft log is full; free some space, or use another manager")]
     DiskFull,
     #[error("Raft has stopped on this manager: {0}")]
     Stopped(String),
@@ -45,7 +45,7 @@ pub enum ProposeError {
 pub enum ReadError {
     #[error("this manager is not the leader{}", leader_hint(.0))]
     NotLeader(Option<(u64, Member)>),
-    #[error("no majority of managers confirmed the leader in time; check that they are reachable")]
+    #[error("a majority of managers did not confirm the leader in time; check that they are reachable")]
     NoQuorum,
     #[error("Raft has stopped on this manager: {0}")]
     Stopped(String),
@@ -57,7 +57,7 @@ pub enum MemberError {
     #[error("this manager is not the leader{}", leader_hint(.0))]
     NotLeader(Option<(u64, Member)>),
     /// The change may still complete.
-    #[error("the change of Raft members was not confirmed in time; whether it will happen is unknown")]
+    #[error("the Raft membership change was not confirmed in time; the outcome is unknown")]
     Unknown,
     #[error("{0}")]
     Refused(String),
@@ -68,11 +68,9 @@ pub enum MemberError {
 /// Why a wait failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WaitError {
-    #[error("this manager has applied the log up to {applied} and not to {wanted} in time")]
+    #[error("timed out waiting for log entry {wanted}; this manager has applied the log up to {applied}")]
     Deadline { wanted: u64, applied: u64 },
-    #[error(
-        "this manager has applied the log up to {applied} and has not learnt in time how far it is committed"
-    )]
+    #[error("timed out waiting for the commit index; this manager has applied the log up to {applied}")]
     Recovery { applied: u64 },
     #[error("Raft has stopped on this manager: {0}")]
     Stopped(String),

@@ -46,7 +46,7 @@ struct Replay<M> {
 
 fn read<M: ReplicatedStateMachine>(config: &RaftConfig, machine: M) -> Result<Export, String> {
     if !config.log_dir().is_dir() {
-        return Err("there are no files of a manager; check the state directory".to_owned());
+        return Err("no manager state found; check the state directory".to_owned());
     }
     let log = StoppedLog::open(config).map_err(|e| e.to_string())?;
     let mut replay = Replay { machine, last: None, members: StoredMembership::default() };
@@ -87,7 +87,7 @@ impl<M: ReplicatedStateMachine> Replay<M> {
         let index = newest.meta.last_log_id.map_or(0, |id| id.index);
         self.machine
             .restore(index, &newest.snapshot)
-            .map_err(|e| format!("the snapshot at entry {index} cannot be restored: {e}"))?;
+            .map_err(|e| format!("cannot restore the snapshot at entry {index}: {e}"))?;
         (self.last, self.members) = (newest.meta.last_log_id, newest.meta.last_membership);
         Ok(())
     }
@@ -98,7 +98,7 @@ impl<M: ReplicatedStateMachine> Replay<M> {
             EntryPayload::Normal(command) => {
                 self.machine
                     .replay(index, &command.0)
-                    .map_err(|e| format!("entry {index} of the log cannot be applied: {e}"))?;
+                    .map_err(|e| format!("cannot apply log entry {index}: {e}"))?;
             }
             EntryPayload::Membership(members) => {
                 self.members = StoredMembership::new(Some(entry.log_id), members);

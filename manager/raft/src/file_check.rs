@@ -108,7 +108,7 @@ impl FileCheck {
 
 fn outdated_status() -> Status {
     Status::failed_precondition(
-        "the files of this manager were set back to an earlier state, so it neither votes nor takes entries",
+        "this manager's files were restored to an earlier state, so it neither votes nor accepts entries",
     )
 }
 

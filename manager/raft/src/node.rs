@@ -176,7 +176,7 @@ impl RaftNode {
         };
         let recover = async {
             let log = self.inner.raft.wait(None);
-            let metrics = log.metrics(covered, "the log found at the start is committed").await.ok()?;
+            let metrics = log.metrics(covered, "the log found at startup is committed").await.ok()?;
             let target = end(&metrics);
             self.inner.applied.clone().wait_for(|applied| *applied >= target).await.ok().map(drop)
         };
@@ -300,7 +300,7 @@ impl RaftNode {
         if let Some(to) = self.inner.choose_successor()
             && let Err(error) = members::hand_over(&self.inner, to, HAND_OVER).await
         {
-            tracing::warn!(%error, "leadership was not handed over before stopping");
+            tracing::warn!(%error, "could not transfer leadership before stopping");
         }
         if timeout(CLOSING, self.inner.raft.shutdown()).await.is_err() {
             tracing::warn!("Raft did not stop within {CLOSING:?}");

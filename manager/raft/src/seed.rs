@@ -62,7 +62,7 @@ impl PreparedRaftDir {
     pub fn install(self) -> Result<(), SeedError> {
         self.synced(|| match fs::rename(&self.dir, &self.final_path) {
             Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
-                Err(io::Error::other("there are files of a manager already"))
+                Err(io::Error::other("manager state already exists"))
             }
             result => result,
         })
@@ -101,7 +101,7 @@ fn write(config: &RaftConfig, seed: Seed) -> Result<(), String> {
     let failed = |error: io::Error| error.to_string();
     remove(&config.dir).map_err(failed)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.dir).map_err(failed)?;
-    let term = seed.term.checked_add(1).ok_or("the old group's term is the last there is")?;
+    let term = seed.term.checked_add(1).ok_or("the old group has reached the maximum term")?;
     let leader = openraft::alias::LeaderIdOf::<Types>::new(term, config.id).to_committed();
     let last = LogId::new(leader, seed.index);
     let voters = vec![BTreeSet::from([config.id])];

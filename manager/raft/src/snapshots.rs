@@ -65,7 +65,7 @@ impl Snapshots {
             .recursive(true)
             .mode(0o700)
             .create(&dir)
-            .map_err(io_error("cannot make", &dir))?;
+            .map_err(io_error("cannot create", &dir))?;
         // The log is purged once a snapshot is safe. It is not safe until the folder's own name is on disk.
         let parent = dir.parent().unwrap_or(&dir);
         File::open(parent).and_then(|parent| parent.sync_all()).map_err(io_error("cannot sync", parent))?;

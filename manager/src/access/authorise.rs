@@ -33,9 +33,9 @@ impl CallerRole {
 
     fn advice(self) -> &'static str {
         match self {
-            Self::User(_) => "ask a user whose role allows it, or run the command on a manager's own host",
+            Self::User(_) => "ask a user whose role allows it, or run the command on a manager's host",
             Self::LocalOperator | Self::Manager | Self::Worker | Self::Anonymous => {
-                "ask a manager of the cluster"
+                "run the command on a manager"
             }
         }
     }
@@ -46,8 +46,8 @@ impl CallerRole {
             Self::Manager => "a manager",
             Self::Worker => "a worker",
             Self::Anonymous => "a caller without a certificate",
-            Self::User(UserRole::Viewer) => "a user who is a viewer",
-            Self::User(UserRole::Operator) => "a user who is an operator",
+            Self::User(UserRole::Viewer) => "a user with the viewer role",
+            Self::User(UserRole::Operator) => "a user with the operator role",
             Self::User(UserRole::Admin) => "a user",
         }
     }
@@ -117,22 +117,22 @@ impl<R> Authorized<R> {
 /// Why a call is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
-    #[error("you need a certificate of this cluster to {}: join it first with `swarmctl join`", method.action())]
+    #[error("you need a certificate from this cluster to {}; join it first with `swarmctl join`", method.action())]
     NoCertificate { method: Method },
-    #[error("{} may not {}: {}", caller_role.phrase(), method.action(), caller_role.advice())]
+    #[error("{} may not {}; {}", caller_role.phrase(), method.action(), caller_role.advice())]
     NotPermitted { method: Method, caller_role: CallerRole },
-    #[error("{} may not promote or demote nodes: {}", caller_role.phrase(), caller_role.advice())]
+    #[error("{} may not promote or demote nodes; {}", caller_role.phrase(), caller_role.advice())]
     RoleNotPermitted { caller_role: CallerRole },
-    #[error("{} may not ask a node for this: {}", caller_role.phrase(), caller_role.advice())]
+    #[error("{} may not send this request to a node; {}", caller_role.phrase(), caller_role.advice())]
     QuestionNotPermitted { caller_role: CallerRole },
     #[error(
-        "node {node} is not a member of this cluster: it left or was removed; `swarmctl leave --force` there, then join again"
+        "node {node} is not a member of this cluster (it left or was removed); run `swarmctl leave --force` on it, then join again"
     )]
     NotMember { node: NodeId },
     #[error("the certificate belongs to cluster {given}, not to this one ({ours})")]
     OtherCluster { given: ClusterId, ours: ClusterId },
     #[error(
-        "the user of this identity ({user}) was removed from the cluster: ask an admin for a new one (`swarmctl user create`)"
+        "the user of this identity ({user}) was removed from the cluster; ask an admin for a new identity (`swarmctl user create`)"
     )]
     NotAUser { user: UserId },
 }

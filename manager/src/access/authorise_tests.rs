@@ -117,7 +117,7 @@ fn refusals_describe_the_request_in_words() {
         }
     }
     let denied = Denied::RoleNotPermitted { caller_role: CallerRole::User(UserRole::Operator) };
-    assert!(denied.to_string().starts_with("a user who is an operator may not promote or demote nodes"));
+    assert!(denied.to_string().starts_with("a user with the operator role may not promote or demote nodes"));
 }
 
 #[test]

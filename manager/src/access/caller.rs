@@ -110,8 +110,7 @@ fn forwarded(metadata: &MetadataMap, connection: &Caller) -> Result<Option<Calle
     if !from_manager {
         return Err(Status::permission_denied(format!("only a manager may send {FORWARDED}")));
     }
-    let unreadable =
-        || Status::invalid_argument(format!("{FORWARDED} is unreadable: expected a caller as JSON"));
+    let unreadable = || Status::invalid_argument(format!("invalid {FORWARDED}: expected a caller as JSON"));
     let text = value.to_str().map_err(|_| unreadable())?;
     serde_json::from_str(text).map(Some).map_err(|_| unreadable())
 }

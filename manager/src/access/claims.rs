@@ -54,7 +54,7 @@ impl Claim<'_> {
             _ if ip.is_loopback() && !self.from.to_canonical().is_loopback() => "loopback",
             _ => return Ok(()),
         };
-        Err(format!("{what} {ip} is {kind}: other nodes cannot send to it; give an address of the host"))
+        Err(format!("{what} {ip} is {kind}, which other nodes cannot send to; use an address of the host"))
     }
 
     /// Refuses an address family that no other node uses. A node sends VXLAN from one address, so it would reach none
@@ -64,8 +64,7 @@ impl Claim<'_> {
         let same = |ip: IpAddr| ip.is_ipv4() == self.data_path_addr.is_ipv4();
         match of_others.next() {
             Some(first) if !same(first) && !of_others.any(same) => Err(format!(
-                "data-path address {} is {}, and the nodes of this cluster send over {} (as {first}): choose an {} \
-                 address with --data-path-addr",
+                "data-path address {} is {}, but the nodes of this cluster use {} (such as {first}); choose an {} address with `--data-path-addr`",
                 self.data_path_addr,
                 family(self.data_path_addr),
                 family(first),
@@ -88,13 +87,11 @@ impl Claim<'_> {
         match others.iter().find(is_owner) {
             None => Ok(()),
             Some(owner) if self.is_translated => Err(format!(
-                "data-path address {ip} belongs to node {} ({}), which is Ready: behind a NAT gateway, each node needs \
-                 an outer address of its own",
+                "data-path address {ip} belongs to node {} ({}), which is Ready; behind a NAT gateway, each node needs its own external address",
                 owner.id, owner.hostname
             )),
             Some(owner) => Err(format!(
-                "data-path address {ip} belongs to node {} ({}), which is Ready: choose another with \
-                 --data-path-addr",
+                "data-path address {ip} belongs to node {} ({}), which is Ready; choose another with `--data-path-addr`",
                 owner.id, owner.hostname
             )),
         }

@@ -65,7 +65,7 @@ fn data_path_of_a_ready_node_is_refused_unless_connecting_from_it() {
     refused(Claim { data_path_addr: taken, ..honest() }, "belongs to node");
     judged(Claim { data_path_addr: taken, from: taken, ..honest() }).unwrap();
     let shared = Claim { data_path_addr: taken, from: taken, is_translated: true, ..honest() };
-    refused(shared, "each node needs an outer address of its own");
+    refused(shared, "each node needs its own external address");
     judged(Claim { data_path_addr: IpAddr::from([192, 0, 2, 2]), ..honest() }).unwrap();
 }
 

@@ -87,7 +87,7 @@ impl Audit {
         // its threads.
         let writer = std::thread::Builder::new().name("audit".to_owned());
         if let Err(error) = writer.spawn(move || Writer::new(&dir, name, counters).run(messages)) {
-            tracing::error!(%error, "the audit log cannot be written: its lines are counted as lost");
+            tracing::error!(%error, "cannot write the audit log; its records are counted as lost");
         }
         audit
     }

@@ -143,7 +143,7 @@ impl LogFile {
             && !self.failed
         {
             let path = self.files.path();
-            tracing::error!(%error, path = %path.display(), "the audit log cannot be written: its lines are counted as lost");
+            tracing::error!(%error, path = %path.display(), "cannot write the audit log; its records are counted as lost");
         }
         self.failed = done.is_err();
         done.is_ok()

@@ -24,24 +24,21 @@ pub const MAX_BYTES: u64 = 1 << 30;
 /// Why a backup was not made or not restored. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
-    #[error("this is not a backup of a swarm: check which file was given")]
+    #[error("this file is not a backup of a swarm; check the path")]
     NotABackup,
     #[error(
-        "this backup was made by a newer swarmd ({what} {found}, this one knows {known}): \
-         restore it with that version or a later one"
+        "this backup was made by a newer swarmd ({what} {found}, this version supports {known}); restore it with that version or a later one"
     )]
     Newer { what: &'static str, found: u32, known: u32 },
-    #[error(
-        "this backup ends after {found} bytes where {expected} are expected: it was cut short; use another copy"
-    )]
+    #[error("this backup is truncated ({found} of {expected} bytes); use another copy")]
     CutShort { found: u64, expected: u64 },
-    #[error("this backup is damaged ({0}): nothing of it can be trusted; use another copy")]
+    #[error("this backup is damaged ({0}) and cannot be trusted; use another copy")]
     Damaged(String),
-    #[error("the passphrase is not the one this backup was made with")]
+    #[error("wrong passphrase for this backup")]
     WrongPassphrase,
-    #[error("the cluster's state takes {bytes} bytes, more than the {} that one backup may have", MAX_BYTES)]
+    #[error("the cluster state is {bytes} bytes, more than the limit of {} for a backup", MAX_BYTES)]
     TooLarge { bytes: u64 },
-    #[error("the backup could not be sealed")]
+    #[error("could not encrypt the backup")]
     Seal,
 }
 
@@ -91,10 +88,10 @@ impl Header {
             }
         }
         let fields = <&[u8; FIELDS_BYTES]>::try_from(header.get(FIXED_BYTES..).unwrap_or_default());
-        let fields = fields.map_err(|_| damaged("its header's length"))?;
-        let header = Self::of_fields(fields).ok_or_else(|| damaged("its header's fields"))?;
+        let fields = fields.map_err(|_| damaged("invalid header length"))?;
+        let header = Self::of_fields(fields).ok_or_else(|| damaged("invalid header fields"))?;
         if header.length == 0 || header.length > MAX_BYTES || !header.cost.is_within_limits() {
-            return Err(damaged("its header names sizes that no backup has"));
+            return Err(damaged("invalid sizes in the header"));
         }
         Ok((header, rest))
     }
@@ -124,12 +121,12 @@ fn checked(file: &[u8]) -> Result<(&[u8], u16, &[u8]), BackupError> {
     let (length, _) = rest.split_first_chunk::<2>().ok_or_else(|| cut_short(HEADER_BYTES))?;
     let length = usize::from(u16::from_be_bytes(*length));
     if !(FIXED_BYTES + SHA256_OUTPUT_LEN..=MAX_HEADER_BYTES).contains(&length) {
-        return Err(damaged("its header's length"));
+        return Err(damaged("invalid header length"));
     }
     let (header, rest) = file.split_at_checked(length).ok_or_else(|| cut_short(length))?;
     let (content, checksum) = header.split_at(length - SHA256_OUTPUT_LEN);
     if digest(&SHA256, content).as_ref() != checksum {
-        return Err(damaged("its header"));
+        return Err(damaged("invalid header"));
     }
     Ok((content, u16::from_be_bytes(*version), rest))
 }

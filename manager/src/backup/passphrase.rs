@@ -17,9 +17,9 @@ pub struct Passphrase {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PassphraseError {
-    #[error("a passphrase has {SHORTEST} to {LONGEST} bytes; this one has {0}")]
+    #[error("the passphrase must be {SHORTEST} to {LONGEST} bytes long, not {0}")]
     Length(usize),
-    #[error("a passphrase is one line; this one has several: leave only the line that is meant")]
+    #[error("the passphrase must be a single line; remove the other lines")]
     SeveralLines,
 }
 

@@ -120,7 +120,7 @@ pub fn open(file: &[u8], passphrase: &Passphrase) -> Result<Zeroizing<Vec<u8>>, 
         let (piece, after) = rest.split_at_checked(PIECE_BYTES + TAG_BYTES).unwrap_or((rest, &[]));
         let mut piece = Zeroizing::new(piece.to_vec());
         let opened = key.open_in_place(nonce(number), Aad::from(&aad), &mut piece);
-        plain.extend_from_slice(opened.map_err(|_| damaged(&format!("piece {number}")))?);
+        plain.extend_from_slice(opened.map_err(|_| damaged(&format!("chunk {number}")))?);
         rest = after;
     }
     Ok(plain)
@@ -129,7 +129,8 @@ pub fn open(file: &[u8], passphrase: &Passphrase) -> Result<Zeroizing<Vec<u8>>, 
 /// The key that matches the header's proof, from any form of the passphrase.
 fn matching_key(header: &Header, passphrase: &Passphrase) -> Result<LessSafeKey, BackupError> {
     for text in passphrase.forms() {
-        let key = derive(text, &header.salt, header.cost).ok_or_else(|| damaged("its cost"))?;
+        let key =
+            derive(text, &header.salt, header.cost).ok_or_else(|| damaged("invalid key derivation cost"))?;
         if proof(&key, header)? == header.proof {
             return Ok(key);
         }

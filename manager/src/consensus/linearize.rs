@@ -18,25 +18,24 @@ const RECOVERY_DEADLINE: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotFresh {
     #[error(
-        "the cluster has no leader: this manager does not reach a majority of managers; check that more than half of \
-         them run and reach each other"
+        "the cluster has no leader, because this manager cannot reach a majority of managers; check that more than half of \
+         them are running and can reach each other"
     )]
     NoLeader,
     #[error(
-        "this manager has not caught up with the leader in time: try again shortly, or ask another manager"
+        "this manager did not catch up with the leader in time; try again shortly, or use another manager"
     )]
     Behind,
     #[error(
-        "this manager has just started and does not have the latest changes yet: try again shortly, or ask another \
-         manager"
+        "this manager has just started and does not have the latest changes yet; try again shortly, or use another manager"
     )]
     Recovering,
     #[error(
-        "this manager has not joined the others yet and has no state: that takes seconds if they have a quorum; ask \
-         another manager meanwhile"
+        "this manager has not joined the others yet and has no state; joining takes seconds if they have a \
+         quorum, so try again or use another manager"
     )]
     Blank,
-    #[error("this manager has just stopped, as after a demotion: ask another manager ({0})")]
+    #[error("this manager has just stopped, possibly after a demotion; use another manager ({0})")]
     Stopped(String),
 }
 

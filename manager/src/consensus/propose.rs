@@ -41,16 +41,16 @@ pub enum ProposeFailed {
     NoLeader(String),
     /// Nothing was changed. The other managers cannot reach this one at its advertised address.
     #[error(
-        "this manager finds no leader, because the other managers get no answer at the address it advertises: if \
-         this host's address has changed, run `swarmctl rejoin --advertise-addr NEW_ADDRESS OTHER_MANAGER` here"
+        "this manager has no leader, because the other managers cannot reach the address it advertises; if this host's address has \
+         changed, run `swarmctl rejoin --advertise-addr NEW_ADDRESS OTHER_MANAGER` here"
     )]
     WrongAddress,
     /// Nothing was changed. Names the managers to ask instead.
-    #[error("this manager is just being demoted, and the others continue without it: ask one of them: {0}")]
+    #[error("this manager is being demoted, and the others continue without it; use one of them: {0}")]
     Demoted(String),
     #[error(
-        "the managers did not confirm the change in time, and it is unknown whether it was made: check \
-         (`swarmctl network ls`, `node ls`, `ps`) before you repeat it{}",
+        "the managers did not confirm the change in time, and it is unknown whether it was made; check (`swarmctl network \
+         ls`, `node ls`, `ps`) before you repeat it{}",
         after_semicolon(.0)
     )]
     Unknown(String),
@@ -59,7 +59,7 @@ pub enum ProposeFailed {
     TooLarge(String),
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
-    #[error("this manager has just stopped, as after a demotion: ask another manager ({0})")]
+    #[error("this manager has just stopped, possibly after a demotion; use another manager ({0})")]
     Stopped(String),
     #[error(transparent)]
     Codec(#[from] CodecError),
@@ -151,7 +151,7 @@ impl Proposer {
                 let voters: Vec<Member> = status.voters.values().cloned().collect();
                 explain_missing_leader(&self.links, &self.replica, me, &voters).await
             }
-            None => NoLeaderReason::NoAnswer("this manager has no vote yet".to_owned()),
+            None => NoLeaderReason::NoAnswer("this manager is not a voter yet".to_owned()),
         }
     }
 
@@ -256,7 +256,7 @@ impl Proposer {
             // checked.
             Code::PermissionDenied if ErrorReason::of(&status) == Some(ErrorReason::NotAManager) => {
                 Attempt::Failed(ProposeFailed::Denied(Status::unavailable(
-                    "this manager has just been made a worker: try again in a moment",
+                    "this manager has just been demoted to a worker; try again shortly",
                 )))
             }
             Code::PermissionDenied
@@ -277,7 +277,7 @@ impl Proposer {
 /// Some manager could not read the command; nothing was changed.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
-    "this change needs every manager at feature level {needed}, and the cluster is at {level}: {}",
+    "this change requires every manager at feature level {needed}, but the cluster is at level {level}; {}",
     upgrade_advice(.old)
 )]
 pub struct LevelTooLow {
@@ -313,7 +313,7 @@ fn forwarded(
 
 fn upgrade_advice(old: &str) -> String {
     match old {
-        "" => "every manager has been upgraded by now; try again shortly".to_owned(),
+        "" => "every manager has now been upgraded, so try again shortly".to_owned(),
         old => format!("upgrade swarmd first on {old}"),
     }
 }
@@ -325,11 +325,11 @@ fn after_semicolon(missing: &str) -> String {
 /// The end of the message for a missing leader: the reason, and what to do.
 fn no_leader_advice(missing: &str) -> String {
     match missing {
-        "" => ": the managers answer, but have not agreed on one yet; try again shortly".to_owned(),
+        "" => "; the managers are reachable but have not elected one yet, so try again shortly".to_owned(),
         missing => format!(
-            ", because more than half of the managers must be connected ({missing}): start the missing ones \
-             again; if addresses have changed, run `swarmctl rejoin`; if managers are lost for good, `swarmctl init \
-             --force-new-cluster` continues with this one alone"
+            ", because more than half of the managers must be connected ({missing}). Restart the missing managers; if addresses \
+             have changed, run `swarmctl rejoin`; if managers are permanently lost, `swarmctl init --force-new-cluster` continues \
+             with this one alone"
         ),
     }
 }

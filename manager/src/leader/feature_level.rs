@@ -57,8 +57,8 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
         return;
     };
     match ctx.propose_own(Command::SetFeatureLevel { level, leader_records: Some(leader_records) }).await {
-        Ok(_) => tracing::info!(level, "every manager knows the commands of this feature level"),
-        Err(e) => tracing::debug!(level, reason = %e, "the feature level was not raised yet"),
+        Ok(_) => tracing::info!(level, "every manager supports this feature level"),
+        Err(e) => tracing::debug!(level, reason = %e, "could not raise the feature level yet"),
     }
 }
 

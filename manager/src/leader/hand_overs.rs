@@ -57,7 +57,7 @@ async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
     wait_for_nodes(ctx, &tasks).await;
     for tasks in tasks.chunks(MAX_HAND_OVERS_PER_COMMAND) {
         if let Err(reason) = ctx.write_own(Command::FinishHandOvers(tasks.to_vec())).await {
-            tracing::debug!(reason, "the hand-over of tasks was not recorded yet");
+            tracing::debug!(reason, "could not record the task handover yet");
             sleep(RETRY).await;
             break;
         }
@@ -95,7 +95,7 @@ async fn expire_addresses(ctx: &ManagerContext) {
             && ctx.replica.read(|state| state.has_expired_addresses(now_ms()))
             && let Err(reason) = ctx.write_own(Command::ExpireRetiredAddresses).await
         {
-            tracing::debug!(reason, "retired addresses were not expired yet");
+            tracing::debug!(reason, "could not expire retired addresses yet");
         }
     }
 }

@@ -55,18 +55,18 @@ fn describe_change(
     name: impl Fn(&Member) -> String,
 ) -> Option<String> {
     let why = match now.term > before.term {
-        true => "another manager asked for votes",
-        false => "it does not reach a majority any more",
+        true => "another manager started an election",
+        false => "it can no longer reach a majority",
     };
     match (&before.leader, &now.leader) {
         (before, now) if before == now => None,
-        (_, Leader::Here) => Some("this manager leads now".to_owned()),
-        (Leader::Here, Leader::Nowhere) => Some(format!("this manager is not the leader any more: {why}")),
+        (_, Leader::Here) => Some("this manager is now the leader".to_owned()),
+        (Leader::Here, Leader::Nowhere) => Some(format!("this manager is no longer the leader: {why}")),
         (Leader::Here, Leader::There(next)) => {
-            Some(format!("this manager is not the leader any more; the leader is {}", name(next)))
+            Some(format!("this manager is no longer the leader; the leader is {}", name(next)))
         }
         (Leader::There(last), Leader::Nowhere) => {
-            Some(format!("the leader {} is lost: it was silent, or gave up", name(last)))
+            Some(format!("lost the leader {}: it stopped responding or stepped down", name(last)))
         }
         (Leader::Nowhere | Leader::There(_), Leader::There(next)) => {
             Some(format!("the leader is {}", name(next)))
@@ -96,9 +96,9 @@ mod tests {
         assert_eq!(message((Nowhere, 3), (there(1), 4)).as_deref(), Some("the leader is n1"));
         assert_eq!(message((there(1), 3), (there(2), 4)).as_deref(), Some("the leader is n2"));
         assert!(message((there(1), 3), (Nowhere, 3)).unwrap().starts_with("the leader n1 is lost"));
-        assert_eq!(message((Nowhere, 3), (Here, 4)).as_deref(), Some("this manager leads now"));
+        assert_eq!(message((Nowhere, 3), (Here, 4)).as_deref(), Some("this manager is now the leader"));
         let lost = |term| message((Here, 4), (Nowhere, term)).unwrap();
-        assert!(lost(4).contains("a majority") && lost(5).contains("votes"));
+        assert!(lost(4).contains("a majority") && lost(5).contains("election"));
         assert!(message((Here, 4), (there(2), 5)).unwrap().contains("any more; the leader is n2"));
     }
 }

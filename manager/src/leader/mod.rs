@@ -164,7 +164,7 @@ async fn record_state_change(
     };
     let message = message.to_owned();
     if let Err(e) = ctx.propose_own(Command::SetNodeStatus { node, state, message, session }).await {
-        tracing::debug!(%node, %state, reason = %e, "a node's state was not recorded");
+        tracing::debug!(%node, %state, reason = %e, "could not record a node's state");
     }
 }
 
@@ -224,7 +224,7 @@ async fn remove_departing_managers(ctx: &ManagerContext, backoff: &mut Backoff<D
             return tracing::warn!(
                 raft_id,
                 reason,
-                "a manager stays in Raft: the others would have no quorum without it"
+                "keeping a manager in Raft, because the others would have no quorum without it"
             );
         }
         let done = match departure {
@@ -234,16 +234,16 @@ async fn remove_departing_managers(ctx: &ManagerContext, backoff: &mut Backoff<D
                 return tracing::debug!(
                     raft_id,
                     host,
-                    "a manager stays in Raft: the others would have no quorum without it, or none could replace it as leader"
+                    "keeping a manager in Raft, because the others would have no quorum without it or none could replace it as leader"
                 );
             }
         };
         match done {
             Ok(()) => {
                 *backoff = Backoff::default();
-                tracing::info!(?departure, "a manager is being removed");
+                tracing::info!(?departure, "removing a manager");
             }
-            Err(e) => return tracing::warn!(?departure, reason = %e, "a manager could not be removed yet"),
+            Err(e) => return tracing::warn!(?departure, reason = %e, "could not remove a manager yet"),
         }
         if leader_now(&ctx.raft) != Leader::Here {
             return;
@@ -266,9 +266,9 @@ async fn correct_record(ctx: &ManagerContext, status: &Status) {
     };
     let wrong = ctx.replica.read(|state| corrections(status, state.nodes()));
     for (node, manager) in wrong {
-        tracing::info!(%node, ?manager, "correcting a manager's record to what Raft says");
+        tracing::info!(%node, ?manager, "correcting a manager's record to match Raft");
         if let Err(e) = ctx.propose_own(Command::SetManager { node, manager }).await {
-            tracing::warn!(%node, reason = %e, "a manager's record was not corrected");
+            tracing::warn!(%node, reason = %e, "could not correct a manager's record");
         }
     }
 }

@@ -10,8 +10,8 @@ use swarm_state::{Command, State};
 pub async fn finish(ctx: &ManagerContext) {
     let Some(rotation) = ctx.replica.read(finished_rotation) else { return };
     match ctx.propose_own(Command::FinishRotation { rotation }).await {
-        Ok(_) => tracing::info!("every node has a new certificate: the old root CA is no longer valid"),
-        Err(e) => tracing::debug!(reason = %e, "the rotation of the root CA did not end yet"),
+        Ok(_) => tracing::info!("every node has a new certificate; the old root CA is no longer valid"),
+        Err(e) => tracing::debug!(reason = %e, "could not finish the root CA rotation yet"),
     }
 }
 

@@ -21,8 +21,8 @@ pub async fn rotate_if_due(ctx: &ManagerContext, seen: &mut NewestGeneration) {
     let Some(after) = ctx.replica.read(|state| generation_due(state, seen, now_ms())) else { return };
     let [gossip, pairs] = [(); 2].map(|()| SecretBytes(random::bytes()));
     match ctx.propose_own(Command::AddKeyGeneration(AddKeyGeneration { after, gossip, pairs })).await {
-        Ok(_) => tracing::info!(generation = after + 1, "the cluster's secrets were renewed"),
-        Err(e) => tracing::debug!(reason = %e, "the cluster's secrets were not renewed yet"),
+        Ok(_) => tracing::info!(generation = after + 1, "rotated the cluster's keys"),
+        Err(e) => tracing::debug!(reason = %e, "could not rotate the cluster's keys yet"),
     }
 }
 

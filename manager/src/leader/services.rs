@@ -115,9 +115,9 @@ async fn advance(ctx: &ManagerContext, id: ServiceId, schedule: &mut Schedule, b
             schedule.rejections = schedule.rejections.saturating_add(1);
             match schedule.rejections {
                 QUICK_RETRIES => {
-                    tracing::warn!(service = %id, reason, "the tasks of a service cannot be changed")
+                    tracing::warn!(service = %id, reason, "cannot update the tasks of a service")
                 }
-                _ => tracing::debug!(service = %id, reason, "the tasks of a service were not changed yet"),
+                _ => tracing::debug!(service = %id, reason, "could not update the tasks of a service yet"),
             }
             let doublings = schedule.rejections.saturating_sub(QUICK_RETRIES).min(8);
             schedule.plan_at(Instant::now() + (RETRY * (1 << doublings)).min(RECHECK));

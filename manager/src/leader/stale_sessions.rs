@@ -69,7 +69,7 @@ async fn end_sessions(ctx: &ManagerContext, problem: Option<EndReason>) {
         }
         Some(problem) if has_better_manager(ctx).await => {
             if sessions.set_refusal(Some(problem)) {
-                tracing::warn!("ending all sessions and refusing new ones: {}", problem.sentence());
+                tracing::warn!("closing all sessions and rejecting new ones: {}", problem.sentence());
             }
             sessions.end_all(problem);
         }

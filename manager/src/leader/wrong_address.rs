@@ -16,9 +16,11 @@ pub async fn hand_over(ctx: &ManagerContext) {
         return;
     };
     match ctx.raft.transfer_leader(to).await {
-        Ok(()) => tracing::info!("another manager leads: the others get no answer at this one's address"),
+        Ok(()) => tracing::info!(
+            "transferred leadership, because the other managers cannot reach this one's address"
+        ),
         Err(reason) => {
-            tracing::warn!(%reason, "no other manager has taken the lead yet, and none reaches this one")
+            tracing::warn!(%reason, "no other manager has become leader yet, and none can reach this one")
         }
     }
 }

@@ -23,7 +23,7 @@ const ASK_DEADLINE: Duration = Duration::from_secs(2);
 
 pub async fn join(manager: &Manager, managers: &[String]) -> Result<(), ManagerError> {
     let deadline = Instant::now() + JOIN_DEADLINE;
-    let mut last = Status::unavailable("no manager to join was named: give at least one HOST:PORT");
+    let mut last = Status::unavailable("no manager to join was specified; give at least one HOST:PORT");
     loop {
         for addr in managers {
             match attempt(manager, addr).await {
@@ -71,7 +71,7 @@ async fn wait_for_state(manager: &Manager, deadline: Instant) -> Result<(), Mana
     match timeout(left, status.wait_for(is_done)).await {
         Ok(_) => Ok(()),
         Err(_) => Err(ManagerError::Refused(Status::deadline_exceeded(
-            "this manager was accepted, but has not received the cluster's state in time: it continues to catch up",
+            "this manager was accepted, but did not receive the cluster state in time; it is still catching up",
         ))),
     }
 }
@@ -81,18 +81,21 @@ async fn wait_for_state(manager: &Manager, deadline: Instant) -> Result<(), Mana
 /// request after the join.
 pub async fn undo_join(manager: &Manager, managers: &[String]) {
     let deadline = Instant::now() + LEAVE_DEADLINE;
-    let mut last = "no manager was named".to_owned();
+    let mut last = "no manager was specified".to_owned();
     while Instant::now() < deadline {
         for addr in managers {
             match timeout_at(deadline, ask_to_remove_from_raft(manager, addr)).await {
                 Ok(Ok(())) => return,
                 Ok(Err(status)) => last = status.message().to_owned(),
-                Err(_) => last = format!("{addr} did not answer in time"),
+                Err(_) => last = format!("{addr} did not respond in time"),
             }
         }
         tokio::time::sleep(PAUSE).await;
     }
-    tracing::warn!(reason = last, "the managers may still count on this node, which did not join after all");
+    tracing::warn!(
+        reason = last,
+        "this node failed to join, but the managers may still count it as a member"
+    );
 }
 
 async fn ask_to_remove_from_raft(manager: &Manager, addr: &str) -> Result<(), Status> {
@@ -117,7 +120,8 @@ enum Step {
 pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
     let deadline = Instant::now() + LEAVE_DEADLINE;
     let raft = &manager.ctx.raft;
-    let mut last = Status::unavailable("the managers have no leader: this one cannot be removed from Raft");
+    let mut last =
+        Status::unavailable("cannot remove this manager from Raft, because the managers have no leader");
     let mut first_refusal: Option<Instant> = None;
     loop {
         match try_leave(manager, force).await {
@@ -188,13 +192,13 @@ async fn hand_over(manager: &Manager, status: &RaftStatus) -> Result<(), Manager
     let ctx = &manager.ctx;
     if !status.voters.keys().any(|id| *id != status.id && status.heard.contains(id)) {
         return Err(ManagerError::Refused(Status::failed_precondition(
-            "no other manager could take the lead: start the others first, or leave with --force",
+            "no other manager could become leader; start the others first, or leave with `--force`",
         )));
     }
     record_as_worker(ctx, ctx.me().node).await.map_err(ManagerError::Refused)?;
     let Some(next_leader) = ctx.replica.read(|state| next_leader(status, state)) else {
         return Err(ManagerError::Refused(Status::unavailable(
-            "the managers that stay are not connected yet: try again in a moment",
+            "the remaining managers are not connected yet; try again shortly",
         )));
     };
     match manager.ctx.raft.transfer_leader(next_leader).await {

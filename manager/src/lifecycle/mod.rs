@@ -62,16 +62,15 @@ pub enum ManagerError {
     Member(#[from] MemberFileError),
     #[error(transparent)]
     Start(#[from] StartError),
-    #[error("this node has a worker's certificate, so it cannot be a manager")]
+    #[error("this node has a worker certificate, so it cannot be a manager")]
     NotAManager,
-    #[error("the cluster could not be created: {0}")]
+    #[error("cannot create the cluster: {0}")]
     Bootstrap(String),
     /// The error of the manager that refused, or of the last attempt.
     #[error("{}", .0.message())]
     Refused(tonic::Status),
     #[error(
-        "this is the last manager: if it leaves, the cluster and everything in it is lost for good; leave with \
-         --force to do so"
+        "this is the last manager, and if it leaves, the cluster and everything in it is permanently lost; use `--force` to leave anyway"
     )]
     LastManager,
 }
@@ -359,7 +358,7 @@ impl Manager {
         let mut status = self.ctx.raft.watch_status();
         let stopped = status.wait_for(|status| status.stopped.is_some()).await;
         let reason = stopped.ok().and_then(|status| status.stopped.clone());
-        reason.unwrap_or_else(|| "Raft has ended".to_owned())
+        reason.unwrap_or_else(|| "Raft has stopped".to_owned())
     }
 
     /// Ends sessions without reporting their nodes as lost, hands leadership over, closes the log. May be
@@ -374,7 +373,7 @@ impl Manager {
         let _ = timeout(TASKS_DEADLINE, self.ctx.tasks.wait()).await;
         self.ctx.raft.shutdown().await;
         if timeout(STOP_DEADLINE, self.ctx.tasks.wait()).await.is_err() {
-            tracing::warn!("some sessions did not end in time; they are cut with the process");
+            tracing::warn!("some sessions did not close in time; they are dropped when the process exits");
         }
         self.ctx.audit.flush().await;
     }

@@ -87,7 +87,7 @@ fn no_leader_reason(stays: bool, managers: usize, others: &[OtherManager]) -> No
     let away = names(&|other| !other.answers);
     NoLeaderReason::NoAnswer(match away.len() {
         0 => String::new(),
-        count => format!("{count} of {managers} managers do not answer this one: {}", away.join(", ")),
+        count => format!("{count} of {managers} managers are not responding: {}", away.join(", ")),
     })
 }
 

@@ -145,7 +145,7 @@ pub async fn check_quorum_without(peers: &Peers, leaving: NodeId) -> Result<(), 
     let mut why = Vec::new();
     if !away.is_empty() {
         why.push(format!(
-            "{} of the {left} remaining managers do not answer: {}",
+            "{} of the {left} remaining managers are not responding: {}",
             away.len(),
             away.join(", ")
         ));

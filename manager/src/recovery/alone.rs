@@ -72,13 +72,13 @@ fn find_obstacle(own: &v1::SurveyResponse, seen: &[(String, &Option<v1::SurveyRe
     };
     if let Some(names) = names_where(|answer, _| answer.going_alone) {
         return Some(format!(
-            "--force-new-cluster runs on {names} already: one manager continues, and the others follow it"
+            "`--force-new-cluster` is already running on {names}; one manager continues, and the others follow it"
         ));
     }
     names_where(knows_more).map(|names| {
         format!(
-            "another manager that can be reached has newer state than this one: {names}; run --force-new-cluster \
-             there, or stop swarmd there to continue from here anyway"
+            "another reachable manager has newer state than this one: {names}; run `--force-new-cluster` there, or stop \
+             swarmd there to continue from here anyway"
         )
     })
 }
@@ -90,14 +90,13 @@ type Answer<'a> = &'a Option<v1::SurveyResponse>;
 fn find_change(own: &v1::SurveyResponse, seen: &[(String, (Answer<'_>, Answer<'_>))]) -> Option<String> {
     seen.iter().find_map(|(name, answers)| match answers {
         (Some(_), None) => Some(format!(
-            "{name} has stopped answering, and may itself be continuing alone: run this again when it answers, or is \
-             certainly down"
+            "{name} has stopped responding and may itself be continuing alone; try again when it responds or is certainly down"
         )),
         (_, Some(now)) if lineage_of(own).relation_to(&lineage_of(now)) == LineageRelation::Later => {
-            Some(format!("{name} has continued alone meanwhile: this manager follows it"))
+            Some(format!("{name} has already continued alone; this manager follows it"))
         }
         (_, Some(now)) if now.leads => Some(format!("the managers have a quorum again, led by {name}")),
-        (_, Some(now)) if now.going_alone => Some(format!("--force-new-cluster runs on {name} too: try again")),
+        (_, Some(now)) if now.going_alone => Some(format!("`--force-new-cluster` is also running on {name}; try again")),
         _ => None,
     })
 }
@@ -136,7 +135,7 @@ mod tests {
         assert_eq!(reason(&own, None, None), "");
         assert_eq!(reason(&own, same.clone(), same.clone()), "");
         assert_eq!(reason(&own, None, same.clone()), "");
-        assert!(reason(&own, same.clone(), None).contains("stopped answering"));
+        assert!(reason(&own, same.clone(), None).contains("stopped responding"));
         assert!(reason(&own, same, Some(survey(1, 6))).contains("continued alone"));
         assert!(
             reason(&own, None, Some(v1::SurveyResponse { leads: true, ..survey(0, 9) }))

@@ -68,9 +68,9 @@ pub enum RecoverError {
     NoCluster,
     #[error("the cluster cannot continue with this manager: {0}")]
     Refused(String),
-    #[error("the state of this manager cannot be used: {0}")]
+    #[error("cannot use this manager's state: {0}")]
     State(String),
-    #[error("no certificate could be made for this manager: {0}")]
+    #[error("cannot issue a certificate for this manager: {0}")]
     Certificate(String),
 }
 
@@ -124,7 +124,7 @@ fn with_only_manager(
     match swarm_state::apply(&mut state, index, &entry).reply {
         Reply::Node(_) => Ok(state),
         Reply::Refused(refusal) => Err(RecoverError::Refused(refusal.to_string())),
-        other => Err(RecoverError::Refused(format!("unexpected answer {other:?}"))),
+        other => Err(RecoverError::Refused(format!("unexpected reply {other:?}"))),
     }
 }
 
@@ -134,8 +134,7 @@ fn new_identity(cluster: &Cluster, node: NodeId) -> Result<NodeIdentity, Recover
         RootCa::from_pem(&cluster.root_ca_cert, &cluster.root_ca_key).map_err(|e| failed(e.to_string()))?;
     // Only a warning, because this manager is the only one that can still replace its root CA.
     if let Err(reason) = ca.check_issued_certificates(now_ms(), cluster.settings.cert_expiry_ms) {
-        tracing::warn!(%reason, "the cluster's root CA cannot be used: replace it with `swarmctl ca --rotate` before \
-                                 nodes connect");
+        tracing::warn!(%reason, "the cluster's root CA cannot be used; replace it with `swarmctl ca --rotate` before nodes connect");
     }
     let (key, csr) = new_key_and_csr().map_err(|e| failed(e.to_string()))?;
     let subject = Subject { node, role: Role::Manager, cluster: cluster.id };

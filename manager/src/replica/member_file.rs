@@ -15,7 +15,7 @@ const NAME: &str = "member";
 pub enum MemberFileError {
     #[error("cannot use {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("{} is damaged: expected a Raft id, a number above 0; leave with --force and join again", path.display())]
+    #[error("{} is damaged: expected a Raft ID, a number above 0; run `swarmctl leave --force` and join again", path.display())]
     Damaged { path: PathBuf },
 }
 

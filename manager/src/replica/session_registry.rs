@@ -41,13 +41,12 @@ impl EndReason {
             Self::Replaced => "the node has opened a newer session",
             Self::Stopping => "this manager is stopping; the node connects to another one",
             Self::Stale => {
-                "this manager does not reach a majority of managers; the node connects to another one"
+                "this manager cannot reach a majority of managers; the node connects to another one"
             }
             Self::Full => {
-                "the disk of this manager is full or does not answer, so it receives no changes; the node connects to \
-                 another one"
+                "this manager's disk is full or not responding, so it receives no changes; the node connects to another one"
             }
-            Self::Behind => "this manager does not keep up with the others; the node connects to another one",
+            Self::Behind => "this manager is lagging behind the others; the node connects to another one",
         }
     }
 }

@@ -59,7 +59,10 @@ impl StateMachine {
         if level <= features {
             return Ok(());
         }
-        Err(stop_because(index, &format!("it is of feature level {level}, this swarmd knows {features}")))
+        Err(stop_because(
+            index,
+            &format!("it requires feature level {level}, but this swarmd supports {features}"),
+        ))
     }
 }
 
@@ -70,8 +73,7 @@ fn stop(index: u64, error: &CodecError) -> StateMachineError {
 /// Raft must stop here. Skipping an entry would give this manager another state than the others have.
 fn stop_because(index: u64, reason: &str) -> StateMachineError {
     StateMachineError(format!(
-        "this manager cannot apply entry {index} and stops: {reason}; \
-         a newer swarmd may have written it: upgrade this one"
+        "this manager cannot apply entry {index} and is stopping: {reason}; a newer swarmd may have written the entry, so upgrade this one"
     ))
 }
 

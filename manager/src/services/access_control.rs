@@ -116,5 +116,5 @@ impl AccessControl {
 
 /// The calling node, from its certificate. What the request says about it is ignored.
 pub fn calling_node<R>(permit: &Authorized<R>) -> Result<NodeId, Status> {
-    permit.node().ok_or_else(|| Status::unauthenticated("this call needs a node's certificate"))
+    permit.node().ok_or_else(|| Status::unauthenticated("this request requires a node certificate"))
 }

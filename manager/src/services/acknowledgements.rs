@@ -35,8 +35,8 @@ pub async fn wait_here(ctx: &ManagerContext, revision: Revision, nodes: &[NodeId
     applied.map_err(|e| Status::unavailable(e.to_string()))?;
     for node in nodes {
         let session = ctx.replica.sessions().session_of(*node);
-        let session =
-            session.ok_or_else(|| Status::unavailable(format!("node {node} has no session here")))?;
+        let session = session
+            .ok_or_else(|| Status::unavailable(format!("node {node} has no session with this manager")))?;
         session.wait_programmed(revision).await;
     }
     Ok(())

@@ -115,7 +115,7 @@ impl Attachments for AttachmentsService {
         let question = required("question", question)?;
         if !matches!(question.kind, Some(Kind::WatchPackets(_) | Kind::ReportPackets(_))) {
             return Err(Status::permission_denied(
-                "a node may ask another only about the packets of a trace",
+                "a node may send only packet trace requests to another node",
             ));
         }
         let endpoint: EndpointId = parse("endpoint", &endpoint, ID)?;
@@ -124,7 +124,9 @@ impl Attachments for AttachmentsService {
             Ok::<_, Status>(host_of_neighbour(state, caller, endpoint))
         })?;
         let node = node.ok_or_else(|| {
-            Status::failed_precondition(format!("endpoint {endpoint} is on no network of the asking node"))
+            Status::failed_precondition(format!(
+                "endpoint {endpoint} is not on any network of the requesting node"
+            ))
         })?;
         let answer = questions::ask(&self.ctx, node, question).await?;
         Ok(Response::new(v1::FollowPacketsResponse { answer: Some(v1::Answer::new(0, Ok(answer))) }))
@@ -147,7 +149,7 @@ impl Attachments for AttachmentsService {
                 found = find();
             }
             let data = found.ok_or_else(|| {
-                Status::not_found(format!("no task on this node uses a secret or config with the id {file}"))
+                Status::not_found(format!("no task on this node uses a secret or config with ID {file}"))
             })?;
             Ok(Response::new(v1::FetchFileResponse { data: data.0.clone() }))
         };
@@ -177,7 +179,7 @@ fn check_ends(
     match asked == endpoint && is_same_network {
         true => Ok(()),
         false => {
-            Err(Status::permission_denied("a node may follow packets only to and from endpoints of its own"))
+            Err(Status::permission_denied("a node may trace packets only to and from its own endpoints"))
         }
     }
 }

@@ -132,5 +132,5 @@ pub fn member(error: &MemberError) -> Status {
 
 /// The reply does not belong to the command. This is a bug.
 pub fn unexpected(reply: &Reply) -> Status {
-    Status::internal(format!("the change was made, but its reply is not the one expected: {reply:?}"))
+    Status::internal(format!("the change was applied, but returned an unexpected reply: {reply:?}"))
 }

@@ -44,13 +44,13 @@ impl OwnHost {
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum AskFailed {
-    #[error("{host} runs release {version}, which answers no questions: upgrade it")]
+    #[error("{host} runs release {version}, which does not support this request; upgrade it")]
     TooOld { host: String, version: String },
-    #[error("{host} is not connected to any manager that answers")]
+    #[error("{host} is not connected to any reachable manager")]
     NotConnected { host: String },
-    #[error("{host} did not answer within {} ms", .within.as_millis())]
+    #[error("{host} did not respond within {} ms", .within.as_millis())]
     Silent { host: String, within: Duration },
-    #[error("{host} is being asked too many other questions: try again")]
+    #[error("{host} is handling too many other requests; try again")]
     Busy { host: String },
     /// The node's own error.
     #[error("{}", .0.message())]
@@ -196,7 +196,7 @@ async fn ask_through(
             Code::Unavailable => AskFailed::NotConnected { host },
             // That manager does not know the method, and its status has no message.
             Code::Unimplemented => AskFailed::Refused(Status::unimplemented(format!(
-                "the manager that {host} is connected to runs an older release: upgrade it"
+                "the manager that {host} is connected to runs an older release; upgrade it"
             ))),
             _ => AskFailed::Refused(status),
         }),

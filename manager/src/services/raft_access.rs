@@ -90,7 +90,7 @@ impl RaftAccess {
         Arc::new(move |extensions: &Extensions, id: u64, member: Option<&Member>| {
             let peer = extensions.get::<ConnectedPeer>().and_then(|connected| connected.peer.as_ref());
             let Some(peer) = peer else {
-                return Err("Raft messages need a manager's certificate".to_owned());
+                return Err("Raft messages require a manager certificate".to_owned());
             };
             if let Some(member) = member.filter(|member| member.node != peer.node.to_string()) {
                 return Err(format!("Raft member {id} is node {}, not {}", member.node, peer.node));

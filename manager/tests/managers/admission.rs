@@ -40,7 +40,7 @@ async fn three_wrong_tokens_give_three_different_errors_and_no_node() {
     }
     assert!(messages[0].contains("malformed"), "{messages:?}");
     assert!(messages[1].contains("another cluster"), "{messages:?}");
-    assert!(messages[2].contains("not valid any more"), "{messages:?}");
+    assert!(messages[2].contains("it was rotated"), "{messages:?}");
     assert_eq!(host.manager.read(|state| state.nodes().len()), 1);
 }
 
@@ -51,7 +51,7 @@ async fn rotated_token_is_refused_and_the_other_stays_valid() {
     let rotate = v1::RotateJoinTokenRequest { role: v1::Role::Worker.into(), request_id: String::new() };
     let new = host.control().await.rotate_join_token(rotate).await.unwrap().into_inner().token;
     assert_ne!(new, old.to_string());
-    assert!(ask(&host, &old.to_string()).await.unwrap_err().message().contains("not valid any more"));
+    assert!(ask(&host, &old.to_string()).await.unwrap_err().message().contains("it was rotated"));
     assert!(ask(&host, &new).await.is_ok());
     assert!(ask(&host, &manager.to_string()).await.is_ok());
 }
@@ -193,7 +193,7 @@ async fn unreachable_manager_is_not_admitted() {
     request.token = token.to_string();
     // This port was bound and closed again, so nobody listens there.
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    for (port, said) in [(closed, "--advertise-addr"), (0, "able to listen")] {
+    for (port, said) in [(closed, "--advertise-addr"), (0, "must listen on a port")] {
         request.listen_port = port.into();
         let channel = admission::channel(&host.addr.to_string(), &token.digest()).await.unwrap();
         let status = CaClient::new(channel).issue(request.clone()).await.unwrap_err();

@@ -23,7 +23,7 @@ async fn s73_heartbeat_before_registration_is_an_error() {
     let mut dispatcher = worker.dispatcher(&host).await;
     let status = dispatcher.session(iter([heartbeat()])).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
-    assert!(status.message().contains("begins with Register"), "{}", status.message());
+    assert!(status.message().contains("must begin with a Register"), "{}", status.message());
     let session = Session::open(&worker, &host, &[]).await.unwrap();
     assert!(session.held.revision > 0);
 }

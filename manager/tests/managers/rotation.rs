@@ -103,7 +103,7 @@ async fn s67_both_roots_are_valid_until_all_nodes_have_renewed() {
     assert_eq!(Some(token.digest()), CaDigest::of_pem(&after.root_ca_cert));
     assert!(admit(host.addr, &token, "w3").await.is_ok());
     let refused = admit(host.addr, &old_token, "w4").await.unwrap_err();
-    assert!(refused.message().contains("before the root CA was replaced"), "{}", refused.message());
+    assert!(refused.message().contains("predates a root CA rotation"), "{}", refused.message());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

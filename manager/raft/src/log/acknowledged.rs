@@ -97,23 +97,24 @@ pub fn check(
         && found.vote.partial_cmp(&Some(vote)).is_none_or(|order| order.is_lt())
     {
         return lost(format!(
-            "vote {vote} was given, and {} is found",
+            "vote {vote} was cast, but {} is stored",
             found.vote.map_or_else(|| "none".to_owned(), |vote| vote.to_string())
         ));
     }
     let Some(last) = acknowledged.last else { return Ok(()) };
     if next_index(&found.last) <= last.index {
         return lost(format!(
-            "entry {} was acknowledged, and the log ends before entry {}",
+            "entry {} was acknowledged, but the log ends before entry {}",
             last.index,
             next_index(&found.last)
         ));
     }
     let term = last.committed_leader_id().term;
     match term_at(last.index) {
-        Some(found) if found != term => {
-            lost(format!("entry {} was acknowledged for term {term}, and is of term {found}", last.index))
-        }
+        Some(found) if found != term => lost(format!(
+            "entry {} was acknowledged in term {term}, but is stored with term {found}",
+            last.index
+        )),
         _ => Ok(()),
     }
 }

@@ -7,7 +7,7 @@ use std::io;
 pub enum StorageEngineError {
     #[error("{action} failed: {source}")]
     Io { action: &'static str, source: io::Error },
-    #[error("the log files are damaged: {0}; remove this manager from the cluster and let it join anew")]
+    #[error("the log files are damaged: {0}; remove this manager from the cluster and join it again")]
     Damaged(String),
     #[error("another process has the log open")]
     Locked,

@@ -200,13 +200,13 @@ async fn log_that_lost_acknowledged_data_does_not_open() {
     disk.entries.lock().insert(2, entry_2);
     let vote = disk.named.lock().insert("vote".to_owned(), old_vote).unwrap();
     let error = try_open(&disk).err().unwrap();
-    assert!(error.contains("vote") && error.contains("was given"), "{error}");
+    assert!(error.contains("vote") && error.contains("was cast"), "{error}");
     disk.named.lock().insert("vote".to_owned(), vote);
     assert_eq!(try_open(&disk).err(), None);
     // An emptied log must not be treated as a new one.
     disk.named.lock().clear();
     disk.entries.lock().clear();
-    assert!(try_open(&disk).err().unwrap().contains("contains no Raft id"));
+    assert!(try_open(&disk).err().unwrap().contains("contains no Raft ID"));
 }
 
 async fn wait_until(condition: impl Fn() -> bool) {

@@ -11,8 +11,8 @@ use crate::types::{Entry, LogId, Vote, next_index};
 /// Size of the entries read at a time.
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 /// sled panics on some kinds of damage instead of returning an error.
-const DAMAGED: &str = "the storage engine panicked on it (see above), so its files are damaged; \
-    remove this manager from the cluster and let it join anew";
+const DAMAGED: &str = "the storage engine panicked (see above), so the log files are damaged; remove this manager \
+    from the cluster and join it again";
 
 /// Runs `work`, which may block, on a thread for blocking work. A panic becomes an error.
 pub async fn run_blocking<T: Send + 'static>(

@@ -30,21 +30,18 @@ pub enum LogError {
     Sealed { record: String, source: CipherError },
     #[error("{record} cannot be decoded by this version: {reason}")]
     Undecodable { record: String, reason: String },
-    #[error("the log lacks entry {expected}: it goes on with entry {found}")]
+    #[error("log entry {expected} is missing; the next entry is {found}")]
     Hole { expected: u64, found: u64 },
-    #[error(
-        "entry {0} of the log cannot be read, though it was there at the start; the log files are damaged"
-    )]
+    #[error("cannot read log entry {0}, which was present at startup; the log files are damaged")]
     Unreadable(u64),
     #[error(
-        "the log belongs to Raft id {found}, not to {wanted}; a wiped or copied manager must join under a new id"
+        "the log belongs to Raft ID {found}, not to {wanted}; a wiped or copied manager must join with a new ID"
     )]
     Owner { found: u64, wanted: u64 },
-    #[error("the log has been in use but contains no Raft id; its named records are damaged")]
+    #[error("the log has been in use but contains no Raft ID; its named records are damaged")]
     NoOwner,
     #[error(
-        "the log has lost data that this manager had acknowledged: {0}; remove this manager from the cluster and let \
-         it join anew"
+        "the log has lost data that this manager had acknowledged: {0}; remove this manager from the cluster and join it again"
     )]
     AcknowledgedLost(String),
 }

@@ -39,7 +39,7 @@ pub struct SledEngine {
 impl SledEngine {
     /// Opens or creates the database in `dir`. Removes the last record if a crash has cut it off.
     pub fn open(dir: &Path) -> Result<Self, StorageEngineError> {
-        fs::create_dir_all(dir).map_err(io_error("creating the log folder"))?;
+        fs::create_dir_all(dir).map_err(io_error("creating the log directory"))?;
         remove_files(dir, |name| name.ends_with(".generating"))?;
         let db = open_database(dir)?;
         let log = db.open_tree("log").map_err(sled_error("opening the log"))?;
@@ -248,8 +248,8 @@ fn is_locked(error: &sled::Error) -> bool {
 }
 
 fn remove_files(dir: &Path, doomed: impl Fn(&str) -> bool) -> Result<(), StorageEngineError> {
-    for entry in fs::read_dir(dir).map_err(io_error("listing the log folder"))? {
-        let entry = entry.map_err(io_error("listing the log folder"))?;
+    for entry in fs::read_dir(dir).map_err(io_error("listing the log directory"))? {
+        let entry = entry.map_err(io_error("listing the log directory"))?;
         if entry.file_name().to_str().is_some_and(&doomed) {
             fs::remove_file(entry.path()).map_err(io_error("removing a stale snapshot of the log"))?;
         }
@@ -259,8 +259,9 @@ fn remove_files(dir: &Path, doomed: impl Fn(&str) -> bool) -> Result<(), Storage
 
 /// sled does not sync the folder that holds its files. Without that a power cut can remove the files' names.
 fn sync_names(dir: &Path) -> Result<(), StorageEngineError> {
-    let sync =
-        |path: &Path| File::open(path).and_then(|f| f.sync_all()).map_err(io_error("syncing the log folder"));
+    let sync = |path: &Path| {
+        File::open(path).and_then(|f| f.sync_all()).map_err(io_error("syncing the log directory"))
+    };
     sync(&dir.join("conf"))?;
     sync(dir)?;
     dir.parent().map_or(Ok(()), sync)

@@ -139,9 +139,8 @@ impl LogStore {
         *shared.tail.lock() = Tail::new(recovered.purged, recovered.last);
         *shared.vote.lock() = recovered.vote;
         let shared = Arc::new(shared);
-        let ops = spawn(shared.clone(), acknowledged_file, acknowledged).map_err(|source| {
-            super::StorageEngineError::Io { action: "starting the log's writer", source }
-        })?;
+        let ops = spawn(shared.clone(), acknowledged_file, acknowledged)
+            .map_err(|source| super::StorageEngineError::Io { action: "starting the log writer", source })?;
         Ok(Self { shared, ops, committed: recovered.committed })
     }
 
@@ -175,7 +174,7 @@ impl LogStore {
 impl LogReader {
     /// Returns the existing entries of `first..end` without gaps, up to `max_bytes` but at least one.
     async fn read(&self, first: u64, end: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        let mut failure = io::Error::other(format!("entries {first}..{end} of the log are not all there"));
+        let mut failure = io::Error::other(format!("some of the log entries {first}..{end} are missing"));
         for _ in 0..READ_ATTEMPTS {
             let read_plan = self.shared.tail.lock().plan_read(first, end);
             if read_plan.first == read_plan.from_memory {
@@ -207,7 +206,7 @@ impl LogReader {
 }
 
 fn writer_ended() -> io::Error {
-    io::Error::other("the log's writer has ended")
+    io::Error::other("the log writer has stopped")
 }
 
 fn is_prefix(entries: &[Entry], wanted: Range<u64>) -> bool {

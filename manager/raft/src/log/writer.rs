@@ -82,14 +82,14 @@ impl SharedLog {
     fn write_run_copy(&self, acknowledged: &Acknowledged) {
         let mut copy = self.run_copy.lock();
         if let Some(Err(error)) = copy.as_mut().map(|copy| copy.write(acknowledged, &self.cipher)) {
-            tracing::warn!(%error, "the run folder cannot be written; a state folder that is set back may go unnoticed");
+            tracing::warn!(%error, "cannot write to the run directory; a state directory restored from a snapshot may go undetected");
             *copy = None;
         }
     }
 }
 
 fn failure(reason: &str) -> io::Error {
-    io::Error::other(format!("the log has failed and takes nothing more: {reason}"))
+    io::Error::other(format!("the log has failed and accepts no more writes: {reason}"))
 }
 
 /// Starts the writer. It ends and releases the storage engine when the last sender is dropped.
@@ -168,7 +168,7 @@ fn write_until_closed(shared: &SharedLog, mut tracker: AcknowledgedTracker, mut 
         }
         *shared.disk_activity.lock() = DiskActivity::Busy(Instant::now());
         if let Err(reason) = write_batch(shared, &mut tracker, &batch) {
-            tracing::error!(%reason, "the Raft log cannot be written; this manager stops");
+            tracing::error!(%reason, "cannot write the Raft log; this manager is stopping");
             let _ = shared.failed.set(reason);
         }
         *shared.disk_activity.lock() = DiskActivity::Idle(Instant::now());
@@ -183,7 +183,7 @@ fn write_until_closed(shared: &SharedLog, mut tracker: AcknowledgedTracker, mut 
     if shared.failed.get().is_none()
         && let Err(error) = end()
     {
-        tracing::warn!(%error, "the Raft log was not flushed at its end");
+        tracing::warn!(%error, "could not flush the Raft log on shutdown");
     }
 }
 

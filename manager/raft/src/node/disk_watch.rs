@@ -87,12 +87,12 @@ impl Disk {
         match now {
             now if now == before => {}
             DiskState::Writable => {
-                tracing::info!(free_bytes, "the disk under the Raft log can be written again")
+                tracing::info!(free_bytes, "the disk that holds the Raft log is writable again")
             }
             DiskState::Full => tracing::error!(%dir, free_bytes,
-                "the disk under the Raft log is full; this manager takes no changes until there is space again"),
+                "the disk that holds the Raft log is full; this manager accepts no changes until there is space again"),
             DiskState::Hangs => tracing::error!(%dir,
-                "the disk under the Raft log does not answer; this manager takes no changes until it does"),
+                "the disk that holds the Raft log is not responding; this manager accepts no changes until it recovers"),
         }
     }
 }
@@ -112,7 +112,7 @@ async fn try_hand_over(node: &Weak<Inner>) -> bool {
     let Some(node) = node.upgrade() else { return false };
     let Some(to) = node.choose_successor() else { return false };
     if let Err(error) = members::transfer_leader(&node, to, HAND_OVER).await {
-        tracing::warn!(%error, "leadership may not have been handed over, although the disk cannot be written");
+        tracing::warn!(%error, "the disk is not writable, and the leadership transfer may have failed");
     }
     true
 }

@@ -68,7 +68,7 @@ impl RaftNode {
         let FileStatus::Outdated(reason) = self.watch_files().borrow().clone() else { return };
         tracing::error!(
             reason,
-            "the files of this manager were set back; it takes no part in decisions until it has joined Raft again"
+            "this manager's files were restored to an earlier state; it does not vote until it has rejoined Raft"
         );
         let path = self.inner.outdated_file.clone();
         let stored = tokio::task::spawn_blocking(move || {
@@ -76,7 +76,7 @@ impl RaftNode {
             fs::File::open(&path)?.sync_all()
         });
         if let Ok(Err(error)) = stored.await {
-            tracing::warn!(%error, "that the files are outdated could not be stored");
+            tracing::warn!(%error, "could not record that the files are outdated");
         }
     }
 }

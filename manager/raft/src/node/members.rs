@@ -42,7 +42,7 @@ pub async fn add_learner(node: &Inner, id: u64, member: Member) -> Result<(), Me
     match known {
         Some(known) if known != member => {
             return Err(MemberError::Refused(format!(
-                "Raft id {id} already stands for {known}; join under a fresh id"
+                "Raft ID {id} already belongs to {known}; join with a new ID"
             )));
         }
         Some(_) => {}
@@ -61,12 +61,12 @@ pub async fn update(node: &Inner, id: u64, member: Member) -> Result<(), MemberE
     });
     let Some(known) = known else {
         return Err(MemberError::Refused(format!(
-            "Raft id {id} is not a member, so it has no address to change; add it as a learner first"
+            "Raft ID {id} is not a member, so it has no address to change; add it as a learner first"
         )));
     };
     if known.node != member.node {
         return Err(MemberError::Refused(format!(
-            "Raft id {id} stands for node {} and not for {}; join under a fresh id",
+            "Raft ID {id} belongs to node {}, not to {}; join with a new ID",
             known.node, member.node
         )));
     }
@@ -84,7 +84,7 @@ pub async fn promote(node: &Inner, id: u64) -> Result<(), MemberError> {
         return Ok(());
     }
     if !known && node.is_leader() {
-        return Err(MemberError::Refused(format!("Raft id {id} is not a member; add it as a learner first")));
+        return Err(MemberError::Refused(format!("Raft ID {id} is not a member; add it as a learner first")));
     }
     wait_until_caught_up(node, id).await?;
     change(node, ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
@@ -128,7 +128,7 @@ async fn request_transfer(node: &Inner, to: u64) -> Result<(), MemberError> {
         return Ok(());
     }
     if !metrics(node, |m| m.membership_config.voter_ids().any(|voter| voter == to)) {
-        return Err(MemberError::Refused(format!("Raft id {to} is not a voter and cannot lead")));
+        return Err(MemberError::Refused(format!("Raft ID {to} is not a voter and cannot lead")));
     }
     let asked = node.raft.trigger().transfer_leader(to).await;
     asked.map_err(|fatal| MemberError::Stopped(fatal_reason(&fatal)))
@@ -141,7 +141,7 @@ fn change(node: &Inner, members: ChangeMembers<u64, Member>) -> BoxFuture<'_, Re
         let retain = !matches!(members, ChangeMembers::RemoveVoters(_) | ChangeMembers::RemoveNodes(_));
         let until = Instant::now() + node.request_timeout();
         let _turn = timeout_at(until, node.changing.lock()).await.map_err(|_| {
-            MemberError::Refused("other changes of Raft members are under way; try again".to_owned())
+            MemberError::Refused("another Raft membership change is in progress; try again".to_owned())
         })?;
         loop {
             // A change started by another leader and completed by this one may have removed this manager. In that case this
@@ -182,7 +182,7 @@ async fn wait_until_caught_up(node: &Inner, id: u64) -> Result<(), MemberError> 
         Ok(()) if node.is_leader() => Ok(()),
         Ok(()) => Err(MemberError::NotLeader(current_leader(node))),
         Err(MemberError::Unknown) => Err(MemberError::Refused(format!(
-            "Raft id {id} did not catch up within {CATCH_UP:?}; check that this manager reaches it"
+            "Raft ID {id} did not catch up within {CATCH_UP:?}; check that this manager can reach it"
         ))),
         Err(error) => Err(error),
     }

@@ -83,11 +83,11 @@ async fn update_suitable_timing(
     let dir = timing_source.dir.clone();
     let written = tokio::task::spawn_blocking(move || round_trip_file::write(&dir, largest)).await;
     if let Ok(Err(error)) = written {
-        tracing::warn!(%error, "the round trip between managers was not saved for the next start");
+        tracing::warn!(%error, "could not save the round-trip time between managers for the next start");
         return;
     }
     tracing::info!(round_trip = ?largest, election_ms = better.election_min_ms,
-        "the round trip between managers has changed; Raft's timeouts are adapted at the next start");
+        "the round-trip time between managers has changed; Raft's timeouts will be adjusted at the next start");
     sender.send_replace(better);
 }
 

@@ -164,7 +164,7 @@ fn open_blocking(config: &RaftConfig) -> Result<Store, String> {
 fn run_evidence(config: &RaftConfig, log: &LogStore) -> RunEvidence {
     let compared = config.run_dir.as_ref().map(|dir| log.compare_with_run_copy(dir, config.id));
     let evidence = compared.unwrap_or(Ok(RunEvidence::None)).unwrap_or_else(|error| {
-        tracing::warn!(%error, "the run folder cannot be used; a state folder that was set back may go unnoticed");
+        tracing::warn!(%error, "cannot use the run directory; a state directory restored from a snapshot may go undetected");
         RunEvidence::None
     });
     // An earlier start may have recorded that the files are outdated.

@@ -129,7 +129,7 @@ where
         let request = match pack(&request) {
             Ok(request) => request,
             Err(status) => {
-                tracing::error!(%status, "an append was not sent");
+                tracing::error!(%status, "could not send an append request");
                 return;
             }
         };
@@ -169,5 +169,5 @@ impl OpenStream {
 }
 
 fn timed_out(answer_timeout: Duration) -> Status {
-    Status::unavailable(format!("no answer to an append within {answer_timeout:?}"))
+    Status::unavailable(format!("no response to an append request within {answer_timeout:?}"))
 }

@@ -157,7 +157,9 @@ impl RaftNetworkV2<Types> for Peer {
         });
         match answer.await {
             Ok(Ok(Some(result))) => Ok(result.into()),
-            Ok(Ok(None)) => Err(RPCError::Network(NetworkError::from_string("no answer to an append"))),
+            Ok(Ok(None)) => {
+                Err(RPCError::Network(NetworkError::from_string("no response to an append request")))
+            }
             Ok(Err(error)) => Err(error),
             Err(_) => {
                 let (id, target) = (self.own_id, self.target);

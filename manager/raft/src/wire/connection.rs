@@ -116,8 +116,10 @@ fn start_dialling(member: Member, dial: Arc<dyn Dial>) -> Dialling {
     let task = tokio::spawn(async move {
         match tokio::time::timeout(DIAL_DEADLINE, dial.channel(&member)).await {
             Ok(result) => result,
-            Err(_) => Err(format!("{member} did not answer within {DIAL_DEADLINE:?}")),
+            Err(_) => Err(format!("{member} did not respond within {DIAL_DEADLINE:?}")),
         }
     });
-    async move { task.await.unwrap_or_else(|_| Err("dialling was cut short".to_owned())) }.boxed().shared()
+    async move { task.await.unwrap_or_else(|_| Err("the connection attempt was interrupted".to_owned())) }
+        .boxed()
+        .shared()
 }

@@ -44,13 +44,13 @@ pub fn receive<T: DeserializeOwned>(bytes: &[u8], own_id: u64) -> Result<Envelop
     let envelope: Envelope<T> = decode(bytes)?;
     if envelope.to != own_id {
         return Err(Status::failed_precondition(format!(
-            "this Raft message is meant for Raft id {}, and this manager is {own_id}; it may have been wiped and joined anew",
+            "this Raft message is meant for Raft ID {}, but this manager is {own_id}; it may have been wiped and joined again",
             envelope.to
         )));
     }
     if envelope.from == own_id {
         return Err(Status::permission_denied(format!(
-            "a Raft message claims to come from this very manager, {own_id}"
+            "a Raft message claims to come from this manager itself ({own_id})"
         )));
     }
     Ok(envelope)

@@ -77,7 +77,7 @@ impl HeartbeatHandler {
             AppendEntriesResponse::Conflict => match before {
                 Some(before) => Ok(Err(StreamAppendError::Conflict(before))),
                 None => {
-                    Err(Status::internal("a heartbeat without a previous entry was refused as a conflict"))
+                    Err(Status::internal("a heartbeat without a previous entry was rejected as a conflict"))
                 }
             },
         }

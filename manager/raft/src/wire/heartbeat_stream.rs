@@ -83,7 +83,7 @@ async fn exchange(
 impl OpenStream {
     async fn new(connection: &PeerConnection, first: RaftPayload) -> Result<Self, Status> {
         let (requests, receiver) = mpsc::channel(1);
-        let closed = |_| Status::internal("a new stream takes no heartbeat");
+        let closed = |_| Status::internal("cannot send a heartbeat on a new stream");
         requests.send(first).await.map_err(closed)?;
         let mut client = connection.client().await.map_err(Status::unavailable)?;
         let resets = connection.resets();
@@ -93,8 +93,7 @@ impl OpenStream {
 
     async fn next_answer(&mut self) -> Result<StreamAppendResult<Types>, Status> {
         let answer = self.answers.message().await?;
-        let answer =
-            answer.ok_or_else(|| Status::unavailable("the peer has ended the stream of heartbeats"))?;
+        let answer = answer.ok_or_else(|| Status::unavailable("the peer closed the heartbeat stream"))?;
         decode(&answer.payload)
     }
 }

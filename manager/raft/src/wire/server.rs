@@ -152,7 +152,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         let _turn = self
             .installing
             .try_acquire()
-            .map_err(|_| Status::unavailable("another snapshot is just being installed here"))?;
+            .map_err(|_| Status::unavailable("another snapshot is being installed on this manager"))?;
         let first =
             next_chunk(&mut chunks).await?.ok_or_else(|| Status::invalid_argument("an empty snapshot"))?;
         let header: Envelope<SnapshotHeader> = receive(&first.header, self.own_id)?;
@@ -189,10 +189,10 @@ impl DiskState {
         let reason = match self {
             Self::Writable => return Ok(()),
             Self::Full => {
-                "the disk under this manager's Raft log is full; it takes no entries until there is space"
+                "the disk that holds this manager's Raft log is full; it accepts no entries until there is space"
             }
             Self::Hangs => {
-                "the disk under this manager's Raft log does not answer; it takes no entries until it does"
+                "the disk that holds this manager's Raft log is not responding; it accepts no entries until the disk recovers"
             }
         };
         Err(Status::resource_exhausted(reason))
@@ -236,7 +236,7 @@ async fn answer<T: Serialize, E: std::fmt::Display>(
 ) -> Result<Response<RaftPayload>, Status> {
     let result = tokio::time::timeout(deadline, work)
         .await
-        .map_err(|_| Status::deadline_exceeded(format!("Raft gave no answer within {deadline:?}")))?;
+        .map_err(|_| Status::deadline_exceeded(format!("Raft did not respond within {deadline:?}")))?;
     pack(&result.map_err(stopped)?).map(Response::new)
 }
 

@@ -61,24 +61,24 @@ fn pieces(mut rest: Bytes) -> impl Iterator<Item = SnapshotChunk> {
 pub async fn collect(bytes: u64, chunks: &mut Streaming<SnapshotChunk>) -> Result<Bytes, Status> {
     if bytes > MAX_BYTES {
         return Err(Status::resource_exhausted(format!(
-            "a snapshot of {bytes} bytes; at most {MAX_BYTES} are taken"
+            "the snapshot is {bytes} bytes, more than the limit of {MAX_BYTES}"
         )));
     }
     let mut snapshot = BytesMut::new();
     while let Some(chunk) = next_chunk(chunks).await? {
         if chunk.piece.len() > PIECE_BYTES || (snapshot.len() + chunk.piece.len()) as u64 > bytes {
-            return Err(Status::invalid_argument("a snapshot is longer than it said"));
+            return Err(Status::invalid_argument("the snapshot is longer than its declared size"));
         }
         snapshot.extend_from_slice(&chunk.piece);
     }
     if snapshot.len() as u64 != bytes {
-        return Err(Status::aborted(format!("a snapshot ended after {} of {bytes} bytes", snapshot.len())));
+        return Err(Status::aborted(format!("the snapshot ended after {} of {bytes} bytes", snapshot.len())));
     }
     Ok(snapshot.freeze())
 }
 
 pub async fn next_chunk(chunks: &mut Streaming<SnapshotChunk>) -> Result<Option<SnapshotChunk>, Status> {
     tokio::time::timeout(PIECE_DEADLINE, chunks.message()).await.map_err(|_| {
-        Status::deadline_exceeded(format!("no piece of a snapshot came for {PIECE_DEADLINE:?}"))
+        Status::deadline_exceeded(format!("no snapshot chunk arrived within {PIECE_DEADLINE:?}"))
     })?
 }

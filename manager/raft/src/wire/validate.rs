@@ -12,7 +12,10 @@ const MAX_INDEX: u64 = u64::MAX / 2;
 /// A manager may only send its own vote, as a leader or candidate.
 pub fn check_sender_owns_vote(from: u64, vote: &Vote) -> Result<(), Status> {
     if vote.leader_id.voted_for != from {
-        return Err(invalid(format!("it comes from {from} and speaks for {}", vote.leader_id.voted_for)));
+        return Err(invalid(format!(
+            "it comes from {from} but names {} as its sender",
+            vote.leader_id.voted_for
+        )));
     }
     Ok(())
 }

@@ -141,7 +141,7 @@ async fn member_with_a_new_address_is_reached_again() {
         assert_eq!(raft.status().applied, applied);
         let other = Member { node: "7".to_owned(), ..moved };
         let refused = raft.update_member(mover, other).await.unwrap_err().to_string();
-        assert!(refused.contains("stands for node"), "{refused}");
+        assert!(refused.contains("belongs to node"), "{refused}");
         rig.propose(&[leader], &[mover as u8]).await;
         assert_eq!(rig.wait_until_equal().await.last().unwrap(), &[mover as u8]);
     }

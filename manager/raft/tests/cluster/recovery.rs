@@ -85,14 +85,14 @@ async fn crash_during_replacement_leaves_old_or_new_directory() {
         assert_eq!(old().await.unwrap(), survivor);
     }
     let refused = prepare().await.unwrap().install().unwrap_err().to_string();
-    assert!(refused.contains("files of a manager already"), "{refused}");
+    assert!(refused.contains("manager state already exists"), "{refused}");
     assert_eq!(old().await.unwrap(), survivor);
     let kept = prepare().await.unwrap().replace().unwrap();
     assert_eq!(export(config(2, &kept), CommandLog::default()).await.unwrap(), survivor);
     // This is the state after a crash between exchanging the directories and renaming the old one.
     let new = kept.with_extension("new");
     fs::rename(&kept, &new).unwrap();
-    assert!(old().await.unwrap_err().to_string().contains("belongs to Raft id 7"));
+    assert!(old().await.unwrap_err().to_string().contains("belongs to Raft ID 7"));
     rig.start(7).await.unwrap();
     until("manager 7 to lead", || rig.nodes[&7].raft.status().role == Role::Leader).await;
     assert_eq!(rig.nodes[&7].entries().len(), 150);
@@ -123,7 +123,7 @@ async fn export_keeps_entries_that_only_the_survivor_has() {
 async fn export_without_a_group_is_refused() {
     let mut rig = Rig::new();
     let missing = export(config(1, &rig.dir(1)), CommandLog::default()).await.unwrap_err().to_string();
-    assert!(missing.contains("no files of a manager"), "{missing}");
+    assert!(missing.contains("no manager state"), "{missing}");
     assert!(!rig.dir(1).exists());
     rig.start(1).await.unwrap();
     rig.stop(1).await;

@@ -44,7 +44,7 @@ async fn store_opens_only_with_its_own_key_and_id() {
     let message = refusal(other_key).await;
     assert!(message.contains("wrong storage key"), "{message}");
     let message = refusal(config(2, &dir)).await;
-    assert!(message.contains("belongs to Raft id 1, not to 2"), "{message}");
+    assert!(message.contains("belongs to Raft ID 1, not to 2"), "{message}");
     // No plain text is on the disk, and other users cannot read the directory.
     let db = fs::read(dir.join("log/db")).unwrap();
     assert!(!db.windows(8).any(|w| w == b"a secret"));
@@ -140,8 +140,8 @@ async fn invalid_raft_messages_are_refused() {
     for (request, code, words) in [
         (payload(b"garbage".to_vec()), Code::InvalidArgument, "cannot be decoded"),
         (payload(Vec::new()), Code::InvalidArgument, "cannot be decoded"),
-        (vote(2, 7, 2), Code::FailedPrecondition, "meant for Raft id 7"),
-        (vote(1, 1, 1), Code::PermissionDenied, "claims to come from this very manager"),
+        (vote(2, 7, 2), Code::FailedPrecondition, "meant for Raft ID 7"),
+        (vote(1, 1, 1), Code::PermissionDenied, "claims to come from this manager itself"),
         (vote(2, 1, 3), Code::InvalidArgument, "comes from 2 and speaks for 3"),
     ] {
         for answer in [client.vote(request.clone()).await, client.pre_vote(request.clone()).await] {

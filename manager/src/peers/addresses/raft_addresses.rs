@@ -19,7 +19,7 @@ pub async fn update_raft_addresses(peers: &Peers, own_is_confirmed: bool) -> boo
             match peers.raft.update_member(id, member.clone()).await {
                 Ok(()) => tracing::info!(raft_id = id, %member, "a manager has a new address"),
                 Err(e) => {
-                    tracing::warn!(raft_id = id, %member, reason = %e, "a manager's new address is not recorded yet")
+                    tracing::warn!(raft_id = id, %member, reason = %e, "could not record a manager's new address yet")
                 }
             }
         }

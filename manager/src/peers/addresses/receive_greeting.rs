@@ -29,7 +29,7 @@ const COPY_DEADLINE: Duration = Duration::from_millis(1_500);
 /// of another manager's files.
 pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -> Result<Greeting, Status> {
     let own = received.own.unwrap_or_default();
-    let addr: SocketAddr = parse("own.addr", &own.addr, "an address as in 192.0.2.1:2377")?;
+    let addr: SocketAddr = parse("own.addr", &own.addr, "an address such as 192.0.2.1:2377")?;
     let lineage = swarm_proto::lineage(received.epoch, &received.past);
     if !is_other_manager(peers, node) {
         // The sender is unknown here, so its own address is not stored.
@@ -42,7 +42,7 @@ pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -
         epochs::confirm_epoch(peers, node, addr).await;
     }
     if let Some(reason) = here.refusal(&lineage) {
-        return Err(Status::failed_precondition(format!("this greeting is ignored: {reason}")));
+        return Err(Status::failed_precondition(format!("the address announcement was ignored: {reason}")));
     }
     let address = AdvertisedAddress { addr, moves: own.moves };
     let is_new = peers.links.book().would_change(node, address);
@@ -73,11 +73,11 @@ async fn check_reachable(peers: &Peers, node: NodeId, addr: SocketAddr) -> Resul
     let reason = match timeout(DIAL_DEADLINE, peers.links.dial(addr, node)).await {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(reason)) => reason,
-        Err(_) => format!("no answer within {} s", DIAL_DEADLINE.as_secs()),
+        Err(_) => format!("no response within {} s", DIAL_DEADLINE.as_secs()),
     };
     let here = peers.addresses.own().addr;
     Err(Status::failed_precondition(format!(
-        "cannot reach {addr} from {here}: {reason}; check --advertise-addr"
+        "cannot reach {addr} from {here}: {reason}; check `--advertise-addr`"
     )))
 }
 
@@ -97,9 +97,8 @@ async fn refuse_copy(
     };
     match timeout(COPY_DEADLINE, there).await.ok().flatten() {
         Some(answer) if answer.get_ref().life != run_id => Err(Status::already_exists(format!(
-            "another swarmd with the identity of node {node} answers at {before}: this one runs on a copy of its \
-             files; stop one of them, and run `swarmctl leave --force` on the copy before it joins as a node of its \
-             own"
+            "another swarmd with the identity of node {node} responds at {before}, so this one runs on a copy of its files; stop \
+             one of them, and run `swarmctl leave --force` on the copy before it joins as a new node"
         ))),
         _ => Ok(()),
     }

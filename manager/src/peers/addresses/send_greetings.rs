@@ -134,7 +134,10 @@ async fn greet(peers: &Peers, addr: &str, (node, channel): (Option<NodeId>, Chan
                 // The other manager's release has no greetings. It reads addresses from the record.
                 Code::Unimplemented => return Ok(()),
                 _ => {
-                    tracing::debug!(reason = status.message(), "a manager did not accept this one's greeting")
+                    tracing::debug!(
+                        reason = status.message(),
+                        "a manager rejected this manager's address announcement"
+                    )
                 }
             }
             return Err(status);
@@ -179,7 +182,7 @@ pub async fn check_future_address(
 }
 
 fn timed_out(addr: &str) -> Status {
-    Status::unavailable(format!("{addr} did not answer within {} s", DEADLINE.as_secs()))
+    Status::unavailable(format!("{addr} did not respond within {} s", DEADLINE.as_secs()))
 }
 
 /// Asks which manager answers at an address that the operator gave. `epoch` is the caller's own. Nothing is

@@ -42,16 +42,16 @@ impl SavedEpochs {
         let read = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Self::default(),
             Err(error) => Err(error.to_string()),
-            Ok(bytes) => decode("the file about other epochs", &bytes).map_err(|e| e.to_string()),
+            Ok(bytes) => decode("the epoch file", &bytes).map_err(|e| e.to_string()),
         };
         read.unwrap_or_else(|reason: String| {
-            tracing::warn!(path = %path.display(), reason, "this file cannot be read and is ignored");
+            tracing::warn!(path = %path.display(), reason, "ignoring an unreadable file");
             Self::default()
         })
     }
 
     pub fn store(&self, dir: &Path) -> io::Result<()> {
-        let bytes = encode("the file about other epochs", self).map_err(io::Error::other)?;
+        let bytes = encode("the epoch file", self).map_err(io::Error::other)?;
         write_whole(dir, FILE_NAME, &bytes)
     }
 

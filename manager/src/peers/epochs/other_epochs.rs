@@ -278,14 +278,13 @@ impl Inner {
         self.store(dir);
         tracing::warn!(
             epoch,
-            "no manager reports (any more) that it continued without the managers here, which have a quorum: they \
-             stay at their epoch"
+            "the managers here have a quorum and stay at their epoch; no manager currently reports that it continued without them"
         );
     }
 
     fn store(&self, dir: &std::path::Path) {
         if let Err(error) = self.saved.store(dir) {
-            tracing::warn!(%error, "the file about other epochs could not be written");
+            tracing::warn!(%error, "could not write the epoch file");
         }
     }
 }
@@ -299,19 +298,19 @@ fn abandoned_managers_warning(own: &Lineage, past: &[&EpochReport]) -> Option<St
         more => format!("the managers {}", more.join(" and ")),
     };
     Some(format!(
-        "this cluster, at epoch {own}, was recovered by force without {manager}, where a majority still works at \
-         epoch {there}. To keep the state there, run `swarmctl leave --force` on the managers here and \
-         `swarmctl rejoin` with an address of a manager there on the workers; to keep the state here, run \
-         `swarmctl rejoin` with the address of this manager on each manager there"
+        "this cluster, at epoch {own}, was recovered by force without {manager}, where a majority still runs at epoch {there}. To \
+         keep the state there, run `swarmctl leave --force` on the managers here and `swarmctl rejoin` with an address of a \
+         manager there on the workers; to keep the state here, run `swarmctl rejoin` with the address of this manager on each \
+         manager there"
     ))
 }
 
 fn later_epoch_warning(own: &Lineage, later: &Lineage, manager: &str) -> String {
     format!(
-        "the manager {manager} continued without the managers here: it is at epoch {later}, this cluster at {own}. \
-         The managers here have a quorum and continue too: run `swarmctl leave --force` there to keep this cluster \
-         (and `swarmctl rejoin` with the address of a manager here on workers that followed it), or \
-         `swarmctl rejoin` with its address on each manager here to follow it and lose the changes made here since"
+        "the manager {manager} continued without the managers here: it is at epoch {later}, this cluster at {own}. The managers \
+         here have a quorum and continue too. Run `swarmctl leave --force` there to keep this cluster (and `swarmctl rejoin` with \
+         the address of a manager here on workers that followed it), or `swarmctl rejoin` with its address on each manager here to \
+         follow it and lose the changes made here since"
     )
 }
 

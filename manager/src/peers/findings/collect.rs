@@ -81,7 +81,7 @@ async fn follow(peers: Arc<Peers>, reports: Arc<FindingReports>, manager: NodeId
 
 async fn ask(peers: &Peers, manager: NodeId, seen: u64) -> Result<v1::CollectFindingsResponse, Status> {
     let peer = other_managers(peers).remove(&manager);
-    let peer = peer.ok_or_else(|| Status::not_found("the node is no manager any more"))?;
+    let peer = peer.ok_or_else(|| Status::not_found("the node is no longer a manager"))?;
     let mut client = peers
         .links
         .recovery(&peer)

@@ -24,7 +24,9 @@ const PART_DEADLINE: Duration = Duration::from_secs(30);
 /// 64 MiB more.
 pub async fn backup(ctx: &ManagerContext, passphrase: Passphrase) -> Result<BackupStream, Status> {
     let turn = ctx.backups.clone().try_acquire_owned().map_err(|_| {
-        Status::resource_exhausted("another backup is being taken from this manager: wait until it is done")
+        Status::resource_exhausted(
+            "another backup of this manager is in progress; try again when it has finished",
+        )
     })?;
     let term = ctx.raft.status().term;
     let taken = ctx.replica.read(|state| TakenBackup::of(state, term)).ok_or_else(super::no_cluster)?;

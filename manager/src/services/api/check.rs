@@ -49,7 +49,7 @@ pub async fn check_changes(
         Ok(v1::CheckChangesResponse { results, warnings: cluster_warnings(&copy.state) })
     };
     let too_slow =
-        |_| Status::deadline_exceeded(format!("the check took longer than {} s", DEADLINE.as_secs()));
+        |_| Status::deadline_exceeded(format!("the check timed out after {} s", DEADLINE.as_secs()));
     timeout(DEADLINE, check).await.map_err(too_slow)?
 }
 
@@ -113,7 +113,7 @@ impl StateCopy {
             (command.level(), self.state.cluster().map_or(0, |cluster| cluster.feature_level));
         if needed > level {
             return Err(Status::failed_precondition(format!(
-                "this needs feature level {needed}, and the cluster is at {level}: upgrade all managers first"
+                "this request requires feature level {needed}, but the cluster is at level {level}; upgrade all managers first"
             )));
         }
         self.state.check_text(&command).map_err(|e| refusal(&e))?;

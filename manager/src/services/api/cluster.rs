@@ -82,5 +82,5 @@ pub fn ca_digest(cluster: &Cluster) -> Result<CaDigest, Status> {
 }
 
 pub fn no_cluster() -> Status {
-    Status::unavailable("this manager has not received the cluster's state yet: try again shortly")
+    Status::unavailable("this manager has not received the cluster state yet; try again shortly")
 }

@@ -28,7 +28,7 @@ pub fn watch(
     permit: Authorized<WatchEventsRequest>,
 ) -> Result<EventStream, Status> {
     let (watcher, history) = ctx.replica.watch().ok_or_else(|| {
-        Status::resource_exhausted("this manager already has too many event watchers: ask another one")
+        Status::resource_exhausted("this manager has too many event watchers; use another manager")
     })?;
     let (out, stream) = mpsc::channel(MESSAGES_IN_FLIGHT);
     let (permit, request) = permit.split();
@@ -59,7 +59,7 @@ impl Watch {
         let (stopped, out) = (watcher.stopped.clone(), self.out.clone());
         let ended = tokio::select! {
             ended = self.serve(watcher) => ended,
-            () = stopped.cancelled() => Status::unavailable("this manager is stopping: watch the events of another one"),
+            () = stopped.cancelled() => Status::unavailable("this manager is stopping; watch events on another manager"),
             () = out.closed() => return,
         };
         // If the stream is full, only the reason is lost.
@@ -74,7 +74,7 @@ impl Watch {
             let event = tokio::select! {
                 _ = permission_checks.tick() => match self.ctx.access.still_permits(&self.permit) {
                     true => continue,
-                    false => return Status::permission_denied("you may not watch the cluster's events any more"),
+                    false => return Status::permission_denied("you are no longer allowed to watch the cluster's events"),
                 },
                 item = watcher.items.recv() => match item {
                     Ok(FeedItem::Event(event)) => Some(ClusterEvent::clone(&event)),
@@ -97,7 +97,7 @@ impl Watch {
                 },
             };
             if self.out.send(Ok(WatchEventsResponse { event, history: Vec::new() })).await.is_err() {
-                return Status::cancelled("nobody listens");
+                return Status::cancelled("the event watcher has disconnected");
             }
         }
     }

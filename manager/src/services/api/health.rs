@@ -156,14 +156,14 @@ async fn examine_node(
         match ask_to_examine(ctx, node).await {
             Ok(answer::Kind::Findings(findings)) => return Examined::Done(findings),
             Ok(_) => {
-                let reason = "the node answered another question".to_owned();
+                let reason = "the node responded to a different request".to_owned();
                 return Examined::NotPossible(NotExamined::Failed(reason));
             }
             Err(AskFailed::TooOld { .. }) => return Examined::NotPossible(NotExamined::OldRelease),
             Err(AskFailed::Refused(status)) => {
                 return Examined::NotPossible(NotExamined::Failed(status.message().to_owned()));
             }
-            Err(failed) => tracing::debug!(%node, reason = %failed, "a node was not examined"),
+            Err(failed) => tracing::debug!(%node, reason = %failed, "could not run diagnostics on a node"),
         }
         let record = ctx
             .replica
@@ -206,7 +206,7 @@ pub async fn ask_node(
     let question = required("question", question)?;
     let kind = question.kind.as_ref().ok_or_else(|| {
         Status::unimplemented(
-            "this manager runs an older release, which does not know the question: upgrade it",
+            "this manager runs an older release that does not support the request; upgrade it",
         )
     })?;
     if !permits_question(kind, caller_role) {

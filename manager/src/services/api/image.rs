@@ -33,7 +33,7 @@ pub async fn resolve(
     let question = v1::Question { number: 0, deadline_ms: REGISTRY_DEADLINE_MS, kind };
     let me = ctx.me().node;
     let others = ctx.replica.read(|state| other_engines(state, me));
-    let mut error = "no node has a Docker engine that could look it up".to_owned();
+    let mut error = "no node has a Docker engine to look up the image".to_owned();
     for node in [me].into_iter().chain(others) {
         match ask(ctx, node, question.clone()).await {
             Ok(answer::Kind::ImageResolution(resolution)) => return Ok(resolution),
@@ -41,7 +41,7 @@ pub async fn resolve(
             Err(silent @ AskFailed::Silent { .. }) => {
                 return Ok(v1::ImageResolution { error: silent.to_string(), ..Default::default() });
             }
-            Err(failed) if node != me => error = format!("no node could look it up: {failed}"),
+            Err(failed) if node != me => error = format!("no node could look up the image: {failed}"),
             Ok(_) | Err(_) => {}
         }
     }

@@ -159,7 +159,7 @@ impl Freshness {
         answer.map_err(|status| match self {
             Self::Fresh => status,
             Self::Stale => Status::unavailable(format!(
-                "the managers have no quorum, or this one is behind, so its records may be out of date: {}",
+                "the data may be out of date, because the managers have no quorum or this manager is behind: {}",
                 status.message()
             )),
         })

@@ -105,7 +105,7 @@ async fn check_demotion(ctx: &ManagerContext, node: NodeId) -> Result<(), Status
     }
     survey::check_quorum_without(&ctx.peers, node).await.map_err(|reason| {
         Status::failed_precondition(format!(
-            "without this manager the others would have no quorum: {reason}; bring them back or demote them first"
+            "the remaining managers would have no quorum without this one ({reason}); bring them back or demote them first"
         ))
     })
 }

@@ -87,7 +87,7 @@ fn successor(cluster: &Cluster, asked: &v1::RotateRootRequest) -> Result<RotateR
     }
     if has_exposed_key(&new, cluster) {
         return Err(invalid(
-            &"this root CA has a private key that was handed out to every node: make a new key",
+            &"the private key of this root CA was distributed to every node; generate a new key",
         ));
     }
     Ok(RotateRoot {
@@ -112,8 +112,8 @@ fn has_exposed_key(new: &RootCa, cluster: &Cluster) -> bool {
 /// The warning that the root CA's private key was handed out. Shown until the root is being replaced.
 pub fn exposure(cluster: &Cluster) -> Option<String> {
     cluster.is_root_key_exposed().then(|| {
-        "the root CA's private key was handed out to every node with its certificate: anybody who has read it can \
-         issue certificates for this cluster; replace the root CA with `swarmctl ca --rotate`"
+        "the root CA's private key was distributed to every node with its certificate, so anyone who has read it can issue \
+         certificates for this cluster; replace the root CA with `swarmctl ca --rotate`"
             .to_owned()
     })
 }

@@ -6,11 +6,11 @@ use swarm_state::State;
 /// Reasons why the cluster starts no tasks.
 pub fn cluster_warnings(state: &State) -> Vec<String> {
     let no_engine = state.nodes().all(|node| node.engine.is_none()).then_some(
-        "no node takes tasks: each needs a Docker engine, and members from before services existed need \
-         `services = \"on\"` in their settings",
+        "no node accepts tasks; a node needs a Docker engine, and a node that joined before services were supported also \
+         needs `services = \"on\"` in its settings",
     );
     let paused = state.is_scheduling_paused().then_some(
-        "scheduling is paused: no task is started or replaced until you run `swarmctl update --scheduling resume`",
+        "scheduling is paused; no task is started or replaced until you run `swarmctl update --scheduling resume`",
     );
     no_engine.into_iter().chain(paused).map(str::to_owned).collect()
 }
@@ -22,11 +22,11 @@ pub fn spec_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
 /// A warning if new tasks cannot start before old ones have stopped, although the service asks for that.
 fn stop_first_warning(spec: &ServiceSpec) -> Option<String> {
     let port = spec.fixed_host_ports().next().map(|port| {
-        format!("unless another node has it free, updates stop the old task first, because only one task at a time can have port {port} of the host")
+        format!("updates stop the old task first unless another node has host port {port} free, because only one task at a time can use that port")
     });
     let volume = spec.local_volumes.first().map(|volume| {
         format!(
-            "updates stop the old task first, because only one task at a time can have the volume {volume}"
+            "updates stop the old task first, because only one task at a time can use volume \"{volume}\""
         )
     });
     volume.or(port).filter(|_| spec.update.order == UpdateOrder::StartFirst)
@@ -39,8 +39,8 @@ fn separate_copies_warning(spec: &ServiceSpec) -> Option<String> {
     let is_shared = |source: &&String| name(source, 1).is_some() && name(source, 1) == name(source, 2);
     let volume = spec.local_volumes.iter().find(is_shared)?;
     Some(format!(
-        "volume {volume} is local to each node, so replicas on different nodes each have their own copy; for one volume per \
-         replica, put {{{{.Task.Slot}}}} in its name"
+        "volume \"{volume}\" is local to each node, so replicas on different nodes each have their own copy; for one volume per \
+         replica, put `{{{{.Task.Slot}}}}` in its name"
     ))
 }
 

@@ -30,7 +30,7 @@ pub async fn create(
     };
     if token.digest != digest {
         return Err(Status::failed_precondition(format!(
-            "this request made join token {} before, and its secret is shown only once: revoke it and make another",
+            "this request already created join token {}, and its secret is shown only once; revoke it and create another",
             token.id
         )));
     }
@@ -44,7 +44,7 @@ fn to_command(asked: &v1::CreateJoinTokenRequest, digest: [u8; 32]) -> Result<Cr
     let expires_ms = match asked.ttl_ms {
         0 => None,
         ttl if IssuedToken::TTL_MS.contains(&ttl) => Some(now_ms().saturating_add(ttl)),
-        _ => return Err(Status::invalid_argument("the time to live is out of range: 10s to 10 years")),
+        _ => return Err(Status::invalid_argument("the time to live must be between 10s and 10 years")),
     };
     Ok(CreateToken {
         token: random::new_id(),

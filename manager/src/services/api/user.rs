@@ -37,7 +37,7 @@ fn to_command(asked: &v1::CreateUserRequest, cluster: &Cluster) -> Result<Create
     let expiry_ms = match asked.expiry_ms {
         0 => cluster.settings.cert_expiry_ms,
         expiry if User::EXPIRY_MS.contains(&expiry) => expiry,
-        _ => return Err(Status::invalid_argument("the expiry is out of range: 1m to 10 years")),
+        _ => return Err(Status::invalid_argument("the expiry must be between 1m and 10 years")),
     };
     Ok(CreateUser {
         user: random::new_id(),

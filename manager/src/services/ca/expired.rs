@@ -57,8 +57,8 @@ enum GraceError {
     #[error("the certificate belongs to cluster {given}, not to this one ({ours})")]
     OtherCluster { given: ClusterId, ours: ClusterId },
     #[error(
-        "the certificate expired {} days ago, and can be renewed for only {} days after its expiry: \
-         `swarmctl leave --force` on this host, then join again",
+        "the certificate expired {} days ago, and can be renewed for only {} days after its expiry; run `swarmctl \
+         leave --force` on this host, then join again",
         since_ms / DAY_MS, grace_ms / DAY_MS
     )]
     TooLate { since_ms: u64, grace_ms: u64 },

@@ -129,13 +129,12 @@ async fn dial_back(port: u32, addr: IpAddr) -> Result<(), Status> {
         .map_err(|_| Status::from(ConvertError::new("listen_port", &port, "a port: 1 to 65535")))?;
     if port == 0 {
         return Err(Status::failed_precondition(
-            "this token makes managers, and a manager must be able to listen",
+            "this is a manager token, and a manager must listen on a port",
         ));
     }
     probe(&std::net::SocketAddr::new(addr, port).into()).await.map_err(|e| {
         Status::failed_precondition(format!(
-            "the advertised address cannot be reached from this manager: {e}; \
-             check --advertise-addr and that TCP port {port} is open"
+            "the advertised address cannot be reached from this manager: {e}; check `--advertise-addr` and that TCP port {port} is open"
         ))
     })
 }

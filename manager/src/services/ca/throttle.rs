@@ -52,7 +52,7 @@ pub async fn check_with_limit<T>(
     // Counted before waiting, so that a thousand parallel requests get no more attempts than sequential ones.
     if first.is_err() && !throttle.lock().take_attempt(from, Instant::now()) {
         return Err(Status::resource_exhausted(format!(
-            "too many failed attempts to join from {from}: wait some seconds and try again"
+            "too many failed attempts to join from {from}; wait a few seconds and try again"
         )));
     }
     let fresh = ctx.linearizer.barrier().await;

@@ -24,13 +24,12 @@ impl MatchedToken {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error(
-        "the join token is one of another cluster, or from before the root CA was replaced: get this cluster's with \
-         `swarmctl join-token` on a manager"
+        "the join token belongs to another cluster or predates a root CA rotation; get the current token with `swarmctl join-token` on a manager"
     )]
     OtherCluster,
     #[error(
-        "the join token is not valid any more: it was rotated, ended long ago or never was this cluster's; get the \
-         present one with `swarmctl join-token` on a manager"
+        "the join token is not valid (it was rotated, expired long ago or never belonged to this cluster); get the current \
+         token with `swarmctl join-token` on a manager"
     )]
     NotValid,
 }

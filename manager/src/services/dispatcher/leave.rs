@@ -39,8 +39,7 @@ fn refuse_copy(ctx: &ManagerContext, node: NodeId, last: LastSession) -> Result<
     match holder {
         None => Ok(()),
         Some(addr) => Err(Status::already_exists(format!(
-            "node {node} is connected from {addr}, and the request to leave comes from a copy of its files: the node \
-             stays in the cluster"
+            "node {node} stays in the cluster, because it is connected from {addr} and the request to leave came from a copy of its files"
         ))),
     }
 }

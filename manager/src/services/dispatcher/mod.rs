@@ -99,7 +99,7 @@ impl DispatcherService {
 }
 
 async fn first_message(inbound: &mut Streaming<v1::WorkerMessage>) -> Result<v1::Register, Status> {
-    let expected = || Status::invalid_argument("a session begins with Register");
+    let expected = || Status::invalid_argument("a session must begin with a Register message");
     let first = timeout(REGISTER_DEADLINE, inbound.message()).await.map_err(|_| expected())??;
     match first.and_then(|message| message.message) {
         Some(Message::Register(register)) => Ok(register),
@@ -168,9 +168,8 @@ fn refuse_copy(ctx: &ManagerContext, registration: &Registration) -> Result<(), 
     match copy {
         None => Ok(()),
         Some(addr) => Err(Status::already_exists(format!(
-            "node {} is connected already, from {addr}: unless that was this host a moment ago, one of the two runs \
-             on a copy of the other's files: run `swarmctl leave --force` on the copy before it joins as a node of its \
-             own",
+            "node {} is already connected from {addr}. Unless that was this host a moment ago, one of the two hosts runs on a copy \
+             of the other's files; run `swarmctl leave --force` on the copy before it joins as a new node",
             registration.node
         ))),
     }
@@ -184,7 +183,7 @@ fn warn_of_shared_data_path(ctx: &ManagerContext, registration: &Registration) {
         .read(|state| registration.node_with_same_data_path(state.nodes()).map(|node| node.hostname.clone()));
     if let Some(other) = other {
         tracing::warn!(
-            "nodes {} and {other} advertise the same data-path address {}: give each its own with --data-path-addr",
+            "nodes {} and {other} advertise the same data-path address {}; give each its own with `--data-path-addr`",
             registration.hostname,
             registration.data_path_addr
         );

@@ -64,7 +64,7 @@ async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: wa
                 true => match ctx.write_own(command).await {
                     Ok(_) => continue,
                     Err(e) => {
-                        tracing::debug!(%node, reason = e, "a node's report was not recorded yet");
+                        tracing::debug!(%node, reason = e, "could not record a node's report yet");
                         RETRY
                     }
                 },

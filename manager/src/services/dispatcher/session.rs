@@ -68,7 +68,7 @@ impl SessionEnd {
     fn status(&self) -> Option<Status> {
         match self {
             Self::Closed => None,
-            Self::Silent => Some(Status::deadline_exceeded("no heartbeat came in time: open a new session")),
+            Self::Silent => Some(Status::deadline_exceeded("heartbeat timed out; open a new session")),
             Self::ByManager(why @ EndReason::Replaced) => Some(Status::aborted(why.sentence())),
             Self::ByManager(why) => Some(Status::unavailable(why.sentence())),
             Self::NodeGone => {
@@ -155,7 +155,7 @@ impl LiveSession {
     fn send_now(&self, message: v1::ManagerMessage) -> Result<(), Status> {
         self.out
             .try_send(Ok(Box::new(message)))
-            .map_err(|_| Status::aborted("the session's stream is gone already"))
+            .map_err(|_| Status::aborted("the session's stream is already closed"))
     }
 
     /// Runs until the session ends. Then tells the node why, and records the node as lost if it is.
@@ -287,7 +287,7 @@ impl LiveSession {
         let ctx = self.ctx.clone();
         self.noting_renewal = Some(self.ctx.tasks.spawn(async move {
             if let Err(e) = ctx.propose_own(Command::NoteRenewed { node, rotation }).await {
-                tracing::debug!(%node, reason = %e, "a node's new certificate was not recorded yet");
+                tracing::debug!(%node, reason = %e, "could not record a node's new certificate yet");
             }
         }));
     }
@@ -302,7 +302,7 @@ impl LiveSession {
             let (state, session) = (NodeState::Ready, Some(session));
             let command = Command::SetNodeStatus { node, state, message, session };
             if let Err(e) = ctx.propose_own(command).await {
-                tracing::debug!(%node, reason = %e, "a node's trouble message was not recorded yet");
+                tracing::debug!(%node, reason = %e, "could not record a node's problem report yet");
             }
         });
         self.trouble.write_started(noted, Instant::now());
@@ -317,7 +317,7 @@ impl LiveSession {
         let noted = self.ctx.tasks.spawn(async move {
             let command = Command::NoteIncarnation(NoteIncarnation { node, session, incarnation });
             if let Err(e) = ctx.propose_own(command).await {
-                tracing::debug!(%node, reason = %e, "a node's incarnation was not recorded yet");
+                tracing::debug!(%node, reason = %e, "could not record a node's incarnation yet");
             }
         });
         self.incarnation.write_started(noted, Instant::now());
@@ -327,7 +327,7 @@ impl LiveSession {
     async fn announce_stop(&self) {
         let stop = AnnounceStop { node: self.registration.node, session: self.outbox.session };
         if let Err(e) = self.ctx.propose_own(Command::AnnounceStop(stop)).await {
-            tracing::debug!(node = %self.registration.node, reason = %e, "the stop of a daemon was not recorded");
+            tracing::debug!(node = %self.registration.node, reason = %e, "could not record a daemon's shutdown");
         }
     }
 
@@ -357,7 +357,7 @@ impl LiveSession {
         let (registration, session) = (self.registration.clone(), self.outbox.session);
         self.registering = Some(self.ctx.tasks.spawn(async move {
             if let Err(status) = write_registration(&ctx, &permit, &registration, session).await {
-                tracing::warn!(node = %registration.node, reason = status.message(), "the node could not be registered again yet");
+                tracing::warn!(node = %registration.node, reason = status.message(), "could not re-register the node yet");
             }
         }));
     }
@@ -374,7 +374,7 @@ impl LiveSession {
         let message = message.to_owned();
         let command = Command::SetNodeStatus { node, state: NodeState::Unknown, message, session };
         if let Err(e) = self.ctx.propose_own(command).await {
-            tracing::debug!(%node, reason = %e, "the loss of a node was not recorded yet");
+            tracing::debug!(%node, reason = %e, "could not record the loss of a node yet");
         }
     }
 }

@@ -65,7 +65,7 @@ impl SessionLimiter {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this node has opened {MAX_SESSIONS} sessions here within {} s: the next one may begin in {} s, or at another manager",
+    "this node has opened {MAX_SESSIONS} sessions with this manager within {} s; try again in {} s, or use another manager",
     WITHIN.as_secs(),
     .wait.as_secs() + 1
 )]

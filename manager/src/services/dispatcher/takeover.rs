@@ -57,7 +57,7 @@ async fn take_over_one_by_one(
         match create(ctx, permit, node, std::slice::from_ref(endpoint)).await {
             Ok(()) => {}
             Err(ProposeFailed::Refused(reason)) => {
-                tracing::warn!(%node, endpoint = %endpoint.name, %reason, "a running endpoint could not be taken over");
+                tracing::warn!(%node, endpoint = %endpoint.name, %reason, "could not take over a running endpoint");
             }
             Err(failed) => return Err(failed.into()),
         }

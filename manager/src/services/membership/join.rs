@@ -26,12 +26,12 @@ pub struct Joiner {
 
 impl Joiner {
     pub fn read(node: NodeId, request: &v1::JoinRaftRequest) -> Result<Self, ConvertError> {
-        let addr: SocketAddr = parse("addr", &request.addr, "an address as in 192.0.2.1:2377")?;
+        let addr: SocketAddr = parse("addr", &request.addr, "an address such as 192.0.2.1:2377")?;
         if request.raft_id == 0 || addr.ip().is_unspecified() || addr.port() == 0 {
             return Err(ConvertError::new(
                 "addr",
                 &request.addr,
-                "an address others can dial, and a Raft id",
+                "an address that other managers can connect to, and a Raft ID",
             ));
         }
         Ok(Self { node, raft_id: request.raft_id, addr })
@@ -46,9 +46,9 @@ impl Joiner {
 pub async fn join(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
     let _turn = timeout(OTHER_CHANGES_DEADLINE, ctx.peers.membership_lock.lock())
         .await
-        .map_err(|_| Status::unavailable("another manager is joining or leaving: try again shortly"))?;
+        .map_err(|_| Status::unavailable("another manager is joining or leaving; try again shortly"))?;
     if !ctx.replica.read(|state| stays_manager(&joiner.node.to_string(), state)) {
-        return Err(Status::failed_precondition("this node has left, or is no longer wanted as a manager"));
+        return Err(Status::failed_precondition("this node has left the cluster or was demoted"));
     }
     if ctx.raft.status().voters.get(&joiner.raft_id) != Some(&joiner.member()) {
         dial(ctx, joiner).await?;
@@ -65,7 +65,7 @@ async fn dial(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
     let reason = match timeout(DIAL_DEADLINE, ctx.peers.links.dial(joiner.addr, joiner.node)).await {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(reason)) => reason,
-        Err(_) => format!("no answer within {} s", DIAL_DEADLINE.as_secs()),
+        Err(_) => format!("no response within {} s", DIAL_DEADLINE.as_secs()),
     };
     let is_new = ctx.replica.read(|state| {
         state.session(&joiner.node).is_none()
@@ -73,11 +73,11 @@ async fn dial(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
     });
     if is_new {
         let left = ctx.propose_own(Command::LeaveNode { node: joiner.node }).await;
-        tracing::info!(node = %joiner.node, recorded = left.is_ok(), "a manager that cannot be reached did not join");
+        tracing::info!(node = %joiner.node, recorded = left.is_ok(), "rejected the join of an unreachable manager");
     }
     let from = ctx.raft.status().leader.map_or_else(String::new, |(_, me)| format!(" from {}", me.addr));
     Err(Status::failed_precondition(format!(
-        "cannot reach {}{from}: {reason}; check --advertise-addr and that this TCP port is open on the joining host",
+        "cannot reach {}{from}: {reason}; check `--advertise-addr` and that this TCP port is open on the joining host",
         joiner.addr
     )))
 }
@@ -94,9 +94,9 @@ async fn make_voter(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status>
     // A learner that did not become a voter does no harm, because it has no vote. It is removed so that the next
     // attempt starts clean.
     if let Err(e) = ctx.raft.remove(joiner.raft_id).await {
-        tracing::warn!(node = %joiner.node, reason = %e, "a manager that did not join is still a learner");
+        tracing::warn!(node = %joiner.node, reason = %e, "a manager that failed to join is still a learner");
     }
-    Err(failed("the manager could not become a voter", &error))
+    Err(failed("could not promote the manager to voter", &error))
 }
 
 /// Removes older Raft ids of this node. A manager that lost its log joins again under a new id, and the old one
@@ -108,7 +108,7 @@ async fn remove_earlier_members(ctx: &ManagerContext, joiner: &Joiner) -> Result
     let earlier = members.filter(|(id, member)| member.node == node && **id != joiner.raft_id);
     for (id, _) in earlier {
         let removed = ctx.raft.remove(*id).await;
-        removed.map_err(|e| failed("the manager's earlier Raft member could not be removed", &e))?;
+        removed.map_err(|e| failed("could not remove the manager's previous Raft member", &e))?;
     }
     Ok(())
 }

@@ -26,12 +26,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub async fn leave(ctx: &ManagerContext, node: NodeId) -> Result<(), Status> {
     let deadline = Instant::now() + OTHER_CHANGES_DEADLINE;
     record_as_worker(ctx, node).await?;
-    let another = || Status::unavailable("another manager is just joining or leaving: try again in a moment");
+    let another = || Status::unavailable("another manager is joining or leaving; try again shortly");
     let _turn = timeout_at(deadline, ctx.peers.membership_lock.lock()).await.map_err(|_| another())?;
     for id in raft_ids_of(&ctx.raft.status(), node) {
         wait_until_others_answer(ctx, id, deadline).await?;
         let removed = ctx.raft.remove(id).await;
-        removed.map_err(|e| failed("the manager could not be taken out of Raft", &e))?;
+        removed.map_err(|e| failed("could not remove the manager from Raft", &e))?;
     }
     ctx.propose_own(Command::LeaveNode { node }).await?;
     Ok(())
@@ -93,13 +93,12 @@ enum RemovalError {
 fn check_removal(status: &RaftStatus, id: u64) -> Result<(), RemovalError> {
     if id == status.id || status.role != swarm_raft::Role::Leader {
         return Err(RemovalError::Final(Status::unavailable(
-            "the leader hands leadership over before it leaves: ask the next leader",
+            "the leader transfers leadership before it leaves; retry with the new leader",
         )));
     }
     if status.voters.contains_key(&id) && !others_have_quorum(status, id) {
         return Err(RemovalError::Retry(Status::failed_precondition(
-            "without this manager the others would have no quorum: bring back the managers that are away first, \
-             or leave with --force",
+            "the remaining managers would have no quorum without this one; bring back the unreachable managers first, or leave with `--force`",
         )));
     }
     Ok(())

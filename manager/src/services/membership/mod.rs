@@ -104,7 +104,7 @@ impl Membership for MembershipService {
         let caller = CallOrigin::of(&request)?.connection;
         self.ctx.access.authorise_without_quorum(Method::Greet, &caller).await?;
         let Caller::Node(caller) = caller else {
-            return Err(Status::unauthenticated("only managers greet each other"));
+            return Err(Status::unauthenticated("only managers may announce their address"));
         };
         let answer = addresses::receive_greeting(&self.ctx.peers, caller.node, request.into_inner()).await?;
         Ok(Response::new(answer))
@@ -119,7 +119,7 @@ impl Membership for MembershipService {
         let asked = request.into_inner();
         self.ctx.access.authorise_caller(connection, Method::Propose, ()).await?;
         let method = Method::from_name(&asked.method)
-            .ok_or_else(|| Status::invalid_argument(format!("the method {:?} is not known", asked.method)))?;
+            .ok_or_else(|| Status::invalid_argument(format!("unknown method {:?}", asked.method)))?;
         let command = Command::decode(&asked.command).map_err(|e| failure::codec(&e))?;
         let permit = self.ctx.access.authorise_caller(caller, method, command).await?;
         let done = self.ctx.proposer.propose_as_leader(&permit, request_id(&asked.request_id)?).await?;
@@ -138,7 +138,7 @@ impl MembershipService {
                 client.map(Some).map_err(|e| Status::unavailable(e.to_string()))
             }
             Leader::There(_) | Leader::Nowhere => {
-                Err(Status::unavailable("the managers have no leader at this moment: try again shortly"))
+                Err(Status::unavailable("the managers currently have no leader; try again shortly"))
             }
         }
     }

@@ -85,7 +85,7 @@ impl<E: StorageEngine> Journal<E> {
     pub fn open(backing: E, dir: &Path, sizes: Sizes) -> Result<Self, StorageEngineError> {
         let [first, second] = NAMES.map(|name| Segment::open(&dir.join(name)));
         let ((first, first_bytes), (second, second_bytes)) = (first?, second?);
-        File::open(dir).and_then(|dir| dir.sync_all()).map_err(io_error("syncing the log folder"))?;
+        File::open(dir).and_then(|dir| dir.sync_all()).map_err(io_error("syncing the log directory"))?;
         let mut state = JournalState {
             segments: [first, second],
             current: 0,
@@ -101,7 +101,7 @@ impl<E: StorageEngine> Journal<E> {
         let mut salt = [0; SALT];
         ring::rand::SystemRandom::new()
             .fill(&mut salt)
-            .map_err(|_| io_error("making a random number")(std::io::ErrorKind::Other.into()))?;
+            .map_err(|_| io_error("generating a random number")(std::io::ErrorKind::Other.into()))?;
         let journal = Self { backing, sizes, state: Mutex::new(state) };
         journal.change(Change::Opened(&salt))?;
         // A killed process may have written frames without syncing them. They were just replayed, so they must be on

@@ -173,9 +173,9 @@ impl JournalState {
             // The record is in the frame that has not been written yet.
             Some(at) => {
                 let value = self.frame.get(at as usize..).and_then(|rest| rest.get(..location.length));
-                value
-                    .map(<[u8]>::to_vec)
-                    .ok_or_else(|| StorageEngineError::Damaged("a record is not where it was put".to_owned()))
+                value.map(<[u8]>::to_vec).ok_or_else(|| {
+                    StorageEngineError::Damaged("a record is not at its expected position".to_owned())
+                })
             }
             None => segment.read(location.at, location.length),
         }

@@ -69,7 +69,7 @@ fn find_sources(mut holders: Vec<Holder>, target: &Node, from: &str) -> Result<V
     let sources = matching(holders, reference)?;
     if sources.is_empty() {
         return Err(Status::not_found(format!("no former node {reference:?} holds volumes"))
-            .with_help("`swarmctl volume ls` shows the node of each volume; name it with --from"));
+            .with_help("`swarmctl volume ls` shows the node of each volume; name it with `--from`"));
     }
     if let Some((member, state)) = sources.iter().find_map(|source| Some((source, source.state?))) {
         let (hostname, id) = (&member.hostname, member.id);
@@ -87,7 +87,7 @@ fn find_sources(mut holders: Vec<Holder>, target: &Node, from: &str) -> Result<V
         let rivals: Vec<&Holder> = sources.iter().filter(|source| source.holds(&volume.name)).collect();
         if rivals.len() > 1 {
             let message = format!("several former nodes {reference:?} hold volume {:?}", volume.name);
-            let help = format!("give --from one of these ids: {}", ids(rivals));
+            let help = format!("pass one of these IDs to `--from`: {}", ids(rivals));
             return Err(Status::failed_precondition(message).with_help(&help));
         }
     }
@@ -117,7 +117,7 @@ async fn check_engine(
         || Ok(vec![format!("{host} runs an older release and cannot confirm that it has these volumes")]);
     let v1::FoundVolumes { names, leftovers, .. } = match ask(ctx, target.id, question).await {
         Ok(answer::Kind::FoundVolumes(found)) => found,
-        Ok(_) => return Err(Status::internal(format!("{host} responded to another request"))),
+        Ok(_) => return Err(Status::internal(format!("{host} responded to a different request"))),
         Err(AskFailed::TooOld { .. }) => return too_old(),
         Err(AskFailed::Refused(status)) if status.code() == Code::Unimplemented => return too_old(),
         Err(failed) => {

@@ -31,8 +31,7 @@ pub async fn forget(
         Ok(other) => Err(unexpected(&other)),
         Err(ProposeFailed::Refused(in_use @ Refusal::VolumeInUse { .. })) => {
             Err(Status::failed_precondition(in_use.to_string()).with_help(
-                "scale the service to 0, or remove that node if it is gone permanently; to forget only the copy on another \
-                 node, add --node"))
+                "scale the service to 0, or remove that node if it is gone permanently; to forget only the copy on another node, add `--node`"))
         }
         Err(failed) => Err(failed.into()),
     }
@@ -44,6 +43,6 @@ fn find_holder(mut holders: Vec<Holder>, name: &str, reference: &str) -> Result<
         [] => Err(Status::not_found(format!("volume {name:?} not found on node {reference:?}"))),
         [holder] => Ok(holder.id),
         several => Err(Status::not_found(format!("several nodes {reference:?} hold volume {name:?}"))
-            .with_help(&format!("give --node one of these ids: {}", ids(several)))),
+            .with_help(&format!("pass one of these IDs to `--node`: {}", ids(several)))),
     }
 }
