@@ -11,8 +11,8 @@ use swarm_raft::{StoreKey, Timing};
 pub type ReadRoutes = Arc<dyn Fn() -> HostRoutes + Send + Sync>;
 
 pub struct ManagerConfig {
-    /// Raft's directory (`<state-dir>/raft`), created if missing (0700). If it is lost, this manager has to join
-    /// Raft again under a new id.
+    /// Raft's directory (`<state-dir>/raft`), created if missing (0700). If it is lost, this manager has to join Raft
+    /// again under a new ID.
     pub dir: PathBuf,
     /// The key that encrypts everything in `dir`.
     pub key: StoreKey,
@@ -30,7 +30,7 @@ pub struct ManagerConfig {
     pub host_routes: ReadRoutes,
     /// The feature level that this manager announces. The manager stops if the cluster uses a higher one.
     pub features: u32,
-    /// A folder that is emptied by a reboot. Shows after a restart whether `dir` was set back meanwhile.
+    /// A directory that is emptied by a reboot. Shows after a restart whether `dir` was restored from a disk snapshot in the meantime.
     pub run_dir: Option<PathBuf>,
 }
 

@@ -39,7 +39,7 @@ pub fn worker(number: u8, state: NodeState) -> Node {
     }
 }
 
-/// A Raft status with these nodes as voters, each with its own number as id. This manager has the id 1 and the role of
+/// A Raft status with these nodes as voters, each with its own number as ID. This manager has the ID 1 and the role of
 /// the leader. The field `leader` is left empty.
 pub fn status(voters: &[u8]) -> Status {
     let member = |number: &u8| {

@@ -1,4 +1,4 @@
-//! Checks that the leader stays the same while other threads keep the processors busy and a client writes.
+//! Checks that the leader stays the same while other threads keep the CPUs busy and a client writes.
 //!
 //! `cargo run --release -p swarm-raft --example starved [SECONDS] [BUSY THREADS]`. To simulate a slower disk, run it
 //! under `strace --seccomp-bpf -f -qq -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=20000`. The exit

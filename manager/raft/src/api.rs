@@ -21,7 +21,7 @@ pub trait ReplicatedStateMachine: Send + 'static {
     fn replay(&mut self, index: u64, entry: &[u8]) -> Result<(), StateMachineError> {
         self.apply(index, entry).map(drop)
     }
-    /// Captures the present state. The closure encodes it later, while further entries are applied.
+    /// Captures the current state. The closure encodes it later, while further entries are applied.
     fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send>;
     /// Replaces the whole state with a snapshot that covers everything up to and including `index`.
     fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), StateMachineError>;
@@ -35,7 +35,7 @@ pub struct StateMachineError(pub String);
 /// A member of the Raft group, as recorded in the replicated membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Node id of the manager, as in its certificate.
+    /// Node ID of the manager, as in its certificate.
     pub node: String,
     /// The address of its Raft service.
     pub addr: SocketAddr,
@@ -53,8 +53,8 @@ pub trait Dial: Send + Sync + 'static {
     fn channel(&self, member: &Member) -> BoxFuture<'static, Result<Channel, String>>;
 }
 
-/// Checks whether the peer of a connection may speak for a Raft id. The connection's extensions carry the TLS identity.
-/// The member is `None` while this manager does not know that id, because it lags behind or is just joining.
+/// Checks whether the peer of a connection may speak for a Raft ID. The connection's extensions carry the TLS identity.
+/// The member is `None` while this manager does not know that ID, because it lags behind or is just joining.
 pub type SenderCheck =
     Arc<dyn Fn(&tonic::Extensions, u64, Option<&Member>) -> Result<(), String> + Send + Sync>;
 
@@ -105,8 +105,8 @@ pub struct Status {
     pub last_term: u64,
     pub voters: BTreeMap<u64, Member>,
     pub learners: BTreeMap<u64, Member>,
-    /// On the leader: its own id, and the ids of the managers that answered it within the last election timeout. Empty
-    /// on other managers.
+    /// On the leader: its own ID, and the IDs of the managers that responded to it within the last election timeout.
+    /// Empty on other managers.
     pub heard: BTreeSet<u64>,
     /// Why Raft stopped by itself, for example a damaged file or a failed flush.
     pub stopped: Option<String>,

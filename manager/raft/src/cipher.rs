@@ -1,8 +1,8 @@
 //! Encrypts everything this manager writes to disk with AES-256-GCM.
 //!
 //! A nonce must never be used twice with one key. So whenever the store is opened or its key changes, a random 128-bit
-//! salt is drawn, and a new key is derived from the storage key and the salt (HKDF-SHA256). Each record contains its
-//! salt. Under each derived key, nonces count up from zero. So no counter has to survive a crash, and neither a
+//! salt is generated, and a new key is derived from the storage key and the salt (HKDF-SHA256). Each record contains
+//! its salt. Under each derived key, nonces count up from zero. So no counter has to survive a crash, and neither a
 //! restored backup nor a copied directory can make two records share both key and nonce.
 
 use std::collections::HashMap;
@@ -197,7 +197,7 @@ mod tests {
         }
 
         #[test]
-        fn random_bytes_are_refused_without_panic(bytes: Vec<u8>) {
+        fn random_bytes_are_rejected_without_panic(bytes: Vec<u8>) {
             prop_assert!(cipher(1).open(b"", &bytes).is_err());
         }
     }

@@ -32,7 +32,7 @@ impl StoreKey {
         std::iter::once(&self.current).chain(&self.earlier).map(|key| &**key)
     }
 
-    /// Makes `fresh` the current key and keeps all present keys as earlier ones.
+    /// Makes `fresh` the current key and keeps all current keys as earlier ones.
     #[must_use]
     pub fn succeeded_by(&self, fresh: [u8; 32]) -> Self {
         let earlier = self.ring().copied().map(Zeroizing::new).collect();
@@ -114,7 +114,7 @@ impl SnapshotSettings {
 /// Everything a Raft node needs to start.
 #[derive(Debug, Clone)]
 pub struct RaftConfig {
-    /// This manager's Raft id: random and never used again. A manager that lost its files needs a new id.
+    /// This manager's Raft ID: random and never used again. A manager that lost its files needs a new ID.
     pub id: u64,
     /// The node's own directory, created if missing (mode 0700). It contains `log/` and `snapshots/`.
     pub dir: PathBuf,
@@ -126,8 +126,8 @@ pub struct RaftConfig {
     /// check off.
     pub reserve_bytes: u64,
     pub free_space: FreeSpace,
-    /// A folder that is emptied by a reboot. A file in it shows after a restart whether `dir` was replaced by an
-    /// earlier copy meanwhile.
+    /// A directory that is emptied by a reboot. A file in it shows after a restart whether `dir` was replaced by an
+    /// earlier copy in the meantime.
     pub run_dir: Option<PathBuf>,
     /// Whether this manager neither votes nor takes entries until [`crate::RaftNode::confirm_files`] is
     /// called. Neither the only voter nor a manager without files needs to wait.

@@ -1,7 +1,7 @@
 //! Decides when the disk under the log counts as full, before writes fail.
 //!
 //! If a write to the log fails because the disk is full, the manager has to stop. So it takes no new commands once less
-//! than the reserve is free. The reserve is for what it must still write: entries under way, a vote, and a leader's
+//! than the reserve is free. The reserve is for what it must still write: entries in progress, a vote, and a leader's
 //! first entry.
 
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ type AskFreeSpace = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
 pub struct FreeSpace(Arc<AskFreeSpace>);
 
 impl FreeSpace {
-    /// Uses `ask` instead of the kernel's answer.
+    /// Uses `ask` instead of asking the kernel.
     pub fn from_fn(ask: impl Fn(&Path) -> io::Result<u64> + Send + Sync + 'static) -> Self {
         Self(Arc::new(ask))
     }
@@ -96,7 +96,7 @@ pub fn largest_file(dir: &Path) -> u64 {
     files.filter_map(|file| Some(file.metadata().ok()?.len())).max().unwrap_or(0)
 }
 
-/// Enough for two seconds of writes and for handing leadership over.
+/// Enough for two seconds of writes and for transferring leadership.
 pub const RESERVE_BYTES: u64 = 64 * 1024 * 1024;
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub enum ProposeError {
     /// Nothing was written. `None`: no leader is known, or the new leader is not ready yet. Ask again shortly.
     #[error("this manager is not the leader{}", leader_hint(.0))]
     NotLeader(Option<(u64, Member)>),
-    /// The command may still be committed. Only a retry with the same request id is safe.
+    /// The command may still be committed. Only a retry with the same request ID is safe.
     #[error("a majority of managers did not confirm the change in time; the outcome is unknown")]
     Unknown,
     /// Nothing was written.

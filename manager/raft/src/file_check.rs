@@ -1,13 +1,13 @@
-//! Holds back votes and acknowledgements until this manager knows that its files are not outdated.
+//! Holds back votes and acknowledgments until this manager knows that its files are not outdated.
 //!
-//! A disk can be set back, for example to a snapshot of its virtual machine. The manager has then forgotten
-//! votes and entries that others count on, and its vote could elect a leader that lacks a committed entry.
+//! A disk can be restored to an earlier state, for example from a snapshot of its virtual machine. The manager has then
+//! forgotten votes and entries that others count on, and its vote could elect a leader that lacks a committed entry.
 //! The manager's files are consistent and do not show the loss. But the other managers remember what it has
 //! acknowledged to them (see [`crate::MemberReport`]).
 //!
-//! Those others may be away, or may have been restarted. So a manager also never helps to elect a candidate that lacks
-//! an entry which any of the others knows to be committed. Raft never elects such a candidate anyway, unless a manager was
-//! set back.
+//! Those others may be away, or may have been restarted. So a manager also never helps to elect a candidate that lacks an
+//! entry which any of the others knows to be committed. Raft never elects such a candidate anyway, unless a manager's disk
+//! was restored.
 
 use std::sync::Arc;
 
@@ -90,7 +90,7 @@ impl FileCheck {
         }
     }
 
-    /// Refuses a candidate whose log ends at `last` and lacks an entry that is known to be committed.
+    /// Rejects a candidate whose log ends at `last` and lacks an entry that is known to be committed.
     pub fn check_candidate(&self, last: Option<LogId>) -> Result<(), Status> {
         match *self.committed.lock() {
             committed if last < committed => Err(Status::failed_precondition(
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn candidate_without_a_committed_entry_gets_no_help() {
+    fn candidate_without_a_committed_entry_gets_no_vote() {
         let check = FileCheck::new(FileStatus::Current);
         assert!(check.check_candidate(None).is_ok());
         check.note_committed(id(3, 40));

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::log::Acknowledged;
 use crate::types::{LogId, Vote, next_index};
 
-/// The most members that are remembered. A group has far fewer.
+/// Maximum number of members that are remembered. A group has far fewer.
 const MAX_MEMBERS: usize = 64;
 
 /// One member's report about the log of another.
@@ -21,7 +21,7 @@ pub struct MemberReport {
     /// The last entry that the reporting member knows to be committed.
     #[serde(default)]
     pub committed: Option<LogId>,
-    /// The reporting member leads with a majority, and the other one is no member any more.
+    /// The reporting member leads with a majority, and the other one is not a member anymore.
     #[serde(default)]
     removed: bool,
 }
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn member_that_was_set_back_learns_what_it_has_lost() {
+    fn member_restored_from_a_disk_snapshot_learns_what_it_has_lost() {
         let reports = MemberReports::default();
         let missing = |own: &Acknowledged| reports.report(2, None, false).missing_from(own);
         assert_eq!(missing(&Acknowledged::default()), None, "nothing is known of this member");

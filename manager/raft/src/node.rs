@@ -69,7 +69,7 @@ struct Inner {
     files: FileCheck,
     /// See [`RaftConfig`].
     outdated_file: PathBuf,
-    /// The acknowledgements that this member has received from others.
+    /// The acknowledgments that this member has received from others.
     reports: MemberReports,
     run_evidence: RunEvidence,
     reads: ReadBatcher<Result<u64, ReadError>>,
@@ -96,8 +96,8 @@ impl RaftNode {
         members::bootstrap(&self.inner, me).await
     }
 
-    /// Seals everything with `key` from now on, and returns when all files are sealed with it. Writes continue
-    /// meanwhile. Until this returns, the ring of `key` must contain the earlier keys, also after a restart. If the log
+    /// Seals everything with `key` from now on, and returns when all files are sealed with it. Writes continue in the
+    /// meantime. Until this returns, the ring of `key` must contain the earlier keys, also after a restart. If the log
     /// reports an error, this manager has stopped.
     pub async fn change_key(&self, key: &StoreKey) -> io::Result<()> {
         let (snapshots, sealing) = (self.inner.snapshots.clone(), key.clone());
@@ -190,13 +190,13 @@ impl RaftNode {
         }
     }
 
-    /// Leader only. Starts to replicate to `member` under a fresh Raft id. Waits until the member has all entries that
-    /// the log held at the time of the call. Does nothing if the id is already a member.
+    /// Leader only. Starts to replicate to `member` under a fresh Raft ID. Waits until the member has all entries that
+    /// the log held at the time of the call. Does nothing if the ID is already a member.
     pub async fn add_learner(&self, id: u64, member: Member) -> Result<(), MemberError> {
         members::add_learner(&self.inner, id, member).await
     }
 
-    /// Leader only. Changes a member's address in the replicated membership. The member's node id cannot change. Does
+    /// Leader only. Changes a member's address in the replicated membership. The member's node ID cannot change. Does
     /// nothing if the address is already recorded.
     pub async fn update_member(&self, id: u64, member: Member) -> Result<(), MemberError> {
         members::update(&self.inner, id, member).await
@@ -207,7 +207,7 @@ impl RaftNode {
         members::promote(&self.inner, id).await
     }
 
-    /// Leader only. Removes a voter or learner from the group. Does nothing for an unknown id. A leader that removes
+    /// Leader only. Removes a voter or learner from the group. Does nothing for an unknown ID. A leader that removes
     /// itself gives up leadership shortly afterwards, so better transfer leadership first.
     pub async fn remove(&self, id: u64) -> Result<(), MemberError> {
         members::remove(&self.inner, id).await
@@ -226,14 +226,14 @@ impl RaftNode {
         self.inner.last_index_at_start.is_none() && metrics.membership_config.voter_ids().next().is_none()
     }
 
-    /// The present status.
+    /// The current status.
     pub fn status(&self) -> Status {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         status::status(&metrics, self.inner.progress(), &self.inner.timing)
     }
 
-    /// This manager's own Raft id.
+    /// This manager's own Raft ID.
     pub fn id(&self) -> u64 {
         self.inner.id
     }
@@ -250,8 +250,8 @@ impl RaftNode {
         *self.inner.disk.borrow()
     }
 
-    /// Changes when the role, the leader, the members or the last applied entry change. Its `heard` and the end of
-    /// the log may be outdated; [`RaftNode::status`] has the present ones. Closed when Raft has stopped.
+    /// Changes when the role, the leader, the members or the last applied entry change. Its `heard` and the end of the
+    /// log may be outdated; [`RaftNode::status`] has the current ones. Closed when Raft has stopped.
     pub fn watch_status(&self) -> watch::Receiver<Status> {
         self.inner.status.clone()
     }
@@ -273,7 +273,7 @@ impl RaftNode {
         self.inner.applied.clone()
     }
 
-    /// The gRPC service that other managers call. `check` decides whether a connection may speak for a Raft id.
+    /// The gRPC service that other managers call. `check` decides whether a connection may speak for a Raft ID.
     pub fn service(&self, check: SenderCheck) -> RaftServer<RaftService> {
         let heartbeats = HeartbeatHandler {
             raft: self.inner.raft.clone(),

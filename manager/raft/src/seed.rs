@@ -24,7 +24,7 @@ use crate::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote};
 /// The member and the state that a new group starts with.
 #[derive(Debug, Clone)]
 pub struct Seed {
-    /// The only voter. Its Raft id is the one in the configuration, which must never have been used before.
+    /// The only voter. Its Raft ID is the one in the configuration, which must never have been used before.
     pub me: Member,
     /// The highest term of the group that the state comes from. The new group starts with a higher one.
     pub term: u64,

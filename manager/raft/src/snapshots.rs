@@ -36,7 +36,7 @@ impl From<SnapshotError> for io::Error {
     }
 }
 
-/// The folder of one manager's snapshots.
+/// The directory of one manager's snapshots.
 pub struct Snapshots {
     dir: PathBuf,
     cipher: RecordCipher,
@@ -53,7 +53,7 @@ struct Content {
 }
 
 impl Snapshots {
-    /// Opens or creates the folder and removes the leftovers of an interrupted write.
+    /// Opens or creates the directory and removes the leftovers of an interrupted write.
     pub fn open(
         dir: PathBuf,
         key: &StoreKey,
@@ -66,7 +66,7 @@ impl Snapshots {
             .mode(0o700)
             .create(&dir)
             .map_err(io_error("cannot create", &dir))?;
-        // The log is purged once a snapshot is safe. It is not safe until the folder's own name is on disk.
+        // The log is purged once a snapshot is safe. It is not safe until the directory's own name is on disk.
         let parent = dir.parent().unwrap_or(&dir);
         File::open(parent).and_then(|parent| parent.sync_all()).map_err(io_error("cannot sync", parent))?;
         let temporary = dir.join(TEMPORARY);
@@ -151,7 +151,7 @@ impl Snapshots {
     }
 }
 
-/// File names sort by index and then by term, like the log ids of one log.
+/// File names sort by index and then by term, like the log IDs of one log.
 fn file_name(last: Option<&LogId>) -> String {
     match last {
         Some(id) => format!("{:020}-{:020}{SUFFIX}", id.index + 1, id.committed_leader_id().term),
@@ -176,7 +176,7 @@ fn io_error<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) 
 }
 
 mod raw_bytes {
-    //! Serialises bytes as MessagePack bytes instead of a list of numbers.
+    //! Serializes bytes as MessagePack bytes instead of a list of numbers.
     use bytes::Bytes;
     use serde::{Deserialize, Deserializer, Serializer};
 
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_or_renamed_snapshot_is_refused() {
+    fn damaged_or_renamed_snapshot_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let snapshots = open(dir.path(), 5);
         snapshots.save(&meta(1, 1), &Bytes::from_static(b"state")).unwrap();

@@ -10,7 +10,7 @@ use crate::config::Timing;
 /// An election timeout lasts at least this many round trips: enough for a heartbeat, a few lost heartbeats, and the
 /// votes.
 const TRIPS_PER_ELECTION: u32 = 10;
-/// A heartbeat interval lasts at least this many round trips. openraft gives up a heartbeat that takes longer than the
+/// A heartbeat interval lasts at least this many round trips. openraft abandons a heartbeat that takes longer than the
 /// interval.
 const TRIPS_PER_HEARTBEAT: u32 = 2;
 /// Upper limit of the shortest election timeout. A lost leader must be noticed within seconds, however far apart the

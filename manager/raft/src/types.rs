@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::api::Member;
 
 openraft::declare_raft_types!(
-    /// Plain Raft: at most one leader per term, so log ids carry only a term and an index.
+    /// Plain Raft: at most one leader per term, so log IDs carry only a term and an index.
     pub Types:
         D = Command,
         R = Reply,
@@ -78,7 +78,7 @@ impl<'de> Deserialize<'de> for Command {
     }
 }
 
-/// The index after a log id; 0 if there is none.
+/// The index after a log ID; 0 if there is none.
 pub fn next_index(id: &Option<LogId>) -> u64 {
     id.as_ref().map_or(0, |id| id.index.saturating_add(1))
 }

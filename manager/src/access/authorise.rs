@@ -114,7 +114,7 @@ impl<R> Authorized<R> {
     }
 }
 
-/// Why a call is refused.
+/// Why a call is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     #[error("you need a certificate from this cluster to {}; join it first with `swarmctl join`", method.action())]
@@ -207,7 +207,7 @@ pub fn permits_details(caller_role: CallerRole) -> bool {
     permits(Method::ListFiles, caller_role)
 }
 
-/// Whether this kind of caller may ask a node this.
+/// Whether this kind of caller may send this request to a node.
 pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> bool {
     match question {
         question::Kind::Examine(_) | question::Kind::ReadTraffic(_) => permits(Method::Examine, caller_role),

@@ -108,7 +108,7 @@ fn leaving_manager_may_ask_to_leave_again() {
 
 /// Messages must not contain method names.
 #[test]
-fn refusals_describe_the_request_in_words() {
+fn rejections_describe_the_request_in_words() {
     for method in Method::ALL.iter().copied() {
         let caller_role = CallerRole::User(UserRole::Viewer);
         for denied in [Denied::NotPermitted { method, caller_role }, Denied::NoCertificate { method }] {
@@ -206,7 +206,7 @@ fn user_without_a_record_may_do_nothing() {
     let denied = ask(caller(1), Method::CreateNetwork, &record);
     assert_eq!(denied, Err(Denied::NotPermitted { method: Method::CreateNetwork, caller_role: VIEWER }));
     assert!(matches!(ask(caller(2), Method::ListNodes, &record), Err(Denied::OtherCluster { .. })));
-    // A user's id is never taken for a node's id, even if both are equal.
+    // A user's ID is never taken for a node's ID, even if both are equal.
     let same = Caller::User(CallingUser { user: UserId::from_random([1; 16]), cluster: cluster(1) });
     assert!(matches!(ask(same, Method::Session, &record), Err(Denied::NotAUser { .. })));
 }

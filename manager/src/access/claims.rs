@@ -1,5 +1,5 @@
-//! Checks what a node says about itself: its host name and its addresses. Other nodes print the name and send to
-//! the addresses.
+//! Checks what a node says about itself: its hostname and its addresses. Other nodes print the name and send to the
+//! addresses.
 
 use std::net::IpAddr;
 use swarm_model::{Node, NodeId, NodeState, check_host_name};
@@ -57,7 +57,7 @@ impl Claim<'_> {
         Err(format!("{what} {ip} is {kind}, which other nodes cannot send to; use an address of the host"))
     }
 
-    /// Refuses an address family that no other node uses. A node sends VXLAN from one address, so it would reach none
+    /// Rejects an address family that no other node uses. A node sends VXLAN from one address, so it would reach none
     /// of them.
     fn check_family(&self, others: &[&Node]) -> Result<(), String> {
         let mut of_others = others.iter().map(|node| node.data_path_addr).filter(|ip| !ip.is_loopback());
@@ -74,7 +74,7 @@ impl Claim<'_> {
         }
     }
 
-    /// Refuses an address that belongs to another node that is Ready, because packets would go to that node. If the
+    /// Rejects an address that belongs to another node that is Ready, because packets would go to that node. If the
     /// connection itself comes from the address, this host has it now, so the claim is accepted. But connections of all
     /// hosts behind one NAT gateway can come from the same address.
     fn check_owner(&self, others: &[&Node]) -> Result<(), String> {

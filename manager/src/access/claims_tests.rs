@@ -52,7 +52,7 @@ fn unreachable_kinds_of_addresses_are_refused() {
 }
 
 #[test]
-fn data_path_of_another_address_family_is_refused() {
+fn data_path_of_another_address_family_is_rejected() {
     let v6 = "fd00::3".parse().unwrap();
     refused(Claim { data_path_addr: v6, ..honest() }, "the nodes of this cluster send over IPv4");
     let first = Claim { data_path_addr: v6, ..honest() };

@@ -13,7 +13,7 @@ const LOCAL: &str = "local.log";
 #[derive(Clone)]
 pub struct LocalAudit(Audit);
 
-/// The caller of a request. It is read before the request is taken apart.
+/// The caller of a request. It is read before the request is consumed.
 pub struct LocalCaller(CallerInfo);
 
 impl LocalCaller {

@@ -1,9 +1,9 @@
 //! The audit log of this manager: who asked for which change, from where, and the result. May import `access` and
 //! `replica`. Each record is one JSON line.
 //!
-//! Each manager writes its own file instead of replicating the log. So a call that was refused because there is no
-//! quorum is recorded too. Requests to a host's own daemon go to another file in the same folder (`local.log`). Hosts
-//! that are not managers have that file too.
+//! Each manager writes its own file instead of replicating the log. So a call that was rejected because there is no
+//! quorum is recorded too. Requests to a host's own daemon go to another file in the same directory (`local.log`).
+//! Hosts that are not managers have that file too.
 //!
 //! No call waits for the log. The queue is bounded. Records that do not fit are lost, and a line in the log says how
 //! many. A line reaches the file moments after its call was answered, so a power failure may lose the last ones.
@@ -33,18 +33,18 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::Request;
 use writer::Writer;
 
-/// The most lines that can wait to be written. The busiest cluster needs some seconds to produce as many.
+/// Maximum number of lines that can wait to be written. The busiest cluster needs some seconds to produce as many.
 const MAX_QUEUED: usize = 8_192;
 const FLUSH_DEADLINE: Duration = Duration::from_secs(1);
 
 /// `audit.log` has what operators do, and every admission of a node. `others.log` has the requests of nodes, and
-/// refused requests of users and strangers. An attacker can cause any number of these, and they must not push the
+/// rejected requests of users and strangers. An attacker can cause any number of these, and they must not push the
 /// records of operators out of the log.
 const OPERATORS: &str = "audit.log";
 const OTHERS: &str = "others.log";
-/// How many refusals are written for all callers without a certificate together.
+/// How many rejections are written for all callers without a certificate together.
 const STRANGERS: RefusalRate = RefusalRate { burst: 200.0, per_second: 5.0 };
-/// How many refusals are written for one node or user.
+/// How many rejections are written for one node or user.
 const MEMBER: RefusalRate = RefusalRate { burst: 200.0, per_second: 1.0 };
 
 /// Cheap to clone; all clones are the same log.
@@ -65,11 +65,11 @@ enum Message {
 struct LineCounters {
     /// Lost because the queue or the disk was full. Not yet recorded in the log.
     lost: AtomicU64,
-    /// Refusals beyond the rate limit.
+    /// Rejections beyond the rate limit.
     refusals: Mutex<RefusalLimiter>,
     /// Lines written since the start.
     written: AtomicU64,
-    /// Lines that were lost, and refusals beyond the rate limit, since the start.
+    /// Lines that were lost, and rejections beyond the rate limit, since the start.
     missing: AtomicU64,
 }
 

@@ -16,7 +16,7 @@ pub struct PendingRecord {
     object: AuditObject,
 }
 
-/// The object that a call changes. The request may name it only by a part of its id, so the call sets this once it has found the object.
+/// The object that a call changes. The request may name it only by a part of its ID, so the call sets this once it has found the object.
 #[derive(Debug, Clone, Default)]
 pub struct AuditObject(Arc<OnceLock<String>>);
 

@@ -8,7 +8,7 @@ use swarm_model::{Role, escape_json, is_control_character, rfc3339};
 use tonic::transport::server::UdsConnectInfo;
 use tonic::{Code, Request, Status};
 
-/// The most bytes that one field takes in the file. Longer text is cut off. A control character takes six bytes.
+/// Maximum number of bytes that one field takes in the file. Longer text is cut off. A control character takes six bytes.
 const MAX_FIELD_BYTES: usize = 640;
 
 /// The caller and where it called from.
@@ -94,7 +94,7 @@ pub enum Outcome {
     Done,
     Refused,
     Failed,
-    /// The caller disconnected before the answer. The change may have been made.
+    /// The caller disconnected before the response. The change may have been made.
     GivenUp,
 }
 
@@ -104,7 +104,7 @@ pub struct Record {
     pub who: CallerInfo,
     pub method: &'static str,
     pub what: String,
-    /// Name and id of the object that was changed.
+    /// Name and ID of the object that was changed.
     pub object: Option<String>,
     pub outcome: Outcome,
     /// The error message.
@@ -203,7 +203,7 @@ fn json_len(c: char) -> usize {
     }
 }
 
-/// Whether an error is a refusal or a failure.
+/// Whether an error is a rejection or a failure.
 pub fn outcome(status: &Status) -> Outcome {
     match status.code() {
         Code::PermissionDenied

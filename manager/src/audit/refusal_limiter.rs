@@ -1,17 +1,17 @@
-//! Limits how many refusals of one caller are written to the audit log. Without a limit, a caller could push all other
-//! records out of the log. The refusals beyond the limit are counted.
+//! Limits how many rejections of one caller are written to the audit log. Without a limit, a caller could push all
+//! other records out of the log. The rejections beyond the limit are counted.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-/// Refusals that are written in a burst, and then in each second.
+/// Rejections that are written in a burst, and then in each second.
 #[derive(Debug, Clone, Copy)]
 pub struct RefusalRate {
     pub burst: f64,
     pub per_second: f64,
 }
 
-/// The most callers that have a limit of their own. All others share one.
+/// Maximum number of callers that have a limit of their own. All others share one.
 const MAX_CALLERS: usize = 1_024;
 const THE_REST: &str = "others";
 
@@ -23,7 +23,7 @@ struct Bucket {
     /// How much of the burst is used, as of `at`.
     used: f64,
     at: Option<Instant>,
-    /// Refusals that were not logged. The next logged line says how many there were.
+    /// Rejections that were not logged. The next logged line says how many there were.
     uncounted: u64,
 }
 
@@ -34,7 +34,7 @@ impl Bucket {
         (self.used - since * rate.per_second).max(0.0)
     }
 
-    /// Counts one refusal. Returns whether it is within the limit.
+    /// Counts one rejection. Returns whether it is within the limit.
     fn try_take(&mut self, rate: RefusalRate, now: Instant) -> bool {
         self.used = self.still_used(rate, now);
         self.at = Some(now);
@@ -49,7 +49,7 @@ impl Bucket {
 }
 
 impl RefusalLimiter {
-    /// Counts one more refusal of this caller, and returns whether to write it.
+    /// Counts one more rejection of this caller, and returns whether to write it.
     pub fn allows(&mut self, who: &str, rate: RefusalRate, now: Instant) -> bool {
         if let Some(bucket) = self.0.get_mut(who) {
             return bucket.try_take(rate, now);
@@ -61,7 +61,7 @@ impl RefusalLimiter {
         self.0.entry(known.to_owned()).or_default().try_take(rate, now)
     }
 
-    /// The callers whose refusals are missing in the log, each with the number that no line there has counted yet.
+    /// The callers whose rejections are missing in the log, each with the number that no line there has counted yet.
     pub fn uncounted(&self) -> Vec<(String, u64)> {
         let with_missing = self.0.iter().filter(|(_, bucket)| bucket.uncounted > 0);
         with_missing.map(|(who, bucket)| (who.clone(), bucket.uncounted)).collect()
@@ -85,7 +85,7 @@ mod tests {
     const RATE: RefusalRate = RefusalRate { burst: 20.0, per_second: 5.0 };
 
     #[test]
-    fn many_refusals_are_limited_and_counted() {
+    fn many_rejections_are_limited_and_counted() {
         let (mut refusals, start) = (RefusalLimiter::default(), Instant::now());
         let mut written = |at| (0..1_000).filter(|_| refusals.allows("w1", RATE, at)).count();
         assert_eq!(written(start), 20);

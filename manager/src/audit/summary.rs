@@ -7,7 +7,7 @@ pub trait AuditSummary {
     fn audit_summary(&self) -> String;
 }
 
-/// The most objects of one request that are listed by name. For the others, only their number is given.
+/// Maximum number of objects of one request that are listed by name. For the others, only their number is given.
 const MAX_NAMED: usize = 5;
 
 fn listed<'a>(what: &str, names: impl ExactSizeIterator<Item = &'a str>) -> String {
@@ -27,7 +27,7 @@ fn pairs(map: &std::collections::BTreeMap<String, String>) -> String {
     }
 }
 
-/// In quotes if it has blanks, commas or quotes, so that a label cannot look like another change.
+/// In quotes if it has spaces, commas or quotes, so that a label cannot look like another change.
 fn pair(key: &str, value: &str) -> String {
     let text = format!("{key}={value}");
     let is_plain = |c: char| !c.is_whitespace() && !matches!(c, ',' | '"' | '\\');

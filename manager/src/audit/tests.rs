@@ -64,7 +64,7 @@ async fn record_has_the_name_and_id_of_what_was_changed() {
     let request = v1::RemoveNetworkRequest { reference: "5network0000".into(), ..Default::default() };
     let opened = audit.open(ApiListener::Local, Method::RemoveNetwork, &Request::new(request));
     let object = opened.object();
-    // The change may be made although the caller does not wait for the answer.
+    // The change may be made although the caller does not wait for the response.
     drop(
         opened
             .close(async {
@@ -107,7 +107,7 @@ async fn lost_lines_are_counted_in_the_log() {
     let place = dir.path().join("audit");
     let (own, others) = (read(&place), lines(&place, OTHERS));
     let unwritten: u64 = own.iter().chain(&others).filter_map(|line| line["count"].as_u64()).sum();
-    // The lost lines, and the refusals beyond the burst of `STRANGERS`.
+    // The lost lines, and the rejections beyond the burst of `STRANGERS`.
     assert_eq!(unwritten, 7 + 1_000 - 200);
     assert!(others.len() < 220 && own.iter().any(|line| line["result"] == "done"));
     assert_eq!(own.len(), 2);
@@ -135,7 +135,7 @@ async fn refusals_of_a_member_never_displace_operator_records() {
     assert!(is("refused").count() < 300 && is("not_recorded").all(|line| line["who"] == "nobody"));
 }
 
-/// A file in place of the folder acts like a disk that cannot be written.
+/// A file in place of the directory acts like a disk that cannot be written.
 #[tokio::test]
 async fn lines_lost_on_a_full_disk_are_counted_exactly() {
     let dir = tempfile::tempdir().unwrap();

@@ -11,16 +11,16 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Pause after a write, during which more lines can gather. The first line after a quiet time is written at once.
 const GATHER: Duration = Duration::from_millis(3);
-/// The most lines in one write.
+/// Maximum number of lines in one write.
 const MAX_AT_ONCE: usize = 64;
-/// How often the log says how many refusals were not written.
+/// How often the log says how many rejections were not written.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 
 pub struct Writer {
     operators: LogFile,
     others: LogFile,
     counters: Arc<LineCounters>,
-    /// When the log last said how many refusals were not written.
+    /// When the log last said how many rejections were not written.
     counted: Option<Instant>,
 }
 

@@ -18,7 +18,7 @@ const FIELDS_BYTES: usize = 12 + SALT_BYTES + 8 + TAG_BYTES;
 pub const HEADER_BYTES: usize = FIXED_BYTES + FIELDS_BYTES + SHA256_OUTPUT_LEN;
 /// No version may have a longer header.
 const MAX_HEADER_BYTES: usize = 4 * 1024;
-/// The most that can be sealed in one file. 100,000 endpoints are about 40 MB.
+/// Maximum size of the contents of one file. 100,000 endpoints are about 40 MB.
 pub const MAX_BYTES: u64 = 1 << 30;
 
 /// Why a backup was not made or not restored. Nothing was changed.

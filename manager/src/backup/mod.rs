@@ -1,5 +1,5 @@
 //! Backups: everything a cluster needs to start again, in one file encrypted with a passphrase. May import no other
-//! folder.
+//! module.
 //!
 //! The manager encrypts the backup, not `swarmctl`, because the root CA's key may leave the manager only in encrypted
 //! form. The file begins with a checksummed header that also proves the passphrase, so a wrong passphrase, a damaged

@@ -1,4 +1,4 @@
-//! Normalises passphrases, so that the same words open a backup whichever editor or keyboard they come from.
+//! Normalizes passphrases, so that the same words open a backup whichever editor or keyboard they come from.
 
 use std::fmt;
 use unicode_normalization::UnicodeNormalization;

@@ -50,7 +50,7 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// Derives the key, which takes a good part of a second.
+    /// Derives the key, which takes a large fraction of a second.
     pub fn new(plain: Zeroizing<Vec<u8>>, passphrase: &Passphrase, cost: Cost) -> Result<Self, BackupError> {
         let length = plain.len() as u64;
         if length > MAX_BYTES {

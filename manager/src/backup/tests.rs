@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_refused_without_a_panic(mut bytes: Vec<u8>) {
+    fn garbage_is_rejected_without_a_panic(mut bytes: Vec<u8>) {
         prop_assert_eq!(opened(&bytes), Err(BackupError::NotABackup));
         bytes.splice(0..0, *b"SWARMBAK");
         prop_assert!(opened(&bytes).is_err());
@@ -95,7 +95,7 @@ fn pieces_are_joined_in_order_and_cannot_be_swapped() {
     let mut swapped = file.clone();
     swapped[first..second].copy_from_slice(&file[second..2 * second - first]);
     swapped[second..2 * second - first].copy_from_slice(&file[first..second]);
-    assert_eq!(opened(&swapped), Err(BackupError::Damaged("piece 0".into())));
+    assert_eq!(opened(&swapped), Err(BackupError::Damaged("chunk 0".into())));
     plain.truncate(PIECE_BYTES);
     assert_eq!(opened(&sealed(&plain)), Ok(plain), "the last piece may be a full one");
     let longer = [file, vec![0]].concat();
@@ -132,7 +132,7 @@ fn newer_format_is_not_reported_as_damage() {
 }
 
 #[test]
-fn costs_and_sizes_out_of_range_are_refused() {
+fn costs_and_sizes_out_of_range_are_rejected() {
     let file = sealed(b"x");
     // Offsets in the header: memory at 12, passes at 16, lanes at 20, then 16 bytes of salt and the length.
     for (at, number) in [(12, u32::MAX), (12, 0), (16, 1_000), (16, 0), (20, 65), (20, 0)] {
@@ -157,7 +157,7 @@ fn decoded_state_equals_the_original() {
 }
 
 #[test]
-fn state_of_a_newer_release_is_refused() {
+fn state_of_a_newer_release_is_rejected() {
     let state = with_managers(&[1]);
     for newer in [made(FORMAT + 1, FEATURE_LEVEL), made(FORMAT, FEATURE_LEVEL + 1)] {
         let bytes = Contents::encode(&newer, &state.snapshot()).unwrap();

@@ -14,7 +14,7 @@ const READ_DEADLINE: Duration = Duration::from_millis(3_500);
 /// before.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Why no current answer can be given. Nothing was changed.
+/// Why no current response can be given. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotFresh {
     #[error(
@@ -62,7 +62,7 @@ impl Linearizer {
         self.barrier_if_led(READ_DEADLINE)
     }
 
-    /// Like `barrier`, but waits at most `within` for the leader's answer.
+    /// Like `barrier`, but waits at most `within` for the leader's response.
     pub async fn barrier_if_led(&self, within: Duration) -> Result<(), NotFresh> {
         let now = Instant::now();
         let (deadline, leader_deadline) = (now + READ_DEADLINE, now + within);

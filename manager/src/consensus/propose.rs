@@ -33,7 +33,7 @@ pub struct Done {
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeFailed {
-    /// The replicated state refused the command; nothing was changed.
+    /// The replicated state rejected the command; nothing was changed.
     #[error("{0}")]
     Refused(Refusal),
     /// Nothing was changed. Names the managers that are missing.
@@ -63,7 +63,7 @@ pub enum ProposeFailed {
     Stopped(String),
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The leader did not authorise the caller; nothing was changed.
+    /// The leader did not authorize the caller; nothing was changed.
     #[error("{}", .0.message())]
     Denied(Status),
 }
@@ -90,7 +90,7 @@ enum Attempt {
     Done(Done),
     /// Not done. Try again, perhaps at another manager.
     NotNow,
-    /// The command may have been carried out. It is safe to repeat it with the same request id.
+    /// The command may have been carried out. It is safe to repeat it with the same request ID.
     Unconfirmed,
     Failed(ProposeFailed),
 }
@@ -100,7 +100,7 @@ impl Proposer {
         Self { raft, links, replica }
     }
 
-    /// Commits a command. If another manager is the leader, the command is forwarded to it. A refusal by the
+    /// Commits a command. If another manager is the leader, the command is forwarded to it. A rejection by the
     /// replicated state is an error.
     pub fn propose(
         &self,
@@ -182,7 +182,7 @@ impl Proposer {
         }
     }
 
-    /// Proposes a command as the leader, once, with the current time. The reply may be a refusal.
+    /// Proposes a command as the leader, once, with the current time. The reply may be a rejection.
     pub async fn propose_as_leader(
         &self,
         permit: &Authorized<Command>,
@@ -202,8 +202,8 @@ impl Proposer {
         Ok(Done { index: committed.index, reply: Reply::decode(&committed.reply)? })
     }
 
-    /// Refuses a command that some manager cannot read yet, because that manager would have to stop when it finds
-    /// the command in the log.
+    /// Rejects a command that some manager cannot read yet, because that manager would have to stop when it finds the
+    /// command in the log.
     fn check_level(&self, command: &Command) -> Result<(), LevelTooLow> {
         let needed = command.level();
         self.replica.read(|state| match state.cluster().map(|cluster| cluster.feature_level) {

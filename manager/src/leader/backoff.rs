@@ -1,4 +1,4 @@
-//! Spaces repeated attempts at something that other managers must agree to.
+//! Backs off between attempts at a change that other managers must agree to.
 //!
 //! Each attempt opens a TLS connection to every manager. Without pauses the leader would do that several times a
 //! second.

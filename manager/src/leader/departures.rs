@@ -5,7 +5,7 @@ use swarm_model::NodeId;
 use swarm_raft::Status;
 use swarm_state::State;
 
-/// The next step to remove a manager. After each step, the following one is computed anew.
+/// The next step to remove a manager. After each step, the following one is recomputed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Departure {
     /// The manager to remove is this one, and it is the leader. So another manager must become leader first.
@@ -15,8 +15,8 @@ pub enum Departure {
     Remove {
         raft_id: u64,
     },
-    /// The manager cannot be removed yet: the others would have no quorum without it, or it is the leader and no
-    /// voter that answers could replace it.
+    /// The manager cannot be removed yet: the others would have no quorum without it, or it is the leader and no voter
+    /// that responds could replace it.
     Blocked {
         raft_id: u64,
         host: String,
@@ -93,7 +93,7 @@ mod tests {
         demote(&mut state, 2);
         assert_eq!(next_leader(&heard(&[1, 2]), &state), None);
         assert_eq!(next_leader(&heard(&[1, 2, 3]), &state), Some(3));
-        // If all managers are leaving, any voter that answers may become leader.
+        // If all managers are leaving, any voter that responds may become leader.
         let two = Status { heard: BTreeSet::from([1, 2]), ..status(&[1, 2]) };
         assert_eq!(next_leader(&two, &state), Some(2));
     }
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn raft_member_that_is_no_node_is_removed() {
+    fn raft_member_that_is_not_a_node_is_removed() {
         let state = with_managers(&[1, 2]);
         assert_eq!(next_departure(&heard(&[1, 2, 3]), &state), Some(Departure::Remove { raft_id: 3 }));
     }

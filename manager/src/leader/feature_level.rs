@@ -1,7 +1,7 @@
 //! Raises the cluster's feature level, which permits the commands of newer releases, once every manager knows them.
 //!
 //! The command that raises the level also carries the leader's values of newer fields (`LeaderRecords`), and every
-//! manager takes them over. A manager that was older until now did not know these fields and dropped them from its
+//! manager adopts them. A manager that was older until now did not know these fields and dropped them from its
 //! snapshot. Without the leader's values, its replicated state would differ from that of the other managers.
 
 use super::backoff::Backoff;
@@ -13,7 +13,7 @@ use swarm_model::{Lineage, LineageRelation, Node, NodeId};
 use swarm_raft::Status;
 use swarm_state::{Command, LeaderRecords, State};
 
-/// The managers that answer, and the recorded feature level of each node that reads the log. While these stay the
+/// The managers that respond, and the recorded feature level of each node that reads the log. While these stay the
 /// same, asking the managers again seldom tells anything new.
 pub type KnownLevels = (BTreeSet<NodeId>, BTreeMap<NodeId, u32>);
 
@@ -67,12 +67,12 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
 pub struct ManagerReport {
     pub node: NodeId,
     pub lineage: Lineage,
-    /// 0 if the manager has answered with its epochs only.
+    /// 0 if the manager has responded with its epochs only.
     pub features: u32,
 }
 
-/// The next level and the values that all managers take over with it. `own`: the level that this manager knows.
-/// Managers that are still joining Raft count already, because they will have to read the log.
+/// The next level and the values that all managers adopt with it. `own`: the level that this manager knows. Managers
+/// that are still joining Raft count already, because they will have to read the log.
 pub fn next_feature_level(
     state: &State,
     reports: &[ManagerReport],

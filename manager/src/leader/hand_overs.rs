@@ -65,7 +65,8 @@ async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
     tasks
 }
 
-/// Waits for the acknowledgements of the nodes. If one is missing, the wait takes the full time, in which that node probably loads its rules.
+/// Waits for the acknowledgments of the nodes. If one is missing, the wait takes the full time, in which that node probably loads its
+/// rules.
 async fn wait_for_nodes(ctx: &ManagerContext, tasks: &[TaskId]) {
     let (begun, deadline) = (Instant::now(), Instant::now() + ACKNOWLEDGE_WITHIN);
     let (revision, nodes) = ctx.replica.read(|state| (state.revision(), state.nodes_to_acknowledge(tasks)));

@@ -95,10 +95,12 @@ mod tests {
         assert_eq!(message((there(1), 3), (there(1), 3)), None);
         assert_eq!(message((Nowhere, 3), (there(1), 4)).as_deref(), Some("the leader is n1"));
         assert_eq!(message((there(1), 3), (there(2), 4)).as_deref(), Some("the leader is n2"));
-        assert!(message((there(1), 3), (Nowhere, 3)).unwrap().starts_with("the leader n1 is lost"));
+        assert!(message((there(1), 3), (Nowhere, 3)).unwrap().starts_with("lost the leader n1"));
         assert_eq!(message((Nowhere, 3), (Here, 4)).as_deref(), Some("this manager is now the leader"));
         let lost = |term| message((Here, 4), (Nowhere, term)).unwrap();
         assert!(lost(4).contains("a majority") && lost(5).contains("election"));
-        assert!(message((Here, 4), (there(2), 5)).unwrap().contains("any more; the leader is n2"));
+        assert!(
+            message((Here, 4), (there(2), 5)).unwrap().contains("no longer the leader; the leader is n2")
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! The periodic duties of a manager: it updates the states of nodes, and the leader also updates Raft's membership and
-//! the feature level, rotates secrets, and gives services their tasks. May import `services` and what `services` may import.
+//! The periodic duties of a manager: it updates the states of nodes, and the leader also updates Raft's membership and the
+//! feature level, rotates secrets, and reconciles the tasks of services. May import `services` and what `services` may
+//! import.
 
 mod backoff;
 mod corrections;
@@ -151,7 +152,7 @@ impl Rounds {
     }
 }
 
-/// Records the new state, unless the node has opened another session meanwhile.
+/// Records the new state, unless the node has opened another session in the meantime.
 async fn record_state_change(
     ctx: &ManagerContext,
     StateChange { node, state }: StateChange,
@@ -168,7 +169,7 @@ async fn record_state_change(
     }
 }
 
-/// The managers that answer the leader.
+/// The managers that respond to the leader.
 fn heard_managers(status: &Status) -> BTreeSet<NodeId> {
     let heard = status.voters.iter().filter(|(id, _)| status.heard.contains(id));
     heard.filter_map(|(_, member)| member.node.parse().ok()).collect()
@@ -190,7 +191,7 @@ impl ManagerView {
     }
 
     /// Whether the node has a session: with this manager, or, according to the record, with another manager that
-    /// answers the leader.
+    /// responds to the leader.
     fn is_served(&self, ctx: &ManagerContext, state: &State, node: &Node) -> bool {
         let Some(session) = state.session(&node.id) else {
             return false;
@@ -202,7 +203,7 @@ impl ManagerView {
     }
 }
 
-/// The next departure and the voters that answer. While both stay the same, another attempt seldom helps.
+/// The next departure and the voters that respond. While both stay the same, another attempt seldom helps.
 type DepartureAttempt = (Departure, BTreeSet<u64>);
 
 /// Removes managers from Raft that were demoted or have left. Does nothing while a manager joins or leaves.

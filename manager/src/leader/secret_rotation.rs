@@ -1,4 +1,4 @@
-//! Renews the cluster's secrets.
+//! Rotates the cluster's secrets.
 //!
 //! The leader creates the next generation after 12 hours (a setting). After a node has left or was removed, and after a
 //! recovery, it does so at once, because `apply` has marked the newest generation as exposed.

@@ -1,5 +1,5 @@
-//! Gives services their tasks. `swarm_planner` decides; this module asks it after each change, and when something is due, and proposes the
-//! commands.
+//! The orchestrator loop, which reconciles the tasks of services. `swarm_planner` decides; this module asks it after each change, and when
+//! something is due, and proposes the commands.
 
 use crate::clock::now_ms;
 use crate::peers::{Leader, leader_now};
@@ -14,7 +14,7 @@ use swarm_state::{Command, Reply};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The pause after a rejected command, for example while a released address rests.
+/// The pause after a rejected command, for example while a released address is not reusable yet.
 const RETRY: Duration = Duration::from_millis(250);
 /// The pause stays that short for this many rejections in a row, and then doubles up to `RECHECK`.
 const QUICK_RETRIES: u32 = 16;
@@ -84,7 +84,7 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
     stop.run_until_cancelled(work).await;
 }
 
-/// Plans a service once and proposes the commands. Returns false if the service is gone. `begun` is the zero of the steady clock.
+/// Plans a service once and proposes the commands. Returns false if the service is gone. `begun` is the origin of the monotonic clock.
 async fn advance(ctx: &ManagerContext, id: ServiceId, schedule: &mut Schedule, begun: Instant) -> bool {
     let started = Instant::now();
     let now = Now {

@@ -1,8 +1,8 @@
 //! Ends this manager's sessions when it no longer learns of changes, so that workers connect to another manager.
 //!
 //! There are three reasons: this manager has no contact with a majority, its disk is full, or it has fallen behind the
-//! leader. A manager with a full disk still answers heartbeats, so Raft considers it healthy. It therefore reports the
-//! full disk itself, when managers ask each other for their epochs, and does not count towards the quorum that is
+//! leader. A manager with a full disk still responds to heartbeats, so Raft considers it healthy. It therefore reports
+//! the full disk itself, when managers ask each other for their epochs, and does not count toward the quorum that is
 //! shown.
 
 use crate::peers::{epochs, quorum_and_leader, survey};
@@ -62,7 +62,7 @@ fn problem(has_quorum: bool, full: bool, behind: bool) -> Option<EndReason> {
 async fn end_sessions(ctx: &ManagerContext, problem: Option<EndReason>) {
     let sessions = ctx.replica.sessions();
     match problem {
-        // New sessions are refused anyway, because there is no leader.
+        // New sessions are rejected anyway, because there is no leader.
         Some(EndReason::Stale) => {
             sessions.set_refusal(None);
             sessions.end_all(EndReason::Stale);
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!([behind(20, 15, 1), behind(30, 20, 2), behind(40, 30, 3)], [Duration::ZERO; 3]);
         assert_eq!([behind(50, 39, 4), behind(60, 39, 9)], [second, second * 6]);
         assert_eq!(behind(60, 40, 10), Duration::ZERO);
-        // The leader does not answer. The missing entry still counts as missing.
+        // The leader does not respond. The missing entry still counts as missing.
         assert_eq!(
             [behind(0, 59, 12), behind(0, 60, 13), behind(0, 60, 14)],
             [second * 2, Duration::ZERO, Duration::ZERO]

@@ -1,10 +1,10 @@
-//! Hands leadership over if the other managers cannot reach the leader at its address. In that case they still receive
+//! Transfers leadership if the other managers cannot reach the leader at its address. In that case they still receive
 //! the leader's heartbeats, but cannot forward any change to it.
 
 use crate::peers::{next_leader, survey};
 use crate::services::ManagerContext;
 
-/// Hands leadership to a manager that the others can reach.
+/// Transfers leadership to a manager that the others can reach.
 pub async fn hand_over(ctx: &ManagerContext) {
     let is_address_wrong =
         ctx.peers.last_answers.recent().is_some_and(|answers| survey::is_own_address_wrong(&answers));

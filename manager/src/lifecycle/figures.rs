@@ -1,4 +1,4 @@
-//! The figures of one manager that the daemon exports as metrics.
+//! The values that the daemon exports as this manager's metrics.
 
 use crate::clock::now_ms;
 use crate::services::ManagerContext;
@@ -20,7 +20,7 @@ pub struct Figures {
     /// Worker sessions that are open with this manager.
     pub sessions: usize,
     pub nodes: BTreeMap<NodeState, usize>,
-    /// How long the last answer of each other node took, by host name. Of nodes with the same name, the slowest.
+    /// How long the last response of each other node took, by hostname. Of nodes with the same name, the slowest.
     pub round_trips: BTreeMap<String, Duration>,
     pub networks: usize,
     pub endpoints: usize,

@@ -11,7 +11,7 @@ use swarm_raft::{Member, MemberError, Status as RaftStatus};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Status};
 
-/// How long a manager tries to join. Catching up with a large state over a slow line takes time.
+/// How long a manager tries to join. Catching up with a large state over a slow link takes time.
 const JOIN_DEADLINE: Duration = Duration::from_secs(60);
 /// Time for one attempt. In it the leader connects to this manager, adds it as a learner, waits until it has caught up,
 /// and makes it a voter.
@@ -39,7 +39,7 @@ pub async fn join(manager: &Manager, managers: &[String]) -> Result<(), ManagerE
     }
 }
 
-/// True if this answer is a decision. False if another manager, or the same one later, may answer differently.
+/// True if this response is a decision. False if another manager, or the same one later, may respond differently.
 fn is_final(status: &Status) -> bool {
     !matches!(
         status.code(),
@@ -76,9 +76,9 @@ async fn wait_for_state(manager: &Manager, deadline: Instant) -> Result<(), Mana
     }
 }
 
-/// Undoes a join that was interrupted on this host. The leader finishes such a join nevertheless, and Raft would then
-/// count on a voter that does not run. Membership changes are made one after another, so the leader handles this
-/// request after the join.
+/// Undoes a join that was interrupted on this host. The leader finishes such a join anyway, and Raft would then count
+/// on a voter that does not run. Membership changes are made one after another, so the leader handles this request
+/// after the join.
 pub async fn undo_join(manager: &Manager, managers: &[String]) {
     let deadline = Instant::now() + LEAVE_DEADLINE;
     let mut last = "no manager was specified".to_owned();
@@ -108,8 +108,8 @@ async fn ask_to_remove_from_raft(manager: &Manager, addr: &str) -> Result<(), St
     }
 }
 
-/// With `--force`, this manager leaves in spite of a refusal, but only after this time. Until then it asks again,
-/// because it may have been refused only while another manager leaves.
+/// With `--force`, this manager leaves in spite of a rejection, but only after this time. Until then it asks again,
+/// because it may have been rejected only while another manager leaves.
 const FORCE_AFTER: Duration = Duration::from_secs(5);
 
 enum Step {
@@ -128,7 +128,7 @@ pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
             Ok(Step::Done) => return Ok(()),
             Ok(Step::Again) => {}
             Err(ManagerError::Refused(status)) if !is_final(&status) => last = status,
-            // The time until `FORCE_AFTER` begins with the first refusal.
+            // The time until `FORCE_AFTER` begins with the first rejection.
             Err(_) if force && first_refusal.get_or_insert_with(Instant::now).elapsed() >= FORCE_AFTER => {
                 return Ok(());
             }
@@ -186,8 +186,8 @@ async fn ask_to_remove(manager: &Manager, member: &Member, deadline: Duration) -
     }
 }
 
-/// Hands leadership to a voter that answers. With any other voter, the cluster would be without a leader. This manager
-/// is recorded as a worker first, so that nobody hands leadership back to it.
+/// Transfers leadership to a voter that responds. With any other voter, the cluster would be without a leader. This
+/// manager is recorded as a worker first, so that nobody hands leadership back to it.
 async fn hand_over(manager: &Manager, status: &RaftStatus) -> Result<(), ManagerError> {
     let ctx = &manager.ctx;
     if !status.voters.keys().any(|id| *id != status.id && status.heard.contains(id)) {

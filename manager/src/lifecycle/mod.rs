@@ -1,4 +1,4 @@
-//! Starts, connects and stops the parts of a manager. May import every other folder.
+//! Starts, connects and stops the parts of a manager. May import every other module.
 //!
 //! A manager does not listen itself: the daemon serves `tls_routes` on TCP 2377 and `local_control` on its own
 //! socket.
@@ -66,7 +66,7 @@ pub enum ManagerError {
     NotAManager,
     #[error("cannot create the cluster: {0}")]
     Bootstrap(String),
-    /// The error of the manager that refused, or of the last attempt.
+    /// The error of the manager that rejected, or of the last attempt.
     #[error("{}", .0.message())]
     Refused(tonic::Status),
     #[error(
@@ -161,9 +161,9 @@ impl Manager {
         join_leave::undo_join(self, managers).await;
     }
 
-    /// Removes this node from Raft and records that it has left, which releases its endpoints. A leader hands
-    /// leadership over first. With `force`, steps that cannot be done in time are skipped. The caller shuts Raft down
-    /// and removes its directory afterwards.
+    /// Removes this node from Raft and records that it has left, which releases its endpoints. A leader transfers
+    /// leadership first. With `force`, steps that cannot be done in time are skipped. The caller shuts Raft down and
+    /// removes its directory afterwards.
     pub async fn leave(&self, force: bool) -> Result<(), ManagerError> {
         join_leave::leave(self, force).await
     }
@@ -205,7 +205,7 @@ impl Manager {
         self.ctx.local_gossip.set_view(view);
     }
 
-    /// Sets the function that answers questions to this host.
+    /// Sets the function that handles requests to this host.
     pub fn set_question_handler(&self, answer: AnswerQuestion) {
         self.ctx.own_host.set(answer);
     }
@@ -234,7 +234,7 @@ impl Manager {
         self.stop.run_until_cancelled(epochs::wait_for_later_epoch(self.ctx.peers.clone())).await
     }
 
-    /// Waits until this manager has to join Raft again as a new member, because its files were set back to an earlier state, and
+    /// Waits until this manager has to join Raft again as a new member, because its files were restored from a disk snapshot, and
     /// until the other managers have a quorum without it. False: this manager was stopped.
     pub async fn wait_until_replaceable(&self) -> bool {
         self.stop.run_until_cancelled(peers::wait_until_replaceable(&self.ctx.peers)).await.is_some()
@@ -361,8 +361,7 @@ impl Manager {
         reason.unwrap_or_else(|| "Raft has stopped".to_owned())
     }
 
-    /// Ends sessions without reporting their nodes as lost, hands leadership over, closes the log. May be
-    /// called again.
+    /// Ends sessions without reporting their nodes as lost, transfers leadership, closes the log. May be called again.
     pub async fn shutdown(&self) {
         self.stop.cancel();
         self.ctx.replica.sessions().stop();

@@ -1,5 +1,4 @@
-//! Lets another manager answer the operator while this one has no state: it has lost its Raft log, or was just
-//! promoted.
+//! Lets another manager serve the operator while this one has no state: it has lost its Raft log, or was just promoted.
 
 use crate::access::{Caller, FORWARDED};
 use crate::lifecycle::Manager;
@@ -21,8 +20,8 @@ impl Manager {
         self.ctx.raft.is_blank()
     }
 
-    /// A connection to a manager that can answer instead of this one. `None`: this manager can answer itself,
-    /// or no other is reachable.
+    /// A connection to a manager that can respond instead of this one. `None`: this manager can respond itself, or no
+    /// other is reachable.
     pub async fn other_manager_to_ask(&self) -> Option<Channel> {
         if !self.is_blank() {
             return None;

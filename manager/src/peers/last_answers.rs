@@ -1,4 +1,4 @@
-//! Keeps the other managers' last answers, so that callers need not wait for managers that are silent.
+//! Keeps the other managers' last responses, so that callers need not wait for managers that are silent.
 
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use swarm_model::ManagerPeer;
 use swarm_proto::v1::SurveyResponse;
 
-/// Answers older than this are not used. Without a quorum, managers are asked about once a second.
+/// Responses older than this are not used. Without a quorum, managers are asked about once a second.
 const MAX_AGE: Duration = Duration::from_secs(3);
 
 pub type Answers = Vec<(ManagerPeer, SurveyResponse)>;
@@ -14,7 +14,7 @@ pub type Answers = Vec<(ManagerPeer, SurveyResponse)>;
 #[derive(Default)]
 pub struct LastAnswers {
     answers: Mutex<Option<(Instant, Answers)>>,
-    /// The Raft ids of the managers that answer the leader. Without a leader: only this manager's own.
+    /// The Raft IDs of the managers that respond to the leader. Without a leader: only this manager's own.
     heard: Mutex<BTreeSet<u64>>,
 }
 
@@ -23,7 +23,7 @@ impl LastAnswers {
         *self.answers.lock() = Some((Instant::now(), answers));
     }
 
-    /// The last answers. `None` if they are too old.
+    /// The last responses. `None` if they are too old.
     pub fn recent(&self) -> Option<Answers> {
         let last = self.answers.lock();
         last.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE).map(|(_, answers)| answers.clone())

@@ -35,7 +35,7 @@ fn leader_of(role: Role, me: u64, leader: Option<&(u64, Member)>) -> Leader {
     }
 }
 
-/// Runs a call to `member` while it leads and until the deadline. `None`: the call was given up, and its effect is
+/// Runs a call to `member` while it leads and until the deadline. `None`: the call was abandoned, and its effect is
 /// unknown.
 pub async fn while_it_leads<T>(
     raft: &RaftNode,
@@ -55,7 +55,7 @@ pub async fn while_it_leads<T>(
 
 /// Waits until a leader is known, so that the caller can try again. False: the deadline has passed, or Raft has stopped
 /// here. Pauses briefly even if a leader is known: a manager that was removed from Raft still names the last leader,
-/// which refuses its requests, and without a pause it would repeat them at once.
+/// which rejects its requests, and without a pause it would repeat them at once.
 pub async fn wait_for_leader(raft: &RaftNode, deadline: Instant) -> bool {
     let now = Instant::now();
     let (role, _) = raft.leader();

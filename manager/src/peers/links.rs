@@ -72,8 +72,8 @@ impl Links {
         open.get(&peer.node).filter(|(addr, _)| *addr == peer.addr).map(|(_, channel)| channel.clone())
     }
 
-    /// Opens a new channel to a manager. Tries the address on record and the one it advertises at once, and
-    /// takes the first that answers.
+    /// Opens a new channel to a manager. Tries the address on record and the one it advertises at once, and takes the
+    /// first that responds.
     pub async fn connect(&self, node: NodeId, recorded: SocketAddr) -> Result<Channel, String> {
         let candidates = self.book().candidates(node, recorded);
         let dials = candidates.into_iter().map(|addr| {
@@ -92,12 +92,12 @@ impl Links {
         self.book.lock()
     }
 
-    /// Opens a new channel to this address. Fails if what answers there does not have the certificate of `node`.
+    /// Opens a new channel to this address. Fails if the peer there does not have the certificate of `node`.
     pub async fn dial(&self, addr: SocketAddr, node: NodeId) -> Result<Channel, String> {
         self.dialler.to_node(addr, node).await.map_err(|e| e.to_string())
     }
 
-    /// Drops the channel to a manager that did not answer. The next call connects again.
+    /// Drops the channel to a manager that did not respond. The next call connects again.
     pub fn failed(&self, member: &Member) {
         if let Ok(node) = member.node.parse::<NodeId>() {
             self.forget(node);

@@ -20,14 +20,14 @@ pub fn all_managers(status: &Status, state: &State) -> Vec<ManagerPeer> {
     managers
 }
 
-/// Whether the node with this id is a manager and is not being demoted.
+/// Whether the node with this ID is a manager and is not being demoted.
 pub fn stays_manager(node: &str, state: &State) -> bool {
     let record = node.parse::<NodeId>().ok().and_then(|id| state.node(&id));
     record.is_some_and(|node| node.role == Role::Manager && node.status.state != NodeState::Disconnected)
 }
 
-/// The voter to hand leadership to, out of those that answer. A voter that is leaving too is chosen only if all are
-/// leaving, because it would hand leadership over again at once, perhaps back to this manager.
+/// The voter to transfer leadership to, out of those that respond. A voter that is leaving too is chosen only if all
+/// are leaving, because it would transfer leadership again at once, perhaps back to this manager.
 pub fn next_leader(status: &Status, state: &State) -> Option<u64> {
     let others = || status.voters.iter().filter(|(id, _)| **id != status.id);
     let stays = |(_, member): &(&u64, &Member)| stays_manager(&member.node, state);

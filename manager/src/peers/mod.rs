@@ -36,7 +36,7 @@ use swarm_identity::Credentials;
 use swarm_model::NodeId;
 use swarm_raft::RaftNode;
 
-/// Everything that is needed to ask and to answer other managers.
+/// Everything that is needed to ask and to respond to other managers.
 pub struct Peers {
     pub replica: Arc<StateReplica>,
     pub raft: RaftNode,
@@ -53,7 +53,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// This manager's own node id.
+    /// This manager's own node ID.
     pub fn own_id(&self) -> NodeId {
         self.credentials.peer().node
     }

@@ -1,7 +1,7 @@
-//! Collects reports about nodes that do not answer when other nodes probe them by gossip.
+//! Collects reports about nodes that do not respond when other nodes probe them by gossip.
 //!
 //! Managers do not act on gossip itself, because any member could send gossip in another member's name. Instead, each
-//! node reports in its session which nodes did not answer its own probes, and managers forward these reports to the
+//! node reports in its session which nodes did not respond to its own probes, and managers forward these reports to the
 //! leader. Two reporters are needed. A node without a session then loses its grace period: it is Down within the next
 //! rounds, not after three heartbeats. A node with a session loses nothing.
 //!
@@ -20,7 +20,7 @@ const FORWARDED_VALID_FOR: Duration = Duration::from_secs(5);
 /// Reports that are accepted from one manager.
 const MAX_FORWARDED: usize = 10_000;
 
-/// Node `by` got no answer from node `of`.
+/// Node `by` got no response from node `of`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NoAnswerReport {
     pub by: NodeId,
@@ -28,7 +28,7 @@ pub struct NoAnswerReport {
 }
 
 impl NoAnswerReport {
-    /// The nodes that a node reports in its session. Leaves out invalid ids.
+    /// The nodes that a node reports in its session. Leaves out invalid IDs.
     pub fn reported_nodes(message: &v1::Doubts) -> BTreeSet<NodeId> {
         message.nodes.iter().take(MAX_REPORTED_SUSPECTS).filter_map(|node| node.parse().ok()).collect()
     }
@@ -39,7 +39,7 @@ impl NoAnswerReport {
         v1::WeighRequest { doubts: reports.iter().map(to_proto).collect() }
     }
 
-    /// Leaves out reports with an invalid id.
+    /// Leaves out reports with an invalid ID.
     pub fn from_request(request: &v1::WeighRequest) -> Vec<Self> {
         let from_proto =
             |report: &v1::Doubt| Some(Self { by: report.by.parse().ok()?, of: report.of.parse().ok()? });
@@ -89,7 +89,7 @@ impl NoAnswerReports {
         reports.own_sessions.iter().flat_map(of_one).take(MAX_FORWARDED).collect()
     }
 
-    /// The nodes that at least two others get no answer from.
+    /// The nodes that at least two others get no response from.
     pub fn unreachable_nodes(&self, now: Instant) -> BTreeSet<NodeId> {
         let mut reports = self.own_reports();
         let mut stored = self.0.lock();

@@ -9,11 +9,11 @@ use swarm_raft::Member;
 /// Why this manager has no leader, as far as the other managers can tell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NoLeaderReason {
-    /// `2 of 3 managers do not answer this one: h2 (10.0.0.2:2377), h3 (10.0.0.3:2377)`. Empty if all answer.
+    /// `2 of 3 managers do not answer this one: h2 (10.0.0.2:2377), h3 (10.0.0.3:2377)`. Empty if all respond.
     NoAnswer(String),
     /// This manager was demoted, or soon will be, and the others continue. Names the managers to ask instead.
     Demoted(String),
-    /// The others answer, but cannot reach this manager at its advertised address. So no leader can send to it.
+    /// The others respond, but cannot reach this manager at its advertised address. So no leader can send to it.
     WrongAddress,
 }
 
@@ -60,7 +60,7 @@ pub async fn explain_missing_leader(
     }
 }
 
-/// Another manager and its answer.
+/// Another manager and its response.
 struct OtherManager {
     name: String,
     /// The other manager is not being demoted.
@@ -106,12 +106,12 @@ mod tests {
         let gone = [other("h3", (false, false, false)), other("h4", (true, false, false))];
         let all: Vec<OtherManager> = there.into_iter().chain(gone).collect();
         assert_eq!(no_leader_reason(false, 5, &all), NoLeaderReason::Demoted("h1, h2".to_owned()));
-        // The manager's own record may be out of date. Then the leader's answer shows that it was demoted.
+        // The manager's own record may be out of date. Then the leader's response shows that it was demoted.
         let decided = [other("h1", (true, true, true)), other("h2", (true, false, false))];
         assert_eq!(no_leader_reason(true, 3, &decided), NoLeaderReason::Demoted("h1".to_owned()));
         let away = "2 of 5 managers do not answer this one: h3, h4";
         assert_eq!(no_leader_reason(true, 5, &all), NoLeaderReason::NoAnswer(away.to_owned()));
-        // The manager is being demoted, and the others really do not answer.
+        // The manager is being demoted, and the others really do not respond.
         let lost = [other("h1", (true, false, false)), other("h2", (true, false, false))];
         assert!(
             matches!(no_leader_reason(false, 3, &lost), NoLeaderReason::NoAnswer(message) if message.starts_with("2 of 3"))

@@ -1,6 +1,6 @@
 //! Asks the other managers, before this one votes, whether its Raft files are outdated.
 //!
-//! Usually this takes a few milliseconds, because all others answer. Once a leader or a majority has answered, this
+//! Usually this takes a few milliseconds, because all others respond. Once a leader or a majority has responded, this
 //! manager waits only briefly for the rest, because managers that restart together must soon have a leader.
 
 use super::survey::{lineage_of, survey_manager, survey_others, survey_request};
@@ -15,14 +15,14 @@ use swarm_raft::FileStatus;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-/// How long to wait for the remaining managers once enough have answered for a quorum.
+/// How long to wait for the remaining managers once enough have responded for a quorum.
 const GRACE: Duration = Duration::from_millis(500);
-/// How long to wait for them once a leader has answered. Only an earlier leader may remember what this manager has
+/// How long to wait for them once a leader has responded. Only an earlier leader may remember what this manager has
 /// acknowledged to it.
 const GRACE_WITH_LEADER: Duration = Duration::from_millis(100);
-/// Pause before a manager that did not answer is asked again.
+/// Pause before a manager that did not respond is asked again.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Pause between two questions whether the others have a leader.
+/// Pause between two checks for a leader among the other managers.
 const LEADER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Lets this manager vote once it is known that it has lost nothing, as far as the other managers can tell.
@@ -37,7 +37,7 @@ async fn ask_others(peers: &Peers) {
     let others = other_voters(peers).await;
     let voters = u32::try_from(others.len() + 1).unwrap_or(u32::MAX);
     let mut asked: FuturesUnordered<_> = others.iter().map(|peer| ask(peers, peer)).collect();
-    // This manager itself counts as the first answer.
+    // This manager itself counts as the first response.
     let (mut answered, mut until) = (1, None::<Instant>);
     loop {
         tokio::select! {
@@ -69,7 +69,7 @@ async fn other_voters(peers: &Peers) -> Vec<ManagerPeer> {
     voters.values().filter_map(to_peer).filter(|peer| peer.node != peers.own_id()).collect()
 }
 
-/// Asks one manager until it answers. Returns whether it leads with a majority.
+/// Asks one manager until it responds. Returns whether it leads with a majority.
 async fn ask(peers: &Peers, peer: &ManagerPeer) -> bool {
     loop {
         if let Some(answer) = survey_manager(&peers.links, peer, survey_request(peers)).await {

@@ -1,4 +1,4 @@
-//! Counts managers: how many vote, how many answer, and how many more may be lost.
+//! Counts managers: how many vote, how many respond, and how many more may be lost.
 
 use swarm_model::NodeId;
 use swarm_proto::v1;
@@ -28,12 +28,12 @@ pub fn majority(voters: u32) -> u32 {
 }
 
 /// Whether the remaining voters have a quorum after one voter has been removed. `others_reachable`: the remaining
-/// voters that answer.
+/// voters that respond.
 fn may_lose_one(voters: u32, others_reachable: u32) -> bool {
     voters > 1 && others_reachable >= majority(voters - 1)
 }
 
-/// Whether the voters that answer have a quorum without the member `leaving`.
+/// Whether the voters that respond have a quorum without the member `leaving`.
 pub fn others_have_quorum(status: &Status, leaving: u64) -> bool {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let heard = status.voters.keys().filter(|id| **id != leaving && status.heard.contains(id)).count();

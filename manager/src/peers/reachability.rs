@@ -1,4 +1,4 @@
-//! Finds out which managers answer, from the leader's view and by asking them.
+//! Finds out which managers respond, from the leader's view and by asking them.
 
 use crate::peers::{Leader, Peers, Quorum, leader, majority, survey};
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,19 +8,19 @@ use swarm_proto::v1::{self, Reachability};
 use swarm_raft::{Member, Status};
 use swarm_state::losses::Presence;
 
-/// Time for the leader to answer. After that, `node ls` shows what is known without its answer.
+/// Time for the leader to respond. After that, `node ls` shows what is known without its response.
 const HEARD_DEADLINE: Duration = Duration::from_secs(1);
-/// Time for the leader to answer if there has been no quorum for a while. It is enough for a leader that has just come
+/// Time for the leader to respond if there has been no quorum for a while. It is enough for a leader that has just come
 /// back.
 const HEARD_BRIEFLY: Duration = Duration::from_millis(150);
 
-/// Shown for a manager that answers, but has no space for changes.
+/// Shown for a manager that responds, but has no space for changes.
 const DISK_FULL: &str = "disk full";
-/// Shown for a manager that answers, but whose disk does not.
+/// Shown for a manager that responds, but whose disk does not.
 const DISK_HANGS: &str = "disk does not answer";
-/// Shown for a manager whose files were set back to an earlier state.
+/// Shown for a manager whose files were restored from a disk snapshot.
 const OUTDATED: &str = "set back to an earlier state";
-/// Shown for a manager that runs, but does not answer at its advertised address.
+/// Shown for a manager that runs, but does not respond at its advertised address.
 const WRONG_ADDRESS: &str = "no answer at its address";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct ManagerReachability {
     heard: BTreeSet<u64>,
     /// Managers that report that they store no changes, and why.
     storage_problems: BTreeMap<u64, Presence>,
-    /// Managers that run, but do not answer at their advertised address.
+    /// Managers that run, but do not respond at their advertised address.
     wrong_address: BTreeSet<u64>,
     /// The last entry that the leader has applied. 0 if that is not known.
     leader_applied: u64,
@@ -39,7 +39,7 @@ impl ManagerReachability {
     pub fn presence(&self, raft_id: u64) -> Presence {
         let leads = self.leader == Some(raft_id);
         let answers = leads || self.heard.contains(&raft_id);
-        // Raft itself may not answer on an outdated manager, and on one whose disk hangs.
+        // Raft itself may not respond on an outdated manager, and on one whose disk hangs.
         let counts_without_answer =
             |problem: &&Presence| matches!(problem, Presence::Outdated | Presence::DiskHangs);
         let problem = self.storage_problems.get(&raft_id);
@@ -80,7 +80,7 @@ pub fn describe_problem(presence: Presence) -> &'static str {
     }
 }
 
-/// Which managers answer the leader. Without a quorum: which managers answer this one.
+/// Which managers respond to the leader. Without a quorum: which managers respond to this one.
 pub async fn reachabilities(peers: &Peers) -> ManagerReachability {
     survey_reachability(peers, &peers.raft.status()).await
 }
@@ -92,8 +92,8 @@ pub async fn reachability_without_survey(peers: &Peers) -> ManagerReachability {
 }
 
 /// The leader's view and what each manager reports itself, such as a full disk. With a quorum, only managers that
-/// answer the leader are asked, because they will answer at once. Without a quorum, there is no leader that knows
-/// who answers, so all managers are asked.
+/// respond to the leader are asked, because they will respond at once. Without a quorum, there is no leader that knows
+/// who responds, so all managers are asked.
 async fn survey_reachability(peers: &Peers, status: &Status) -> ManagerReachability {
     let quorum_was_lost = peers.other_epochs.lacks_quorum();
     let mut known =
@@ -121,11 +121,11 @@ async fn survey_reachability(peers: &Peers, status: &Status) -> ManagerReachabil
     for (peer, survey) in answers {
         let Some(id) = voter(peer.node) else { continue };
         known.heard.insert(id);
-        // This answer is newer than the last round's.
+        // This response is newer than the last round's.
         known.storage_problems.remove(&id);
         known.storage_problems.extend(survey::storage_problem(&survey).map(|problem| (id, problem)));
     }
-    // This manager answers, even if a leader has just removed it and no longer hears from it.
+    // This manager responds, even if a leader has just removed it and no longer hears from it.
     known.heard.insert(status.id);
     let own_problem = survey::storage_problem(&survey::own_survey(peers));
     known.storage_problems.extend(own_problem.map(|problem| (status.id, problem)));
@@ -151,7 +151,7 @@ async fn leader_reachability(peers: &Peers, status: &Status, deadline: Duration)
     to_reachability(status, answer)
 }
 
-/// Combines a Raft status with the leader's answer. A leader that does not answer is not shown as the leader.
+/// Combines a Raft status with the leader's response. A leader that does not respond is not shown as the leader.
 fn to_reachability(status: &Status, answer: Option<(BTreeSet<u64>, u64)>) -> ManagerReachability {
     match answer {
         Some((mut heard, leader_applied)) => {
@@ -205,8 +205,8 @@ pub async fn quorum_and_losses(peers: &Peers) -> (Quorum, Vec<String>) {
     (Quorum { applied, ..quorum }, losses.warnings())
 }
 
-/// Counts the managers. Raft keeps naming a leader that has lost its majority until there is another, so such a
-/// leader is not shown. Without a leader there is no quorum, however many managers answer.
+/// Counts the managers. Raft keeps naming a leader that has lost its majority until there is another, so such a leader
+/// is not shown. Without a leader there is no quorum, however many managers respond.
 fn count_quorum(status: &Status, reachable: &ManagerReachability) -> Quorum {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let voters = count(status.voters.len());
@@ -286,7 +286,7 @@ mod tests {
         assert_eq!((most.of(1), most.trouble(1)), (Reachability::Leader, "disk full"));
         let quorum = count_quorum(&status, &most);
         assert_eq!((quorum.reachable, quorum.leader.is_some()), (1, true));
-        // A manager that does not answer is shown without a problem of its own, such as a full disk.
+        // A manager that does not respond is shown without a problem of its own, such as a full disk.
         let silent = ManagerReachability { heard: BTreeSet::from([1, 2]), ..one };
         assert_eq!((silent.of(3), silent.trouble(3)), (Reachability::Unreachable, ""));
     }
@@ -298,7 +298,7 @@ mod tests {
             storage_problems: [(3, problem)].into(),
             ..to_reachability(&status, Some((status.heard.clone(), 9)))
         };
-        // The leader does not hear these managers, and their problem is known nevertheless.
+        // The leader does not hear these managers, and their problem is known anyway.
         for (problem, shown) in [
             (Presence::Outdated, "set back to an earlier state"),
             (Presence::DiskHangs, "disk does not answer"),
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_that_does_not_answer_is_not_shown() {
+    fn leader_that_does_not_respond_is_not_shown() {
         let status = Status { id: 2, role: Role::Follower, ..leading(3, &[]) };
         let quorum = count_quorum(&status, &to_reachability(&status, None));
         assert_eq!((quorum.leader, quorum.reachable), (None, 1));

@@ -13,13 +13,13 @@ use swarm_state::State;
 use swarm_state::losses::Presence;
 use tokio::time::timeout;
 
-/// Time for one manager to answer. It asks nobody else.
+/// Time for one manager to respond. It asks nobody else.
 pub const ANSWER_DEADLINE: Duration = Duration::from_millis(900);
-/// Time for an answer over a channel that is already open. After that a new one is opened, because the old one may be
+/// Time for a response over a channel that is already open. After that a new one is opened, because the old one may be
 /// dead, or slow to notice that the network works again.
 const OPEN_CHANNEL_DEADLINE: Duration = Duration::from_millis(300);
 
-/// This manager's own answer.
+/// This manager's own response.
 pub fn own_survey(peers: &Peers) -> v1::SurveyResponse {
     let (status, lineage) = (peers.raft.status(), lineage(peers));
     v1::SurveyResponse {
@@ -45,12 +45,12 @@ pub fn own_survey(peers: &Peers) -> v1::SurveyResponse {
     }
 }
 
-/// Whether this manager's files were set back to an earlier state.
+/// Whether this manager's files were restored from a disk snapshot.
 fn has_outdated_files(peers: &Peers) -> bool {
     matches!(*peers.raft.watch_files().borrow(), FileStatus::Outdated(_))
 }
 
-/// Why the answering manager stores no changes, if it does not.
+/// Why the responding manager stores no changes, if it does not.
 pub fn storage_problem(answer: &v1::SurveyResponse) -> Option<Presence> {
     match answer {
         answer if answer.outdated => Some(Presence::Outdated),
@@ -59,7 +59,7 @@ pub fn storage_problem(answer: &v1::SurveyResponse) -> Option<Presence> {
     }
 }
 
-/// The epoch in an answer.
+/// The epoch in a response.
 pub fn lineage_of(survey: &v1::SurveyResponse) -> Lineage {
     swarm_proto::lineage(survey.epoch, &survey.past)
 }
@@ -69,7 +69,7 @@ pub fn survey_request(peers: &Peers) -> v1::SurveyRequest {
     v1::SurveyRequest { epoch: lineage(peers).epoch.as_u64(), raft_id: peers.raft.id() }
 }
 
-/// Asks all other managers on record at once. Those that do not answer in time are left out.
+/// Asks all other managers on record at once. Those that do not respond in time are left out.
 pub async fn survey_others(peers: &Peers) -> Vec<(ManagerPeer, v1::SurveyResponse)> {
     let me = peers.own_id();
     survey_managers(peers, |node| node != me).await
@@ -88,7 +88,7 @@ pub async fn survey_managers(
     futures::future::join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Whether this manager's advertised address is wrong: some managers answer, and none of them can reach this one there.
+/// Whether this manager's advertised address is wrong: some managers respond, and none of them can reach this one there.
 pub fn is_own_address_wrong(answers: &[(ManagerPeer, v1::SurveyResponse)]) -> bool {
     !answers.is_empty() && answers.iter().all(|(_, answer)| answer.misses_caller)
 }
@@ -120,7 +120,7 @@ pub async fn survey_manager(
     Some(timeout(ANSWER_DEADLINE, call).await.ok().flatten()?.into_inner())
 }
 
-/// Checks that the managers keep a quorum without `leaving`. The error names those that do not answer. All managers
+/// Checks that the managers keep a quorum without `leaving`. The error names those that do not respond. All managers
 /// that stay are asked for this, because Raft notices a dead manager only after an election timeout.
 pub async fn check_quorum_without(peers: &Peers, leaving: NodeId) -> Result<(), String> {
     let stays = |node: &Node| node.id != leaving && node.role == Role::Manager;
@@ -137,7 +137,7 @@ pub async fn check_quorum_without(peers: &Peers, leaving: NodeId) -> Result<(), 
         }
     }
     let left = managers.len();
-    // The last manager is not refused here: the replicated state refuses to remove it.
+    // The last manager is not rejected here: the replicated state refuses to remove it.
     let working = left - away.len() - full.len();
     if left == 0 || working > left / 2 {
         return Ok(());
@@ -160,7 +160,7 @@ pub async fn check_quorum_without(peers: &Peers, leaving: NodeId) -> Result<(), 
     Err(why.join(", and "))
 }
 
-/// The wanted managers on record, with their host names.
+/// The wanted managers on record, with their hostnames.
 pub fn managers_with_hostnames(state: &State, wanted: impl Fn(&Node) -> bool) -> Vec<(ManagerPeer, String)> {
     let named = |peer: ManagerPeer| {
         let node = state.node(&peer.node).filter(|node| wanted(node))?;
@@ -169,7 +169,7 @@ pub fn managers_with_hostnames(state: &State, wanted: impl Fn(&Node) -> bool) ->
     state.managers().into_iter().filter_map(named).collect()
 }
 
-/// Asks all these managers. `None` for this one and for those that do not answer in time.
+/// Asks all these managers. `None` for this one and for those that do not respond in time.
 pub async fn survey_all(
     links: &Links,
     managers: &[(ManagerPeer, String)],

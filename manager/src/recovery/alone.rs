@@ -1,4 +1,4 @@
-//! Checks whether this manager may continue alone (`--force-new-cluster`): no manager that answers may have a quorum,
+//! Checks whether this manager may continue alone (`--force-new-cluster`): no manager that responds may have a quorum,
 //! have newer state, or be about to continue alone too.
 
 use crate::peers::survey::{knows_more, lineage_of, managers_with_hostnames, own_survey, survey_manager};
@@ -7,7 +7,7 @@ use swarm_identity::{Credentials, Dialler};
 use swarm_model::{LineageRelation, ManagerPeer};
 use swarm_proto::v1;
 
-/// The managers that would be left behind, and what each answered.
+/// The managers that would be left behind, and the response of each.
 pub struct OtherManagers {
     own: v1::SurveyResponse,
     asked: Vec<(ManagerPeer, String)>,
@@ -62,7 +62,7 @@ async fn ask_all(links: &Links, asked: &[(ManagerPeer, String)]) -> Vec<Option<v
     .await
 }
 
-/// The reason against continuing alone, given the names and answers of the other managers.
+/// The reason why this manager must not continue alone, given the names and responses of the other managers.
 fn find_obstacle(own: &v1::SurveyResponse, seen: &[(String, &Option<v1::SurveyResponse>)]) -> Option<String> {
     let names_where = |matches: fn(&v1::SurveyResponse, &v1::SurveyResponse) -> bool| {
         let found =
@@ -83,10 +83,10 @@ fn find_obstacle(own: &v1::SurveyResponse, seen: &[(String, &Option<v1::SurveyRe
     })
 }
 
-/// A manager's answer. `None`: it gave none.
+/// A manager's response. `None`: it gave none.
 type Answer<'a> = &'a Option<v1::SurveyResponse>;
 
-/// The first change between the first and the second answers of the other managers that prevents the recovery.
+/// The first change between the first and the second responses of the other managers that prevents the recovery.
 fn find_change(own: &v1::SurveyResponse, seen: &[(String, (Answer<'_>, Answer<'_>))]) -> Option<String> {
     seen.iter().find_map(|(name, answers)| match answers {
         (Some(_), None) => Some(format!(
@@ -125,7 +125,7 @@ mod tests {
         assert_eq!((reason(None), reason(Some(survey(0, 5)))), Default::default());
         assert!(reason(Some(survey(0, 6))).contains("newer state than this one: h2 (192.0.2.2:2377)"));
         assert!(
-            reason(Some(v1::SurveyResponse { going_alone: true, ..survey(0, 1) })).contains("runs on h2")
+            reason(Some(v1::SurveyResponse { going_alone: true, ..survey(0, 1) })).contains("running on h2")
         );
     }
 
@@ -142,6 +142,6 @@ mod tests {
                 .contains("quorum again")
         );
         let too = Some(v1::SurveyResponse { going_alone: true, ..survey(0, 5) });
-        assert!(reason(&own, None, too).contains("runs on h2 too"));
+        assert!(reason(&own, None, too).contains("also running on h2"));
     }
 }

@@ -1,7 +1,7 @@
 //! Restores a cluster from a backup, with a new node as its only manager.
 //!
-//! This works like a recovery and begins a new epoch as well. But it does not tell the former managers about the
-//! epoch: a restore that was only tried out must not end the cluster.
+//! This works like a recovery and begins a new epoch as well. But it does not tell the former managers about the epoch:
+//! a test restore must not shut down the live cluster.
 
 use super::single_manager::{
     ExistingState, PreparedRecovery, RecoverError, Successor, build_single_manager_raft,
@@ -31,7 +31,7 @@ pub struct FormerManager {
 }
 
 impl OpenedBackup {
-    /// Opens a backup and checks all of it. Blocks for a good part of a second.
+    /// Opens a backup and checks all of it. Blocks for a large fraction of a second.
     pub fn open(file: &[u8], passphrase: &Passphrase) -> Result<Self, BackupError> {
         let Contents { made, state } = Contents::decode(&open(file, passphrase)?)?;
         Ok(Self { made, state })
@@ -72,8 +72,8 @@ pub async fn restore(
     build_single_manager_raft(config, existing, newcomer).await
 }
 
-/// Returns the former managers that answer. If there are any, the backed-up cluster, or part of it, still runs. `epoch`
-/// is the caller's own epoch, which no former manager has.
+/// Returns the former managers that respond. If there are any, the backed-up cluster, or part of it, still runs.
+/// `epoch` is the caller's own epoch, which no former manager has.
 pub async fn running_former_managers(
     credentials: Credentials,
     epoch: Epoch,

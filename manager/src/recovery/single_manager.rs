@@ -32,7 +32,7 @@ pub struct ExistingState {
     pub term: u64,
 }
 
-/// A new Raft directory with only this manager. It is not in its place yet.
+/// A new Raft directory with only this manager. It is not at its final path yet.
 pub struct PreparedRecovery {
     /// A new certificate, because the old one may have expired while nobody could renew it. It is valid in the old
     /// cluster too. Store it before you call `replace` or `install`.
@@ -78,7 +78,7 @@ pub fn raft_config(config: &ManagerConfig, id: u64) -> RaftConfig {
     RaftConfig::new(id, config.dir.clone(), config.key.clone())
 }
 
-/// Builds the new Raft directory beside the final place.
+/// Builds the new Raft directory next to its final path.
 pub async fn build_single_manager_raft(
     config: &ManagerConfig,
     existing: ExistingState,

@@ -1,17 +1,17 @@
-//! Remembers which networks have refused an endpoint because no address was free.
+//! Remembers which networks have rejected an endpoint because no address was free.
 //!
 //! A network can be full on purpose. It is a problem only if somebody needs another address. Every manager applies the
-//! refused command, so all of them know of it.
+//! rejected command, so all of them know of it.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use swarm_model::DnsName;
 use swarm_state::{Refusal, Reply, State};
 
-/// How long a refusal is remembered. A container that still needs the address is usually started again within this time.
+/// How long a rejection is remembered. A container that still needs the address is usually started again within this time.
 const REMEMBERED_MS: u64 = 3_600_000;
 
-/// When each network last refused an endpoint.
+/// When each network last rejected an endpoint.
 #[derive(Default)]
 pub struct AddressRefusals(Mutex<BTreeMap<DnsName, u64>>);
 
@@ -24,7 +24,7 @@ impl AddressRefusals {
         }
     }
 
-    /// The networks that have refused an endpoint in the last hour.
+    /// The networks that have rejected an endpoint in the last hour.
     pub fn recent(&self, now_ms: u64) -> Vec<DnsName> {
         let is_recent = |at: u64| now_ms.saturating_sub(at) < REMEMBERED_MS;
         let refused = self.0.lock();

@@ -4,7 +4,7 @@
 //! stay in memory for `docker events --since`. Events about endpoints are too many for that: they are made only while
 //! somebody watches.
 //!
-//! A node reports its own trouble, such as a certificate that is not renewed, in its session. The report is written
+//! A node reports its own problems, such as a certificate that is not renewed, in its session. The report is written
 //! into the node's record, at most every ten seconds, so that every manager can turn it into an event.
 
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use swarm_state::{Event, State};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio_util::sync::CancellationToken;
 
-/// The most events that wait for one slow watcher. A watcher that falls further behind misses some and gets a `Gap`.
+/// Maximum number of events that wait for one slow watcher. A watcher that falls further behind misses some and gets a `Gap`.
 const BUFFERED_EVENTS: usize = 1024;
 /// The number is limited, because each watcher is a stream that this manager serves.
 const MAX_WATCHERS: usize = 64;
@@ -52,7 +52,7 @@ pub struct EventFeed {
 /// One watcher. Its slot is free again when it is dropped.
 pub struct Watcher {
     pub items: broadcast::Receiver<FeedItem>,
-    /// Cancelled when this manager stops.
+    /// Canceled when this manager stops.
     pub stopped: CancellationToken,
     _slot: OwnedSemaphorePermit,
 }
@@ -112,7 +112,7 @@ impl EventFeed {
     }
 }
 
-/// The event for a new leader. `node`: the leader, or `None` if there is no leader any more.
+/// The event for a new leader. `node`: the leader, or `None` if there is no leader anymore.
 pub fn leader_event(state: &State, node: Option<&str>, at_ms: u64) -> ClusterEvent {
     let host = |id: &str| state.node(&id.parse().ok()?).map(|node| node.hostname.clone());
     match node {
@@ -315,7 +315,7 @@ fn cluster_event(state: &State, action: &str) -> ClusterEvent {
     event("cluster", action, cluster.id.as_str(), "", attributes)
 }
 
-/// The changes that Docker's events name.
+/// The changes that Docker's events report.
 fn service_changes(before: &KnownService, now: &KnownService) -> BTreeMap<String, String> {
     let replicas = |spec: &ServiceSpec| match spec.mode {
         ServiceMode::Replicated { replicas } => replicas.to_string(),

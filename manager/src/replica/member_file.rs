@@ -1,7 +1,7 @@
-//! Stores this manager's Raft id beside Raft's log.
+//! Stores this manager's Raft ID beside Raft's log.
 //!
-//! A manager whose log was erased must not come back under its old id, because Raft relies on a voter to remember its
-//! votes and its log. So the id is lost together with the log.
+//! A manager whose log was erased must not come back under its old ID, because Raft relies on a voter to remember its
+//! votes and its log. So the ID is lost together with the log.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -19,7 +19,7 @@ pub enum MemberFileError {
     Damaged { path: PathBuf },
 }
 
-/// Reads the id. If there is none, creates one and stores it. Creates the directory if it is missing (0700).
+/// Reads the ID. If there is none, creates one and stores it. Creates the directory if it is missing (0700).
 pub fn load_or_make(dir: &Path) -> Result<u64, MemberFileError> {
     let path = dir.join(NAME);
     let failed = |source| MemberFileError::Io { path: path.clone(), source };
@@ -37,12 +37,12 @@ pub fn load_or_make(dir: &Path) -> Result<u64, MemberFileError> {
     }
 }
 
-/// Writes the id into a directory that is being built.
+/// Writes the ID into a directory that is being built.
 pub fn write_id(dir: &Path, id: u64) -> Result<(), MemberFileError> {
     write(dir, id).map_err(|source| MemberFileError::Io { path: dir.join(NAME), source })
 }
 
-/// A new random id. It has 63 bits, so it stays positive wherever it is printed or stored.
+/// A new random ID. It has 63 bits, so it stays positive wherever it is printed or stored.
 pub fn fresh_id() -> u64 {
     (u64::from_be_bytes(random::bytes()) >> 1).max(1)
 }

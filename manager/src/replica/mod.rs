@@ -1,5 +1,5 @@
 //! Keeps this manager's copy of the replicated state, and queues its changes for sessions and watchers. May import no
-//! other folder.
+//! other module.
 
 mod address_refusals;
 mod event_feed;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use swarm_model::Revision;
 use swarm_state::Event;
 
-/// The most events that are kept. The limit is high, because thousands of nodes may join within moments.
+/// Maximum number of events that are kept. The limit is high, because thousands of nodes may join within moments.
 const MAX_EVENTS: usize = 16_384;
 
 #[derive(Debug, Default)]
@@ -29,8 +29,8 @@ impl RecentEvents {
         self.events.push_back((index, event));
     }
 
-    /// Whether half of the space is filled with later events. A node that is still at this revision soon needs a complete assignment,
-    /// should it lose its session.
+    /// Whether later events fill half of the buffer. A node that is still at this revision soon needs a complete assignment, should
+    /// it lose its session.
     pub fn forgets_soon(&self, revision: Revision) -> bool {
         let half = self.events.len().checked_sub(MAX_EVENTS / 2);
         half.and_then(|half| self.events.get(half)).is_some_and(|(index, _)| *index > revision)

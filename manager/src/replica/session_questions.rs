@@ -1,11 +1,11 @@
-//! The questions that are under way to one node, and the callers that wait for the answers.
+//! The requests that are in progress to one node, and the callers that wait for the responses.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use swarm_proto::v1;
 use tokio::sync::oneshot;
 
-/// The most questions to one node at a time. A node answers that many at once.
+/// Maximum number of requests to one node at a time. A node responds that many at once.
 const MAX_OPEN: usize = 16;
 
 #[derive(Debug, Default)]
@@ -13,25 +13,25 @@ pub struct SessionQuestions(Mutex<Questions>);
 
 #[derive(Debug, Default)]
 struct Questions {
-    /// The number of the last question.
+    /// The number of the last request.
     last: u64,
     unsent: VecDeque<v1::Question>,
-    /// By the number of the question.
+    /// By the number of the request.
     callers: BTreeMap<u64, oneshot::Sender<v1::Answer>>,
     is_closed: bool,
 }
 
-/// Why a question cannot be sent.
+/// Why a request cannot be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotSent {
     /// The session has ended.
     Closed,
-    /// Too many other questions are open.
+    /// Too many other requests are open.
     Busy,
 }
 
 impl SessionQuestions {
-    /// Queues a question and gives it a number.
+    /// Queues a request and gives it a number.
     pub fn add(&self, question: v1::Question) -> Result<OpenQuestion<'_>, NotSent> {
         let mut questions = self.0.lock();
         if questions.is_closed {
@@ -48,25 +48,25 @@ impl SessionQuestions {
         Ok(OpenQuestion { questions: self, number, answer })
     }
 
-    /// The next question to send.
+    /// The next request to send.
     pub fn next(&self) -> Option<v1::Question> {
         self.0.lock().unsent.pop_front()
     }
 
-    /// Gives an answer to its caller. Ignores answers that nobody waits for any more.
+    /// Gives a response to its caller. Ignores responses that nobody waits for anymore.
     pub fn answer(&self, answer: v1::Answer) {
         if let Some(caller) = self.0.lock().callers.remove(&answer.number) {
             let _ = caller.send(answer);
         }
     }
 
-    /// Ends all questions, because the session has ended.
+    /// Ends all requests, because the session has ended.
     pub fn close(&self) {
         *self.0.lock() = Questions { is_closed: true, ..Questions::default() };
     }
 }
 
-/// A question that waits for its answer. Dropping it gives the question up.
+/// A request that waits for its response. Dropping it cancels the request.
 #[derive(Debug)]
 pub struct OpenQuestion<'a> {
     questions: &'a SessionQuestions,
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_caller_gets_the_answer_to_its_question() {
+    async fn each_caller_gets_the_response_to_its_request() {
         let questions = SessionQuestions::default();
         let [mut one, mut two] = [(); 2].map(|()| questions.add(v1::Question::default()).unwrap());
         let sent = [questions.next().unwrap().number, questions.next().unwrap().number];
@@ -113,7 +113,7 @@ mod tests {
 
     /// I18
     #[tokio::test]
-    async fn open_questions_are_limited_and_given_up_ones_do_not_count() {
+    async fn open_requests_are_limited_and_canceled_ones_do_not_count() {
         let questions = SessionQuestions::default();
         let mut open: Vec<_> =
             (0..MAX_OPEN).map(|_| questions.add(v1::Question::default()).unwrap()).collect();

@@ -2,8 +2,8 @@
 
 use swarm_model::{Assignment, Change, Revision};
 
-/// The most changes that are kept for a session that does not read them. With one more, the session starts again with a
-/// complete assignment. The size of that depends on what the node has, not on how long it was slow.
+/// Maximum number of changes that are kept for a session that does not read them. With one more, the session starts
+/// again with a complete assignment. The size of that depends on what the node has, not on how long it was slow.
 pub const MAX_CHANGES: usize = 4096;
 
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Queue {
         if self.has_overflowed || !self.changes.is_empty() { revision } else { revision.min(self.sent) }
     }
 
-    /// Returns all waiting changes as one message, which leads to the state's present revision. `members`: the changes of gossip members
+    /// Returns all waiting changes as one message, which leads to the state's current revision. `members`: the changes of gossip members
     /// after the revision `sent`. `even_if_empty`: the node must learn the revision although nothing has changed for it.
     pub fn take(&mut self, revision: Revision, members: Vec<Change>, even_if_empty: bool) -> Next {
         if self.has_overflowed {

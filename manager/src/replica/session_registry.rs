@@ -28,7 +28,7 @@ pub enum EndReason {
     Stopping,
     /// This manager has had no contact with a majority for too long, so its state may be out of date.
     Stale,
-    /// This manager's disk is full or does not answer, so it receives no changes.
+    /// This manager's disk is full or does not respond, so it receives no changes.
     Full,
     /// This manager has fallen behind the leader.
     Behind,
@@ -51,7 +51,7 @@ impl EndReason {
     }
 }
 
-/// The changes and questions that one session still has to send. Bounded: see [`Queue`] and [`SessionQuestions`].
+/// The changes and requests that one session still has to send. Bounded: see [`Queue`] and [`SessionQuestions`].
 #[derive(Debug)]
 pub struct Outbox {
     pub session: SessionId,
@@ -97,7 +97,7 @@ impl Outbox {
         let _ = self.programmed.subscribe().wait_for(|programmed| *programmed >= needed).await;
     }
 
-    /// Sends a question to the node and waits for the answer. `None`: the session has ended.
+    /// Sends a request to the node and waits for the response. `None`: the session has ended.
     pub async fn ask(&self, question: v1::Question) -> Result<Option<v1::Answer>, NotSent> {
         let mut open = self.questions.add(question)?;
         self.news.notify_one();
@@ -148,12 +148,12 @@ struct Sessions {
     /// When changes of members last woke all sessions.
     woken: Option<Instant>,
     stopping: bool,
-    /// Why new sessions are refused.
+    /// Why new sessions are rejected.
     refused: Option<EndReason>,
 }
 
 impl SessionRegistry {
-    /// Refuses new sessions for this reason, or accepts them again (`None`). True: this is a change.
+    /// Rejects new sessions for this reason, or accepts them again (`None`). True: this is a change.
     pub fn set_refusal(&self, reason: Option<EndReason>) -> bool {
         let mut sessions = self.sessions.lock();
         std::mem::replace(&mut sessions.refused, reason) != reason
@@ -252,13 +252,13 @@ impl SessionRegistry {
         }
     }
 
-    /// The changes that lead from `node`'s assignment at this revision to the present one. `None` if some are no longer known.
+    /// The changes that lead from `node`'s assignment at this revision to the current one. `None` if some are no longer known.
     pub fn changes_after(&self, state: &State, node: &NodeId, revision: Revision) -> Option<Vec<Change>> {
         let events = self.sessions.lock().recent.after(revision)?;
         Some(state.changes_for(node, &events))
     }
 
-    /// Returns what a session has to send next. `state` is the present state.
+    /// Returns what a session has to send next. `state` is the current state.
     pub fn take(&self, state: &State, node: &NodeId, outbox: &Outbox) -> Next {
         let sent = outbox.queue.lock().sent();
         let (members, is_outdated) = {

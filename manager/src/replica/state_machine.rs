@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_restores_the_state_and_garbage_is_refused() {
+    fn snapshot_restores_the_state_and_garbage_is_rejected() {
         let mut machine = machine();
         machine.apply(5, &entry("NoOp")).unwrap();
         let bytes = machine.snapshot()();

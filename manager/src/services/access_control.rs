@@ -12,8 +12,7 @@ use swarm_model::NodeId;
 use tokio::time::timeout;
 use tonic::{Request, Status};
 
-/// How long `authorise_without_quorum` waits for current records. Its callers wait for an answer no longer than a
-/// second.
+/// How long `authorise_without_quorum` waits for current records. Its callers time out after a second.
 const FRESH_RECORDS_DEADLINE: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
@@ -60,9 +59,9 @@ impl AccessControl {
         Ok(Admitted { permit, addr: origin.addr, forwarded })
     }
 
-    /// Authorises a caller. It waits until this manager has caught up after a restart, because older records may
-    /// still grant permissions that were withdrawn since. If the caller is not on record, the records may be out of
-    /// date. So they are updated, and the caller is checked again.
+    /// Authorizes a caller. It waits until this manager has caught up after a restart, because older records may still
+    /// grant permissions that were withdrawn since. If the caller is not on record, the records may be out of date. So
+    /// they are updated, and the caller is checked again.
     pub async fn authorise_caller<R>(
         &self,
         caller: Caller,
@@ -82,9 +81,8 @@ impl AccessControl {
         Ok(self.authorise_now(&caller, method)?.map(|()| request))
     }
 
-    /// Authorises a caller for requests that must work without a quorum. If the caller is not on record and no
-    /// leader can bring the records up to date, its certificate alone is enough. Do not trust what such a
-    /// caller says.
+    /// Authorizes a caller for requests that must work without a quorum. If the caller is not on record and no leader
+    /// can bring the records up to date, its certificate alone is enough. Do not trust what such a caller says.
     pub async fn authorise_without_quorum(&self, method: Method, caller: &Caller) -> Result<(), Denied> {
         match (self.authorise_now(caller, method), caller) {
             (Ok(_), _) => Ok(()),
@@ -98,7 +96,7 @@ impl AccessControl {
         }
     }
 
-    /// Authorises a manager's request by this manager's own records, without asking a leader for newer ones.
+    /// Authorizes a manager's request by this manager's own records, without asking a leader for newer ones.
     pub fn authorise_by_records<R>(&self, method: Method, request: &Request<R>) -> Result<(), Status> {
         let caller = CallOrigin::of(request)?.connection;
         Ok(self.authorise_now(&caller, method).map(drop)?)

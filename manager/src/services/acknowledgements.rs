@@ -1,6 +1,6 @@
 //! Waits until nodes have acknowledged that their kernels match a revision, whichever managers have their sessions.
 //!
-//! Acknowledgements stay in the memory of those managers. A wait costs one call to each of them, and no write.
+//! Acknowledgments stay in the memory of those managers. A wait costs one call to each of them, and no write.
 
 use crate::services::ManagerContext;
 use futures::future::try_join_all;
@@ -10,7 +10,7 @@ use swarm_model::{NodeId, Revision};
 use swarm_proto::v1;
 use tonic::Status;
 
-/// The longest wait. After the same time, the node of a task that hands over sends the stop signal anyway.
+/// Maximum wait. After the same time, the node of a task that hands over sends the stop signal anyway.
 pub const ACKNOWLEDGE_WITHIN: Duration = Duration::from_secs(2);
 
 /// `by_manager`: the nodes, by the manager that has their session. The caller sets the deadline.

@@ -1,9 +1,9 @@
 //! After its start, a cluster's only manager waits for the nodes to register before it gives out new addresses.
 //!
-//! The manager's disk may have been set back, or the cluster restored from a backup. Then nodes have endpoints that the state
-//! does not know, and list them when they register (`dispatcher/takeover.rs`). Until then, the address of a running endpoint
-//! seems to be free. After an ordinary restart of the daemon nothing waits, because the run folder shows that nothing was
-//! set back. With several managers, a manager that was set back joins Raft again and gets the newest state.
+//! The manager's disk may have been restored from a snapshot, or the cluster from a backup. Then nodes have endpoints that
+//! the state does not know, and list them when they register (`dispatcher/takeover.rs`). Until then, the address of a running
+//! endpoint seems to be free. After an ordinary restart of the daemon nothing waits, because the run directory shows that
+//! nothing was restored. With several managers, a manager whose disk was restored joins Raft again and gets the newest state.
 
 use crate::services::ManagerContext;
 use std::time::Duration;

@@ -163,7 +163,7 @@ fn host_of_neighbour(state: &State, caller: NodeId, endpoint: EndpointId) -> Opt
     state.endpoints_of(&caller).any(|own| own.network == asked.network).then_some(asked.node)
 }
 
-/// A node may have packets watched only between the endpoint of its request and an endpoint of its own on the same network.
+/// A node may trace packets only between the endpoint of its request and an endpoint of its own on the same network.
 fn check_ends(
     state: &State,
     caller: NodeId,
@@ -200,7 +200,7 @@ fn named(node: NodeId, request: &v1::NameEndpointRequest) -> Result<NameEndpoint
     })
 }
 
-/// Refuses reserved names. `apply` refuses them too, but only once all managers have a release that does so.
+/// Rejects reserved names. `apply` rejects them too, but only once all managers have a release that does so.
 fn check_new(field: &str, name: &str, aliases: &[String]) -> Result<(), ConvertError> {
     let mut names = aliases.iter().map(String::as_str).chain([name]);
     match names.find(|name| check_new_name(name).is_err()) {

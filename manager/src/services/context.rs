@@ -30,14 +30,14 @@ pub struct ManagerContext {
     pub linearizer: Linearizer,
     pub proposer: Proposer,
     pub host_routes: ReadRoutes,
-    /// Which nodes get no answer to their gossip probes, and from which others.
+    /// Which nodes get no response to their gossip probes, and from which others.
     pub no_answer_reports: NoAnswerReports,
     /// The states of the other nodes in this host's gossip.
     pub local_gossip: LocalGossip,
     /// The findings that nodes report.
     pub findings: Arc<FindingReports>,
     pub health: ClusterHealth,
-    /// Answers questions to this manager's own host.
+    /// Handles requests to this manager's own host.
     pub own_host: OwnHost,
     /// After this time without a heartbeat from the leader, followers want a new leader.
     pub leader_silence: Duration,
@@ -87,7 +87,7 @@ impl ManagerContext {
 
     /// Runs a call to its end even if the caller disconnects. A join that stopped halfway would leave a voter in Raft
     /// that does not run. A leaving node may disconnect early: it asks several managers, and stops after the first
-    /// answer.
+    /// response.
     pub async fn run_to_completion<T: Send + 'static>(
         &self,
         call: impl Future<Output = Result<T, Status>> + Send + 'static,
@@ -111,7 +111,7 @@ impl ManagerContext {
     }
 }
 
-/// The request id that the caller chose, or a new one.
+/// The request ID that the caller chose, or a new one.
 pub fn request_id(given: &str) -> Result<RequestId, Status> {
     let id = swarm_proto::optional("request_id", given, "an id: 25 characters of 0-9a-z")?;
     Ok(id.unwrap_or_else(random::new_id))

@@ -20,7 +20,7 @@ use swarm_state::losses::Presence;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// How often the list is made anew if no node reports anything.
+/// How often the list is rebuilt if no node reports anything.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Pause after each update, so that changes within this time lead to one further update.
 const SETTLE: Duration = Duration::from_millis(200);
@@ -51,7 +51,7 @@ impl ClusterHealth {
     }
 
     /// Like [`Self::findings`], but includes newer reports of nodes. `silent`: nodes that have just been asked and do not
-    /// answer. `counts`: the nodes whose reports are used. Also returns the nodes that are dead.
+    /// respond. `counts`: the nodes whose reports are used. Also returns the nodes that are dead.
     pub fn examined(
         &self,
         ctx: &ManagerContext,
@@ -101,7 +101,7 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
     let mut facts = ctx.replica.read(|state| {
         let not_renewed: BTreeSet<NodeId> = state.not_renewed().map(|node| node.id).collect();
         let is_suspect = |node: &&Node| {
-            // A node of an older release reports its trouble in its status message.
+            // A node of an older release reports its problem in its status message.
             let has_trouble_message = node.features < QUESTIONS_LEVEL && !node.status.message.is_empty();
             let ManagerFacts { away, full, hanging, outdated, .. } = &managers;
             let has_known_problem = [away, full, hanging, outdated, &not_renewed, silent]
@@ -157,7 +157,7 @@ fn node_facts(state: &State, node: &Node, not_renewed: &BTreeSet<NodeId>) -> Nod
     }
 }
 
-/// Which managers are missing, by the last answers of the leader and of the managers themselves.
+/// Which managers are missing, by the last responses of the leader and of the managers themselves.
 fn manager_facts(
     ctx: &ManagerContext,
     reports: &BTreeMap<NodeId, Vec<Finding>>,
@@ -176,8 +176,8 @@ fn manager_facts(
     };
     let (hanging, outdated) = (with_problem(Presence::DiskHangs), with_problem(Presence::Outdated));
     if is_leaderless {
-        // No leader hears the managers, and this one has asked them itself. With a quorum, an answer may have come over the
-        // session of the manager's host, which says nothing about its port.
+        // There is no leader to report on the managers, so this manager has asked them itself. With a quorum, a response
+        // may have come over the session of the manager's host, which says nothing about its port.
         answering.extend(&answers.answered);
     }
     let voters =

@@ -1,4 +1,4 @@
-//! Finds the services that do not run as they should.
+//! Finds unhealthy services.
 
 use std::time::Duration;
 use swarm_health::{ServiceFacts, ServiceTrouble};
@@ -7,7 +7,7 @@ use swarm_planner::{WaitCause, count_running, count_wanted, finished_slots, is_t
 use swarm_services::RESET_FAILURES_AFTER;
 use swarm_state::State;
 
-/// A task that cannot be placed is reported after this time. A port or an address that is just being freed is there sooner.
+/// A task that cannot be scheduled is reported after this time. A port or an address that is being released becomes available sooner.
 const UNPLACED_MS: u64 = 1_000;
 /// A task that runs again is reported after this many failures. With fewer, it may only have waited for another service to start.
 const MANY_FAILURES: u32 = 3;
@@ -30,7 +30,7 @@ pub fn ill_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
 }
 
 fn paused(service: &Service) -> Option<ServiceTrouble> {
-    // A version that has become stable since needs no attention.
+    // A version that has since become stable needs no attention.
     let update = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)?;
     Some(ServiceTrouble::RolloutPaused {
         message: update.split_details().0.to_owned(),
@@ -104,7 +104,7 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
             && task.version == service.version
             && !is_task_lost(state, task, now_ms)
     };
-    // Most services are complete, and need no plan to show it.
+    // Most services have all their tasks, so the planner is skipped for them.
     if let ServiceMode::Replicated { replicas } = service.spec.mode
         && state.tasks_of(&service.id).filter(is_placed).count() >= replicas as usize
     {

@@ -1,5 +1,5 @@
-//! Serves the calls that arrive on TCP 2377 and on the local socket. May import all folders except `leader`,
-//! `recovery` and `lifecycle`.
+//! Serves the calls that arrive on TCP 2377 and on the local socket. May import all modules except `leader`, `recovery`
+//! and `lifecycle`.
 
 mod access_control;
 pub mod acknowledgements;

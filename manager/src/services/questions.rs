@@ -1,6 +1,6 @@
-//! Asks nodes questions: this manager's own host directly, others over their session or through another manager.
+//! Sends requests to nodes: to this manager's own host directly, to others over their session or through another manager.
 //!
-//! This works without a quorum, because managers then still answer for their own hosts. The sessions of workers end a
+//! This works without a quorum, because managers then still respond for their own hosts. The sessions of workers end a
 //! few seconds after the quorum is lost.
 
 use crate::replica::{NotSent, Outbox};
@@ -16,17 +16,17 @@ use swarm_state::State;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-/// Time for a node to answer, if the question does not say.
+/// Time for a node to respond, if the request does not say.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(2);
-/// The longest deadline that a question can set.
+/// The longest deadline that a request can set.
 const LONGEST_DEADLINE: Duration = Duration::from_secs(60);
-/// Time for the question to reach the node, and for the answer to come back. Added to the node's own time.
+/// Time for the request to reach the node, and for the response to come back. Added to the node's own time.
 const TRANSFER: Duration = Duration::from_millis(400);
 
-/// Answers questions to the host of this manager.
+/// Handles requests to this manager's own host.
 pub type AnswerQuestion = Arc<dyn Fn(v1::Question) -> BoxFuture<'static, v1::Answer> + Send + Sync>;
 
-/// The function that answers for this host, once the host's worker has set it.
+/// The function that responds for this host, once the host's worker has set it.
 #[derive(Default)]
 pub struct OwnHost(RwLock<Option<AnswerQuestion>>);
 
@@ -41,7 +41,7 @@ impl OwnHost {
     }
 }
 
-/// Why there is no answer.
+/// Why the request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AskFailed {
     #[error("{host} runs release {version}, which does not support this request; upgrade it")]
@@ -70,7 +70,7 @@ impl From<AskFailed> for Status {
     }
 }
 
-/// How a question reaches a node.
+/// How a request reaches a node.
 enum Way {
     Direct(DirectWay),
     /// Through the manager that runs on the node, or holds its session.
@@ -108,8 +108,8 @@ pub async fn ask(
     }
 }
 
-/// Answers another manager that asks this one about a node. Asks only this manager's own host and the nodes with a
-/// session here, so the question is not passed on to a third manager.
+/// Serves another manager's request for a node. Asks only this manager's own host and the nodes with a session here, so
+/// the request is not passed on to a third manager.
 pub async fn ask_for_manager(
     ctx: &ManagerContext,
     node: NodeId,
@@ -135,7 +135,7 @@ fn way_to(ctx: &ManagerContext, state: &State, node: &Node) -> Option<Way> {
         let managers = state.managers();
         let manager =
             |id: NodeId| managers.iter().find(|peer| peer.node == id && id != ctx.me().node).cloned();
-        // A manager answers for its own host, even if its worker has no session now.
+        // A manager responds for its own host, even if its worker has no session now.
         let holder = || manager(state.session(&node.id)?.manager);
         manager(node.id).or_else(holder).map(Way::Manager)
     })

@@ -1,4 +1,4 @@
-//! Decides who may send Raft messages: the nodes that the records call managers, each for its own Raft id.
+//! Decides who may send Raft messages: the nodes that the records call managers, each for its own Raft ID.
 //!
 //! This manager's records may be so old that they do not show a new leader as a manager. So a manager's certificate
 //! alone is enough while this manager hears from no other leader. A node that was demoted or removed can therefore
@@ -16,7 +16,7 @@ use swarm_raft::{Member, RaftNode, RaftServer, RaftService, SenderCheck};
 use tonic::service::interceptor::{InterceptedService, Interceptor};
 use tonic::{Extensions, Request, Status};
 
-/// Refuses Raft calls that do not come from a manager of this cluster.
+/// Rejects Raft calls that do not come from a manager of this cluster.
 #[derive(Clone)]
 pub struct RaftAccess {
     replica: Arc<StateReplica>,
@@ -67,9 +67,9 @@ impl RaftAccess {
         }
     }
 
-    /// Whether this manager's records may be too old to refuse this caller: the current leader may still be a
-    /// worker in them. They are not too old if this manager leads with a majority, or if another leader keeps this
-    /// manager up to date.
+    /// Whether this manager's records may be too old to reject this caller: the current leader may still be a worker in
+    /// them. They are not too old if this manager leads with a majority, or if another leader keeps this manager up to
+    /// date.
     fn may_records_be_old(&self, caller: &Caller, denied: &Denied) -> bool {
         let Caller::Node(identity) = caller else { return false };
         identity.role == Role::Manager
@@ -82,9 +82,8 @@ impl RaftAccess {
             )
     }
 
-    /// Checks the sender of Raft messages, repeatedly while its stream lasts, and that its certificate belongs
-    /// to the Raft id it sends for. An unknown id is accepted from any manager, because this manager may be
-    /// just joining.
+    /// Checks the sender of Raft messages, repeatedly while its stream lasts, and that its certificate belongs to the
+    /// Raft ID it sends for. An unknown ID is accepted from any manager, because this manager may be just joining.
     pub fn check_sender(&self) -> SenderCheck {
         let access = self.clone();
         Arc::new(move |extensions: &Extensions, id: u64, member: Option<&Member>| {

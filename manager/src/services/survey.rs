@@ -1,4 +1,4 @@
-//! The Recovery service: answers what other managers ask this one. This works without a quorum.
+//! The Recovery service: serves requests from other managers. This works without a quorum.
 
 use crate::access::{CallOrigin, Denied, Method};
 use crate::peers::{addresses, epochs, stays_manager, survey};
@@ -64,7 +64,7 @@ impl Recovery for RecoveryService {
         self.ctx.access.authorise_by_records(Method::PassQuestion, &request)?;
         let v1::PassQuestionRequest { node, question } = request.into_inner();
         let node = parse("node", &node, "an id: 25 characters of 0-9a-z")?;
-        // The node's own error is part of the answer. Other errors mean that there is no answer.
+        // The node's own error is part of the response. Other errors mean that there is no response.
         let answer = match questions::ask_for_manager(&self.ctx, node, required("question", question)?).await
         {
             Err(AskFailed::Refused(status)) => Err(status),
@@ -95,7 +95,7 @@ impl Recovery for RecoveryService {
     }
 }
 
-/// The part of the answer that is given to nodes that are not members: who answers, and the epochs.
+/// The part of the response that is given to nodes that are not members: who responds, and the epochs.
 fn epochs_only(own: v1::SurveyResponse) -> v1::SurveyResponse {
     v1::SurveyResponse {
         epoch: own.epoch,

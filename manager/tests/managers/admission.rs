@@ -103,8 +103,8 @@ async fn parallel_guesses_share_the_limit() {
     assert!((20..=25).contains(&judged), "{judged}");
 }
 
-/// Sends a request, runs `between`, and repeats the request with the same key and with another one. Returns the answers
-/// to the two repeated requests.
+/// Sends a request, runs `between`, and repeats the request with the same key and with another one. Returns the
+/// responses to the two repeated requests.
 async fn asked_again(
     host: &Host,
     request: &v1::IssueRequest,

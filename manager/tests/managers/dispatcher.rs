@@ -59,13 +59,13 @@ async fn s75_the_control_api_is_closed_to_workers_and_strangers() {
     assert_eq!(host.networks().await, ["ingress"]);
 }
 
-/// A session is a stream. There is no id with which another node could take part in it.
+/// A session is a stream. There is no ID with which another node could take part in it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s75_session_belongs_to_the_node_in_the_certificate() {
     let host = Host::first().await;
     let (one, two) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     let mut first = Session::open(&one, &host, &[]).await.unwrap();
-    // A node that claims another's host name keeps its own identity.
+    // A node that claims another's hostname keeps its own identity.
     let posing = WorkerHost { credentials: two.credentials.clone(), hostname: "w1".to_owned() };
     let second = Session::open(&posing, &host, &[]).await.unwrap();
     assert_ne!(first.id, second.id);

@@ -14,11 +14,11 @@ const NETWORKS: usize = 300;
 const ATTACHES: usize = 700;
 /// Changes that run in parallel, as from many clients.
 const AT_ONCE: usize = 200;
-/// The leader is killed after this many answers.
+/// The leader is killed after this many responses.
 const ANSWERS_BEFORE_CRASH: usize = 150;
 
 /// Returns the result of a confirmed change. `None` if the call failed or timed out: the change may have been made
-/// nevertheless.
+/// anyway.
 fn done<T: Debug>(answer: Result<T, Status>) -> Option<T> {
     match answer {
         Ok(done) => Some(done),
@@ -92,8 +92,7 @@ async fn s87_f46_thousand_changes_while_the_leader_is_killed() {
     }
     for task in endpoints {
         match task.await.unwrap() {
-            // There are more requests than a /24 has addresses. The rest is refused, which is a valid
-            // answer.
+            // There are more requests than a /24 has addresses. The rest is rejected, which is a valid response.
             Err(status) if status.code() == Code::ResourceExhausted => {}
             answer => attached.extend(done(answer)),
         }

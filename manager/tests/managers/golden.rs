@@ -74,7 +74,7 @@ pub fn write() {
     let mut log = String::new();
     for (index, command) in (1u64..).zip(commands()) {
         let verb = command.verb();
-        // Every second entry has a request id, so that the samples contain both forms.
+        // Every second entry has a request ID, so that the samples contain both forms.
         let request = index.is_multiple_of(2).then(|| id(300 + index));
         let entry = Entry { request, now_ms: 1_700_000_000_000 + index * 1_000, command };
         let reply = apply(&mut state, index, &entry).reply;
@@ -198,7 +198,7 @@ fn endpoint(n: u64, network: u64) -> NewEndpoint {
     }
 }
 
-/// Most kinds of commands. Some are refused.
+/// Most kinds of commands. Some are rejected.
 fn commands() -> Vec<Command> {
     let attach = |node, endpoints| Command::CreateEndpoints(CreateEndpoints { node: id(node), endpoints });
     let lost = Command::SetNodeStatus {

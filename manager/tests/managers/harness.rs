@@ -1,5 +1,5 @@
-//! Hosts on loopback: managers with listener and directory, workers with their certificate. Each manager has its
-//! own runtime, so that it can crash: all its tasks and sockets end at once, and it does not hand leadership over.
+//! Hosts on loopback: managers with listener and directory, workers with their certificate. Each manager has its own
+//! runtime, so that it can crash: all its tasks and sockets end at once, and it does not transfer leadership.
 
 use crate::poll::until;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -29,7 +29,7 @@ pub fn now_ms() -> u64 {
     u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
 }
 
-/// One manager with its listener, state folder and runtime.
+/// One manager with its listener, state directory and runtime.
 pub struct Host {
     pub manager: Manager,
     /// The connections that its listener accepted.
@@ -119,7 +119,7 @@ impl Host {
         }
     }
 
-    /// Like `kill -9`: the others are not told.
+    /// Like `kill -9`: the others are not notified.
     pub fn crash(mut self) -> CrashedHost {
         end(self.runtime.take());
         CrashedHost {
@@ -134,7 +134,7 @@ impl Host {
         self.credentials.peer().node
     }
 
-    /// The host's state folder.
+    /// The host's state directory.
     pub fn dir(&self) -> &std::path::Path {
         self.dir.as_ref().unwrap().path()
     }
@@ -165,7 +165,7 @@ impl Host {
         names
     }
 
-    /// The node with this host name, as `swarmctl node ls` gets it.
+    /// The node with this hostname, as `swarmctl node ls` gets it.
     pub async fn node_named(&self, hostname: &str) -> v1::Node {
         let nodes =
             self.control().await.list_nodes(v1::ListNodesRequest {}).await.unwrap().into_inner().nodes;

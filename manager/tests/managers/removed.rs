@@ -71,7 +71,7 @@ async fn f21_certificate_of_a_removed_manager_is_useless() {
     assert_eq!(refused.code(), Code::PermissionDenied);
     assert!(refused.message().contains("not a member"), "{}", refused.message());
     assert_eq!(survey(&removed, &host, 0).await.unwrap_err().code(), Code::PermissionDenied);
-    // A manager from before a restore learns who answers and which epoch to follow, and nothing else.
+    // A manager from before a restore learns who responds and which epoch to follow, and nothing else.
     let told = survey(&removed, &host, Lineage::default().after_recovery(9).epoch.as_u64()).await.unwrap();
     let node = host.node().to_string();
     assert_eq!(told, v1::SurveyResponse { node, ..v1::SurveyResponse::default() });
@@ -99,7 +99,7 @@ async fn f21_reported_epochs_and_addresses_need_confirmation() {
     assert_epoch_unchanged(&second);
 }
 
-/// Answers surveys. Claims to be `node`, and that the caller's last known address is `found`.
+/// Responds to surveys. Claims to be `node`, and that the caller's last known address is `found`.
 struct FalseAnswers {
     node: NodeId,
     found: SocketAddr,

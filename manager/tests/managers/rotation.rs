@@ -98,7 +98,7 @@ async fn s67_both_roots_are_valid_until_all_nodes_have_renewed() {
     until("the rotation ends", async || progress(&host).await.is_none().then_some(())).await;
     let after = cluster(&host);
     assert_ne!(CaDigest::of_pem(&after.root_ca_cert), Some(before));
-    // Tokens now name the new root. Older ones are refused.
+    // Tokens now name the new root. Older ones are rejected.
     let token = host.token(Role::Worker).await;
     assert_eq!(Some(token.digest()), CaDigest::of_pem(&after.root_ca_cert));
     assert!(admit(host.addr, &token, "w3").await.is_ok());
@@ -158,7 +158,7 @@ fn external() -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s70_invalid_external_roots_are_refused_a_valid_one_issues() {
+async fn s70_invalid_external_roots_are_rejected_a_valid_one_issues() {
     let host = Host::first().await;
     let ((good, key), (other, other_key)) = (external(), external());
     let cases = [
@@ -228,7 +228,7 @@ async fn b10_expired_certificate_renews_by_its_key_within_the_grace_period() {
     );
     let answer = renew_by_key(&old, &host, &[]).await.unwrap();
     assert_eq!(answer.node, worker.node().to_string());
-    // A signature of another request is refused.
+    // A signature of another request is rejected.
     let refused = renew_by_key(&old, &host, b"another request").await.unwrap_err();
     assert!(refused.message().contains("not signed by the key"), "{}", refused.message());
     let update = v1::UpdateClusterRequest { cert_grace_ms: Some(60_000), ..Default::default() };
@@ -255,7 +255,7 @@ async fn s20_a_certificate_of_another_cluster_or_ca_renews_nothing() {
     let from_other_ca = expired(&worker, &foreign, &both);
     let refused = renew_by_key(&from_other_ca, &host, &[]).await.unwrap_err();
     assert!(refused.message().contains("not issued by this cluster's CA"), "{}", refused.message());
-    // A certificate that this CA issued for another cluster is refused by TLS.
+    // A certificate that this CA issued for another cluster is rejected by TLS.
     let ca = RootCa::from_pem(&ours.root_ca_cert, &ours.root_ca_key).unwrap();
     let (key, csr) = new_key_and_csr().unwrap();
     let subject = Subject { node: worker.node(), role: Role::Worker, cluster: random::new_id() };

@@ -41,7 +41,7 @@ async fn beat(to_manager: mpsc::Sender<v1::WorkerMessage>) {
 }
 
 impl Session {
-    /// `held`: the ids of the endpoints that the node reports as its own.
+    /// `held`: the IDs of the endpoints that the node reports as its own.
     pub async fn open(worker: &WorkerHost, to: &Host, held: &[String]) -> Result<Self, Status> {
         let (mut session, to_manager) = Self::open_silent(worker, to, held).await?;
         session._beats = Some(AbortOnDropHandle::new(tokio::spawn(beat(to_manager))));
@@ -59,7 +59,7 @@ impl Session {
         Ok((session, to_manager))
     }
 
-    /// `known`: the node's present assignment, and the feature level of the manager that sent it.
+    /// `known`: the node's current assignment, and the feature level of the manager that sent it.
     pub async fn open_with(
         worker: &WorkerHost,
         to: &Host,
@@ -344,7 +344,7 @@ async fn s75_endpoints_are_made_for_the_caller_only() {
     assert_eq!(one.detach(&host, &endpoint.id).await.unwrap(), 0, "nothing left to release");
 }
 
-/// Registers with this host name and data-path address, and returns whether that was accepted.
+/// Registers with this hostname and data-path address, and returns whether that was accepted.
 async fn registered(worker: &WorkerHost, host: &Host, hostname: &str, data_path: &str) -> Result<(), Status> {
     let register = v1::Register {
         hostname: hostname.to_owned(),

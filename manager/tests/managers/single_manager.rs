@@ -1,4 +1,4 @@
-//! A cluster of one manager: the control API, references, refusals, restarts.
+//! A cluster of one manager: the control API, references, rejections, restarts.
 
 use crate::harness::{Host, WorkerHost, admission_request, control_of, spec};
 use crate::poll::until;
@@ -75,9 +75,9 @@ async fn subnet_with_a_host_route_is_accepted_with_a_warning() {
     assert!(refused.message().contains("172.18.0.0/16"), "{}", refused.message());
 }
 
-/// Regression (chaos run, seed 2): the answer to the first request was lost, and the second said "not found".
+/// Regression: the response to the first request was lost, and the second said "not found".
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn repeated_network_removal_gets_the_first_answer() {
+async fn repeated_network_removal_gets_the_first_response() {
     let host = Host::first().await;
     let mut control = host.control().await;
     host.create_network("web").await.unwrap();
@@ -153,7 +153,7 @@ async fn last_manager_leaves_only_with_force() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn multi_line_labels_are_refused_everywhere() {
+async fn multi_line_labels_are_rejected_everywhere() {
     let host = Host::first().await;
     let mut control = host.control().await;
     let labels: std::collections::BTreeMap<_, _> = [("rack".to_owned(), "a\nforged".to_owned())].into();
@@ -180,7 +180,7 @@ async fn multi_line_labels_are_refused_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_network_is_a_problem_once_it_has_refused_an_endpoint() {
+async fn full_network_is_a_problem_once_it_has_rejected_an_endpoint() {
     let host = Host::first().await;
     let (worker, mut control) = (WorkerHost::joined(&host, "w1").await, host.control().await);
     let ipam = vec![v1::IpamConfig { subnet: "10.99.0.0/29".to_owned(), ..Default::default() }];

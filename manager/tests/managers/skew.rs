@@ -1,7 +1,7 @@
 //! F36: the current release reads what releases of earlier feature levels wrote.
 //!
-//! Before `FEATURE_LEVEL` is raised, run `cargo test -p swarm-manager --test managers write_this_level --
-//! --ignored`, and commit the new folder in `tests/golden` with the change that raises it.
+//! Before `FEATURE_LEVEL` is raised, run `cargo test -p swarm-manager --test managers write_this_level -- --ignored`,
+//! and commit the new directory in `tests/golden` with the change that raises it.
 
 use crate::golden::{self, Golden, id, pack, register};
 use prost::Message;

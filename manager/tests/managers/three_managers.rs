@@ -1,4 +1,4 @@
-//! A cluster of three managers: any of them answers, and one may fail.
+//! A cluster of three managers: any of them responds, and one may fail.
 
 use crate::harness::{Host, WorkerHost, admit, spec};
 use crate::poll::until;
@@ -185,7 +185,7 @@ async fn writes_and_reads_without_a_quorum_fail_in_time() {
 
 /// Regression: without a quorum, each `node ls` took four seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_answer_without_a_quorum_is_immediate() {
+async fn stale_response_without_a_quorum_is_immediate() {
     let [first, second, third] = three().await;
     drop((second.crash(), third.crash()));
     let local = first.manager.local_control();
@@ -237,7 +237,7 @@ async fn another_manager_answers_for_one_without_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restarted_manager_does_not_authorise_by_old_records() {
+async fn restarted_manager_does_not_authorize_by_old_records() {
     let [first, second, third] = three().await;
     let worker = WorkerHost::joined(&first, "w1").await;
     let dead = third.crash();
@@ -297,7 +297,7 @@ async fn interrupted_join_costs_no_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn joining_manager_must_answer_with_its_identity() {
+async fn joining_manager_must_respond_with_its_identity() {
     let first = Host::first().await;
     let token = first.token(Role::Manager).await;
     let identity = admit(first.addr, &token, "n2").await.unwrap();
@@ -305,7 +305,7 @@ async fn joining_manager_must_answer_with_its_identity() {
     let dialler = swarm_identity::Dialler::new(second.credentials.clone());
     let channel = dialler.to_manager(&first.addr.to_string()).await.unwrap();
     let mut membership = v1::membership_client::MembershipClient::new(channel);
-    // This is the first manager's own address: somebody answers there, but not the joining node.
+    // This is the first manager's own address: somebody responds there, but not the joining node.
     let request = v1::JoinRaftRequest { raft_id: 7, addr: first.addr.to_string() };
     let status = membership.join_raft(request).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition);

@@ -4,11 +4,11 @@
 //! silently remove a vote or an acknowledged entry. A manager that has lost either must neither vote nor serve.
 //! Therefore each start compares the log with this file.
 //!
-//! The file is written after each flush of the log, before the flushed requests are answered, but it is not
-//! synced. After the process is killed, the file is exact. After a power cut it may be older than the log,
-//! but never newer. Before the log is truncated, the file is written and synced, so that it never names an
-//! entry that was removed on purpose. `run_copy.rs` keeps a copy of the file in the run folder, which is not
-//! affected when the state folder is set back.
+//! The file is written after each flush of the log, before the flushed requests are answered, but it is not synced.
+//! After the process is killed, the file is exact. After a power cut it may be older than the log, but never newer.
+//! Before the log is truncated, the file is written and synced, so that it never names an entry that was removed on
+//! purpose. `run_copy.rs` keeps a copy of the file in the run directory, which is not affected when the state directory
+//! is restored from a disk snapshot.
 
 use std::fs::{self, File};
 use std::io;

@@ -161,7 +161,7 @@ async fn log_with_a_missing_or_moved_record_does_not_open() {
     let open_error = |disk: &Arc<FakeDisk>| try_open(disk).err().unwrap_or_default();
     assert_eq!(open_error(&disk), "");
     let entry_3 = disk.entries.lock().remove(&3).unwrap();
-    assert!(open_error(&disk).contains("lacks entry 3: it goes on with entry 4"), "{}", open_error(&disk));
+    assert!(open_error(&disk).contains("entry 3 is missing; the next entry is 4"), "{}", open_error(&disk));
     let entry_4 = disk.entries.lock().get(&4).cloned().unwrap();
     disk.entries.lock().insert(3, entry_4);
     assert!(
@@ -196,7 +196,7 @@ async fn log_that_lost_acknowledged_data_does_not_open() {
 
     let entry_2 = disk.entries.lock().remove(&2).unwrap();
     let error = try_open(&disk).err().unwrap();
-    assert!(error.contains("entry 2 was acknowledged, and the log ends before entry 2"), "{error}");
+    assert!(error.contains("entry 2 was acknowledged, but the log ends before entry 2"), "{error}");
     disk.entries.lock().insert(2, entry_2);
     let vote = disk.named.lock().insert("vote".to_owned(), old_vote).unwrap();
     let error = try_open(&disk).err().unwrap();

@@ -1,4 +1,4 @@
-//! Reads the log after a restart, and refuses it unless it is exactly what this manager wrote.
+//! Reads the log after a restart, and rejects it unless it is exactly what this manager wrote.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -113,7 +113,7 @@ impl Records<'_> {
         })
     }
 
-    /// Seals the entries of `range` again unless the present key has sealed them.
+    /// Seals the entries of `range` again unless the current key has sealed them.
     pub fn reseal(&self, range: &RangeInclusive<u64>) -> Result<(), LogError> {
         for (index, sealed) in self.engine.read(*range.start(), *range.end(), usize::MAX)? {
             if !self.cipher.has_current_salt(&sealed) {

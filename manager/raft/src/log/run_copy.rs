@@ -1,7 +1,7 @@
-//! Keeps a copy of the file `log.mark` in the run folder, to notice that the state folder was set back.
+//! Keeps a copy of the file `log.mark` in the run directory, to notice that the state directory was restored from a disk snapshot.
 //!
-//! If the state folder is replaced by an earlier copy of itself, everything in it is consistent, also `log.mark`. The run
-//! folder is not replaced with it. A reboot empties the run folder, so after a reboot this shows nothing.
+//! If the state directory is replaced by an earlier copy of itself, everything in it is consistent, also `log.mark`. The
+//! run directory is not replaced with it. A reboot empties the run directory, so after a reboot this shows nothing.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -59,7 +59,7 @@ impl RunCopy {
     }
 }
 
-/// Removes the copies of this host's earlier Raft ids.
+/// Removes the copies of this host's earlier Raft IDs.
 fn remove_others(dir: &Path, name: &str) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn log_that_was_set_back_is_noticed_until_the_next_reboot() {
+    fn log_restored_from_a_disk_snapshot_is_noticed_until_the_next_reboot() {
         let dir = tempfile::tempdir().unwrap();
         let cipher = RecordCipher::new(&StoreKey::new([1; 32])).unwrap();
         let open = |id, found: &Recovered| {

@@ -257,7 +257,7 @@ fn remove_files(dir: &Path, doomed: impl Fn(&str) -> bool) -> Result<(), Storage
     Ok(())
 }
 
-/// sled does not sync the folder that holds its files. Without that a power cut can remove the files' names.
+/// sled does not sync the directory that holds its files. Without that a power cut can remove the files' names.
 fn sync_names(dir: &Path) -> Result<(), StorageEngineError> {
     let sync = |path: &Path| {
         File::open(path).and_then(|f| f.sync_all()).map_err(io_error("syncing the log directory"))

@@ -56,7 +56,7 @@ impl LogHandle {
         self.shared.strong_count() == 0
     }
 
-    /// Seals with `key` from now on, and returns when the whole log is sealed with it. Writes continue meanwhile.
+    /// Seals with `key` from now on, and returns when the whole log is sealed with it. Writes continue in the meantime.
     pub async fn change_key(&self, key: StoreKey) -> io::Result<()> {
         self.send(|done| Op::ChangeKey(key, done)).await?;
         let Some((mut first, end)) = self.shared.upgrade().map(|shared| shared.tail.lock().range()) else {
@@ -98,7 +98,7 @@ impl LogHandle {
     }
 
     /// How long the writer has been waiting for the disk. If it has not written anything for `idle`, it now writes a
-    /// little, so that the next call tells whether the disk answers.
+    /// little, so that the next call tells whether the disk responds.
     pub fn disk_delay(&self, idle: Duration) -> Duration {
         let Some(shared) = self.shared.upgrade() else { return Duration::ZERO };
         let activity = *shared.disk_activity.lock();
@@ -115,7 +115,7 @@ impl LogHandle {
 }
 
 impl LogStore {
-    /// Opens the log in `engine` for Raft id `id`. Checks every record, and compares the log with `acknowledged_file`
+    /// Opens the log in `engine` for Raft ID `id`. Checks every record, and compares the log with `acknowledged_file`
     /// to detect missing ones. Blocks.
     pub fn open(
         engine: Box<dyn StorageEngine>,
@@ -144,8 +144,8 @@ impl LogStore {
         Ok(Self { shared, ops, committed: recovered.committed })
     }
 
-    /// Compares the log with the copy of its acknowledgements in the run folder, and keeps that copy up to date from now
-    /// on. Must be called before the log is used. Blocks.
+    /// Compares the log with the copy of its acknowledgments in the run directory, and keeps that copy up to date from
+    /// now on. Must be called before the log is used. Blocks.
     pub fn compare_with_run_copy(&self, dir: &Path, id: u64) -> io::Result<RunEvidence> {
         let (purged, last) = {
             let tail = self.shared.tail.lock();

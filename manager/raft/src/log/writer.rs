@@ -38,7 +38,7 @@ pub enum Op {
     ChangeKey(StoreKey, oneshot::Sender<io::Result<()>>),
     /// Seal again the entries of this range that an earlier key has sealed.
     Reseal(RangeInclusive<u64>, oneshot::Sender<io::Result<()>>),
-    /// Write a little, to see whether the disk answers.
+    /// Write a little, to see whether the disk responds.
     Probe,
 }
 
@@ -57,7 +57,7 @@ pub struct SharedLog {
     pub disk_activity: Mutex<DiskActivity>,
 }
 
-/// Shows whether the disk answers.
+/// Shows whether the disk responds.
 #[derive(Debug, Clone, Copy)]
 pub enum DiskActivity {
     /// The writer has been waiting for the disk since this time.
@@ -78,7 +78,7 @@ impl SharedLog {
         }
     }
 
-    /// Writes the copy in the run folder, if there is one.
+    /// Writes the copy in the run directory, if there is one.
     fn write_run_copy(&self, acknowledged: &Acknowledged) {
         let mut copy = self.run_copy.lock();
         if let Some(Err(error)) = copy.as_mut().map(|copy| copy.write(acknowledged, &self.cipher)) {
@@ -256,7 +256,7 @@ fn answer(shared: &SharedLog, batch: Vec<Op>) {
                 if result.is_ok() {
                     *shared.vote.lock() = Some(vote);
                 }
-                // The caller may not wait any more. The vote is valid nevertheless.
+                // The caller may not wait anymore. The vote is valid anyway.
                 let _ = done.send(result);
             }
             Op::ChangeKey(_, done) | Op::Reseal(_, done) => drop(done.send(result)),

@@ -1,7 +1,7 @@
-//! Watches the disk under the log, and lets a leader hand over if the disk is nearly full or does not answer.
+//! Watches the disk under the log, and lets a leader hand over if the disk is nearly full or does not respond.
 //!
-//! In both cases the manager still votes or at least answers heartbeats, so openraft considers it healthy. The caller has
-//! to tell the other managers (see [`crate::RaftNode::disk`]).
+//! In both cases the manager still votes or at least responds to heartbeats, so openraft considers it healthy. The caller
+//! has to tell the other managers (see [`crate::RaftNode::disk`]).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -18,11 +18,11 @@ use crate::log::LogHandle;
 
 /// At 30 MB/s the default reserve lasts for two intervals.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A disk that has not answered for this time counts as hanging. Slow disks take a second at most.
+/// A disk that has not responded for this time counts as hanging. Slow disks take a second at most.
 const HANGS_AFTER: Duration = Duration::from_secs(3);
-/// If nothing was written for this time, a little is written to see whether the disk answers.
+/// If nothing was written for this time, a little is written to see whether the disk responds.
 const PROBE_AFTER: Duration = Duration::from_secs(10);
-/// Shortest time between two handovers. If leadership comes back, the other disks are probably no better.
+/// Minimum interval between leadership transfers. If leadership comes back, the other disks are probably no better.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs as long as the node exists.
@@ -42,7 +42,7 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
             {
                 last_handover = Some(Instant::now());
             }
-            // Set only after the handover: until another manager leads, retrying a change is better than refusing it.
+            // Set only after the handover: until another manager leads, retrying a change is better than rejecting it.
             state.send_replace(now);
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -54,7 +54,7 @@ struct Disk {
     config: RaftConfig,
     is_full: bool,
     free_bytes: u64,
-    /// A query for the free space that the file system has not answered yet.
+    /// A query for the free space that the file system has not completed yet.
     space_query: Option<JoinHandle<Option<(bool, u64)>>>,
 }
 
@@ -68,7 +68,7 @@ impl Disk {
         }
     }
 
-    /// Returns false if the file system does not answer.
+    /// Returns false if the file system does not respond.
     async fn update_space(&mut self) -> bool {
         let (was_full, config) = (self.is_full, self.config.clone());
         let query = self
@@ -107,7 +107,7 @@ fn check_space(was_full: bool, config: &RaftConfig) -> Option<(bool, u64)> {
     Some((is_full(was_full, free, needed), free))
 }
 
-/// Hands leadership over if this manager leads and another voter can take over. Returns whether it tried.
+/// Transfers leadership if this manager leads and another voter can take over. Returns whether it tried.
 async fn try_hand_over(node: &Weak<Inner>) -> bool {
     let Some(node) = node.upgrade() else { return false };
     let Some(to) = node.choose_successor() else { return false };

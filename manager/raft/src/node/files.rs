@@ -1,4 +1,4 @@
-//! Finds out whether this manager's files were set back, from what other managers report.
+//! Finds out whether this manager's files were restored from a disk snapshot, from what other managers report.
 //! [`crate::FileStatus`] holds the result.
 
 use std::fs;
@@ -15,7 +15,7 @@ use crate::wire::envelope::{decode, encode};
 
 impl RaftNode {
     /// This manager's report about the log of another member, encoded. `is_wanted`: the other node should be a manager. If
-    /// its Raft id is not a member nevertheless, it must join again.
+    /// its Raft ID is not a member anyway, it must join again.
     pub fn report_on(&self, id: u64, is_wanted: bool) -> Vec<u8> {
         let status = self.status();
         let leads_with_majority = status.role == Role::Leader && 2 * status.heard.len() > status.voters.len();

@@ -134,7 +134,7 @@ async fn request_transfer(node: &Inner, to: u64) -> Result<(), MemberError> {
     asked.map_err(|fatal| MemberError::Stopped(fatal_reason(&fatal)))
 }
 
-/// Makes one membership change, after those under way have ended.
+/// Makes one membership change, after those in progress have ended.
 fn change(node: &Inner, members: ChangeMembers<u64, Member>) -> BoxFuture<'_, Result<(), MemberError>> {
     Box::pin(async move {
         // A removed voter does not stay in the group as a learner.
@@ -145,7 +145,7 @@ fn change(node: &Inner, members: ChangeMembers<u64, Member>) -> BoxFuture<'_, Re
         })?;
         loop {
             // A change started by another leader and completed by this one may have removed this manager. In that case this
-            // manager still leads for a moment, but must not change members any more.
+            // manager still leads for a moment, but must not change members anymore.
             if metrics(node, |m| m.membership_config.get_node(&node.id).is_none()) {
                 return Err(MemberError::NotLeader(None));
             }
@@ -159,11 +159,11 @@ fn change(node: &Inner, members: ChangeMembers<u64, Member>) -> BoxFuture<'_, Re
     })
 }
 
-/// Waits until no membership change is under way.
+/// Waits until no membership change is in progress.
 async fn wait_for_pending_change(node: &Inner, until: Instant) -> Result<(), MemberError> {
     // The metrics may not show yet why openraft reported that it is busy.
     tokio::time::sleep(Duration::from_millis(5)).await;
-    // A new leader also counts as busy until a majority has answered it.
+    // A new leader also counts as busy until a majority has responded to it.
     wait(node, until, |m| {
         m.membership_config == m.committed_membership_config && m.last_quorum_acked.is_some()
     })

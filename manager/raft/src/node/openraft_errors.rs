@@ -35,7 +35,7 @@ pub fn read_error(error: RaftError<Types, LinearizableReadError<Types>>) -> Read
 /// Why a membership change did not happen.
 pub enum ChangeError {
     Failed(MemberError),
-    /// Another change is under way. Try again after it.
+    /// Another change is in progress. Try again after it.
     Busy,
 }
 

@@ -1,17 +1,17 @@
 //! Lets concurrent readers share one read index.
 //!
-//! For a read index the leader asks its followers whether it still leads. One such round answers every reader that was
+//! For a read index the leader asks its followers whether it still leads. One such round serves every reader that was
 //! waiting when the round began.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Mutex;
 
-/// Runs one round at a time. `A` is the answer of a round.
+/// Runs one round at a time. `A` is the response of a round.
 #[derive(Debug)]
 pub struct ReadBatcher<A> {
     /// Number of rounds started.
     begun: AtomicU64,
-    /// Number (from 1) and answer of the last round that ended.
+    /// Number (from 1) and result of the last round that ended.
     ended: Mutex<(u64, Option<A>)>,
 }
 
@@ -22,7 +22,7 @@ impl<A> Default for ReadBatcher<A> {
 }
 
 impl<A: Clone> ReadBatcher<A> {
-    /// Returns the answer of a round that began after this call: the caller's own round or that of another caller. If
+    /// Returns the response of a round that began after this call: the caller's own round or that of another caller. If
     /// the caller is dropped during its round, the next caller starts a new one.
     pub async fn ask<F: Future<Output = A>>(&self, round: impl FnOnce() -> F) -> A {
         let before = self.begun.load(Ordering::SeqCst);
@@ -46,7 +46,7 @@ mod tests {
     use std::sync::Arc;
     use tokio::sync::Semaphore;
 
-    /// Rounds that end only when the test allows it. The answer is the number of the round.
+    /// Rounds that end only when the test allows it. The response is the number of the round.
     struct SlowRounds {
         rounds: ReadBatcher<u64>,
         begun: AtomicU64,

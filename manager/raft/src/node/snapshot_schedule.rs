@@ -54,7 +54,7 @@ struct Progress {
 struct SnapshotScheduler {
     raft: Raft,
     snapshot_settings: watch::Receiver<SnapshotSettings>,
-    /// The last applied entry when a snapshot was last requested. That snapshot may still be under way or have failed.
+    /// The last applied entry when a snapshot was last requested. That snapshot may still be in progress or have failed.
     requested_at: u64,
     newest: Option<LogId>,
 }

@@ -29,7 +29,7 @@ use crate::snapshots::Snapshots;
 use crate::types::Types;
 use crate::wire::{LeaderContact, Network, PeerConnections};
 
-/// Most entries in one message to another manager. The log also limits their bytes.
+/// Maximum number of entries in one message to another manager. The log also limits their bytes.
 const ENTRIES_PER_MESSAGE: u64 = 512;
 /// Shortest limit for an unanswered append. A slow disk needs time.
 const MIN_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -128,9 +128,9 @@ fn raft_config(config: &RaftConfig) -> Result<Config, StartError> {
         // A restarted leader must confirm its leadership: it may have applied more than its snapshot and its stored
         // commit index say.
         enable_leader_restore: Some(false),
-        // Without this, openraft would never send entries again to a member that was set back. In a group of
-        // two, such a member catches up in this way; otherwise `file_check` keeps such a member from
-        // answering.
+        // Without this, openraft would never send entries again to a member whose disk was restored from a snapshot. In
+        // a group of two, such a member catches up in this way; otherwise `file_check` keeps such a member from
+        // responding.
         allow_log_reversion: Some(true),
         backoff: "20ms 40ms 80ms ...500ms".to_owned(),
         ..Config::default()
@@ -160,7 +160,7 @@ fn open_blocking(config: &RaftConfig) -> Result<Store, String> {
     Ok(Store { run_evidence: run_evidence(config, &log), log, snapshots })
 }
 
-/// A run folder that cannot be used proves nothing.
+/// A run directory that cannot be used proves nothing.
 fn run_evidence(config: &RaftConfig, log: &LogStore) -> RunEvidence {
     let compared = config.run_dir.as_ref().map(|dir| log.compare_with_run_copy(dir, config.id));
     let evidence = compared.unwrap_or(Ok(RunEvidence::None)).unwrap_or_else(|error| {
@@ -171,7 +171,7 @@ fn run_evidence(config: &RaftConfig, log: &LogStore) -> RunEvidence {
     fs::read_to_string(config.outdated_file()).map_or(evidence, RunEvidence::Incomplete)
 }
 
-/// Creates the folder if it is missing, and syncs its parent so that it survives a power cut.
+/// Creates the directory if it is missing, and syncs its parent so that it survives a power cut.
 fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     dir.parent().map_or(Ok(()), |parent| fs::File::open(parent)?.sync_all())

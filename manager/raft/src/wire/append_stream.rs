@@ -1,4 +1,4 @@
-//! Sends appends over one bidirectional stream without waiting for each answer. Answers come in the order of the
+//! Sends appends over one bidirectional stream without waiting for each response. Responses come in the order of the
 //! requests.
 
 use std::collections::VecDeque;
@@ -22,27 +22,27 @@ use super::envelope::{Envelope, decode, pack};
 use crate::member_reports::MemberReports;
 use crate::types::{Types, Vote};
 
-/// Limit for requests without an answer. Each holds at most about 1 MiB of entries.
+/// Limit for requests without a response. Each holds at most about 1 MiB of entries.
 const MAX_UNANSWERED: usize = 16;
 
-/// How often to check whether an answer is overdue.
+/// How often to check whether a response is overdue.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// If an answer is later than this and the peer's control connection was reset meanwhile, this stream counts as dead
-/// too.
+/// If a response is later than this and the peer's control connection was reset in the meantime, this stream counts as
+/// dead too.
 const LATE: Duration = Duration::from_millis(500);
 
 type Answer = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
-/// The connections to one peer, and how long an answer may take.
+/// The connections to one peer, and how long a response may take.
 pub struct Route {
     pub bulk: Arc<PeerConnection>,
     pub control: Arc<PeerConnection>,
     pub answer_timeout: Duration,
-    /// Where the peer's answers are noted.
+    /// Where the peer's responses are noted.
     pub reports: MemberReports,
 }
 
-/// The requests of one stream that have no answer yet: when each was sent, oldest first, and the free slots.
+/// The requests of one stream that have no response yet: when each was sent, oldest first, and the free slots.
 struct Unanswered {
     sent: Mutex<VecDeque<Instant>>,
     slots: Semaphore,
@@ -54,7 +54,7 @@ struct OpenStream {
     unanswered: Arc<Unanswered>,
     /// How often the control connection had been reset when this stream was opened.
     resets_at_start: u64,
-    /// The peer's Raft id, and the leader's vote under which all requests of this stream are sent.
+    /// The peer's Raft ID, and the leader's vote under which all requests of this stream are sent.
     target: (u64, Vote),
     // This task reads openraft's request stream. It ends with this struct, so openraft's stream is released whatever
     // state the connection is in.
@@ -64,17 +64,17 @@ struct OpenStream {
 impl Drop for OpenStream {
     fn drop(&mut self) {
         self.sender_task.abort();
-        // If an answer takes too long, openraft may only drop the stream. So a request that is still unanswered counts as a
-        // failure here.
+        // If a response takes too long, openraft may only drop the stream. So a request that is still unanswered counts as
+        // a failure here.
         if !self.unanswered.sent.lock().is_empty() {
             self.route.bulk.record_failure(CallFailure::NoAnswer);
         }
     }
 }
 
-/// Sends `requests` as they come and returns a stream of their answers. The stream ends with the requests or with an
+/// Sends `requests` as they come and returns a stream of their responses. The stream ends with the requests or with an
 /// error. After an error the outcome of the unanswered requests is unknown. The route's `answer_timeout` limits opening
-/// the stream and each answer, not the whole stream.
+/// the stream and each response, not the whole stream.
 ///
 /// Connects only once there is a request. Between two attempts to reach a peer, openraft pauses by holding back the
 /// first request. If connecting failed before that request, the next attempt would start without the pause.
@@ -123,7 +123,7 @@ where
     S: Stream<Item = Envelope<AppendEntriesRequest<Types>>> + Unpin,
 {
     while let Ok(permit) = unanswered.slots.acquire().await {
-        // `next_answer` gives the slot back when the answer arrives.
+        // `next_answer` gives the slot back when the response arrives.
         permit.forget();
         let Some(request) = requests.next().await else { return };
         let request = match pack(&request) {
@@ -141,8 +141,8 @@ where
 }
 
 impl OpenStream {
-    /// Waits for the next answer until it is overdue. A stream on which no request is unanswered may be silent for any
-    /// time.
+    /// Waits for the next response until it is overdue. A stream on which no request is unanswered may be silent for
+    /// any time.
     async fn next_answer(
         &self,
         answers: &mut Streaming<RaftPayload>,

@@ -37,7 +37,7 @@ pub struct Network {
     /// How long an append may go unanswered.
     pub answer_timeout: Duration,
     pub connections: PeerConnections,
-    /// Where the members' answers are noted.
+    /// Where the members' responses are noted.
     pub reports: MemberReports,
 }
 
@@ -91,7 +91,7 @@ impl Peer {
         Envelope::new(self.own_id, self.target, body)
     }
 
-    /// Sends one request over the control connection and returns its answer.
+    /// Sends one request over the control connection and returns its response.
     async fn ask<Q, A, F, Fut>(
         &self,
         what: RPCTypes,

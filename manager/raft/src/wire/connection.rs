@@ -1,6 +1,6 @@
 //! One connection to another manager, opened when needed and again after a failure.
 //!
-//! A heartbeat is given up after a few tens of milliseconds, but connecting may take longer. So connecting runs in its
+//! A heartbeat times out after a few tens of milliseconds, but connecting may take longer. So connecting runs in its
 //! own task, and continues when the call that started it is dropped. The next call uses the result.
 
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl PeerConnection {
         }
     }
 
-    /// Returns a client over the present connection or a new one. Can be dropped while waiting.
+    /// Returns a client over the current connection or a new one. Can be dropped while waiting.
     pub async fn client(&self) -> Result<RaftClient<Channel>, String> {
         let dialling = {
             let ConnectionState { member, dialling, .. } = &mut *self.state.lock();

@@ -1,18 +1,18 @@
-//! The envelope of every Raft message, with the Raft ids of sender and receiver.
+//! The envelope of every Raft message, with the Raft IDs of sender and receiver.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_proto::v1::RaftPayload;
 use tonic::Status;
 
-/// A request. A manager refuses requests for another Raft id. For example, a manager that lost its files may come back
-/// at the same address under a new id. It no longer has the entries that it acknowledged under the old one.
+/// A request. A manager rejects requests for another Raft ID. For example, a manager that lost its files may come back
+/// at the same address under a new ID. It no longer has the entries that it acknowledged under the old one.
 #[derive(Debug, Clone, PartialEq, Serialize, serde::Deserialize)]
 pub struct Envelope<T> {
     pub from: u64,
     pub to: u64,
     pub body: T,
-    /// A heartbeat. Its answer only shows that the receiver is alive, never that an entry is on disk.
+    /// A heartbeat. Its response only shows that the receiver is alive, never that an entry is on disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub heartbeat: bool,
 }
@@ -23,7 +23,7 @@ impl<T> Envelope<T> {
     }
 }
 
-/// Encodes a request or an answer with field names, so that fields can be added later.
+/// Encodes a request or a response with field names, so that fields can be added later.
 pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, Status> {
     rmp_serde::to_vec_named(message)
         .map_err(|e| Status::internal(format!("a Raft message cannot be encoded: {e}")))
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn message_to_another_id_or_from_itself_is_refused() {
+    fn message_to_another_id_or_from_itself_is_rejected() {
         let body = VoteRequest::<Types>::new(Vote::new(4, 1), None);
         let bytes = encode(&Envelope::new(1, 2, body.clone())).unwrap();
         assert!(receive::<VoteRequest<Types>>(&bytes, 2).is_ok());
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn message_without_the_heartbeat_field_is_no_heartbeat() {
+    fn message_without_the_heartbeat_field_is_not_a_heartbeat() {
         let body = VoteRequest::<Types>::new(Vote::new(4, 1), None);
         let heartbeat = Envelope { heartbeat: true, ..Envelope::new(1, 2, body.clone()) };
         let back: Envelope<VoteRequest<Types>> = receive(&encode(&heartbeat).unwrap(), 2).unwrap();

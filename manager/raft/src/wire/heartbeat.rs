@@ -1,9 +1,9 @@
-//! Answers a leader's heartbeat without waiting for the disk.
+//! Responds to a leader's heartbeat without waiting for the disk.
 //!
-//! openraft answers an append only when everything appended before it is on disk. If a follower's disk took a second,
-//! the leader would consider that follower lost, although only entries are late. The answer to a heartbeat says only
-//! that this manager has accepted the leader's vote. So it can be sent as soon as Raft has processed the heartbeat and
-//! the vote is on disk.
+//! openraft responds to an append only when everything appended before it is on disk. If a follower's disk took a
+//! second, the leader would consider that follower lost, although only entries are late. The response to a heartbeat
+//! says only that this manager has accepted the leader's vote. So it can be sent as soon as Raft has processed the
+//! heartbeat and the vote is on disk.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl LeaderContact {
     }
 }
 
-/// Answers the heartbeats that this manager receives.
+/// Responds to the heartbeats that this manager receives.
 #[derive(Clone)]
 pub struct HeartbeatHandler {
     pub raft: Raft,
@@ -55,7 +55,7 @@ impl HeartbeatHandler {
     ) -> Result<StreamAppendResult<Types>, Status> {
         let (vote, before) = (request.vote, request.prev_log_id);
         let is_vote_durable = async {
-            // Raft handles this after the append, so its answer includes the append's effect.
+            // Raft handles this after the append, so its response includes the append's effect.
             let accepted = self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
             accepted.is_ok_and(|accepted| accepted) && self.log.durable_vote() == Some(vote)
         };
@@ -65,7 +65,7 @@ impl HeartbeatHandler {
             biased;
             response = &mut appended => response,
             is_durable = is_vote_durable => match is_durable {
-                // This answer confirms no entry, so none need be on disk.
+                // This response confirms no entry, so none need be on disk.
                 true => return Ok(Ok(None)),
                 false => appended.await,
             },
@@ -118,7 +118,7 @@ mod tests {
         }
     }
 
-    /// A follower with id 2. The test plays the leader.
+    /// A follower with ID 2. The test plays the leader.
     async fn follower(disk: &Arc<FakeDisk>, dir: &std::path::Path) -> (Raft, LogHandle) {
         let log = open(disk);
         let watched = log.handle();

@@ -28,7 +28,7 @@ struct OpenStream {
     resets: u64,
 }
 
-/// Records a failure if the heartbeat is dropped before its answer has come.
+/// Records a failure if the heartbeat is dropped before its response has come.
 struct Unanswered<'a>(Option<&'a PeerConnection>);
 
 impl Drop for Unanswered<'_> {
@@ -44,8 +44,8 @@ impl HeartbeatStream {
         Self { connection, open: None }
     }
 
-    /// Sends a heartbeat and waits for its answer. openraft drops this future if it takes too long. Then the stream
-    /// ends, because the next heartbeat must not get a late answer to this one.
+    /// Sends a heartbeat and waits for its response. openraft drops this future if it takes too long. Then the stream
+    /// ends, because the next heartbeat must not get a late response to this one.
     pub async fn send(
         &mut self,
         heartbeat: &Envelope<AppendEntriesRequest<Types>>,
@@ -118,7 +118,7 @@ mod tests {
     use crate::api::{Dial, Member};
     use crate::types::Vote;
 
-    /// Counts streams, and answers every heartbeat unless it is silent.
+    /// Counts streams, and responds to every heartbeat unless it is silent.
     #[derive(Default)]
     struct Follower {
         streams: AtomicUsize,

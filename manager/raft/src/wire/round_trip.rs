@@ -8,7 +8,7 @@ use super::connection::{CallFailure, PeerConnection};
 
 /// Longer than any round trip that the timeouts can be adapted to.
 const DEADLINE: Duration = Duration::from_secs(3);
-/// Number of measurements. The shortest counts, because the others show busy processors rather than the network.
+/// Number of measurements. The shortest counts, because the others show busy CPUs rather than the network.
 const TRIPS: usize = 3;
 
 /// Returns `None` if the peer cannot be reached. Connects if there is no connection, because an election needs one too.

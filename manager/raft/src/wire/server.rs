@@ -41,7 +41,7 @@ pub struct RaftServiceParts {
 /// also notes that the leader is alive.
 const SENDER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Answers other managers' Raft messages.
+/// Responds to other managers' Raft messages.
 pub struct RaftService {
     own_id: u64,
     raft: Raft,
@@ -106,7 +106,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
             check_disk(&message.body, *disk.borrow())
         };
         // openraft's request stream cannot carry an error. So it ends at the first invalid request, and the reason is
-        // sent after openraft's answers.
+        // sent after openraft's responses.
         let refusal = Arc::new(Mutex::new(None));
         let reason = refusal.clone();
         let last_answer = futures::stream::iter(std::iter::from_fn(move || reason.lock().take().map(Err)));
@@ -177,7 +177,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
     }
 }
 
-/// Refuses commands while the disk is full or hangs. A leader's first entry and membership changes are small and rare, so
+/// Rejects commands while the disk is full or hangs. A leader's first entry and membership changes are small and rare, so
 /// they are accepted. This way a group whose disks are all full still has a leader and can be read.
 fn check_disk(request: &AppendEntriesRequest<Types>, disk: DiskState) -> Result<(), Status> {
     let is_command = |entry: &Entry| matches!(entry.payload, EntryPayload::Normal(_));
@@ -199,7 +199,7 @@ impl DiskState {
     }
 }
 
-/// Answers heartbeats one after the other.
+/// Responds to heartbeats one after the other.
 fn answer_heartbeats(
     handler: HeartbeatHandler,
     first: Envelope<AppendEntriesRequest<Types>>,

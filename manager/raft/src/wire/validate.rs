@@ -1,4 +1,4 @@
-//! Refuses Raft messages that no correct manager sends. openraft itself trusts its peers.
+//! Rejects Raft messages that no correct manager sends. openraft itself trusts its peers.
 
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use tonic::Status;
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn append_with_gaps_or_a_foreign_vote_is_refused() {
+    fn append_with_gaps_or_a_foreign_vote_is_rejected() {
         assert!(append(1, &request(Some(id(4, 7)), &[id(4, 8), id(5, 9)])).is_ok());
         assert!(append(1, &request(None, &[id(1, 0)])).is_ok());
         assert!(append(2, &request(None, &[])).is_err());
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn vote_request_for_another_candidate_is_refused() {
+    fn vote_request_for_another_candidate_is_rejected() {
         assert!(vote(1, &VoteRequest::new(Vote::new(5, 1), Some(id(4, 2)))).is_ok());
         assert!(vote(1, &VoteRequest::new(Vote::new(5, 2), None)).is_err());
         assert!(vote(1, &VoteRequest::new(Vote::new_committed(5, 1), None)).is_err());

@@ -1,4 +1,4 @@
-//! Tests how often a dead manager is dialled.
+//! Tests how often a dead manager is dialed.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use crate::rig::{Rig, config, until};
 const ATTEMPTS: u64 = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dead_manager_is_dialled_no_more_often_than_heartbeats() {
+async fn dead_manager_is_dialed_no_more_often_than_heartbeats() {
     let mut rig = Rig::group(3).await;
     rig.crash(3).await;
     let is_heard = || rig.nodes.values().any(|node| node.raft.status().heard.contains(&3));

@@ -31,7 +31,7 @@ async fn f08_group_with_full_disks_is_readable_and_recovers() {
         let leader = rig.leader(&[1, 2, 3]).await;
         match rig.nodes[&leader].raft.propose(b"too much".to_vec()).await {
             Err(error @ ProposeError::DiskFull) => break error,
-            // The others may have noticed first that their disks are full, and refused the command.
+            // The others may have noticed first that their disks are full, and rejected the command.
             Ok(_) | Err(ProposeError::NotLeader(_) | ProposeError::Unknown) => {}
             Err(error) => panic!("{error}"),
         }

@@ -39,7 +39,7 @@ async fn stopping_leader_interrupts_writes_only_briefly() {
     assert!(pauses[ROUNDS / 2] < BOUND, "{pauses:?}");
 }
 
-/// Writes one entry after the other to the present leader. Returns the longest time between two successful writes.
+/// Writes one entry after the other to the current leader. Returns the longest time between two successful writes.
 async fn longest_pause(nodes: Vec<RaftNode>, done: Arc<AtomicBool>) -> Duration {
     let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
     let mut at = 0;

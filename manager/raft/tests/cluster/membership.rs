@@ -99,12 +99,12 @@ async fn wiped_manager_must_join_under_a_new_id() {
     fs::remove_dir_all(rig.dir(3)).unwrap();
     rig.take_address(33, 3);
     rig.start(33).await.unwrap();
-    // The leader still sends messages for id 3 to this address, where no manager accepts them any more.
+    // The leader still sends messages for ID 3 to this address, where no manager accepts them anymore.
     rig.propose(&[1], b"without it").await;
     until("the leader to notice that manager 3 is gone", || !rig.nodes[&1].raft.status().heard.contains(&3))
         .await;
     assert_eq!((rig.nodes[&33].raft.status().applied, rig.nodes[&33].entries().len()), (0, 0));
-    // After joining under its new id it is an ordinary member.
+    // After joining under its new ID it is an ordinary member.
     let mut member = rig.nodes[&33].member.clone();
     member.node = "33".to_owned();
     let leader = &rig.nodes[&1].raft;
@@ -135,7 +135,7 @@ async fn member_with_a_new_address_is_reached_again() {
         until("the moved manager to be heard again", || raft.status().heard.contains(&mover)).await;
         println!("found again after {:?}", begun.elapsed());
         assert_eq!(raft.status().voters[&mover], moved);
-        // Repeating the change does nothing. Another node id is refused.
+        // Repeating the change does nothing. Another node ID is rejected.
         let applied = raft.status().applied;
         raft.update_member(mover, moved.clone()).await.unwrap();
         assert_eq!(raft.status().applied, applied);

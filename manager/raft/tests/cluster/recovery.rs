@@ -120,7 +120,7 @@ async fn export_keeps_entries_that_only_the_survivor_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn export_without_a_group_is_refused() {
+async fn export_without_a_group_is_rejected() {
     let mut rig = Rig::new();
     let missing = export(config(1, &rig.dir(1)), CommandLog::default()).await.unwrap_err().to_string();
     assert!(missing.contains("no manager state"), "{missing}");

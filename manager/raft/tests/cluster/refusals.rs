@@ -1,4 +1,4 @@
-//! Tests what is refused, and the error messages.
+//! Tests what is rejected, and the error messages.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -49,7 +49,7 @@ async fn store_opens_only_with_its_own_key_and_id() {
     let db = fs::read(dir.join("log/db")).unwrap();
     assert!(!db.windows(8).any(|w| w == b"a secret"));
     assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
-    // The refusals changed nothing.
+    // The rejections changed nothing.
     rig.start(1).await.unwrap();
     until("manager 1 to lead", || rig.nodes[&1].raft.status().role == Role::Leader).await;
     assert_eq!(rig.wait_until_equal().await.len(), 1);
@@ -96,7 +96,7 @@ async fn unknown_command_stops_the_manager() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn oversized_command_is_refused() {
+async fn oversized_command_is_rejected() {
     let rig = Rig::group(3).await;
     let node = &rig.nodes[&1].raft;
     node.propose(vec![1; MAX_COMMAND_BYTES]).await.unwrap();
@@ -109,7 +109,7 @@ async fn oversized_command_is_refused() {
     }
 }
 
-/// The caller's check refuses all messages of manager 1, as if they came with another manager's certificate.
+/// The caller's check rejects all messages of manager 1, as if they came with another manager's certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sender_may_only_speak_for_its_own_id() {
     let rig = Rig::group(3).await;

@@ -28,7 +28,7 @@ pub const WAIT_LIMIT: Duration = Duration::from_secs(20);
 /// Applied commands with their index, oldest first.
 pub type Entries = Vec<(u64, Vec<u8>)>;
 
-/// A state machine that keeps all commands, and refuses the command `poison`.
+/// A state machine that keeps all commands, and rejects the command `poison`.
 #[derive(Clone, Default)]
 pub struct CommandLog(pub Arc<Mutex<Entries>>);
 
@@ -52,7 +52,7 @@ impl ReplicatedStateMachine for CommandLog {
     }
 }
 
-/// Pairs (from, to) that are cut off from each other, and how often each pair was dialled.
+/// Pairs (from, to) that are cut off from each other, and how often each pair was dialed.
 #[derive(Clone, Default)]
 pub struct TestNetwork {
     cut: Arc<Mutex<HashSet<(u64, u64)>>>,
@@ -138,7 +138,7 @@ impl AsyncWrite for TestConnection {
     }
 }
 
-/// Dials over the test network. The node name of each member is its Raft id.
+/// Dials over the test network. The node name of each member is its Raft ID.
 struct Dialler {
     me: u64,
     network: TestNetwork,
@@ -206,15 +206,15 @@ pub fn config(id: u64, dir: &Path) -> RaftConfig {
     }
 }
 
-/// Nodes by Raft id. Each has a folder that survives restarts.
+/// Nodes by Raft ID. Each has a directory that survives restarts.
 pub struct Rig {
     pub network: TestNetwork,
     pub nodes: BTreeMap<u64, Node>,
-    /// Raft ids whose messages are refused.
+    /// Raft IDs whose messages are rejected.
     pub refused_senders: Arc<Mutex<HashSet<u64>>>,
-    /// Raft ids whose disk is full.
+    /// Raft IDs whose disk is full.
     pub full: Arc<Mutex<HashSet<u64>>>,
-    /// Raft ids that await [`RaftNode::confirm_files`] after a start.
+    /// Raft IDs that await [`RaftNode::confirm_files`] after a start.
     pub unchecked: HashSet<u64>,
     /// The storage keys of nodes that no longer use [`STORE_KEY`].
     pub keys: BTreeMap<u64, StoreKey>,
@@ -259,7 +259,7 @@ impl Rig {
                 false => Ok(()),
             }));
         let incoming = TcpListenerStream::new(listener).map_ok(|tcp| {
-            // Otherwise answers wait for delayed acknowledgements, 40 ms for each heartbeat.
+            // Otherwise responses wait for delayed acknowledgments, 40 ms for each heartbeat.
             tcp.set_nodelay(true).unwrap();
             tcp
         });

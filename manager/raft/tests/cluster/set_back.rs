@@ -1,4 +1,4 @@
-//! Tests members whose files were set back to an earlier state.
+//! Tests members whose files were restored from a disk snapshot.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f26_member_that_was_set_back_neither_votes_nor_takes_entries() {
+async fn f26_member_restored_from_a_disk_snapshot_neither_votes_nor_takes_entries() {
     let mut rig = Rig::group(3).await;
     rig.propose(&[1, 2, 3], b"before").await;
     rig.wait_until_equal().await;
@@ -32,7 +32,7 @@ async fn f26_member_that_was_set_back_neither_votes_nor_takes_entries() {
     rig.start(3).await.unwrap();
     assert_eq!(*rig.nodes[&3].raft.watch_files().borrow(), FileStatus::Unchecked);
     until("the member to read its log", || !rig.nodes[&3].raft.status().voters.is_empty()).await;
-    // If there was an election meanwhile, only the former leader remembers what the member has acknowledged.
+    // If there was an election in the meantime, only the former leader remembers what the member has acknowledged.
     let reports = [1, 2].map(|id| rig.nodes[&id].raft.report_on(3, true));
     for restarted in [false, true] {
         if restarted {

@@ -28,8 +28,8 @@ pub fn print_line(line: &str) {
     std::io::stdout().flush().unwrap();
 }
 
-/// The folder and the random numbers for this child process, after it has printed its process id. `None` in an ordinary
-/// run.
+/// The directory and the random numbers for this child process, after it has printed its process ID. `None` in an
+/// ordinary run.
 pub fn begin_child() -> Option<(PathBuf, Random)> {
     let dir = std::env::var_os(DIR)?;
     let seed = std::env::var(SEED).unwrap().parse().unwrap();

@@ -14,7 +14,7 @@ pub fn need_root() {
 /// Creates an empty ext4 image of this size.
 pub fn make_image(path: &Path, bytes: u64) {
     File::create(path).unwrap().set_len(bytes).unwrap();
-    // Without lazy initialisation, which would write to the disk for seconds.
+    // Without lazy initialization, which would write to the disk for seconds.
     let options = "lazy_itable_init=0,lazy_journal_init=0,nodiscard";
     run(Command::new("mkfs.ext4").args(["-q", "-F", "-E", options]).arg(path));
 }

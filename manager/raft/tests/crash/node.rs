@@ -112,7 +112,7 @@ fn power_cut_loses_no_committed_command() {
     let mut random = seeded_random("power cut of a manager");
     let (mut total, rounds) = (0, rounds(6));
     for round in 0..rounds {
-        // Each round has its own folder and images, because a loop device may still exist for a moment after
+        // Each round has its own directory and images, because a loop device may still exist for a moment after
         // unmounting.
         let home = tempfile::tempdir().unwrap();
         let (image, copy) = (home.path().join("disk.img"), home.path().join("copy.img"));

@@ -12,7 +12,7 @@ const IMAGE_BYTES: u64 = 96 << 20;
 
 /// Runs a child process on a new image, cuts the power, and checks the log.
 fn cut_power(random: &mut Random, (child, wrapper): (&str, &[&str])) -> Result<Model, String> {
-    // Each round has its own folder and images, because a loop device may still exist for a moment after unmounting.
+    // Each round has its own directory and images, because a loop device may still exist for a moment after unmounting.
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     let (image, copy) = (home.join("disk.img"), home.join("copy.img"));

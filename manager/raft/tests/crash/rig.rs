@@ -118,7 +118,7 @@ impl WriterProcess {
         self.lines.lock().clone()
     }
 
-    /// The child's own process id, which it prints first. With a wrapper it differs from that of `process`.
+    /// The child's own process ID, which it prints first. With a wrapper it differs from that of `process`.
     fn pid(&self) -> Pid {
         let lines = self.lines.lock();
         let printed = lines.iter().find_map(|line| line.strip_prefix("pid ")?.parse().ok());

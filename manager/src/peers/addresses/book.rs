@@ -1,14 +1,14 @@
 //! Stores the addresses that managers announce, in addition to those on record. Does no I/O. `keep_only` drops the
-//! addresses of nodes that are no managers on record, so their number is bounded.
+//! addresses of nodes that are not managers on record, so their number is bounded.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use swarm_model::NodeId;
 
-/// If other addresses answer first on this many connections in a row, the announced address is dropped.
+/// If other addresses respond first on this many connections in a row, the announced address is dropped.
 const MAX_OTHERS_FIRST: u32 = 8;
-/// A manager that does not answer for this time is not just restarting.
+/// A manager that does not respond for this time is not just restarting.
 const WRONG_ADDRESS_AFTER: Duration = Duration::from_secs(5);
 /// Managers call each other every two seconds. A manager that has not called for this time may be down.
 const CALL_VALID_FOR: Duration = Duration::from_secs(10);
@@ -25,23 +25,23 @@ pub struct AdvertisedAddress {
 #[derive(Debug, Default)]
 pub struct AddressBook {
     announced: BTreeMap<NodeId, Announced>,
-    /// Addresses reported by others. They count only once the manager itself has answered there.
+    /// Addresses reported by others. They count only once the manager itself has responded there.
     hints: BTreeMap<NodeId, SocketAddr>,
-    /// Managers that do not answer at any of their addresses.
+    /// Managers that do not respond at any of their addresses.
     unanswered: BTreeMap<NodeId, Unanswered>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Unanswered {
     since: Instant,
-    /// When the manager last called this one. `None` if it has not called since it stopped answering.
+    /// When the manager last called this one. `None` if it has not called since it stopped responding.
     called: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Announced {
     address: AdvertisedAddress,
-    /// How many connections in a row another address has answered first.
+    /// How many connections in a row another address has responded first.
     others_first: u32,
 }
 
@@ -94,7 +94,7 @@ impl AddressBook {
         all
     }
 
-    /// Notes that a connection to this manager begins. Until one succeeds, the manager counts as not answering.
+    /// Notes that a connection to this manager begins. Until one succeeds, the manager counts as not responding.
     pub fn note_dial(&mut self, node: NodeId, now: Instant) {
         self.unanswered.entry(node).or_insert(Unanswered { since: now, called: None });
     }
@@ -106,7 +106,7 @@ impl AddressBook {
         }
     }
 
-    /// Whether a manager runs but does not answer at its addresses.
+    /// Whether a manager runs but does not respond at its addresses.
     pub fn has_wrong_address(&self, node: NodeId, now: Instant) -> bool {
         let long_ago = |at: Instant, time| now.saturating_duration_since(at) >= time;
         self.unanswered.get(&node).is_some_and(|unanswered| {
@@ -115,8 +115,8 @@ impl AddressBook {
         })
     }
 
-    /// Notes that the manager answered at this address first. An announced address is dropped if other addresses
-    /// answer first `MAX_OTHERS_FIRST` times in a row.
+    /// Notes that the manager responded at this address first. An announced address is dropped if other addresses
+    /// respond first `MAX_OTHERS_FIRST` times in a row.
     pub fn note_answer(&mut self, node: NodeId, at: SocketAddr) {
         self.unanswered.remove(&node);
         let Some(entry) = self.announced.get_mut(&node) else { return };
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn manager_that_calls_but_does_not_answer_has_a_wrong_address() {
+    fn manager_that_calls_but_does_not_respond_has_a_wrong_address() {
         let (mut book, start) = (AddressBook::default(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
         book.note_dial(node(1), start);

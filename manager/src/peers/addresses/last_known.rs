@@ -1,7 +1,7 @@
 //! Asks the other managers for this node's last known address, before its own manager starts.
 //!
-//! If another process still answers there, this process runs on a copy of that one's files and must not start. If
-//! nobody answers there, this process starts and announces its own address as the newer one.
+//! If another process still responds there, this process runs on a copy of that one's files and must not start. If
+//! nobody responds there, this process starts and announces its own address as the newer one.
 
 use super::AdvertisedAddress;
 use futures::StreamExt;
@@ -15,14 +15,14 @@ use swarm_proto::v1::recovery_client::RecoveryClient;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 
-/// Time for the first manager to answer. If all managers are down, this one has to start without an answer.
+/// Time for the first manager to respond. If all managers are down, this one has to start without a response.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
-/// Time for the other managers after the first one has answered, because that one may know an old address.
+/// Time for the other managers after the first one has responded, because that one may know an old address.
 const GRACE: Duration = Duration::from_millis(200);
 
-/// This node's newest address, as known to the managers at these addresses (`HOST:PORT`). Only answers of nodes in
-/// `listed` count, or all answers if it is empty. The reason is that a removed manager still has its certificate and
-/// its address. If its answer counted, it could make this manager give up its Raft log.
+/// This node's newest address, as known to the managers at these addresses (`HOST:PORT`). Only responses of nodes in
+/// `listed` count, or all responses if it is empty. The reason is that a removed manager still has its certificate and
+/// its address. If its response counted, it could make this manager give up its Raft log.
 pub async fn last_known_address(
     dialler: &Dialler,
     managers: &[String],
@@ -43,8 +43,8 @@ pub async fn last_known_address(
 async fn ask(dialler: &Dialler, addr: &str, listed: &BTreeSet<NodeId>) -> Option<AdvertisedAddress> {
     let mut survey = survey(dialler.to_manager(addr).await.ok()?).await?;
     if !listed.is_empty() {
-        // So far the manager that answered has only claimed an id. It is asked again, over a connection that checks its
-        // certificate.
+        // So far the manager that responded has only claimed an ID. It is asked again, over a connection that checks
+        // its certificate.
         let node = survey.node.parse().ok().filter(|node| listed.contains(node))?;
         survey = self::survey(dialler.to_node(addr.parse::<Address>().ok()?, node).await.ok()?).await?;
     }

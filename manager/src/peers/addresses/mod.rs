@@ -3,11 +3,11 @@
 //! Each manager announces its own address to the others in a greeting, which works without a quorum. It counts how
 //! often its address has changed, so the others can tell which address is the newest, in whatever order they hear of
 //! them. Connecting tries the announced address and the one on record at once. The certificate shows which manager
-//! answers, so a wrong address does no harm.
+//! responds, so a wrong address does no harm.
 //!
 //! The leader writes the address of another manager into Raft's membership once it has connected there, and its own
 //! address once another manager has connected to it. The record of nodes is then updated from Raft's membership. A
-//! voter keeps its Raft id when it moves.
+//! voter keeps its Raft ID when it moves.
 
 mod book;
 mod last_known;
@@ -28,15 +28,15 @@ use swarm_model::NodeId;
 use swarm_proto::v1;
 use tokio::sync::{Notify, watch};
 
-/// The most addresses of other managers that are read from one greeting. A cluster has far fewer managers.
+/// Maximum number of addresses of other managers that are read from one greeting. A cluster has far fewer managers.
 const MAX_HINTS: usize = 64;
 
 pub struct Addresses {
     own: watch::Sender<AdvertisedAddress>,
     /// Addresses (`HOST:PORT`) of other managers that the operator gave, in addition to those on record.
     seeds: Mutex<Vec<String>>,
-    /// A random number that this process has drawn. It differs from that of another process that runs on a copy of
-    /// this manager's files.
+    /// A random number generated at startup. It differs from that of another process that runs on a copy of this
+    /// manager's files.
     run_id: u64,
     /// Set, with the reason, once another process with this manager's identity is the valid one.
     duplicate: watch::Sender<Option<String>>,

@@ -8,7 +8,7 @@ use swarm_raft::{Member, Status};
 /// On the leader, records the new addresses of members in Raft. The leader's own address is recorded only once another
 /// manager has connected to it.
 ///
-/// Returns false if an address is left to record: another manager leads, or another change of members was under way.
+/// Returns false if an address is left to record: another manager leads, or another change of members was in progress.
 pub async fn update_raft_addresses(peers: &Peers, own_is_confirmed: bool) -> bool {
     let own = own_is_confirmed.then(|| peers.addresses.own().addr);
     let changed = || changed_addresses(&peers.raft.status(), own, &peers.links.book());
@@ -62,7 +62,7 @@ mod tests {
         let expected = [(1, at(1)), (2, at(2))];
         assert_eq!(found.iter().map(|(id, m)| (*id, m.addr)).collect::<Vec<_>>(), expected);
         assert!(found.iter().all(|(id, m)| m.node == status.voters[id].node));
-        // Addresses of nodes that are no members are ignored.
+        // Addresses of nodes that are not members are ignored.
         book.set(node_id(9), AdvertisedAddress { addr: at(9), moves: 1 });
         assert_eq!(changed_addresses(&status, None, &book).len(), 1);
     }

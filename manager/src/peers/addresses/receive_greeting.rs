@@ -1,8 +1,9 @@
 //! Handles greetings: another manager announces its address, which is checked before it is believed.
 //!
-//! If a state folder is copied, only the daemon that is already running keeps running. Two processes with one Raft id
-//! could vote for two leaders. So a greeting from a new address is refused while another process with the same identity
-//! still answers at the old one. The two processes differ in `life`, a random number that each draws when it starts.
+//! If a state directory is copied, only the daemon that is already running keeps running. Two processes with one Raft
+//! ID could vote for two leaders. So a greeting from a new address is rejected while another process with the same
+//! identity still responds at the old one. The two processes differ in `life`, a random number that each generates at
+//! startup.
 
 use super::{AdvertisedAddress, greeting, is_other_manager, note_hints};
 use crate::peers::{Peers, epochs};
@@ -15,13 +16,13 @@ use swarm_proto::v1::membership_client::MembershipClient;
 use tokio::time::timeout;
 use tonic::Status;
 
-/// Time for the greeting manager to answer at the address it announces.
+/// Time for the greeting manager to respond at the address it announces.
 const DIAL_DEADLINE: Duration = Duration::from_secs(3);
-/// Time for a process at the manager's previous address to answer. It is short, because usually nobody answers there,
+/// Time for a process at the manager's previous address to respond. It is short, because usually nobody responds there,
 /// and there may be no quorum until the new address is accepted.
 const COPY_DEADLINE: Duration = Duration::from_millis(1_500);
 
-/// Stores the address that manager `node` announces, and answers with this manager's own greeting. If the address is
+/// Stores the address that manager `node` announces, and responds with this manager's own greeting. If the address is
 /// new, this manager connects there first.
 ///
 /// # Errors
@@ -68,7 +69,7 @@ pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -
     Ok(greeting(peers))
 }
 
-/// Refuses an address that does not answer. If it were stored, managers could lose contact with that voter.
+/// Rejects an address that does not respond. If it were stored, managers could lose contact with that voter.
 async fn check_reachable(peers: &Peers, node: NodeId, addr: SocketAddr) -> Result<(), Status> {
     let reason = match timeout(DIAL_DEADLINE, peers.links.dial(addr, node)).await {
         Ok(Ok(_)) => return Ok(()),
@@ -81,7 +82,7 @@ async fn check_reachable(peers: &Peers, node: NodeId, addr: SocketAddr) -> Resul
     )))
 }
 
-/// Refuses a manager if another process with its identity still answers at its previous address. Only that other
+/// Rejects a manager if another process with its identity still responds at its previous address. Only that other
 /// process continues. If both did, one member could vote twice, and two leaders could be elected.
 async fn refuse_copy(
     peers: &Peers,

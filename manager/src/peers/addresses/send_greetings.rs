@@ -16,20 +16,20 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-/// Time for one manager to answer. It may have to connect back first.
+/// Time for one manager to respond. It may have to connect back first.
 const DEADLINE: Duration = Duration::from_secs(8);
-/// Pause between two rounds while some manager has not answered, or Raft has an outdated address.
+/// Pause between two rounds while some manager has not responded, or Raft has an outdated address.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// Pause between two rounds once all have answered. Later rounds repeat addresses that another manager has missed or
+/// Pause between two rounds once all have responded. Later rounds repeat addresses that another manager has missed or
 /// forgotten.
 const PAUSE: Duration = Duration::from_secs(30);
 
-/// The manager that answers at an address which the operator gave.
+/// The manager that responds at an address which the operator gave.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundManager {
     /// `None` from a release that does not report it.
     pub node: Option<NodeId>,
-    /// Its host name. Empty from a release that does not report it.
+    /// Its hostname. Empty from a release that does not report it.
     pub host: String,
     pub lineage: Lineage,
     /// Later epochs that the managers there know of and did not follow, because they have a quorum.
@@ -99,7 +99,7 @@ async fn greet_all(peers: &Peers) -> GreetingResults {
     }
 }
 
-/// Greets the manager that answers at an address which the operator gave. The address in its answer is only a hint,
+/// Greets the manager that responds at an address which the operator gave. The address in its response is only a hint,
 /// until it is greeted over a connection that checks its certificate.
 async fn greet_at(peers: &Peers, addr: &str) -> Result<(), Status> {
     if *addr == peers.addresses.own().addr.to_string() {
@@ -112,11 +112,11 @@ async fn dial(peers: &Peers, addr: &str) -> Result<Channel, Status> {
     Dialler::new(peers.credentials.clone()).to_manager(addr).await.map_err(|e| e.to_status())
 }
 
-/// Sends one greeting and stores the addresses in the answer. `node`: the node whose certificate the channel was
+/// Sends one greeting and stores the addresses in the response. `node`: the node whose certificate the channel was
 /// checked for. `None` if the channel was not checked for a certain node.
 async fn greet(peers: &Peers, addr: &str, (node, channel): (Option<NodeId>, Channel)) -> Result<(), Status> {
-    // This survey is answered even if this manager is in an earlier epoch. From the answer this manager learns that the
-    // cluster has continued without it.
+    // This survey is answered even if this manager is in an earlier epoch. From the response this manager learns that
+    // the cluster has continued without it.
     let request = survey::survey_request(peers);
     let survey = RecoveryClient::new(channel.clone()).survey(request).await?.into_inner();
     let reported = survey::lineage_of(&survey);
@@ -166,7 +166,7 @@ async fn note_other_epoch(peers: &Peers, reported: &Lineage, (node, addr): (Opti
 /// Asks the manager at `addr` to connect to this manager's future address.
 ///
 /// # Errors
-/// That manager cannot connect there, or it does not answer.
+/// That manager cannot connect there, or it does not respond.
 pub async fn check_future_address(
     peers: &Peers,
     addr: &str,
@@ -185,11 +185,10 @@ fn timed_out(addr: &str) -> Status {
     Status::unavailable(format!("{addr} did not respond within {} s", DEADLINE.as_secs()))
 }
 
-/// Asks which manager answers at an address that the operator gave. `epoch` is the caller's own. Nothing is
-/// changed.
+/// Asks which manager responds at an address that the operator gave. `epoch` is the caller's own. Nothing is changed.
 ///
 /// # Errors
-/// Nobody answers at this address, or no manager of this cluster does.
+/// Nobody responds at this address, or no manager of this cluster does.
 pub async fn identify_manager(dialler: &Dialler, epoch: Epoch, addr: &str) -> Result<FoundManager, Status> {
     let request = v1::SurveyRequest { epoch: epoch.as_u64(), ..v1::SurveyRequest::default() };
     let asked = async {

@@ -11,7 +11,7 @@ use swarm_codec::{decode, encode};
 use swarm_model::{Epoch, Lineage, LineageRelation, NodeId};
 
 const FILE_NAME: &str = "epochs";
-/// The most epochs in `declined_epochs`. One more replaces the oldest.
+/// Maximum number of epochs in `declined_epochs`. A new one evicts the oldest.
 const MAX_DECLINED_EPOCHS: usize = 64;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

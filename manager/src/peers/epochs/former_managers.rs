@@ -10,7 +10,7 @@ use std::time::Duration;
 use swarm_identity::Dialler;
 use tokio_util::sync::CancellationToken;
 
-/// Pause between two rounds. Nobody waits for the result, and usually nobody answers.
+/// Pause between two rounds. Nobody waits for the result, and usually nobody responds.
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
 
 /// Runs until stopped. `former`: addresses of the managers that this one continued without.

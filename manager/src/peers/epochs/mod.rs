@@ -64,7 +64,7 @@ fn note_confirmed_epoch(peers: &Peers, reported: &Lineage, node: NodeId, addr: S
     }
 }
 
-/// Asks a manager on record for its epoch, because it is said to be in another one. `addr`: where it is said to answer.
+/// Asks a manager on record for its epoch, because it is said to be in another one. `addr`: where it is said to respond.
 pub async fn confirm_epoch(peers: &Peers, node: NodeId, addr: SocketAddr) {
     if !is_manager(peers, node) {
         return;

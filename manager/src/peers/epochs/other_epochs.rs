@@ -1,7 +1,7 @@
 //! Decides what this manager does when other managers are in another epoch of the cluster: follow, stay, or warn.
 //!
-//! After a forced recovery or a restore the cluster has a later epoch. A manager that learns of a later epoch stops
-//! its Raft and becomes a worker; its Raft directory is kept as `raft.old`. Workers refuse sessions with managers of an
+//! After a forced recovery or a restore the cluster has a later epoch. A manager that learns of a later epoch stops its
+//! Raft and becomes a worker; its Raft directory is kept as `raft.old`. Workers reject sessions with managers of an
 //! earlier epoch.
 //!
 //! Managers that have a quorum do not follow by themselves. If they have had a quorum for a second when they learn of
@@ -13,7 +13,7 @@
 //! because it then has a quorum before it learns of the later epoch.
 //!
 //! Two histories of a cluster that continued separately are called branches. They never merge by themselves. Managers
-//! refuse greetings from another branch, and a node does not renew its certificate with a manager of another branch. A
+//! reject greetings from another branch, and a node does not renew its certificate with a manager of another branch. A
 //! worker stays with its branch, and names it when it registers. An operator moves a worker with `rejoin`. A manager
 //! has to leave and join again, because it holds state that the other branch does not have.
 
@@ -29,10 +29,10 @@ use swarm_model::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, NodeId};
 const QUORUM_STABLE_AFTER: Duration = Duration::from_secs(1);
 /// A warning is shown for this time after the last report.
 const WARN_FOR: Duration = Duration::from_secs(60);
-/// A forced recovery takes at most this time, from the first question to the other managers until it is done or
-/// given up.
+/// A forced recovery takes at most this time, from the first survey of the other managers until it is done or
+/// abandoned.
 const FORCED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most reports that are kept. An operator who has forced more recoveries than this has been warned enough.
+/// Maximum number of reports that are kept. An operator who has forced more recoveries than this has been warned enough.
 const MAX_REPORTS: usize = 16;
 
 pub struct OtherEpochs {
@@ -59,7 +59,7 @@ struct LaterEpoch {
     manager: String,
 }
 
-/// The current answer of a manager that reported an epoch before.
+/// The current response of a manager that reported an epoch before.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EpochAnswer {
     /// It is not, or no longer, a manager on record. Its earlier report does not count.
@@ -223,7 +223,7 @@ impl OtherEpochs {
     }
 
     pub fn is_continuing_alone(&self) -> bool {
-        // A recovery ends soon: either this process is replaced, or it was given up.
+        // A recovery ends soon: either this process is replaced, or the recovery was abandoned.
         self.continuing_alone.lock().is_some_and(|since| since.elapsed() < FORCED_RECOVERY_TIMEOUT)
     }
 

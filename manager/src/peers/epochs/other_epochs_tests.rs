@@ -28,7 +28,7 @@ fn node(n: u8) -> NodeId {
     NodeId::from_random([n; 16])
 }
 
-/// No manager answers.
+/// No manager responds.
 fn no_answer(_: NodeId) -> EpochAnswer {
     EpochAnswer::NoAnswer
 }

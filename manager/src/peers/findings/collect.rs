@@ -13,14 +13,14 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// Time for a manager to answer. It waits up to 20 s for a change.
+/// Time for a manager to respond. It waits up to 20 s for a change.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(25);
-/// Pause after a manager did not answer.
+/// Pause after a manager did not respond.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 /// The list of managers is read again after this time, even if no role has changed: a manager may have a new address.
 const MANAGERS_CHECK: Duration = Duration::from_secs(30);
 
-/// Asks all other managers until stopped. Each of them answers when something has changed, or after 20 s. So a manager
+/// Asks all other managers until stopped. Each of them responds when something has changed, or after 20 s. So a manager
 /// asks an idle one three times a minute.
 pub async fn collect_findings(peers: Arc<Peers>, reports: Arc<FindingReports>, stop: CancellationToken) {
     let mut roles = peers.replica.watch_roles();
@@ -59,7 +59,7 @@ fn other_managers(peers: &Peers) -> BTreeMap<NodeId, ManagerPeer> {
     })
 }
 
-/// Asks one manager for its findings again and again. `seen` is the version of its last answer; 0 asks for everything.
+/// Asks one manager for its findings again and again. `seen` is the version of its last response; 0 asks for everything.
 async fn follow(peers: Arc<Peers>, reports: Arc<FindingReports>, manager: NodeId) {
     let mut seen = 0;
     loop {

@@ -19,11 +19,11 @@ use tokio::time::timeout;
 
 /// Findings that one manager sends to another.
 const MAX_FORWARDED: usize = 5_000;
-/// How long a manager waits for a change before it answers another one. The caller's own timeout is longer.
+/// How long a manager waits for a change before it responds to another one. The caller's own timeout is longer.
 const CHANGE_WAIT: Duration = Duration::from_secs(20);
 /// How long findings are kept after the session that reported them, or the manager that forwarded them, was lost.
 const KEPT: Duration = Duration::from_secs(15);
-/// How long the reason for refusing a node is kept. A node that runs asks again at least once a minute.
+/// How long the reason for rejecting a node is kept. A node that runs asks again at least once a minute.
 const REFUSAL_KEPT: Duration = Duration::from_secs(150);
 
 type ByNode = BTreeMap<NodeId, Vec<Finding>>;
@@ -43,9 +43,9 @@ struct Reports {
     own_sessions: ByNode,
     /// Findings of nodes that have a session with another manager, by that manager.
     forwarded: BTreeMap<NodeId, ByNode>,
-    /// Findings of nodes whose session has ended, or whose manager does not answer, and since when.
+    /// Findings of nodes whose session has ended, or whose manager does not respond, and since when.
     orphaned: BTreeMap<NodeId, (Instant, Vec<Finding>)>,
-    /// Nodes in `own_sessions` that have no session, because this manager has refused them, and when it last did.
+    /// Nodes in `own_sessions` that have no session, because this manager has rejected them, and when it last did.
     refused: BTreeMap<NodeId, Instant>,
 }
 
@@ -79,7 +79,7 @@ impl FindingReports {
         self.version.send_modify(|version| *version += 1);
     }
 
-    /// Reports for a node why this manager has refused it.
+    /// Reports for a node why this manager has rejected it.
     pub fn set_refusal_of(&self, node: NodeId, reason: Finding, now: Instant) {
         self.set_reports_of(node, vec![reason]);
         self.reports.lock().refused.insert(node, now);
@@ -104,7 +104,7 @@ impl FindingReports {
         self.version.send_modify(|version| *version += 1);
     }
 
-    /// Notes that another manager does not answer, or is no manager any more.
+    /// Notes that another manager does not respond, or is not a manager anymore.
     fn manager_lost(&self, manager: NodeId, now: Instant) {
         let mut reports = self.reports.lock();
         if let Some(findings) = reports.forwarded.remove(&manager) {
@@ -137,7 +137,7 @@ impl FindingReports {
         self.version.subscribe()
     }
 
-    /// The answer for another manager: waits for a change if the caller has seen the latest version.
+    /// The response for another manager: waits for a change if the caller has seen the latest version.
     pub async fn collected(&self, seen: u64) -> v1::CollectFindingsResponse {
         let mut newest = self.own_version.subscribe();
         let changed = newest.wait_for(|version| *version != seen);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn refusal_is_forgotten_unless_it_is_repeated() {
+    fn rejection_is_forgotten_unless_it_is_repeated() {
         let (reports, now) = (FindingReports::new(1), Instant::now());
         [1, 2].into_iter().for_each(|of| reports.set_refusal_of(node(of), finding(of, "refused"), now));
         reports.set_reports_of(node(2), vec![finding(2, "clock")]);

@@ -14,10 +14,10 @@ use tonic::Status;
 
 pub type BackupStream = ReceiverStream<Result<BackupPart, Status>>;
 
-/// The most parts that are prepared before the caller has read them.
+/// Maximum number of parts that are prepared before the caller has read them.
 const PARTS_IN_FLIGHT: usize = 2;
-/// Time for the caller to read one part. After that the backup ends, because no other can be taken from this manager
-/// meanwhile.
+/// Time for the caller to read one part. After that the backup ends, because no other can be taken from this manager in
+/// the meantime.
 const PART_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Starts a backup. There is one at a time, because each holds the whole state in memory and deriving the key takes

@@ -1,7 +1,7 @@
 //! Validates a sequence of changes by applying them to a copy of the state.
 //!
-//! The requests become commands in the same functions as real ones, and the same `apply` judges them. So a check cannot accept what
-//! the real request would reject, unless the cluster changes in between.
+//! The requests become commands in the same functions as real ones, and the same `apply` validates them. So a check cannot accept
+//! what the real request would reject, unless the cluster changes in between.
 
 use super::service_warnings::cluster_warnings;
 use super::{file, network, service};
@@ -21,7 +21,7 @@ use tonic::{Status, Streaming};
 /// Each check holds a copy of the state's indices, so only a few run at once, and none for long.
 static RUNNING_CHECKS: Semaphore = Semaphore::const_new(4);
 const DEADLINE: Duration = Duration::from_secs(100);
-/// More than a plan can have that replaces every service, secret, config and network of a cluster.
+/// Large enough for a plan that replaces every service, secret, config and network of a cluster.
 const MAX_CHANGES: usize = 50_000;
 
 /// The caller must have waited for current records.

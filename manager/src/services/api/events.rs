@@ -22,7 +22,7 @@ const MESSAGES_IN_FLIGHT: usize = 16;
 /// How often the caller's permission is checked. A removed user gets events for no longer than this.
 const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Starts a watch. It includes everything that happens after the caller has received the first byte of the answer.
+/// Starts a watch. It includes everything that happens after the caller has received the first byte of the response.
 pub fn watch(
     ctx: &Arc<ManagerContext>,
     permit: Authorized<WatchEventsRequest>,
@@ -48,7 +48,7 @@ struct Watch {
     ctx: Arc<ManagerContext>,
     permit: Authorized<()>,
     status: watch::Receiver<RaftStatus>,
-    /// The leader's node id.
+    /// The leader's node ID.
     leader: Option<String>,
     findings: watch::Receiver<FindingList>,
     out: mpsc::Sender<Result<WatchEventsResponse, Status>>,

@@ -42,7 +42,8 @@ fn read(kind: FileKind, document: &str) -> Result<FileSpec, Status> {
     })
 }
 
-/// Changes the labels of a file, its data, or both. The caller must have waited for current records, because the reference is resolved in them.
+/// Updates the labels of a secret or config, its data, or both. The caller must have waited for current records, because the reference is
+/// resolved in them.
 pub async fn update(
     ctx: &ManagerContext,
     permit: Authorized<v1::UpdateFileRequest>,
@@ -86,7 +87,7 @@ pub fn find(records: &impl Records, kind: i32, reference: &str) -> Result<Servic
         .read(|state| state.resolve_file(kind, reference, Purpose::Change).cloned().map_err(|e| refusal(&e)))
 }
 
-/// Removes a file that no service uses. The caller must have waited for current records.
+/// Removes a secret or config that no service uses. The caller must have waited for current records.
 pub async fn remove(
     ctx: &ManagerContext,
     permit: Authorized<v1::RemoveFileRequest>,

@@ -1,4 +1,4 @@
-//! Examines nodes, and passes questions on to them.
+//! Runs diagnostics on nodes, and forwards requests to them.
 
 use crate::access::{Authorized, Denied, permits_details, permits_question};
 use crate::clock::now_ms;
@@ -31,7 +31,7 @@ enum Examined {
     Dead,
     /// The node never was up, or has left.
     Absent,
-    /// The node should answer and does not.
+    /// The node should be reachable but does not respond.
     Silent,
     NotPossible(NotExamined),
 }
@@ -94,8 +94,8 @@ fn add_details(state: &State, finding: &mut v1::Finding) {
     }
 }
 
-/// The nodes that have a problem with one of the wanted nodes. They are asked too, because only they may know whether it still
-/// lasts.
+/// The nodes that report a problem with one of the requested nodes. They are queried too, because only they may know whether
+/// it persists.
 fn partners(wanted: &BTreeSet<NodeId>, known: &[ClusterFinding]) -> BTreeSet<NodeId> {
     let is_between = |merged: &&ClusterFinding| {
         merged.finding.other.is_some() && merged.nodes().any(|node| wanted.contains(&node.id))
@@ -144,7 +144,7 @@ impl Results {
     }
 }
 
-/// Asks again for a while if the node should answer: its daemon may just be restarting, or its session moving to
+/// Asks again for a while if the node should respond: its daemon may just be restarting, or its session moving to
 /// another manager.
 async fn examine_node(
     ctx: &ManagerContext,
@@ -186,11 +186,11 @@ async fn examine_node(
     }
 }
 
-/// Lets the node run its checks, once it has shown that it is there.
+/// Runs the node's checks once it has proved reachable.
 async fn ask_to_examine(ctx: &ManagerContext, node: NodeId) -> Result<answer::Kind, AskFailed> {
     let ask_for = |kind, deadline_ms| ask(ctx, node, v1::Question { number: 0, deadline_ms, kind });
     match ask_for(None, PRESENCE_MS).await {
-        // Every node refuses a question without content at once.
+        // Every node rejects an empty request at once.
         Ok(_) | Err(AskFailed::Refused(_)) => {}
         Err(failed) => return Err(failed),
     }

@@ -2,7 +2,7 @@
 //! only displayed.
 //!
 //! A manager reports what it can tell itself: what its own host's gossip says, and whether the node has a session with
-//! it, or with another manager that answers. Everything else is shown as unknown.
+//! it, or with another manager that responds. Everything else is shown as unknown.
 
 use crate::peers::ManagerReachability;
 use crate::services::ManagerContext;
@@ -47,7 +47,7 @@ impl LocalGossip {
         report.is_some_and(|report| matches!(report.state, v1::Hearing::Suspect | v1::Hearing::Down))
     }
 
-    /// How long the last answers of other nodes took.
+    /// How long the last responses of other nodes took.
     pub fn round_trips(&self) -> BTreeMap<NodeId, Duration> {
         self.reports().into_iter().filter_map(|(node, report)| Some((node, report.round_trip?))).collect()
     }
@@ -58,7 +58,7 @@ impl LocalGossip {
     }
 }
 
-/// The data for one answer, read once for all nodes.
+/// The data for one response, read once for all nodes.
 pub struct LivenessView<'a> {
     me: NodeId,
     gossip_reports: BTreeMap<NodeId, GossipReport>,
@@ -90,7 +90,7 @@ impl<'a> LivenessView<'a> {
         let held_by = manager.filter(|_| session == SessionStanding::Held);
         v1::Liveness {
             gossip: gossip.into(),
-            // 0 means that there was no answer, so a shorter time counts as one microsecond.
+            // 0 means that there was no response, so a shorter time counts as one microsecond.
             round_trip_us: round_trip.map_or(0, |t| u64::try_from(t.as_micros()).unwrap_or(u64::MAX).max(1)),
             session: session.into(),
             session_manager: held_by.map(|manager| manager.to_string()).unwrap_or_default(),
@@ -111,7 +111,7 @@ enum SessionHolder {
     Here {
         open: bool,
     },
-    /// Another manager. As long as that manager answers, it reports when it loses the node.
+    /// Another manager. As long as that manager responds, it reports when it loses the node.
     There {
         answers: bool,
     },

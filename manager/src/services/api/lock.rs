@@ -32,7 +32,7 @@ pub async fn set(
 
 /// The new unlock key. Except for a new cluster, `swarmctl` makes the key and sends it, so that the operator has it
 /// before any manager uses it. If the key were made here, and all managers stopped before the caller had read the
-/// answer, nobody could unlock their files.
+/// response, nobody could unlock their files.
 fn offered(text: &str) -> Result<UnlockSecret, Status> {
     let key = match text {
         "" => UnlockKey::generate(),

@@ -1,5 +1,5 @@
-//! The control API. Each call is converted, authorised, proposed and converted back. There is one file for each
-//! kind of object.
+//! The control API. Each call is converted, authorized, proposed and converted back. There is one file for each kind of
+//! object.
 
 mod backup;
 mod check;
@@ -46,8 +46,8 @@ pub use liveness::{GossipReport, GossipView, LocalGossip};
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// How long to wait for a leader when there has been no quorum for a while. A leader that has just come back
-/// answers within this time.
+/// How long to wait for a leader when there has been no quorum for a while. A leader that has just come back responds
+/// within this time.
 const NO_QUORUM_WAIT: Duration = Duration::from_millis(150);
 
 /// Whether this manager is being demoted, as far as it knows.
@@ -77,7 +77,7 @@ impl ControlService {
         Ok(self.ctx.access.admit(self.listener, method, request).await?.permit)
     }
 
-    /// Admits a call whose answer must include everything committed before it.
+    /// Admits a call whose response must include everything committed before it.
     async fn admit_fresh<R>(&self, method: Method, request: Request<R>) -> Result<Authorized<R>, Status> {
         let permit = self.admit(method, request).await?;
         self.barrier().await?;
@@ -91,7 +91,7 @@ impl ControlService {
         }
     }
 
-    /// Converts the error. If there is no leader, the message also names the managers that do not answer.
+    /// Converts the error. If there is no leader, the message also names the managers that do not respond.
     async fn explain(&self, error: NotFresh) -> Status {
         match error {
             NotFresh::NoLeader => self.ctx.proposer.no_leader().await.into(),
@@ -110,8 +110,8 @@ impl ControlService {
         }
     }
 
-    /// How long a caller that accepts an old answer waits for a leader: as long as an election takes, or only
-    /// briefly if there is no quorum.
+    /// How long a caller that accepts an old response waits for a leader: as long as an election takes, or only briefly
+    /// if there is no quorum.
     fn leader_wait(&self) -> Duration {
         match self.ctx.peers.other_epochs.lacks_quorum() {
             true => NO_QUORUM_WAIT,
@@ -119,7 +119,7 @@ impl ControlService {
         }
     }
 
-    /// Admits a read. Callers on the local socket may accept an old answer (`ACCEPT_STALE`). They get one, marked as
+    /// Admits a read. Callers on the local socket may accept an old response (`ACCEPT_STALE`). They get one, marked as
     /// such, if there is no quorum, or if this manager is behind the leader, for example because its disk is full.
     async fn admit_read<R>(
         &self,
@@ -146,7 +146,7 @@ impl ControlService {
     }
 }
 
-/// Whether an answer includes everything committed before the call.
+/// Whether a response includes everything committed before the call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Freshness {
     Fresh,
@@ -176,8 +176,7 @@ impl Freshness {
 
 #[tonic::async_trait]
 impl Control for ControlService {
-    /// Answers from this manager's view, even without a leader, because the caller may want to know why there is
-    /// none.
+    /// Responds from this manager's view, even without a leader, because the caller may want to know why there is none.
     async fn get_cluster(&self, request: Request<GetClusterRequest>) -> Answer<GetClusterResponse> {
         self.admit(Method::GetCluster, request).await?;
         cluster::get(&self.ctx).await.map(Response::new)
@@ -500,7 +499,7 @@ impl Control for ControlService {
     }
 
     async fn ask_node(&self, request: Request<AskNodeRequest>) -> Answer<AskNodeResponse> {
-        // A trace sends packets in a sandbox's name. Other questions change nothing, and `top` asks them each second.
+        // A trace sends packets in a sandbox's name. Other requests change nothing, and `top` sends them every second.
         let kind = request.get_ref().question.as_ref().and_then(|question| question.kind.as_ref());
         let opened =
             matches!(kind, Some(question::Kind::Trace(_))).then(|| self.open(Method::AskNode, &request));

@@ -38,7 +38,7 @@ pub fn create_command(
     let spec: NetworkSpec = required("spec", asked.spec)?.try_into()?;
     check_network_name(spec.name.as_str()).map_err(|e| Status::invalid_argument(e.to_string()))?;
     if is_ingress && spec.attachable {
-        // Containers could attach, but would reach nothing. The words are Docker's.
+        // Containers could attach, but would reach nothing. The message is Docker's.
         return Err(Status::invalid_argument("ingress network cannot be attachable"));
     }
     let given: Vec<IpNet> = spec.given_subnets().collect();
@@ -76,8 +76,8 @@ pub async fn remove(
             "network {reference} is predefined and cannot be removed"
         )));
     }
-    // The earlier answer and the network are looked up under one lock: if this request repeats an earlier one, that
-    // one may be removing the network at this moment. `Err` holds the final answer, if nothing is to be proposed.
+    // The earlier response and the network are looked up under one lock: if this request repeats an earlier one, that
+    // one may be removing the network at this moment. `Err` holds the final response, if nothing is to be proposed.
     let network = ctx.replica.read(|state| match state.answered(&request, Verb::RemoveNetwork) {
         Some(reply) => Err(removed(&reply)),
         None => match state.resolve_network(reference, Purpose::Change) {

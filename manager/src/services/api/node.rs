@@ -87,7 +87,7 @@ fn is_router(state: &State, endpoint: &Endpoint) -> bool {
 }
 
 /// Whether a change can be proposed without first waiting for current records. The records are used only to find the
-/// node that the reference names. If that node has been removed meanwhile, `apply` refuses the change.
+/// node that the reference names. If that node has been removed in the meantime, `apply` rejects the change.
 pub fn needs_no_barrier(ctx: &ManagerContext, asked: &v1::UpdateNodeRequest) -> bool {
     asked.role() == v1::Role::Unspecified && resolve(ctx, &asked.reference, Purpose::Change).is_ok()
 }
@@ -131,7 +131,7 @@ pub async fn remove(
     }
 }
 
-/// How to name a node in a suggested command: its host name, or its id if the name is ambiguous.
+/// How to name a node in a suggested command: its hostname, or its ID if the name is ambiguous.
 fn unambiguous_reference(ctx: &ManagerContext, id: NodeId) -> String {
     ctx.replica.read(|state| match state.node(&id).map(|node| &node.hostname) {
         Some(host) if state.resolve_node(host, Purpose::Change).is_ok_and(|found| found.id == id) => {
@@ -141,7 +141,7 @@ fn unambiguous_reference(ctx: &ManagerContext, id: NodeId) -> String {
     })
 }
 
-/// Finds a node for a change. Returns its id and host name, and tells them the audit log.
+/// Finds a node for a change. Returns its ID and hostname, and passes them to the audit log.
 fn resolve_to_change(
     ctx: &ManagerContext,
     reference: &str,

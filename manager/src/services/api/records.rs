@@ -1,4 +1,4 @@
-//! Lets a request become a command in the same way for the replicated state and for a copy of it.
+//! Converts a request to a command in the same way for the replicated state and for a copy of it.
 
 use crate::replica::StateReplica;
 use swarm_state::State;

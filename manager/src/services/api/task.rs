@@ -50,7 +50,7 @@ pub fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
         move |attempt: &&FailedAttempt| task.status.state != TaskState::Failed || attempt.end.number != last;
     task.failed_attempts.iter().filter(is_repeated).map(move |FailedAttempt { end, exit_code, ended_ms }| {
         v1::Task {
-            // An id has 25 characters, and lists show only its beginning.
+            // An ID has 25 characters, and lists show only its beginning.
             id: format!("{:05x}", end.number % 0x10_0000)
                 .chars()
                 .chain(task.id.as_str().chars().take(20))
@@ -109,10 +109,10 @@ pub fn completed_without_task<'s>(
     })
 }
 
-/// Its id depends only on the service and the slot.
+/// Its ID depends only on the service and the slot.
 fn task_without_record(service: &Service, slot: Option<SlotId>, status: v1::TaskStatus) -> v1::Task {
     let number = slot.map_or(0, SlotId::number);
-    // An id has 25 characters: 6 for the slot, because lists show only the beginning of an id, and 19 of the service's id.
+    // An ID has 25 characters: 6 for the slot, because lists show only the beginning of an ID, and 19 of the service's ID.
     let prefix = match slot.and_then(SlotId::node) {
         Some(node) => node.short().chars().take(6).collect(),
         None => format!("{number:0>6}"),

@@ -1,4 +1,4 @@
-//! Lists tasks service by service: first those that have a record, in the order of their ids, then those that have none.
+//! Lists tasks service by service: first those that have a record, in the order of their IDs, then those that have none.
 
 use super::page::{PageBudget, invalid_page};
 use super::task::{completed_without_task, failed_attempts, to_message, waiting_task};

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn s20_a_certificate_of_another_cluster_is_refused() {
+    fn s20_a_certificate_of_another_cluster_is_rejected() {
         let given = ClusterId::from_random([2; 16]);
         assert_eq!(verdict(given, 0), Err(GraceError::OtherCluster { given, ours: ours() }));
     }

@@ -64,15 +64,15 @@ pub async fn issue(
     .await
 }
 
-/// Ties the request id to the key in the certificate request. Otherwise another caller that sends the same id would get
-/// the remembered answer to the first one.
+/// Ties the request ID to the key in the certificate request. Otherwise another caller that sends the same ID would get
+/// the remembered response to the first one.
 fn tie_to_key(request_id: &str, csr_der: &[u8]) -> Result<RequestId, Status> {
     let given = request_id_of(request_id)?.to_string();
     let tied = hash_with_request_key(&given, csr_der).map_err(|e| Status::invalid_argument(e.to_string()))?;
     Ok(RequestId::from_random(tied))
 }
 
-/// Finds the token. There are three errors: it is malformed, of another cluster, or not valid (any more). For tokens
+/// Finds the token. There are three errors: it is malformed, of another cluster, or not valid (anymore). For tokens
 /// made by `join-token create`, `apply` has three more errors. All of them lead to exit code 5.
 fn check_token(ctx: &ManagerContext, token: &str) -> Result<(Cluster, MatchedToken), Status> {
     let cluster = ctx.replica.read(|state| state.cluster().cloned()).ok_or_else(no_cluster)?;

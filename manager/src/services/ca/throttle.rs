@@ -1,8 +1,8 @@
-//! Limits how often one address may fail to join: each address has a number of attempts that refills slowly.
+//! Rate-limits failed joins with a token bucket for each address.
 //!
 //! A valid token is accepted from every address, even one that has failed too often. Many hosts may share an address,
 //! and a host that guesses tokens must not keep out the others. So the limit does not prevent guessing; the 128 random
-//! bits of a secret do. The limit saves work: beyond it, a request with an invalid token is refused without a check
+//! bits of a secret do. The limit saves work: beyond it, a request with an invalid token is rejected without a check
 //! against current records, which would need the other managers.
 
 use crate::services::ManagerContext;
@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 const BURST: u32 = 20;
 /// An address gets one attempt back in this time. That is 28,800 guesses a day, of 2^128.
 const REFILL: Duration = Duration::from_secs(3);
-/// The most addresses that are remembered. One more replaces the address whose last failure is the oldest.
+/// Maximum number of addresses that are remembered. A new one evicts the address whose last failure is the oldest.
 const MAX_ADDRESSES: usize = 4096;
 
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl Bucket {
 }
 
 /// Runs `check` on this manager's records, and again once they are current. A request that fails the first check needs
-/// one of its address's attempts. It gets the attempt back unless the second check refuses the request too.
+/// one of its address's attempts. It gets the attempt back unless the second check rejects the request too.
 ///
 /// # Errors
 /// The errors of `check`; too many failed attempts; the records could not be brought up to date.

@@ -6,7 +6,7 @@ use swarm_model::{Incarnation, Node};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Shortest time between two writes. Each write is a Raft entry and is sent to other nodes.
+/// Minimum interval between writes. Each write is a Raft entry and is sent to other nodes.
 const WRITE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]

@@ -11,7 +11,7 @@ use swarm_state::{Command, Reply};
 use tonic::Status;
 
 /// # Errors
-/// `AlreadyExists`: the node has a session, and the caller does not know its id. So the caller runs on a copy of the
+/// `AlreadyExists`: the node has a session, and the caller does not know its ID. So the caller runs on a copy of the
 /// node's files. Nothing is changed.
 pub async fn leave(
     ctx: &ManagerContext,

@@ -36,7 +36,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// A worker must register within this time after it opened its stream.
 const REGISTER_DEADLINE: Duration = Duration::from_secs(5);
-/// The most messages that are under way to one worker. Further changes wait in the session's `Outbox`.
+/// Maximum number of messages that are in progress to one worker. Further changes wait in the session's `Outbox`.
 const MESSAGES_IN_FLIGHT: usize = 8;
 
 pub use server::SessionServer;
@@ -87,7 +87,7 @@ impl Dispatcher for DispatcherService {
             let permit = ctx.access.admit(ApiListener::Tls, Method::Leave, request).await?.permit;
             leave::leave(&ctx, permit).await.map(Response::new)
         };
-        // The call is completed even if the node disconnects before the answer, so the audit log has its result.
+        // The call is completed even if the node disconnects before the response, so the audit log has its result.
         self.ctx.run_to_completion(opened.close(call)).await
     }
 }
@@ -155,8 +155,8 @@ fn check_claim(ctx: &ManagerContext, registration: &Registration) -> Result<(), 
     checked.map_err(Status::failed_precondition)
 }
 
-/// Refuses a node that runs on a copy of another node's files. Otherwise the two would end each other's sessions for
-/// ever.
+/// Rejects a node that runs on a copy of another node's files. Otherwise the two would end each other's sessions
+/// forever.
 fn refuse_copy(ctx: &ManagerContext, registration: &Registration) -> Result<(), Status> {
     let here =
         ThisManager { id: ctx.me().node, has_open_session: ctx.replica.sessions().holds(registration.node) };
@@ -175,7 +175,7 @@ fn refuse_copy(ctx: &ManagerContext, registration: &Registration) -> Result<(), 
     }
 }
 
-/// Warns if another node has the same data-path address. That is not refused, because the record of the other node may
+/// Warns if another node has the same data-path address. That is not rejected, because the record of the other node may
 /// be out of date: its host may just have joined again as a new node, or lost the address to this one.
 fn warn_of_shared_data_path(ctx: &ManagerContext, registration: &Registration) {
     let other = ctx

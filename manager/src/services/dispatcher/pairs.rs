@@ -43,7 +43,7 @@ fn of_pair(ring: &SecretRing, one: NodeId, other: NodeId) -> PairRing {
 fn derive(generation: &Generation, one: NodeId, other: NodeId) -> Option<PairSecret> {
     let (low, high) = if one < other { (one, other) } else { (other, one) };
     let root = hkdf::Salt::new(hkdf::HKDF_SHA256, SALT).extract(&generation.pairs.0);
-    // All ids have the same length, so the concatenation is unambiguous.
+    // All IDs have the same length, so the concatenation is unambiguous.
     let info = [low.as_str().as_bytes(), high.as_str().as_bytes()];
     let mut secret = PairSecret([0; 32]);
     root.expand(&info, Length).and_then(|okm| okm.fill(&mut secret.0)).ok()?;

@@ -29,7 +29,7 @@ pub struct Registration {
     pub listed_at: Revision,
     /// The last session of this process. `None` from an older release.
     pub last: Option<LastSession>,
-    /// The revision of the node's present assignment, and the feature level of the manager that sent it. `None`: the node needs a
+    /// The revision of the node's current assignment, and the feature level of the manager that sent it. `None`: the node needs a
     /// complete assignment.
     pub assigned: Option<(Revision, u32)>,
     /// The epoch that the node follows. A node of an older release does not report it and counts as in the first
@@ -108,7 +108,7 @@ impl Registration {
     /// Whether this process runs on a copy of another node's files: the node has a session that this process
     /// never had.
     ///
-    /// A recorded session with this manager that is not open any more does not count. A recorded session with another manager
+    /// A recorded session with this manager that is not open anymore does not count. A recorded session with another manager
     /// counts until the leader declares the node Unknown.
     pub fn is_copy(&self, node: &Node, session: Option<&Session>, here: ThisManager) -> bool {
         self.last.is_some_and(|last| last.is_copy_of(node, session, here))
@@ -191,7 +191,7 @@ pub enum SessionValidity {
     NodeGone,
 }
 
-/// Checks a session, given by its id and feature level, against the record.
+/// Checks a session, given by its ID and feature level, against the record.
 pub fn session_validity(
     node: Option<&Node>,
     current: Option<&Session>,
@@ -272,7 +272,7 @@ mod tests {
         let found =
             |node: &Node| registration().node_with_same_data_path([node].into_iter()).map(|other| other.id);
         assert_eq!(found(&other(NodeState::Ready)), Some(id(2)));
-        // A host that was wiped and joins again is still on record under its old id.
+        // A host that was wiped and joins again is still on record under its old ID.
         for gone in [NodeState::Unknown, NodeState::Down, NodeState::Disconnected] {
             assert_eq!(found(&other(gone)), None);
         }
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(found(&Node { data_path_addr: elsewhere, ..other(NodeState::Ready) }), None);
     }
 
-    /// Regression: after a single manager was set back, a new sandbox got the address of a running one.
+    /// Regression: after the only manager's disk was restored from a snapshot, a new sandbox got the address of a running one.
     #[test]
     fn node_with_a_newer_assignment_must_report_its_endpoints() {
         let state = crate::testing::with_managers(&[1]);

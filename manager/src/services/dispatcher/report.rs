@@ -90,7 +90,7 @@ fn next(state: &State, node: NodeId, reported: &impl Report) -> Option<(Command,
 pub struct ReportedReadiness(Vec<(EndpointId, Readiness)>);
 
 impl From<v1::ReadinessReport> for ReportedReadiness {
-    /// Leaves out endpoints with an invalid id.
+    /// Leaves out endpoints with an invalid ID.
     fn from(report: v1::ReadinessReport) -> Self {
         let one = |one: &v1::EndpointReadiness| Some((one.endpoint.parse().ok()?, one.readiness().into()));
         Self(report.endpoints.iter().filter_map(one).collect())
@@ -111,7 +111,7 @@ impl Report for ReportedReadiness {
 pub struct ReportedTasks(Vec<(TaskId, TaskStatus)>);
 
 impl From<v1::TaskReport> for ReportedTasks {
-    /// Leaves out tasks with an invalid id or without a status.
+    /// Leaves out tasks with an invalid ID or without a status.
     fn from(report: v1::TaskReport) -> Self {
         let one = |one: v1::ReportedTask| Some((one.task.parse().ok()?, one.status?.into()));
         Self(report.tasks.into_iter().filter_map(one).collect())

@@ -292,7 +292,7 @@ impl LiveSession {
         }));
     }
 
-    /// Records the node's reported trouble, in a task of its own.
+    /// Records the problem that the node reports, in a task of its own.
     fn note_trouble(&mut self) {
         let (node, session) = (self.registration.node, self.outbox.session);
         let due = self.ctx.replica.read(|state| self.trouble.to_write(state.node(&node), Instant::now()));
@@ -366,7 +366,7 @@ impl LiveSession {
     /// leader notices the loss in its periodic rounds.
     async fn report_loss(&self, message: &str) {
         let node = self.registration.node;
-        // A node that came back at once may continue under the same session id.
+        // A node that came back at once may continue under the same session ID.
         if self.validity() != SessionValidity::Valid || self.ctx.replica.sessions().holds(node) {
             return;
         }

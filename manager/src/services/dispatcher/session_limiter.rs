@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 use swarm_model::{NodeId, Revision};
 
-/// The most sessions that a node may open within `WITHIN`. A node that loses its manager opens one, and so does a
-/// daemon that is restarted by hand.
+/// Maximum number of sessions that a node may open within `WITHIN`. A node that loses its manager opens one, and so
+/// does a daemon that is restarted by hand.
 const MAX_SESSIONS: usize = 3;
 const WITHIN: Duration = Duration::from_secs(8);
-/// The most nodes that are remembered. One more replaces the node whose last session is the oldest.
+/// Maximum number of nodes that are remembered. A new one evicts the node whose last session is the oldest.
 const MAX_NODES: usize = 10_000;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ struct RecentSessions {
 }
 
 impl SessionLimiter {
-    /// Counts a new session, or says how long the node must wait. A refused attempt does not extend the wait.
+    /// Counts a new session, or says how long the node must wait. A rejected attempt does not extend the wait.
     /// `changed`: the revision in which an operator last changed the node.
     pub fn admit(&mut self, node: NodeId, changed: Revision, now: Instant) -> Result<(), TooOften> {
         if self.recent.len() >= MAX_NODES && !self.recent.contains_key(&node) {

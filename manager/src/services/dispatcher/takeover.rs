@@ -1,9 +1,9 @@
 //! Takes over the endpoints of nodes into a state that is older than the nodes' assignments.
 //!
 //! The state is older if the cluster was restored from a backup or recovered by force, or if the disk of its only manager was
-//! set back. What runs on the nodes keeps its addresses: each node lists its endpoints before it gets an assignment, and they
-//! are created again as they were. An endpoint whose address, name or network is taken or gone is left out; the node then
-//! requests it again with another address, or names it as lost (`worker: sandbox/restore.rs`).
+//! restored from a snapshot. What runs on the nodes keeps its addresses: each node lists its endpoints before it gets an
+//! assignment, and they are created again as they were. An endpoint whose address, name or network is taken or gone is left
+//! out; the node then requests it again with another address, or names it as lost (`worker: sandbox/restore.rs`).
 
 use super::registration::Registration;
 use crate::access::Authorized;
@@ -16,7 +16,7 @@ use swarm_state::{Command, CreateEndpoints, MAX_ENDPOINTS_PER_COMMAND, NewEndpoi
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
-/// Refuses the registration of a node that has to list its endpoints. The node then registers again with the list.
+/// Rejects the registration of a node that has to list its endpoints. The node then registers again with the list.
 pub fn ask_for_endpoints(ctx: &ManagerContext, registration: &Registration) -> Result<(), Status> {
     if !ctx.replica.read(|state| registration.must_report_endpoints(state)) {
         return Ok(());

@@ -6,8 +6,8 @@ use swarm_model::{Escaped, Node, NodeState};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Shortest time between two writes. Each write is a Raft entry, so if a message keeps changing, some versions of it
-/// are never written.
+/// Minimum interval between writes. Each write is a Raft entry, so if a message keeps changing, some versions of it are
+/// never written.
 const WRITE_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_CHARACTERS: usize = 200;
 
@@ -22,7 +22,7 @@ pub struct TroubleReport {
 impl TroubleReport {
     /// Control characters are escaped here, because older releases print the recorded message as it is.
     pub fn update(&mut self, sentence: &str) {
-        // The first cut limits the work. The second is needed because escaping makes the text longer.
+        // The first truncation limits the work. The second is needed because escaping makes the text longer.
         let begin: String = sentence.chars().take(MAX_CHARACTERS).collect();
         self.message = Some(Escaped(&begin).to_string().chars().take(MAX_CHARACTERS).collect());
     }
@@ -72,7 +72,7 @@ mod tests {
         report.update(&"x".repeat(5_000));
         assert_eq!(report.to_write(Some(&ready), now + WRITE_INTERVAL / 2), None);
         assert_eq!(report.to_write(Some(&ready), now + WRITE_INTERVAL).unwrap().len(), MAX_CHARACTERS);
-        // The trouble is over, and the record still names it.
+        // The problem is gone, but the record still has it.
         report.update("");
         assert_eq!(
             report.to_write(Some(&record(NodeState::Ready, "x")), now + WRITE_INTERVAL),

@@ -13,7 +13,7 @@ use swarm_state::Command;
 use tokio::time::timeout;
 use tonic::Status;
 
-/// A manager that does not answer within this time could not vote either.
+/// A manager that does not respond within this time could not vote either.
 const DIAL_DEADLINE: Duration = Duration::from_secs(3);
 /// How long to wait for another membership change to finish.
 const OTHER_CHANGES_DEADLINE: Duration = Duration::from_secs(30);
@@ -59,7 +59,7 @@ pub async fn join(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
     Ok(())
 }
 
-/// Checks that the joining manager answers at its address. If it does not, only the node's record has to be undone: a
+/// Checks that the joining manager responds at its address. If it does not, only the node's record has to be undone: a
 /// node that has no session and was no manager before is recorded as having left.
 async fn dial(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
     let reason = match timeout(DIAL_DEADLINE, ctx.peers.links.dial(joiner.addr, joiner.node)).await {
@@ -99,8 +99,8 @@ async fn make_voter(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status>
     Err(failed("could not promote the manager to voter", &error))
 }
 
-/// Removes older Raft ids of this node. A manager that lost its log joins again under a new id, and the old one
-/// never votes again.
+/// Removes older Raft IDs of this node. A manager that lost its log joins again under a new ID, and the old one never
+/// votes again.
 async fn remove_earlier_members(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
     let status = ctx.raft.status();
     let node = joiner.node.to_string();

@@ -1,9 +1,10 @@
 //! Removes a manager, on the leader: records it as a worker, removes it from Raft, then records that the node has
 //! left.
 //!
-//! The manager is recorded as a worker first, for three reasons. `apply` can refuse that, so two managers that leave at
+//! The manager is recorded as a worker first, for three reasons. `apply` can reject that, so two managers that leave at
 //! the same time cannot both take away a vote that the others need. If this leader fails afterwards, the next leader
-//! sees from the record that the manager has to be removed from Raft. And no manager hands leadership to it any more.
+//! sees from the record that the manager has to be removed from Raft. And no manager transfers leadership to it
+//! anymore.
 
 use super::failed;
 use crate::consensus::ProposeFailed;
@@ -19,7 +20,7 @@ use tonic::{Code, Status};
 
 /// How long to wait for other managers that are leaving, and for a new leader to hear the others.
 const OTHER_CHANGES_DEADLINE: Duration = Duration::from_secs(5);
-/// Pause between two checks of which voters answer: one heartbeat.
+/// Pause between two checks of which voters respond: one heartbeat.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Removes the node from Raft and records that it has left. When repeated, it skips the steps that are done.
@@ -37,11 +38,11 @@ pub async fn leave(ctx: &ManagerContext, node: NodeId) -> Result<(), Status> {
     Ok(())
 }
 
-/// Records the manager as a worker. If `apply` refuses this to protect the quorum, the record stays unchanged. That is
-/// no error, because Raft knows better which managers answer.
+/// Records the manager as a worker. If `apply` rejects this to protect the quorum, the record stays unchanged. That is
+/// not an error, because Raft knows better which managers respond.
 ///
 /// # Errors
-/// The refusal of `apply`: it is the last manager.
+/// The rejection of `apply`: it is the last manager.
 pub async fn record_as_worker(ctx: &ManagerContext, node: NodeId) -> Result<(), Status> {
     if ctx.replica.read(|state| state.node(&node).is_some_and(|node| node.role == Role::Worker)) {
         return Ok(());
@@ -69,7 +70,7 @@ fn raft_ids_of(status: &RaftStatus, node: NodeId) -> Vec<u64> {
     members.filter(|(_, member)| member.node == node).map(|(id, _)| *id).collect()
 }
 
-/// Waits until enough other voters answer. A new leader has not heard from any of them yet.
+/// Waits until enough other voters respond. A new leader has not heard from any of them yet.
 async fn wait_until_others_answer(ctx: &ManagerContext, id: u64, deadline: Instant) -> Result<(), Status> {
     loop {
         match check_removal(&ctx.raft.status(), id) {
@@ -109,9 +110,8 @@ mod tests {
     use super::*;
     use crate::testing::status;
 
-    /// Regression: a manager asked to leave just after leadership was handed over. The new leader had heard
-    /// nobody yet and refused, so the manager left without being removed from Raft. The next one to leave ended
-    /// the quorum.
+    /// Regression: a manager asked to leave just after leadership was handed over. The new leader had heard nobody yet
+    /// and rejected, so the manager left without being removed from Raft. The next one to leave ended the quorum.
     #[test]
     fn new_leader_waits_until_it_hears_the_others() {
         let heard = |ids: &[u64]| RaftStatus { heard: ids.iter().copied().collect(), ..status(&[1, 2, 3]) };

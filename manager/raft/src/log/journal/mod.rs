@@ -18,8 +18,8 @@
 //!
 //! # Why not sled alone
 //!
-//! With sled alone the log took a third of the managers' processor time under load: for its tree, for its threads, and
-//! for a second wait in `sync_file_range`.
+//! With sled alone the log took a third of the managers' CPU time under load: for its tree, for its threads, and for a
+//! second wait in `sync_file_range`.
 //!
 //! # Why every flush of sled is followed by an fdatasync
 //!
@@ -81,7 +81,7 @@ pub struct Journal<E> {
 }
 
 impl<E: StorageEngine> Journal<E> {
-    /// Opens the journal in `dir`, or creates it there. `dir` is also the folder of the backing engine.
+    /// Opens the journal in `dir`, or creates it there. `dir` is also the directory of the backing engine.
     pub fn open(backing: E, dir: &Path, sizes: Sizes) -> Result<Self, StorageEngineError> {
         let [first, second] = NAMES.map(|name| Segment::open(&dir.join(name)));
         let ((first, first_bytes), (second, second_bytes)) = (first?, second?);
@@ -283,7 +283,7 @@ impl<E: StorageEngine> StorageEngine for Journal<E> {
         if first > last {
             return Ok(Vec::new());
         }
-        // Locked for the whole read, so that no record moves to the backing engine meanwhile.
+        // Locked for the whole read, so that no record moves to the backing engine in the meantime.
         let state = self.state.lock();
         let (mut found, mut bytes, mut next) = (Vec::new(), 0, first);
         for (index, location) in state.entries.range(first..=last) {

@@ -356,7 +356,7 @@ fn long_log_moves_to_the_backing_engine() {
 }
 
 #[test]
-fn oversized_record_is_refused() {
+fn oversized_record_is_rejected() {
     let rig = Rig::new();
     assert!(rig.journal.put(0, &[1; 3_000]).is_err());
     assert!(rig.journal.put(0, &[1; 2_000]).is_ok());

@@ -37,7 +37,7 @@ pub async fn adopt(
     let warnings = check_engine(ctx, &target, &sources).await?;
     let mut names = BTreeSet::new();
     for (index, source) in sources.iter().enumerate() {
-        // The last command has the request's id, so that a repeated request finishes an interrupted one.
+        // The last command has the request's ID, so that a repeated request finishes an interrupted one.
         let request = if index + 1 == sources.len() { request } else { random::new_id() };
         let command = Command::ReassignVolumes(ReassignVolumes { from: source.id, to: target.id });
         match ctx.proposer.propose(permit.clone().map(|()| command), request).await?.reply {
@@ -173,7 +173,7 @@ mod tests {
         Holder { id, hostname, state, volumes: vec![volume] }
     }
 
-    /// The ids of the nodes whose volumes h2 would adopt.
+    /// The IDs of the nodes whose volumes h2 would adopt.
     fn sources(holders: &[Holder], from: &str) -> Result<String, String> {
         let found = find_sources(holders.to_vec(), &worker(2, NodeState::Ready), from);
         found

@@ -22,7 +22,7 @@ impl Holder {
     }
 }
 
-/// Sorted by id.
+/// Sorted by ID.
 pub fn holders(state: &State) -> Vec<Holder> {
     let volumes: Vec<Volume> = match state.has_slots() {
         true => state.volumes().cloned().collect(),
@@ -44,7 +44,7 @@ pub fn holders(state: &State) -> Vec<Holder> {
     holders.into_values().collect()
 }
 
-/// The holders with this hostname, or else those whose id starts with `reference`.
+/// The holders with this hostname, or else those whose ID starts with `reference`.
 pub fn matching(mut holders: Vec<Holder>, reference: &str) -> Result<Vec<Holder>, Status> {
     let is_named = |holder: &Holder| holder.hostname.eq_ignore_ascii_case(reference);
     if holders.iter().any(is_named) {
