@@ -11,7 +11,7 @@ use swarm_raft::{Member, MemberError, Status as RaftStatus};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Status};
 
-/// How long a manager tries to join. Catching up with a large state over a slow line takes time.
+/// How long a manager tries to join. Catching up with a large state over a slow link takes time.
 const JOIN_DEADLINE: Duration = Duration::from_secs(60);
 /// Time for one attempt. In it the leader connects to this manager, adds it as a learner, waits until it has caught up,
 /// and makes it a voter.
@@ -23,7 +23,7 @@ const ASK_DEADLINE: Duration = Duration::from_secs(2);
 
 pub async fn join(manager: &Manager, managers: &[String]) -> Result<(), ManagerError> {
     let deadline = Instant::now() + JOIN_DEADLINE;
-    let mut last = Status::unavailable("no manager to join was named: give at least one HOST:PORT");
+    let mut last = Status::unavailable("no manager to join was specified; give at least one HOST:PORT");
     loop {
         for addr in managers {
             match attempt(manager, addr).await {
@@ -39,7 +39,7 @@ pub async fn join(manager: &Manager, managers: &[String]) -> Result<(), ManagerE
     }
 }
 
-/// True if this answer is a decision. False if another manager, or the same one later, may answer differently.
+/// True if this response is a decision. False if another manager, or the same one later, may respond differently.
 fn is_final(status: &Status) -> bool {
     !matches!(
         status.code(),
@@ -71,28 +71,31 @@ async fn wait_for_state(manager: &Manager, deadline: Instant) -> Result<(), Mana
     match timeout(left, status.wait_for(is_done)).await {
         Ok(_) => Ok(()),
         Err(_) => Err(ManagerError::Refused(Status::deadline_exceeded(
-            "this manager was accepted, but has not received the cluster's state in time: it continues to catch up",
+            "this manager was accepted, but did not receive the cluster state in time; it is still catching up",
         ))),
     }
 }
 
-/// Undoes a join that was interrupted on this host. The leader finishes such a join nevertheless, and Raft would then
-/// count on a voter that does not run. Membership changes are made one after another, so the leader handles this
-/// request after the join.
+/// Undoes a join that was interrupted on this host. The leader finishes such a join anyway, and Raft would then count
+/// on a voter that does not run. Membership changes are made one after another, so the leader handles this request
+/// after the join.
 pub async fn undo_join(manager: &Manager, managers: &[String]) {
     let deadline = Instant::now() + LEAVE_DEADLINE;
-    let mut last = "no manager was named".to_owned();
+    let mut last = "no manager was specified".to_owned();
     while Instant::now() < deadline {
         for addr in managers {
             match timeout_at(deadline, ask_to_remove_from_raft(manager, addr)).await {
                 Ok(Ok(())) => return,
                 Ok(Err(status)) => last = status.message().to_owned(),
-                Err(_) => last = format!("{addr} did not answer in time"),
+                Err(_) => last = format!("{addr} did not respond in time"),
             }
         }
         tokio::time::sleep(PAUSE).await;
     }
-    tracing::warn!(reason = last, "the managers may still count on this node, which did not join after all");
+    tracing::warn!(
+        reason = last,
+        "this node failed to join, but the managers may still count it as a member"
+    );
 }
 
 async fn ask_to_remove_from_raft(manager: &Manager, addr: &str) -> Result<(), Status> {
@@ -105,8 +108,8 @@ async fn ask_to_remove_from_raft(manager: &Manager, addr: &str) -> Result<(), St
     }
 }
 
-/// With `--force`, this manager leaves in spite of a refusal, but only after this time. Until then it asks again,
-/// because it may have been refused only while another manager leaves.
+/// With `--force`, this manager leaves in spite of a rejection, but only after this time. Until then it asks again,
+/// because it may have been rejected only while another manager leaves.
 const FORCE_AFTER: Duration = Duration::from_secs(5);
 
 enum Step {
@@ -117,14 +120,15 @@ enum Step {
 pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
     let deadline = Instant::now() + LEAVE_DEADLINE;
     let raft = &manager.ctx.raft;
-    let mut last = Status::unavailable("the managers have no leader: this one cannot be removed from Raft");
+    let mut last =
+        Status::unavailable("cannot remove this manager from Raft, because the managers have no leader");
     let mut first_refusal: Option<Instant> = None;
     loop {
         match try_leave(manager, force).await {
             Ok(Step::Done) => return Ok(()),
             Ok(Step::Again) => {}
             Err(ManagerError::Refused(status)) if !is_final(&status) => last = status,
-            // The time until `FORCE_AFTER` begins with the first refusal.
+            // The time until `FORCE_AFTER` begins with the first rejection.
             Err(_) if force && first_refusal.get_or_insert_with(Instant::now).elapsed() >= FORCE_AFTER => {
                 return Ok(());
             }
@@ -182,19 +186,19 @@ async fn ask_to_remove(manager: &Manager, member: &Member, deadline: Duration) -
     }
 }
 
-/// Hands leadership to a voter that answers. With any other voter, the cluster would be without a leader. This manager
-/// is recorded as a worker first, so that nobody hands leadership back to it.
+/// Transfers leadership to a voter that responds. With any other voter, the cluster would be without a leader. This
+/// manager is recorded as a worker first, so that nobody hands leadership back to it.
 async fn hand_over(manager: &Manager, status: &RaftStatus) -> Result<(), ManagerError> {
     let ctx = &manager.ctx;
     if !status.voters.keys().any(|id| *id != status.id && status.heard.contains(id)) {
         return Err(ManagerError::Refused(Status::failed_precondition(
-            "no other manager could take the lead: start the others first, or leave with --force",
+            "no other manager could become leader; start the others first, or leave with `--force`",
         )));
     }
     record_as_worker(ctx, ctx.me().node).await.map_err(ManagerError::Refused)?;
     let Some(next_leader) = ctx.replica.read(|state| next_leader(status, state)) else {
         return Err(ManagerError::Refused(Status::unavailable(
-            "the managers that stay are not connected yet: try again in a moment",
+            "the remaining managers are not connected yet; try again shortly",
         )));
     };
     match manager.ctx.raft.transfer_leader(next_leader).await {

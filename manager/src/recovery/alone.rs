@@ -1,4 +1,4 @@
-//! Checks whether this manager may continue alone (`--force-new-cluster`): no manager that answers may have a quorum,
+//! Checks whether this manager may continue alone (`--force-new-cluster`): no manager that responds may have a quorum,
 //! have newer state, or be about to continue alone too.
 
 use crate::peers::survey::{knows_more, lineage_of, managers_with_hostnames, own_survey, survey_manager};
@@ -7,7 +7,7 @@ use swarm_identity::{Credentials, Dialler};
 use swarm_model::{LineageRelation, ManagerPeer};
 use swarm_proto::v1;
 
-/// The managers that would be left behind, and what each answered.
+/// The managers that would be left behind, and the response of each.
 pub struct OtherManagers {
     own: v1::SurveyResponse,
     asked: Vec<(ManagerPeer, String)>,
@@ -62,7 +62,7 @@ async fn ask_all(links: &Links, asked: &[(ManagerPeer, String)]) -> Vec<Option<v
     .await
 }
 
-/// The reason against continuing alone, given the names and answers of the other managers.
+/// The reason why this manager must not continue alone, given the names and responses of the other managers.
 fn find_obstacle(own: &v1::SurveyResponse, seen: &[(String, &Option<v1::SurveyResponse>)]) -> Option<String> {
     let names_where = |matches: fn(&v1::SurveyResponse, &v1::SurveyResponse) -> bool| {
         let found =
@@ -72,32 +72,31 @@ fn find_obstacle(own: &v1::SurveyResponse, seen: &[(String, &Option<v1::SurveyRe
     };
     if let Some(names) = names_where(|answer, _| answer.going_alone) {
         return Some(format!(
-            "--force-new-cluster runs on {names} already: one manager continues, and the others follow it"
+            "`--force-new-cluster` is already running on {names}; one manager continues, and the others follow it"
         ));
     }
     names_where(knows_more).map(|names| {
         format!(
-            "another manager that can be reached has newer state than this one: {names}; run --force-new-cluster \
-             there, or stop swarmd there to continue from here anyway"
+            "another reachable manager has newer state than this one: {names}; run `--force-new-cluster` there, or stop \
+             swarmd there to continue from here anyway"
         )
     })
 }
 
-/// A manager's answer. `None`: it gave none.
+/// A manager's response. `None`: it gave none.
 type Answer<'a> = &'a Option<v1::SurveyResponse>;
 
-/// The first change between the first and the second answers of the other managers that prevents the recovery.
+/// The first change between the first and the second responses of the other managers that prevents the recovery.
 fn find_change(own: &v1::SurveyResponse, seen: &[(String, (Answer<'_>, Answer<'_>))]) -> Option<String> {
     seen.iter().find_map(|(name, answers)| match answers {
         (Some(_), None) => Some(format!(
-            "{name} has stopped answering, and may itself be continuing alone: run this again when it answers, or is \
-             certainly down"
+            "{name} has stopped responding and may itself be continuing alone; try again when it responds or is certainly down"
         )),
         (_, Some(now)) if lineage_of(own).relation_to(&lineage_of(now)) == LineageRelation::Later => {
-            Some(format!("{name} has continued alone meanwhile: this manager follows it"))
+            Some(format!("{name} has already continued alone; this manager follows it"))
         }
         (_, Some(now)) if now.leads => Some(format!("the managers have a quorum again, led by {name}")),
-        (_, Some(now)) if now.going_alone => Some(format!("--force-new-cluster runs on {name} too: try again")),
+        (_, Some(now)) if now.going_alone => Some(format!("`--force-new-cluster` is also running on {name}; try again")),
         _ => None,
     })
 }
@@ -126,7 +125,7 @@ mod tests {
         assert_eq!((reason(None), reason(Some(survey(0, 5)))), Default::default());
         assert!(reason(Some(survey(0, 6))).contains("newer state than this one: h2 (192.0.2.2:2377)"));
         assert!(
-            reason(Some(v1::SurveyResponse { going_alone: true, ..survey(0, 1) })).contains("runs on h2")
+            reason(Some(v1::SurveyResponse { going_alone: true, ..survey(0, 1) })).contains("running on h2")
         );
     }
 
@@ -136,13 +135,13 @@ mod tests {
         assert_eq!(reason(&own, None, None), "");
         assert_eq!(reason(&own, same.clone(), same.clone()), "");
         assert_eq!(reason(&own, None, same.clone()), "");
-        assert!(reason(&own, same.clone(), None).contains("stopped answering"));
+        assert!(reason(&own, same.clone(), None).contains("stopped responding"));
         assert!(reason(&own, same, Some(survey(1, 6))).contains("continued alone"));
         assert!(
             reason(&own, None, Some(v1::SurveyResponse { leads: true, ..survey(0, 9) }))
                 .contains("quorum again")
         );
         let too = Some(v1::SurveyResponse { going_alone: true, ..survey(0, 5) });
-        assert!(reason(&own, None, too).contains("runs on h2 too"));
+        assert!(reason(&own, None, too).contains("also running on h2"));
     }
 }

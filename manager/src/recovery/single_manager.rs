@@ -32,7 +32,7 @@ pub struct ExistingState {
     pub term: u64,
 }
 
-/// A new Raft directory with only this manager. It is not in its place yet.
+/// A new Raft directory with only this manager. It is not at its final path yet.
 pub struct PreparedRecovery {
     /// A new certificate, because the old one may have expired while nobody could renew it. It is valid in the old
     /// cluster too. Store it before you call `replace` or `install`.
@@ -68,9 +68,9 @@ pub enum RecoverError {
     NoCluster,
     #[error("the cluster cannot continue with this manager: {0}")]
     Refused(String),
-    #[error("the state of this manager cannot be used: {0}")]
+    #[error("cannot use this manager's state: {0}")]
     State(String),
-    #[error("no certificate could be made for this manager: {0}")]
+    #[error("cannot issue a certificate for this manager: {0}")]
     Certificate(String),
 }
 
@@ -78,7 +78,7 @@ pub fn raft_config(config: &ManagerConfig, id: u64) -> RaftConfig {
     RaftConfig::new(id, config.dir.clone(), config.key.clone())
 }
 
-/// Builds the new Raft directory beside the final place.
+/// Builds the new Raft directory next to its final path.
 pub async fn build_single_manager_raft(
     config: &ManagerConfig,
     existing: ExistingState,
@@ -124,7 +124,7 @@ fn with_only_manager(
     match swarm_state::apply(&mut state, index, &entry).reply {
         Reply::Node(_) => Ok(state),
         Reply::Refused(refusal) => Err(RecoverError::Refused(refusal.to_string())),
-        other => Err(RecoverError::Refused(format!("unexpected answer {other:?}"))),
+        other => Err(RecoverError::Refused(format!("unexpected reply {other:?}"))),
     }
 }
 
@@ -134,8 +134,7 @@ fn new_identity(cluster: &Cluster, node: NodeId) -> Result<NodeIdentity, Recover
         RootCa::from_pem(&cluster.root_ca_cert, &cluster.root_ca_key).map_err(|e| failed(e.to_string()))?;
     // Only a warning, because this manager is the only one that can still replace its root CA.
     if let Err(reason) = ca.check_issued_certificates(now_ms(), cluster.settings.cert_expiry_ms) {
-        tracing::warn!(%reason, "the cluster's root CA cannot be used: replace it with `swarmctl ca --rotate` before \
-                                 nodes connect");
+        tracing::warn!(%reason, "the cluster's root CA cannot be used; replace it with `swarmctl ca --rotate` before nodes connect");
     }
     let (key, csr) = new_key_and_csr().map_err(|e| failed(e.to_string()))?;
     let subject = Subject { node, role: Role::Manager, cluster: cluster.id };

@@ -115,7 +115,7 @@ impl Attachments for AttachmentsService {
         let question = required("question", question)?;
         if !matches!(question.kind, Some(Kind::WatchPackets(_) | Kind::ReportPackets(_))) {
             return Err(Status::permission_denied(
-                "a node may ask another only about the packets of a trace",
+                "a node may send only packet trace requests to another node",
             ));
         }
         let endpoint: EndpointId = parse("endpoint", &endpoint, ID)?;
@@ -124,7 +124,9 @@ impl Attachments for AttachmentsService {
             Ok::<_, Status>(host_of_neighbour(state, caller, endpoint))
         })?;
         let node = node.ok_or_else(|| {
-            Status::failed_precondition(format!("endpoint {endpoint} is on no network of the asking node"))
+            Status::failed_precondition(format!(
+                "endpoint {endpoint} is not on any network of the requesting node"
+            ))
         })?;
         let answer = questions::ask(&self.ctx, node, question).await?;
         Ok(Response::new(v1::FollowPacketsResponse { answer: Some(v1::Answer::new(0, Ok(answer))) }))
@@ -147,7 +149,7 @@ impl Attachments for AttachmentsService {
                 found = find();
             }
             let data = found.ok_or_else(|| {
-                Status::not_found(format!("no task on this node uses a secret or config with the id {file}"))
+                Status::not_found(format!("no task on this node uses a secret or config with ID {file}"))
             })?;
             Ok(Response::new(v1::FetchFileResponse { data: data.0.clone() }))
         };
@@ -161,7 +163,7 @@ fn host_of_neighbour(state: &State, caller: NodeId, endpoint: EndpointId) -> Opt
     state.endpoints_of(&caller).any(|own| own.network == asked.network).then_some(asked.node)
 }
 
-/// A node may have packets watched only between the endpoint of its request and an endpoint of its own on the same network.
+/// A node may trace packets only between the endpoint of its request and an endpoint of its own on the same network.
 fn check_ends(
     state: &State,
     caller: NodeId,
@@ -177,7 +179,7 @@ fn check_ends(
     match asked == endpoint && is_same_network {
         true => Ok(()),
         false => {
-            Err(Status::permission_denied("a node may follow packets only to and from endpoints of its own"))
+            Err(Status::permission_denied("a node may trace packets only to and from its own endpoints"))
         }
     }
 }
@@ -198,7 +200,7 @@ fn named(node: NodeId, request: &v1::NameEndpointRequest) -> Result<NameEndpoint
     })
 }
 
-/// Refuses reserved names. `apply` refuses them too, but only once all managers have a release that does so.
+/// Rejects reserved names. `apply` rejects them too, but only once all managers have a release that does so.
 fn check_new(field: &str, name: &str, aliases: &[String]) -> Result<(), ConvertError> {
     let mut names = aliases.iter().map(String::as_str).chain([name]);
     match names.find(|name| check_new_name(name).is_err()) {

@@ -23,7 +23,7 @@ async fn s73_heartbeat_before_registration_is_an_error() {
     let mut dispatcher = worker.dispatcher(&host).await;
     let status = dispatcher.session(iter([heartbeat()])).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
-    assert!(status.message().contains("begins with Register"), "{}", status.message());
+    assert!(status.message().contains("must begin with a Register"), "{}", status.message());
     let session = Session::open(&worker, &host, &[]).await.unwrap();
     assert!(session.held.revision > 0);
 }
@@ -59,13 +59,13 @@ async fn s75_the_control_api_is_closed_to_workers_and_strangers() {
     assert_eq!(host.networks().await, ["ingress"]);
 }
 
-/// A session is a stream. There is no id with which another node could take part in it.
+/// A session is a stream. There is no ID with which another node could take part in it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s75_session_belongs_to_the_node_in_the_certificate() {
     let host = Host::first().await;
     let (one, two) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     let mut first = Session::open(&one, &host, &[]).await.unwrap();
-    // A node that claims another's host name keeps its own identity.
+    // A node that claims another's hostname keeps its own identity.
     let posing = WorkerHost { credentials: two.credentials.clone(), hostname: "w1".to_owned() };
     let second = Session::open(&posing, &host, &[]).await.unwrap();
     assert_ne!(first.id, second.id);

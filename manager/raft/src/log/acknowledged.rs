@@ -4,11 +4,11 @@
 //! silently remove a vote or an acknowledged entry. A manager that has lost either must neither vote nor serve.
 //! Therefore each start compares the log with this file.
 //!
-//! The file is written after each flush of the log, before the flushed requests are answered, but it is not
-//! synced. After the process is killed, the file is exact. After a power cut it may be older than the log,
-//! but never newer. Before the log is truncated, the file is written and synced, so that it never names an
-//! entry that was removed on purpose. `run_copy.rs` keeps a copy of the file in the run folder, which is not
-//! affected when the state folder is set back.
+//! The file is written after each flush of the log, before the flushed requests are answered, but it is not synced.
+//! After the process is killed, the file is exact. After a power cut it may be older than the log, but never newer.
+//! Before the log is truncated, the file is written and synced, so that it never names an entry that was removed on
+//! purpose. `run_copy.rs` keeps a copy of the file in the run directory, which is not affected when the state directory
+//! is restored from a disk snapshot.
 
 use std::fs::{self, File};
 use std::io;
@@ -97,23 +97,24 @@ pub fn check(
         && found.vote.partial_cmp(&Some(vote)).is_none_or(|order| order.is_lt())
     {
         return lost(format!(
-            "vote {vote} was given, and {} is found",
+            "vote {vote} was cast, but {} is stored",
             found.vote.map_or_else(|| "none".to_owned(), |vote| vote.to_string())
         ));
     }
     let Some(last) = acknowledged.last else { return Ok(()) };
     if next_index(&found.last) <= last.index {
         return lost(format!(
-            "entry {} was acknowledged, and the log ends before entry {}",
+            "entry {} was acknowledged, but the log ends before entry {}",
             last.index,
             next_index(&found.last)
         ));
     }
     let term = last.committed_leader_id().term;
     match term_at(last.index) {
-        Some(found) if found != term => {
-            lost(format!("entry {} was acknowledged for term {term}, and is of term {found}", last.index))
-        }
+        Some(found) if found != term => lost(format!(
+            "entry {} was acknowledged in term {term}, but is stored with term {found}",
+            last.index
+        )),
         _ => Ok(()),
     }
 }

@@ -56,7 +56,7 @@ impl LogHandle {
         self.shared.strong_count() == 0
     }
 
-    /// Seals with `key` from now on, and returns when the whole log is sealed with it. Writes continue meanwhile.
+    /// Seals with `key` from now on, and returns when the whole log is sealed with it. Writes continue in the meantime.
     pub async fn change_key(&self, key: StoreKey) -> io::Result<()> {
         self.send(|done| Op::ChangeKey(key, done)).await?;
         let Some((mut first, end)) = self.shared.upgrade().map(|shared| shared.tail.lock().range()) else {
@@ -98,7 +98,7 @@ impl LogHandle {
     }
 
     /// How long the writer has been waiting for the disk. If it has not written anything for `idle`, it now writes a
-    /// little, so that the next call tells whether the disk answers.
+    /// little, so that the next call tells whether the disk responds.
     pub fn disk_delay(&self, idle: Duration) -> Duration {
         let Some(shared) = self.shared.upgrade() else { return Duration::ZERO };
         let activity = *shared.disk_activity.lock();
@@ -115,7 +115,7 @@ impl LogHandle {
 }
 
 impl LogStore {
-    /// Opens the log in `engine` for Raft id `id`. Checks every record, and compares the log with `acknowledged_file`
+    /// Opens the log in `engine` for Raft ID `id`. Checks every record, and compares the log with `acknowledged_file`
     /// to detect missing ones. Blocks.
     pub fn open(
         engine: Box<dyn StorageEngine>,
@@ -139,14 +139,13 @@ impl LogStore {
         *shared.tail.lock() = Tail::new(recovered.purged, recovered.last);
         *shared.vote.lock() = recovered.vote;
         let shared = Arc::new(shared);
-        let ops = spawn(shared.clone(), acknowledged_file, acknowledged).map_err(|source| {
-            super::StorageEngineError::Io { action: "starting the log's writer", source }
-        })?;
+        let ops = spawn(shared.clone(), acknowledged_file, acknowledged)
+            .map_err(|source| super::StorageEngineError::Io { action: "starting the log writer", source })?;
         Ok(Self { shared, ops, committed: recovered.committed })
     }
 
-    /// Compares the log with the copy of its acknowledgements in the run folder, and keeps that copy up to date from now
-    /// on. Must be called before the log is used. Blocks.
+    /// Compares the log with the copy of its acknowledgments in the run directory, and keeps that copy up to date from
+    /// now on. Must be called before the log is used. Blocks.
     pub fn compare_with_run_copy(&self, dir: &Path, id: u64) -> io::Result<RunEvidence> {
         let (purged, last) = {
             let tail = self.shared.tail.lock();
@@ -175,7 +174,7 @@ impl LogStore {
 impl LogReader {
     /// Returns the existing entries of `first..end` without gaps, up to `max_bytes` but at least one.
     async fn read(&self, first: u64, end: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        let mut failure = io::Error::other(format!("entries {first}..{end} of the log are not all there"));
+        let mut failure = io::Error::other(format!("some of the log entries {first}..{end} are missing"));
         for _ in 0..READ_ATTEMPTS {
             let read_plan = self.shared.tail.lock().plan_read(first, end);
             if read_plan.first == read_plan.from_memory {
@@ -207,7 +206,7 @@ impl LogReader {
 }
 
 fn writer_ended() -> io::Error {
-    io::Error::other("the log's writer has ended")
+    io::Error::other("the log writer has stopped")
 }
 
 fn is_prefix(entries: &[Entry], wanted: Range<u64>) -> bool {

@@ -38,7 +38,7 @@ pub enum Op {
     ChangeKey(StoreKey, oneshot::Sender<io::Result<()>>),
     /// Seal again the entries of this range that an earlier key has sealed.
     Reseal(RangeInclusive<u64>, oneshot::Sender<io::Result<()>>),
-    /// Write a little, to see whether the disk answers.
+    /// Write a little, to see whether the disk responds.
     Probe,
 }
 
@@ -57,7 +57,7 @@ pub struct SharedLog {
     pub disk_activity: Mutex<DiskActivity>,
 }
 
-/// Shows whether the disk answers.
+/// Shows whether the disk responds.
 #[derive(Debug, Clone, Copy)]
 pub enum DiskActivity {
     /// The writer has been waiting for the disk since this time.
@@ -78,18 +78,18 @@ impl SharedLog {
         }
     }
 
-    /// Writes the copy in the run folder, if there is one.
+    /// Writes the copy in the run directory, if there is one.
     fn write_run_copy(&self, acknowledged: &Acknowledged) {
         let mut copy = self.run_copy.lock();
         if let Some(Err(error)) = copy.as_mut().map(|copy| copy.write(acknowledged, &self.cipher)) {
-            tracing::warn!(%error, "the run folder cannot be written; a state folder that is set back may go unnoticed");
+            tracing::warn!(%error, "cannot write to the run directory; a state directory restored from a snapshot may go undetected");
             *copy = None;
         }
     }
 }
 
 fn failure(reason: &str) -> io::Error {
-    io::Error::other(format!("the log has failed and takes nothing more: {reason}"))
+    io::Error::other(format!("the log has failed and accepts no more writes: {reason}"))
 }
 
 /// Starts the writer. It ends and releases the storage engine when the last sender is dropped.
@@ -168,7 +168,7 @@ fn write_until_closed(shared: &SharedLog, mut tracker: AcknowledgedTracker, mut 
         }
         *shared.disk_activity.lock() = DiskActivity::Busy(Instant::now());
         if let Err(reason) = write_batch(shared, &mut tracker, &batch) {
-            tracing::error!(%reason, "the Raft log cannot be written; this manager stops");
+            tracing::error!(%reason, "cannot write the Raft log; this manager is stopping");
             let _ = shared.failed.set(reason);
         }
         *shared.disk_activity.lock() = DiskActivity::Idle(Instant::now());
@@ -183,7 +183,7 @@ fn write_until_closed(shared: &SharedLog, mut tracker: AcknowledgedTracker, mut 
     if shared.failed.get().is_none()
         && let Err(error) = end()
     {
-        tracing::warn!(%error, "the Raft log was not flushed at its end");
+        tracing::warn!(%error, "could not flush the Raft log on shutdown");
     }
 }
 
@@ -256,7 +256,7 @@ fn answer(shared: &SharedLog, batch: Vec<Op>) {
                 if result.is_ok() {
                     *shared.vote.lock() = Some(vote);
                 }
-                // The caller may not wait any more. The vote is valid nevertheless.
+                // The caller may not wait anymore. The vote is valid anyway.
                 let _ = done.send(result);
             }
             Op::ChangeKey(_, done) | Op::Reseal(_, done) => drop(done.send(result)),

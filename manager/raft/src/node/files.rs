@@ -1,4 +1,4 @@
-//! Finds out whether this manager's files were set back, from what other managers report.
+//! Finds out whether this manager's files were restored from a disk snapshot, from what other managers report.
 //! [`crate::FileStatus`] holds the result.
 
 use std::fs;
@@ -15,7 +15,7 @@ use crate::wire::envelope::{decode, encode};
 
 impl RaftNode {
     /// This manager's report about the log of another member, encoded. `is_wanted`: the other node should be a manager. If
-    /// its Raft id is not a member nevertheless, it must join again.
+    /// its Raft ID is not a member anyway, it must join again.
     pub fn report_on(&self, id: u64, is_wanted: bool) -> Vec<u8> {
         let status = self.status();
         let leads_with_majority = status.role == Role::Leader && 2 * status.heard.len() > status.voters.len();
@@ -68,7 +68,7 @@ impl RaftNode {
         let FileStatus::Outdated(reason) = self.watch_files().borrow().clone() else { return };
         tracing::error!(
             reason,
-            "the files of this manager were set back; it takes no part in decisions until it has joined Raft again"
+            "this manager's files were restored to an earlier state; it does not vote until it has rejoined Raft"
         );
         let path = self.inner.outdated_file.clone();
         let stored = tokio::task::spawn_blocking(move || {
@@ -76,7 +76,7 @@ impl RaftNode {
             fs::File::open(&path)?.sync_all()
         });
         if let Ok(Err(error)) = stored.await {
-            tracing::warn!(%error, "that the files are outdated could not be stored");
+            tracing::warn!(%error, "could not record that the files are outdated");
         }
     }
 }

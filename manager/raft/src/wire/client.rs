@@ -37,7 +37,7 @@ pub struct Network {
     /// How long an append may go unanswered.
     pub answer_timeout: Duration,
     pub connections: PeerConnections,
-    /// Where the members' answers are noted.
+    /// Where the members' responses are noted.
     pub reports: MemberReports,
 }
 
@@ -91,7 +91,7 @@ impl Peer {
         Envelope::new(self.own_id, self.target, body)
     }
 
-    /// Sends one request over the control connection and returns its answer.
+    /// Sends one request over the control connection and returns its response.
     async fn ask<Q, A, F, Fut>(
         &self,
         what: RPCTypes,
@@ -157,7 +157,9 @@ impl RaftNetworkV2<Types> for Peer {
         });
         match answer.await {
             Ok(Ok(Some(result))) => Ok(result.into()),
-            Ok(Ok(None)) => Err(RPCError::Network(NetworkError::from_string("no answer to an append"))),
+            Ok(Ok(None)) => {
+                Err(RPCError::Network(NetworkError::from_string("no response to an append request")))
+            }
             Ok(Err(error)) => Err(error),
             Err(_) => {
                 let (id, target) = (self.own_id, self.target);

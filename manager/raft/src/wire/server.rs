@@ -41,7 +41,7 @@ pub struct RaftServiceParts {
 /// also notes that the leader is alive.
 const SENDER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Answers other managers' Raft messages.
+/// Responds to other managers' Raft messages.
 pub struct RaftService {
     own_id: u64,
     raft: Raft,
@@ -106,7 +106,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
             check_disk(&message.body, *disk.borrow())
         };
         // openraft's request stream cannot carry an error. So it ends at the first invalid request, and the reason is
-        // sent after openraft's answers.
+        // sent after openraft's responses.
         let refusal = Arc::new(Mutex::new(None));
         let reason = refusal.clone();
         let last_answer = futures::stream::iter(std::iter::from_fn(move || reason.lock().take().map(Err)));
@@ -152,7 +152,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         let _turn = self
             .installing
             .try_acquire()
-            .map_err(|_| Status::unavailable("another snapshot is just being installed here"))?;
+            .map_err(|_| Status::unavailable("another snapshot is being installed on this manager"))?;
         let first =
             next_chunk(&mut chunks).await?.ok_or_else(|| Status::invalid_argument("an empty snapshot"))?;
         let header: Envelope<SnapshotHeader> = receive(&first.header, self.own_id)?;
@@ -177,7 +177,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
     }
 }
 
-/// Refuses commands while the disk is full or hangs. A leader's first entry and membership changes are small and rare, so
+/// Rejects commands while the disk is full or hangs. A leader's first entry and membership changes are small and rare, so
 /// they are accepted. This way a group whose disks are all full still has a leader and can be read.
 fn check_disk(request: &AppendEntriesRequest<Types>, disk: DiskState) -> Result<(), Status> {
     let is_command = |entry: &Entry| matches!(entry.payload, EntryPayload::Normal(_));
@@ -189,17 +189,17 @@ impl DiskState {
         let reason = match self {
             Self::Writable => return Ok(()),
             Self::Full => {
-                "the disk under this manager's Raft log is full; it takes no entries until there is space"
+                "the disk that holds this manager's Raft log is full; it accepts no entries until there is space"
             }
             Self::Hangs => {
-                "the disk under this manager's Raft log does not answer; it takes no entries until it does"
+                "the disk that holds this manager's Raft log is not responding; it accepts no entries until the disk recovers"
             }
         };
         Err(Status::resource_exhausted(reason))
     }
 }
 
-/// Answers heartbeats one after the other.
+/// Responds to heartbeats one after the other.
 fn answer_heartbeats(
     handler: HeartbeatHandler,
     first: Envelope<AppendEntriesRequest<Types>>,
@@ -236,7 +236,7 @@ async fn answer<T: Serialize, E: std::fmt::Display>(
 ) -> Result<Response<RaftPayload>, Status> {
     let result = tokio::time::timeout(deadline, work)
         .await
-        .map_err(|_| Status::deadline_exceeded(format!("Raft gave no answer within {deadline:?}")))?;
+        .map_err(|_| Status::deadline_exceeded(format!("Raft did not respond within {deadline:?}")))?;
     pack(&result.map_err(stopped)?).map(Response::new)
 }
 

@@ -1,4 +1,4 @@
-//! Refuses Raft messages that no correct manager sends. openraft itself trusts its peers.
+//! Rejects Raft messages that no correct manager sends. openraft itself trusts its peers.
 
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use tonic::Status;
@@ -12,7 +12,10 @@ const MAX_INDEX: u64 = u64::MAX / 2;
 /// A manager may only send its own vote, as a leader or candidate.
 pub fn check_sender_owns_vote(from: u64, vote: &Vote) -> Result<(), Status> {
     if vote.leader_id.voted_for != from {
-        return Err(invalid(format!("it comes from {from} and speaks for {}", vote.leader_id.voted_for)));
+        return Err(invalid(format!(
+            "it comes from {from} but names {} as its sender",
+            vote.leader_id.voted_for
+        )));
     }
     Ok(())
 }
@@ -108,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn append_with_gaps_or_a_foreign_vote_is_refused() {
+    fn append_with_gaps_or_a_foreign_vote_is_rejected() {
         assert!(append(1, &request(Some(id(4, 7)), &[id(4, 8), id(5, 9)])).is_ok());
         assert!(append(1, &request(None, &[id(1, 0)])).is_ok());
         assert!(append(2, &request(None, &[])).is_err());
@@ -124,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn vote_request_for_another_candidate_is_refused() {
+    fn vote_request_for_another_candidate_is_rejected() {
         assert!(vote(1, &VoteRequest::new(Vote::new(5, 1), Some(id(4, 2)))).is_ok());
         assert!(vote(1, &VoteRequest::new(Vote::new(5, 2), None)).is_err());
         assert!(vote(1, &VoteRequest::new(Vote::new_committed(5, 1), None)).is_err());

@@ -1,4 +1,4 @@
-//! Tests what is refused, and the error messages.
+//! Tests what is rejected, and the error messages.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -44,12 +44,12 @@ async fn store_opens_only_with_its_own_key_and_id() {
     let message = refusal(other_key).await;
     assert!(message.contains("wrong storage key"), "{message}");
     let message = refusal(config(2, &dir)).await;
-    assert!(message.contains("belongs to Raft id 1, not to 2"), "{message}");
+    assert!(message.contains("belongs to Raft ID 1, not to 2"), "{message}");
     // No plain text is on the disk, and other users cannot read the directory.
     let db = fs::read(dir.join("log/db")).unwrap();
     assert!(!db.windows(8).any(|w| w == b"a secret"));
     assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
-    // The refusals changed nothing.
+    // The rejections changed nothing.
     rig.start(1).await.unwrap();
     until("manager 1 to lead", || rig.nodes[&1].raft.status().role == Role::Leader).await;
     assert_eq!(rig.wait_until_equal().await.len(), 1);
@@ -96,7 +96,7 @@ async fn unknown_command_stops_the_manager() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn oversized_command_is_refused() {
+async fn oversized_command_is_rejected() {
     let rig = Rig::group(3).await;
     let node = &rig.nodes[&1].raft;
     node.propose(vec![1; MAX_COMMAND_BYTES]).await.unwrap();
@@ -109,7 +109,7 @@ async fn oversized_command_is_refused() {
     }
 }
 
-/// The caller's check refuses all messages of manager 1, as if they came with another manager's certificate.
+/// The caller's check rejects all messages of manager 1, as if they came with another manager's certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sender_may_only_speak_for_its_own_id() {
     let rig = Rig::group(3).await;
@@ -140,8 +140,8 @@ async fn invalid_raft_messages_are_refused() {
     for (request, code, words) in [
         (payload(b"garbage".to_vec()), Code::InvalidArgument, "cannot be decoded"),
         (payload(Vec::new()), Code::InvalidArgument, "cannot be decoded"),
-        (vote(2, 7, 2), Code::FailedPrecondition, "meant for Raft id 7"),
-        (vote(1, 1, 1), Code::PermissionDenied, "claims to come from this very manager"),
+        (vote(2, 7, 2), Code::FailedPrecondition, "meant for Raft ID 7"),
+        (vote(1, 1, 1), Code::PermissionDenied, "claims to come from this manager itself"),
         (vote(2, 1, 3), Code::InvalidArgument, "comes from 2 and speaks for 3"),
     ] {
         for answer in [client.vote(request.clone()).await, client.pre_vote(request.clone()).await] {

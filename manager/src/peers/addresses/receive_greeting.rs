@@ -1,8 +1,9 @@
 //! Handles greetings: another manager announces its address, which is checked before it is believed.
 //!
-//! If a state folder is copied, only the daemon that is already running keeps running. Two processes with one Raft id
-//! could vote for two leaders. So a greeting from a new address is refused while another process with the same identity
-//! still answers at the old one. The two processes differ in `life`, a random number that each draws when it starts.
+//! If a state directory is copied, only the daemon that is already running keeps running. Two processes with one Raft
+//! ID could vote for two leaders. So a greeting from a new address is rejected while another process with the same
+//! identity still responds at the old one. The two processes differ in `life`, a random number that each generates at
+//! startup.
 
 use super::{AdvertisedAddress, greeting, is_other_manager, note_hints};
 use crate::peers::{Peers, epochs};
@@ -15,13 +16,13 @@ use swarm_proto::v1::membership_client::MembershipClient;
 use tokio::time::timeout;
 use tonic::Status;
 
-/// Time for the greeting manager to answer at the address it announces.
+/// Time for the greeting manager to respond at the address it announces.
 const DIAL_DEADLINE: Duration = Duration::from_secs(3);
-/// Time for a process at the manager's previous address to answer. It is short, because usually nobody answers there,
+/// Time for a process at the manager's previous address to respond. It is short, because usually nobody responds there,
 /// and there may be no quorum until the new address is accepted.
 const COPY_DEADLINE: Duration = Duration::from_millis(1_500);
 
-/// Stores the address that manager `node` announces, and answers with this manager's own greeting. If the address is
+/// Stores the address that manager `node` announces, and responds with this manager's own greeting. If the address is
 /// new, this manager connects there first.
 ///
 /// # Errors
@@ -29,7 +30,7 @@ const COPY_DEADLINE: Duration = Duration::from_millis(1_500);
 /// of another manager's files.
 pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -> Result<Greeting, Status> {
     let own = received.own.unwrap_or_default();
-    let addr: SocketAddr = parse("own.addr", &own.addr, "an address as in 192.0.2.1:2377")?;
+    let addr: SocketAddr = parse("own.addr", &own.addr, "an address such as 192.0.2.1:2377")?;
     let lineage = swarm_proto::lineage(received.epoch, &received.past);
     if !is_other_manager(peers, node) {
         // The sender is unknown here, so its own address is not stored.
@@ -42,7 +43,7 @@ pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -
         epochs::confirm_epoch(peers, node, addr).await;
     }
     if let Some(reason) = here.refusal(&lineage) {
-        return Err(Status::failed_precondition(format!("this greeting is ignored: {reason}")));
+        return Err(Status::failed_precondition(format!("the address announcement was ignored: {reason}")));
     }
     let address = AdvertisedAddress { addr, moves: own.moves };
     let is_new = peers.links.book().would_change(node, address);
@@ -68,20 +69,20 @@ pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -
     Ok(greeting(peers))
 }
 
-/// Refuses an address that does not answer. If it were stored, managers could lose contact with that voter.
+/// Rejects an address that does not respond. If it were stored, managers could lose contact with that voter.
 async fn check_reachable(peers: &Peers, node: NodeId, addr: SocketAddr) -> Result<(), Status> {
     let reason = match timeout(DIAL_DEADLINE, peers.links.dial(addr, node)).await {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(reason)) => reason,
-        Err(_) => format!("no answer within {} s", DIAL_DEADLINE.as_secs()),
+        Err(_) => format!("no response within {} s", DIAL_DEADLINE.as_secs()),
     };
     let here = peers.addresses.own().addr;
     Err(Status::failed_precondition(format!(
-        "cannot reach {addr} from {here}: {reason}; check --advertise-addr"
+        "cannot reach {addr} from {here}: {reason}; check `--advertise-addr`"
     )))
 }
 
-/// Refuses a manager if another process with its identity still answers at its previous address. Only that other
+/// Rejects a manager if another process with its identity still responds at its previous address. Only that other
 /// process continues. If both did, one member could vote twice, and two leaders could be elected.
 async fn refuse_copy(
     peers: &Peers,
@@ -97,9 +98,8 @@ async fn refuse_copy(
     };
     match timeout(COPY_DEADLINE, there).await.ok().flatten() {
         Some(answer) if answer.get_ref().life != run_id => Err(Status::already_exists(format!(
-            "another swarmd with the identity of node {node} answers at {before}: this one runs on a copy of its \
-             files; stop one of them, and run `swarmctl leave --force` on the copy before it joins as a node of its \
-             own"
+            "another swarmd with the identity of node {node} responds at {before}, so this one runs on a copy of its files; stop \
+             one of them, and run `swarmctl leave --force` on the copy before it joins as a new node"
         ))),
         _ => Ok(()),
     }

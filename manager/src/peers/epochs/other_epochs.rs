@@ -1,7 +1,7 @@
 //! Decides what this manager does when other managers are in another epoch of the cluster: follow, stay, or warn.
 //!
-//! After a forced recovery or a restore the cluster has a later epoch. A manager that learns of a later epoch stops
-//! its Raft and becomes a worker; its Raft directory is kept as `raft.old`. Workers refuse sessions with managers of an
+//! After a forced recovery or a restore the cluster has a later epoch. A manager that learns of a later epoch stops its
+//! Raft and becomes a worker; its Raft directory is kept as `raft.old`. Workers reject sessions with managers of an
 //! earlier epoch.
 //!
 //! Managers that have a quorum do not follow by themselves. If they have had a quorum for a second when they learn of
@@ -13,7 +13,7 @@
 //! because it then has a quorum before it learns of the later epoch.
 //!
 //! Two histories of a cluster that continued separately are called branches. They never merge by themselves. Managers
-//! refuse greetings from another branch, and a node does not renew its certificate with a manager of another branch. A
+//! reject greetings from another branch, and a node does not renew its certificate with a manager of another branch. A
 //! worker stays with its branch, and names it when it registers. An operator moves a worker with `rejoin`. A manager
 //! has to leave and join again, because it holds state that the other branch does not have.
 
@@ -29,10 +29,10 @@ use swarm_model::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, NodeId};
 const QUORUM_STABLE_AFTER: Duration = Duration::from_secs(1);
 /// A warning is shown for this time after the last report.
 const WARN_FOR: Duration = Duration::from_secs(60);
-/// A forced recovery takes at most this time, from the first question to the other managers until it is done or
-/// given up.
+/// A forced recovery takes at most this time, from the first survey of the other managers until it is done or
+/// abandoned.
 const FORCED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most reports that are kept. An operator who has forced more recoveries than this has been warned enough.
+/// Maximum number of reports that are kept. An operator who has forced more recoveries than this has been warned enough.
 const MAX_REPORTS: usize = 16;
 
 pub struct OtherEpochs {
@@ -59,7 +59,7 @@ struct LaterEpoch {
     manager: String,
 }
 
-/// The current answer of a manager that reported an epoch before.
+/// The current response of a manager that reported an epoch before.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EpochAnswer {
     /// It is not, or no longer, a manager on record. Its earlier report does not count.
@@ -223,7 +223,7 @@ impl OtherEpochs {
     }
 
     pub fn is_continuing_alone(&self) -> bool {
-        // A recovery ends soon: either this process is replaced, or it was given up.
+        // A recovery ends soon: either this process is replaced, or the recovery was abandoned.
         self.continuing_alone.lock().is_some_and(|since| since.elapsed() < FORCED_RECOVERY_TIMEOUT)
     }
 
@@ -278,14 +278,13 @@ impl Inner {
         self.store(dir);
         tracing::warn!(
             epoch,
-            "no manager reports (any more) that it continued without the managers here, which have a quorum: they \
-             stay at their epoch"
+            "the managers here have a quorum and stay at their epoch; no manager currently reports that it continued without them"
         );
     }
 
     fn store(&self, dir: &std::path::Path) {
         if let Err(error) = self.saved.store(dir) {
-            tracing::warn!(%error, "the file about other epochs could not be written");
+            tracing::warn!(%error, "could not write the epoch file");
         }
     }
 }
@@ -299,19 +298,19 @@ fn abandoned_managers_warning(own: &Lineage, past: &[&EpochReport]) -> Option<St
         more => format!("the managers {}", more.join(" and ")),
     };
     Some(format!(
-        "this cluster, at epoch {own}, was recovered by force without {manager}, where a majority still works at \
-         epoch {there}. To keep the state there, run `swarmctl leave --force` on the managers here and \
-         `swarmctl rejoin` with an address of a manager there on the workers; to keep the state here, run \
-         `swarmctl rejoin` with the address of this manager on each manager there"
+        "this cluster, at epoch {own}, was recovered by force without {manager}, where a majority still runs at epoch {there}. To \
+         keep the state there, run `swarmctl leave --force` on the managers here and `swarmctl rejoin` with an address of a \
+         manager there on the workers; to keep the state here, run `swarmctl rejoin` with the address of this manager on each \
+         manager there"
     ))
 }
 
 fn later_epoch_warning(own: &Lineage, later: &Lineage, manager: &str) -> String {
     format!(
-        "the manager {manager} continued without the managers here: it is at epoch {later}, this cluster at {own}. \
-         The managers here have a quorum and continue too: run `swarmctl leave --force` there to keep this cluster \
-         (and `swarmctl rejoin` with the address of a manager here on workers that followed it), or \
-         `swarmctl rejoin` with its address on each manager here to follow it and lose the changes made here since"
+        "the manager {manager} continued without the managers here: it is at epoch {later}, this cluster at {own}. The managers \
+         here have a quorum and continue too. Run `swarmctl leave --force` there to keep this cluster (and `swarmctl rejoin` with \
+         the address of a manager here on workers that followed it), or `swarmctl rejoin` with its address on each manager here to \
+         follow it and lose the changes made here since"
     )
 }
 

@@ -14,17 +14,19 @@ use tonic::Status;
 
 pub type BackupStream = ReceiverStream<Result<BackupPart, Status>>;
 
-/// The most parts that are prepared before the caller has read them.
+/// Maximum number of parts that are prepared before the caller has read them.
 const PARTS_IN_FLIGHT: usize = 2;
-/// Time for the caller to read one part. After that the backup ends, because no other can be taken from this manager
-/// meanwhile.
+/// Time for the caller to read one part. After that the backup ends, because no other can be taken from this manager in
+/// the meantime.
 const PART_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Starts a backup. There is one at a time, because each holds the whole state in memory and deriving the key takes
 /// 64 MiB more.
 pub async fn backup(ctx: &ManagerContext, passphrase: Passphrase) -> Result<BackupStream, Status> {
     let turn = ctx.backups.clone().try_acquire_owned().map_err(|_| {
-        Status::resource_exhausted("another backup is being taken from this manager: wait until it is done")
+        Status::resource_exhausted(
+            "another backup of this manager is in progress; try again when it has finished",
+        )
     })?;
     let term = ctx.raft.status().term;
     let taken = ctx.replica.read(|state| TakenBackup::of(state, term)).ok_or_else(super::no_cluster)?;

@@ -11,7 +11,7 @@ use swarm_state::{Command, Reply};
 use tonic::Status;
 
 /// # Errors
-/// `AlreadyExists`: the node has a session, and the caller does not know its id. So the caller runs on a copy of the
+/// `AlreadyExists`: the node has a session, and the caller does not know its ID. So the caller runs on a copy of the
 /// node's files. Nothing is changed.
 pub async fn leave(
     ctx: &ManagerContext,
@@ -39,8 +39,7 @@ fn refuse_copy(ctx: &ManagerContext, node: NodeId, last: LastSession) -> Result<
     match holder {
         None => Ok(()),
         Some(addr) => Err(Status::already_exists(format!(
-            "node {node} is connected from {addr}, and the request to leave comes from a copy of its files: the node \
-             stays in the cluster"
+            "node {node} stays in the cluster, because it is connected from {addr} and the request to leave came from a copy of its files"
         ))),
     }
 }
