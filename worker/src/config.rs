@@ -28,7 +28,7 @@ pub struct WorkerConfig {
     pub resolv_conf: PathBuf,
     /// The Docker engine on this host to work with, if any.
     pub docker: Option<DockerConfig>,
-    /// The socket on which the daemon answers Docker's clients, if any. Containers of services that mount the engine's socket get this one.
+    /// The Docker API socket that the daemon serves, if any. Containers of services that mount the engine's socket get this one.
     pub docker_api_socket: Option<PathBuf>,
     pub services: ServicesMode,
     pub fast_path: FastPathMode,
@@ -51,7 +51,7 @@ pub enum ServicesMode {
     Off,
 }
 
-/// Where the engine's socket is, and the folder in which the engine looks for plugins.
+/// Where the engine's socket is, and the directory in which the engine looks for plugins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DockerConfig {
     pub socket: PathBuf,
@@ -133,7 +133,7 @@ impl WorkerConfig {
         self.state_dir.join("worker/pulled-images")
     }
 
-    /// The folder with the secrets and configs of tasks.
+    /// The directory with the secrets and configs of tasks.
     pub(crate) fn task_files_dir(&self) -> PathBuf {
         self.run_dir.join("task-files")
     }
@@ -152,7 +152,7 @@ impl WorkerConfig {
         self.netns_dir().join(format!("sb-{}", sandbox.short()))
     }
 
-    /// The folder of a sandbox's `resolv.conf`, `hosts` and `hostname`.
+    /// The directory of a sandbox's `resolv.conf`, `hosts` and `hostname`.
     pub(crate) fn files_of(&self, sandbox: SandboxId) -> PathBuf {
         self.run_dir.join("sandboxes").join(sandbox.as_str())
     }

@@ -9,10 +9,10 @@ use tonic::{Code, Status};
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
     #[error(
-        "{what} {reference:?} was not found on this host: `swarmctl ps` lists its sandboxes, and `swarmctl network ls` its networks"
+        "{what} {reference:?} was not found on this host; list sandboxes with `swarmctl ps` and networks with `swarmctl network ls`"
     )]
     NotFound { what: &'static str, reference: String },
-    #[error("{what} {reference:?} is ambiguous ({matches} matches): give more of the id, or the full name")]
+    #[error("{what} {reference:?} is ambiguous ({matches} matches); use a longer ID prefix or the full name")]
     Ambiguous { what: &'static str, reference: String, matches: usize },
     #[error("{0}")]
     Invalid(String),
@@ -36,7 +36,7 @@ pub enum WorkerError {
 
 impl WorkerError {
     pub(crate) fn sandbox_ended() -> Self {
-        Self::Precondition("the sandbox has ended meanwhile".into())
+        Self::Precondition("the sandbox no longer exists".into())
     }
 
     /// True if the same request may succeed later although nobody changes anything.

@@ -138,6 +138,6 @@ impl Live {
         tasks: &BackgroundTasks,
     ) -> Result<(), WorkerError> {
         let serving = dns::serve((&self.netns, ip), context, self.stop.clone(), tasks).await;
-        serving.map_err(|e| WorkerError::Internal(format!("could not answer names at {ip}: {e}")))
+        serving.map_err(|e| WorkerError::Internal(format!("could not start the DNS server at {ip}: {e}")))
     }
 }

@@ -1,10 +1,10 @@
 //! Tells the sandboxes on a network when an address has a new MAC.
 //!
-//! A kernel remembers a neighbour's MAC for up to 48 s, and frames to an old MAC are lost. Mostly there is nothing
+//! A kernel remembers a neighbor's MAC for up to 48 s, and frames to an old MAC are lost. Usually there is nothing
 //! to announce, because MACs are derived from addresses. The next endpoint with the same address has the same MAC,
 //! and an endpoint that moves to another host keeps its MAC. The MAC differs if a user has requested one (`--mac`),
 //! and for the IPv6 addresses of endpoints that also have an IPv4 address. In these cases each host tells its own
-//! sandboxes, by gratuitous ARP or by an unsolicited neighbour advertisement.
+//! sandboxes, by gratuitous ARP or by an unsolicited neighbor advertisement.
 
 use crate::virtual_machine::checksum;
 use crate::{PortName, Segment};
@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use swarm_model::{MacAddr, mac_for_ip};
 
-/// The most announcements at a time. They are limited, because each frame goes to every sandbox on the bridge. If
-/// more addresses change, sandboxes find out about the others themselves.
+/// The maximum number of announcements at a time, because each frame goes to every sandbox on the bridge. If more
+/// addresses change, sandboxes discover the rest themselves.
 const MAX_ANNOUNCEMENTS: usize = 512;
 
 /// Returns the addresses whose MAC may differ from what sandboxes here remember, with their new MACs. `neighbours`:
@@ -40,7 +40,7 @@ pub(crate) fn announcements(
         |ip: IpAddr| held.get(&ip).or_else(|| have.neighbours.get(&ip)).copied().unwrap_or(mac_for_ip(ip));
     let after =
         |ip: IpAddr| wanted.get(&ip).or_else(|| want.neighbours.get(&ip)).copied().unwrap_or(mac_for_ip(ip));
-    // An observed neighbour entry can be wrong. Then the address may belong to a port that stays as it is.
+    // An observed neighbor entry can be wrong. Then the address may belong to a port that stays as it is.
     let is_kept =
         |ip: &IpAddr| !wanted.contains_key(ip) && want.ports.values().any(|port| port.allowed.contains(ip));
     let with_new_mac = changed.iter().copied().filter(|ip| before(*ip) != after(*ip) && !is_kept(ip));
@@ -84,7 +84,7 @@ fn gratuitous_arp(ip: Ipv4Addr, mac: MacAddr) -> Vec<u8> {
     [&[0xff; 6][..], &mac.0, &[8, 6], &ETHERNET_AND_IPV4_REQUEST, &mac.0, &ip, &[0; 6], &ip].concat()
 }
 
-/// A neighbour advertisement (RFC 4861 §4.4) with the flag to override existing entries.
+/// A neighbor advertisement (RFC 4861 §4.4) with the flag to override existing entries.
 fn unsolicited_advertisement(ip: Ipv6Addr, mac: MacAddr) -> Vec<u8> {
     const ICMPV6: u8 = 58;
     const LENGTH: u8 = 32;
@@ -95,7 +95,7 @@ fn unsolicited_advertisement(ip: Ipv6Addr, mac: MacAddr) -> Vec<u8> {
         [&[136u8, 0][..], &sum, &[0x20, 0, 0, 0], &ip, &[2, 1], &mac.0].concat()
     };
     let pseudo = [&ip[..], &all_nodes, &[0, 0, 0, LENGTH, 0, 0, 0, ICMPV6], &advertisement([0; 2])].concat();
-    // IPv6, with the hop limit 255 that neighbour discovery requires.
+    // IPv6, with the hop limit 255 that neighbor discovery requires.
     let header = [0x60, 0, 0, 0, 0, LENGTH, ICMPV6, 255];
     // To the multicast MAC of all nodes, with the EtherType of IPv6.
     let ethernet = [&[0x33, 0x33, 0, 0, 0, 1][..], &mac.0, &[0x86, 0xdd]].concat();

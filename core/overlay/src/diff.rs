@@ -2,7 +2,7 @@
 //!
 //! First everything superfluous is removed: entries and ports before the devices and namespaces that contain them.
 //! Then everything missing is added, in the opposite order. Entries for other hosts are added before local ports, so
-//! that a sandbox's first packet finds its way. Announcements of changed addresses come after the entries and before
+//! that a sandbox's first packet can be delivered. Announcements of changed addresses come after the entries and before
 //! the ports, because a new sandbox need not hear about its own address.
 
 use crate::announce::announcements;
@@ -189,7 +189,7 @@ impl Steps {
             self.entries.extend(entry.vtep.map(|vtep| Act::PutFdb(*mac, vtep)));
         }
         let none = SharedMap::default();
-        // The kernel may drop a bridge's neighbour entries when its settings are corrected.
+        // The kernel may drop a bridge's neighbor entries when its settings are corrected.
         let keeps_neighbours =
             have.bridge.as_ref().is_some_and(|bridge| bridge.keeps_neighbours(want.bridge.as_ref()));
         let neighbours = if keeps_neighbours { &have.neighbours } else { &none };

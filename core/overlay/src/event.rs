@@ -11,7 +11,7 @@ use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::MacAddr;
 
-/// One notification: the present state of an object, or that it is gone.
+/// One notification: the current state of an object, or that it is gone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     BridgeGone,

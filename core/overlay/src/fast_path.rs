@@ -1,4 +1,4 @@
-//! Derives which frames of a network need not pass its bridge, and the steps that tell the kernel so.
+//! Derives which frames of a network can bypass its bridge, and the steps that configure this in the kernel.
 //!
 //! A program in the kernel forwards these frames directly between ports and the VXLAN device
 //! (`worker/fast-path/bpf/forward.c`). It leaves all others to the bridge. So the network also works without the
@@ -22,7 +22,7 @@ impl FastPort {
 impl FastPath {
     /// The program's state for a network with these ports. `remote`: the MACs of its forwarding entries.
     ///
-    /// An exposed port is left out, because its device on the bridge is no veth, and the kernel cannot hand frames
+    /// An exposed port is left out, because its device on the bridge is not a veth, and the kernel cannot hand frames
     /// directly to its other end.
     pub(crate) fn of(segment: &Segment, remote: SharedMap<MacAddr, ()>, memo: &mut PortMemo) -> Self {
         let ports = segment.ports.iter().filter(|(name, _)| !name.is_exposed());

@@ -1,4 +1,4 @@
-//! Decides which interfaces of the host forward IPv4 packets, so that sandboxes reach the outside and the host does not
+//! Decides which interfaces of the host forward IPv4 packets, so that sandboxes have external access and the host does not
 //! become a router.
 //!
 //! `net.ipv4.ip_forward` would make the host forward packets between all its networks. So that setting is left to the

@@ -19,14 +19,15 @@ pub struct HostFacts {
     pub smaller_mtus: Arc<BTreeMap<IpAddr, u32>>,
     /// MTU of the link that the default route uses.
     pub outside_mtu: u32,
-    /// A sentence that says what the kernel lacks for encrypted networks. `None` if it lacks nothing.
+    /// A message that says what the kernel lacks for encrypted networks. `None` if it lacks nothing.
     ///
     /// To find out, the worker creates a security association, for which the kernel may load modules. So the result
     /// is kept. If something is missing, the worker checks again before it refuses a user's request.
     pub lacks_esp: Option<Arc<str>>,
     /// Why no frame bypasses the bridges of networks. `None` if the kernel can do that.
     pub lacks_fast_path: Option<Arc<str>>,
-    /// The gateway bridge's address and subnet. `None` if no subnet is free; then no sandbox can reach the outside.
+    /// The gateway bridge's address and subnet. `None` if no subnet is free; then no sandbox can reach the external
+    /// network.
     pub gateway_cidr: Option<Ipv4Net>,
     /// The indices of the interfaces with IPv4 that swarmd has not made.
     pub interfaces: Arc<BTreeSet<u32>>,

@@ -37,7 +37,7 @@ impl Deref for IndexedAssignment {
 struct NetworkIndex {
     /// The endpoints of this host.
     own: BTreeSet<EndpointId>,
-    /// The endpoints with published ports or virtual addresses, of any host.
+    /// The endpoints with published ports or virtual IPs, of any host.
     balanced: BTreeSet<EndpointId>,
     /// The routers of other hosts. Only meaningful on `ingress`.
     routers: BTreeSet<EndpointId>,
@@ -108,7 +108,7 @@ impl IndexedAssignment {
             _ => return None,
         };
         // This host needs the network's other nodes from when it gets its first endpoint there until it loses
-        // its last one. Endpoints with published ports or virtual addresses concern all sandboxes.
+        // its last one. Endpoints with published ports or virtual IPs concern all sandboxes.
         let stays_on_network = self.by_network.get(&endpoint.network)?.own.len() >= least_before;
         let is_plain = endpoint.ports.is_empty() && endpoint.virtuals.is_empty();
         (endpoint.node == self.node && stays_on_network && is_plain).then_some(endpoint.id)
@@ -197,7 +197,7 @@ impl IndexedAssignment {
         self.by_network.values().flat_map(|network| &network.own).copied()
     }
 
-    /// Endpoints with published ports or virtual addresses, of any host.
+    /// Endpoints with published ports or virtual IPs, of any host.
     pub fn balanced_endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         let all = self.by_network.values().flat_map(|network| &network.balanced);
         all.filter_map(|id| self.assigned.endpoints.get(id))

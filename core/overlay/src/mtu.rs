@@ -19,7 +19,7 @@ const MIN_MTU_IPV4: u32 = 576;
 const MIN_MTU_IPV6: u32 = 1280;
 const MAX_MTU: u32 = 65_535;
 
-/// ESP's header (SPI and sequence number, RFC 4303 §2) 8 and the initialisation vector of AES-GCM (RFC 4106 §3.1) 8.
+/// ESP's header (SPI and sequence number, RFC 4303 §2) 8 and the initialization vector of AES-GCM (RFC 4106 §3.1) 8.
 const ESP_BEFORE: u32 = 16;
 /// ESP's Pad Length and Next Header fields, one byte each, at the end of the encrypted part.
 const ESP_TRAILER: u32 = 2;
@@ -38,7 +38,7 @@ pub fn network_mtu(network: &Network, assigned: &NodeAssignment, facts: &HostFac
 /// result.
 pub(crate) fn mtu_towards(others: impl Iterator<Item = IpAddr>, network: &Network, facts: &HostFacts) -> u32 {
     let smaller = &facts.smaller_mtus;
-    // Mostly no node accepts less than this host. Then `others`, which may be long, is not read.
+    // Usually no node accepts less than this host. Then `others`, which may be long, is not read.
     let others = others.take_while(|_| !smaller.is_empty());
     let underlay = others.filter_map(|vtep| smaller.get(&vtep)).copied().fold(facts.underlay_mtu, u32::min);
     overlay_mtu(underlay, facts.data_path_addr, MtuOptions::of(&network.spec))
@@ -80,7 +80,7 @@ fn largest_inner_packet(underlay: u32, local: IpAddr, encrypted: bool) -> u32 {
 }
 
 /// The MTU of one of the host's own networks. 0 means the MTU of the parent interface. Frames on a bridge stay on the
-/// host, so any MTU works; the default is that of the host's outside link.
+/// host, so any MTU works; the default is that of the host's uplink.
 pub fn local_mtu(network: &LocalNetwork, facts: &HostFacts) -> u32 {
     let least = if network.spec.ipv6 { 1280 } else { 576 };
     match (network.spec.mtu, &network.parent) {

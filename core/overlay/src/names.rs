@@ -11,7 +11,7 @@ use swarm_model::{EndpointId, NetworkId, SandboxId};
 pub const BRIDGE: &str = "br0";
 /// The VXLAN device inside a cluster network's namespace.
 pub const VXLAN: &str = "vxlan0";
-/// The bridge in the daemon's own namespace, through which sandboxes reach the outside.
+/// The bridge in the daemon's own namespace, through which sandboxes reach the external network.
 pub const GATEWAY_BRIDGE: &str = "swarm_gwbridge";
 /// The interface of a sandbox on [`GATEWAY_BRIDGE`]. The sandbox's default route leads through it.
 pub const GATEWAY_IFNAME: &str = "gw0";

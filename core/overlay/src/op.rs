@@ -386,8 +386,7 @@ impl FastPathStep {
 }
 
 impl fmt::Display for FastPathStep {
-    /// Prints the command that comes closest to the step. Only the first two commands can be typed as they
-    /// are.
+    /// Prints the command that comes closest to the step. Only the first two commands can be run as printed.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Load { .. } => write!(f, "tc filter replace dev vxlan0 ingress bpf direct-action"),

@@ -1,6 +1,6 @@
 //! The network over which nodes check the data path between them. Only swarmd uses it.
 //!
-//! It is built like the networks of containers, so its packets take the same way, through the same firewalls and the
+//! It is built like the networks of containers, so its packets take the same path, through the same firewalls and the
 //! same guard. It has no ports: swarmd sends and receives frames on the bridge itself, whose MAC is derived from the
 //! node's id.
 
@@ -10,7 +10,8 @@ use crate::{Bridge, FdbEntry, HostFacts, IndexedAssignment, Segment, SharedMap, 
 use alloc::collections::BTreeMap;
 use swarm_model::{NodeAssignment, NodeId, Vni, mac_for_node};
 
-/// The network on this host. `None` if this host shares no network with a node that answers, or does not answer itself.
+/// The network on this host. `None` if this host shares no network with a node that answers the check, or does not
+/// answer it itself.
 pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Segment> {
     let own = assigned.peers.get(&facts.node).filter(|own| own.answers_checks)?;
     let others = assigned.peers.values().filter(|peer| {

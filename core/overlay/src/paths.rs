@@ -14,7 +14,7 @@ use core::time::Duration;
 
 /// How long until a node is asked again. An interface's MTU seldom changes.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(15);
-/// The shortest time between two questions to a node, however often it announces another MTU.
+/// The shortest time between two requests to a node, however often it announces another MTU.
 const LEAST_PAUSE: Duration = Duration::from_secs(1);
 /// With many nodes, each waits longer, so that on average one is asked in each period of this length.
 const PACE: Duration = Duration::from_millis(100);

@@ -29,7 +29,7 @@ pub(crate) struct EndpointPort {
 pub(crate) struct MacvlanPort {
     pub(crate) endpoint: EndpointPort,
     pub(crate) parent: Option<Parent>,
-    /// The gateways of the network's subnets. Empty if the sandbox reaches the outside in another way.
+    /// The gateways of the network's subnets. Empty if the sandbox reaches the external network in another way.
     pub(crate) gateways: Vec<IpAddr>,
 }
 
@@ -165,7 +165,7 @@ impl GatewayPort {
     }
 }
 
-/// A port lent to a container engine. The engine sets the addresses and routes of the interface meanwhile.
+/// A port lent to a container engine. The engine sets the addresses and routes of the interface in the meantime.
 fn lent_port(port: Port) -> Port {
     let link = PortLink { inside: Inside::lent(port.link.inside.ifname), ..port.link };
     Port { link, addresses: BTreeSet::new(), routes: BTreeSet::new(), allowed: port.allowed }

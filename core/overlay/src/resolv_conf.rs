@@ -125,7 +125,7 @@ impl ResolvConf {
         self
     }
 
-    /// Seconds to wait for the server at this place in the list before the next one is asked (`send_dg` in glibc's
+    /// Seconds to wait for the server at this position in the list before the next one is asked (`send_dg` in glibc's
     /// `resolv/res_send.c`).
     pub fn server_timeout_s(&self, place: usize) -> u64 {
         match place.min(MAX_SERVERS) {

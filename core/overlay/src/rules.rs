@@ -1,14 +1,15 @@
 //! The nftables tables of a network's segment, as text for `nft -f`: the check on each port, and on the gateway also
 //! forwarding and masquerade.
 //!
-//! **On every bridge** a port may send only from its own MAC and addresses, and only IP, ARP and neighbour discovery.
+//! **On every bridge** a port may send only from its own MAC and addresses, and only IP, ARP and neighbor discovery.
 //! Every other EtherType, VLAN tags included, is dropped. So are router advertisements and redirects, because no
 //! endpoint is a router.
 //!
 //! **On `ingress`** a second chain filters what the bridge forwards: see [`ingress`].
 //!
-//! **On the gateway** sandboxes reach each other only through published ports. Everything that leaves to the outside
-//! is masqueraded. For that the host tracks all its connections; its own VXLAN packets are exempted (`notrack`).
+//! **On the gateway** sandboxes reach each other only through published ports. Everything that leaves to the external
+//! network is masqueraded. For that the host tracks all its connections; its own VXLAN packets are exempted
+//! (`notrack`).
 //!
 //! The bridge port of a sandbox with published ports is not isolated, and may get back its own frames (hairpin). The
 //! reason: if bridged packets are passed to the IP firewall, as Docker configures it, then a connection from one
@@ -111,7 +112,7 @@ fn towards_gateway(gateway_settings: GatewaySettings) -> [String; 3] {
     ]
 }
 
-/// Drops resets that would end good connections. Used on output, wherever connections are translated.
+/// Drops resets that would end healthy connections. Used on output, wherever connections are translated.
 ///
 /// Connection tracking considers a segment far outside the window invalid and does not translate it back. The segment
 /// then reaches a kernel that knows no such connection and answers with a reset. Such a reset has no ACK flag,
@@ -137,7 +138,7 @@ const CHAINS: [(&str, &str); 6] = [
 ///
 /// A server that listens at all addresses answers from the gateway's, because that is the route's source. Clients drop
 /// such answers, so the source is rewritten to the address that was called. Redirecting the requests to the gateway
-/// would do too, but then servers and firewalls would see another destination.
+/// would work too, but then servers and firewalls would see another destination.
 const CALLED: &str = "map called { type ipv4_addr . inet_service . inet_service : ipv4_addr; size 65535; flags dynamic, timeout; timeout 2m; }";
 
 fn gateway_rules(gateway_settings: GatewaySettings) -> [(&'static str, String); 12] {
@@ -161,7 +162,7 @@ fn gateway_rules(gateway_settings: GatewaySettings) -> [(&'static str, String); 
         // All other connections from outside into a sandbox are refused.
         ("forward", format!("oifname \"{bridge}\" ct state != {{ established, related }} drop")),
         ("nat", format!("ip saddr {subnet} oifname != \"{bridge}\" masquerade")),
-        // Only this host's own packets. VXLAN packets that a sandbox itself sends to the outside are masqueraded.
+        // Only this host's own packets. VXLAN packets that a sandbox itself sends to the external network are masqueraded.
         ("arriving", format!("udp dport {port} {family} daddr {vtep} notrack")),
         ("leaving", format!("udp dport {port} {family} saddr {vtep} notrack")),
         (
@@ -280,7 +281,7 @@ fn elements(allowed: &[Allowed], family: fn(&IpAddr) -> bool) -> String {
     if list.is_empty() { String::new() } else { format!("    elements = {{ {} }}\n", list.join(", ")) }
 }
 
-/// FNV-1a with 32 bits. It is a short name for a text, and no protection against forgery.
+/// FNV-1a with 32 bits. It is a short name for a text, and does not protect against forgery.
 pub(crate) struct Fnv(u32);
 
 impl Fnv {

@@ -11,7 +11,7 @@ use swarm_model::{Endpoint, EndpointId, NetworkId, NodeId, Publication, SandboxI
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SandboxKind {
     Plain,
-    /// A container. Its engine provides the way to the outside, so it gets no port on the gateway bridge.
+    /// A container. Its engine provides external access, so it gets no port on the gateway bridge.
     Container,
     /// A virtual machine. Its interfaces are taps in the daemon's own namespace, which `netns` then names. Several
     /// machines share that namespace.

@@ -2,7 +2,7 @@
 //! type, so that they can be compared.
 //!
 //! All subnets of a network share one VNI and one bridge. Sandboxes get an on-link route for each subnet, so no
-//! router is needed between them. The bridge answers ARP and neighbour discovery for endpoints on other hosts
+//! router is needed between them. The bridge answers ARP and neighbor discovery for endpoints on other hosts
 //! (`neigh_suppress`), and nothing is flooded to other hosts.
 
 use crate::guard::Guard;
@@ -35,12 +35,12 @@ pub struct Segment {
     /// The guard of the data path. It belongs to the gateway's segment, because VXLAN packets leave from the daemon's
     /// own namespace.
     pub guard: Option<Arc<Guard>>,
-    /// The addresses of endpoints on other hosts, with the MACs that the bridge answers to ARP requests and neighbour
+    /// The addresses of endpoints on other hosts, with the MACs that the bridge answers to ARP requests and neighbor
     /// solicitations.
     pub neighbours: SharedMap<IpAddr, MacAddr>,
     /// The program that forwards frames past the bridge. Overlays only; `None` if there is none.
     pub fast_path: Option<FastPath>,
-    /// Only the gateway's segment has this; `None` while no sandbox needs the outside.
+    /// Only the gateway's segment has this; `None` while no sandbox needs external access.
     pub forwarding: Option<Forwarding>,
 }
 
@@ -50,7 +50,7 @@ pub struct Bridge {
     pub up: bool,
     /// The gateway's own address; none on overlays.
     pub address: Option<Ipv4Net>,
-    /// Without a MAC of its own, a bridge takes that of one of its ports, and the kernel drops all its neighbour
+    /// Without a MAC of its own, a bridge takes that of one of its ports, and the kernel drops all its neighbor
     /// entries whenever that changes.
     pub mac: MacAddr,
     /// True if the bridge has all these settings: no spanning tree, no forward delay, no multicast snooping. On
@@ -69,7 +69,7 @@ impl Bridge {
         Self { mtu, up: true, address: Some(address), mac, tuned: true }
     }
 
-    /// True if the kernel keeps the neighbour entries when the bridge is changed into the other.
+    /// True if the kernel keeps the neighbor entries when the bridge is changed into the other.
     pub fn keeps_neighbours(&self, want: Option<&Self>) -> bool {
         self.tuned && want.is_none_or(|want| self.mac == want.mac)
     }
@@ -86,7 +86,7 @@ pub struct Vxlan {
     pub nolearning: bool,
     pub mtu: u32,
     pub up: bool,
-    /// The device is on the bridge, with these settings: the bridge answers ARP requests and neighbour solicitations
+    /// The device is on the bridge, with these settings: the bridge answers ARP requests and neighbor solicitations
     /// instead of sending them to the device, learns no MACs from it, and floods nothing to it.
     pub on_bridge: bool,
 }
@@ -155,7 +155,7 @@ impl Inside {
     /// Stands in place of a sandbox while the interface is lent to a container engine.
     ///
     /// When the engine asks for an interface, the container's namespace does not exist yet. So the inner end is
-    /// created in the daemon's own namespace, and the engine moves it into the container and later back. Meanwhile
+    /// created in the daemon's own namespace, and the engine moves it into the container and later back. In the meantime,
     /// only the host end of such a port is checked.
     const LENT: &str = "lent";
 
@@ -224,7 +224,7 @@ pub struct FastPath {
     /// False only if observed: the program is from an earlier daemon, or its maps hold something that is not ours. It is
     /// then loaded anew.
     pub current: bool,
-    /// The most MACs that the program's table can hold. The kernel allocates memory for all of them.
+    /// The maximum number of MACs that the program's table can hold. The kernel allocates memory for all of them.
     pub room: u32,
     pub ports: BTreeMap<PortName, Arc<FastPort>>,
     /// The MACs of endpoints on other hosts.

@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
 
-/// The most entries in a chunk. With 100,000 entries, the list of chunks is about as long as a chunk. Tests use small
-/// chunks, so that few entries fill several.
+/// The maximum number of entries in a chunk. With 100,000 entries, the list of chunks is about as long as a chunk.
+/// Tests use small chunks, so that few entries fill several.
 const MAX_CHUNK: usize = if cfg!(test) { 4 } else { 512 };
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;

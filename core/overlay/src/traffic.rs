@@ -55,7 +55,7 @@ pub struct InterfaceCounters {
     /// other hosts.
     pub sent: Traffic,
     /// The traffic that the fast path has delivered to the endpoint of a port. `sent` does not include it.
-    /// This counter begins again with each new program, while the interface's own go on. `None` if the
+    /// This counter begins again with each new program, while the interface's own counters continue. `None` if the
     /// network has no program, or the daemon has not found it yet after a restart.
     pub sent_past_bridge: Option<Traffic>,
 }

@@ -149,7 +149,8 @@ fn seen() -> impl Strategy<Value = Segment> {
         fast_path(Damage::Possible),
     )
         .prop_map(|(namespace, bridge, vxlan, rules, ports, (strays, fdb, neighbours), fast_path)| {
-            // Some states get a guard that differs from the desired one. The number of neighbours only serves as a coin.
+            // Some states get a guard that differs from the desired one. The number of neighbors only serves as a coin
+            // flip.
             let guard = (neighbours.len() > 2).then(|| Arc::new(esp::Guard::wrong()));
             possible(Segment {
                 namespace,
@@ -228,7 +229,7 @@ fn wanted(scope: Scope) -> impl Strategy<Value = Segment> {
                 bridge: Some(Bridge { up: true, tuned: true, address, ..bridge }),
                 vxlan: (!gateway).then_some(Vxlan { nolearning: true, up: true, on_bridge: true, ..vxlan }),
                 ports,
-                // The number of entries only serves as a coin.
+                // The number of entries only serves as a coin flip.
                 guard: (gateway && fdb.len() > 1)
                     .then(|| Arc::new(esp::Guard { port: data_path_port, ..esp::Guard::wrong() })),
                 strays: std::collections::BTreeSet::new(),

@@ -187,7 +187,7 @@ fn addresses_take_turns_in_being_first() {
     }
 }
 
-/// I14: addresses on nodes that may be down come last, but are still returned.
+/// Addresses on nodes that may be down come last, but are still returned.
 #[test]
 fn addresses_on_suspected_nodes_come_last() {
     let zone = zone("net", &[on(1, Readiness::Ready), on(2, Readiness::Ready), on(3, Readiness::Ready)]);

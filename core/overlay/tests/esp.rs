@@ -52,7 +52,7 @@ struct Host {
 struct World {
     now: u64,
     newest: GenerationNumber,
-    /// How many incarnations were drawn.
+    /// How many incarnations were generated.
     drawn: u64,
     /// The incarnation that each host has reported last.
     reported: [Incarnation; 2],

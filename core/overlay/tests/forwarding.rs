@@ -1,4 +1,4 @@
-//! Tests what a host forwards while its sandboxes need the outside. A model stands in for the kernel's settings.
+//! Tests what a host forwards while its sandboxes need external access. A model stands in for the kernel's settings.
 
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ enum Step {
     SetHost(bool),
     /// `sysctl net.ipv4.conf.IFACE.forwarding=…`
     SetInterface(u32, bool),
-    /// Whether a sandbox needs the outside.
+    /// Whether a sandbox needs external access.
     Need(bool),
     RestartDaemon,
 }

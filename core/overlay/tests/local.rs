@@ -109,15 +109,15 @@ fn refusals_name_the_reason() {
     let internal = NetworkSpec { internal: true, ..spec("n", Driver::Macvlan, &parent) };
     let labels = [("rack".to_owned(), "a\nb".to_owned())].into();
     for (spec, said) in [
-        (spec("web", Driver::Bridge, &[]), "the cluster has a network web"),
-        (spec("OWN", Driver::Bridge, &[]), "this host has a network OWN"),
+        (spec("web", Driver::Bridge, &[]), "the cluster already has a network \"web\""),
+        (spec("OWN", Driver::Bridge, &[]), "this host already has a network \"OWN\""),
         (spec("host", Driver::Bridge, &[]), "reserved"),
         (spec("n", Driver::Overlay, &[]), "belongs to the cluster"),
         (spec("n", Driver::Bridge, &[("encrypted", "")]), "no option \"encrypted\""),
         (spec("n", Driver::Bridge, &parent), "no option \"parent\""),
-        (subnet(spec("n", Driver::Bridge, &[]), "10.1.0.0/25"), "network web uses"),
-        (subnet(spec("n", Driver::Bridge, &[]), "10.2.0.0/23"), "network own uses"),
-        (subnet(spec("n", Driver::Bridge, &[]), "172.18.1.0/24"), "sandboxes reach the outside"),
+        (subnet(spec("n", Driver::Bridge, &[]), "10.1.0.0/25"), "network \"web\" uses"),
+        (subnet(spec("n", Driver::Bridge, &[]), "10.2.0.0/23"), "network \"own\" uses"),
+        (subnet(spec("n", Driver::Bridge, &[]), "172.18.1.0/24"), "use for external traffic"),
         (subnet(spec("n", Driver::Macvlan, &[]), "10.9.1.0/24"), "--opt parent=eth0"),
         (spec("n", Driver::Macvlan, &parent), "--subnet"),
         (
@@ -128,7 +128,7 @@ fn refusals_name_the_reason() {
             subnet(spec("n", Driver::Macvlan, &[("parent", "eth0"), ("macvlan_mode", "x")]), "10.9.1.0/24"),
             "bridge, private, vepa or passthru",
         ),
-        (subnet(internal, "10.9.1.0/24"), "cannot be --internal"),
+        (subnet(internal, "10.9.1.0/24"), "cannot be `--internal`"),
         (NetworkSpec { labels, ..spec("n", Driver::Bridge, &[]) }, "one line of plain text"),
     ] {
         let refusal = host.make(9, spec.clone()).unwrap_err().to_string();

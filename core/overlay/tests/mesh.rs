@@ -1,4 +1,4 @@
-//! The rules that spread connections to published ports and virtual addresses.
+//! The rules that load-balance connections to published ports and virtual IPs.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
@@ -13,7 +13,7 @@ fn id<K>(kind: u8, number: u8) -> Id<K> {
     Id::from_random([kind, number, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1])
 }
 
-/// Node 1 is this host. Network 0 is `ingress`, 1 is an ordinary one with virtual addresses, 2 is internal.
+/// Node 1 is this host. Network 0 is `ingress`, 1 is an ordinary one with virtual IPs, 2 is internal.
 struct World {
     assigned: NodeAssignment,
     sandboxes: Vec<LocalSandbox>,

@@ -17,7 +17,7 @@ const USER_CHAIN: &str = r#"table ip filter {
 	}
 }"#;
 
-/// The interfaces through which sandboxes reach the outside.
+/// The interfaces through which sandboxes reach the external network.
 fn outs(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }

@@ -34,7 +34,7 @@ fn udp(from: ([u8; 4], u16), to: ([u8; 4], u16), payload: &[u8]) -> Vec<u8> {
 }
 
 /// A client's DHCP message (RFC 2131 §2): the MAC is at byte 28, and the magic cookie and the options begin at byte 236.
-/// Option 53 is the kind of message: 1 discover, 2 offer, 3 request, 5 acknowledgement, 6 refusal.
+/// Option 53 is the kind of message: 1 discover, 2 offer, 3 request, 5 acknowledgment, 6 refusal.
 fn dhcp(mac: [u8; 6], options: &[u8]) -> Vec<u8> {
     let mut message = vec![1, 1, 6, 0, 0xde, 0xad, 0xbe, 0xef];
     message.resize(28, 0);

@@ -21,7 +21,7 @@ static OBJECT: &[u8] = include_bytes_aligned!("../bpf/forward.o");
 /// The program's name in the object.
 const NAME: &str = "forward";
 
-/// The most routers and target ports in a filtering program. The frames of any others take the bridge.
+/// The maximum number of routers and target ports in a filtering program. The frames of any others take the bridge.
 const MAX_ADMITTED: u32 = 16_384;
 
 /// The kernel's digest of the program's instructions, known once it has been loaded.
@@ -30,9 +30,9 @@ static TAG: OnceLock<u64> = OnceLock::new();
 /// Why the program cannot be used. The text is for the user.
 #[derive(Debug, thiserror::Error)]
 pub enum FastPathError {
-    #[error("the kernel does not accept the program of the fast path: {0}")]
+    #[error("the kernel rejected the fast path program: {0}")]
     Refused(String),
-    #[error("cannot {act} a map of the fast path: {reason}")]
+    #[error("cannot {act} a fast path map: {reason}")]
     Map { act: &'static str, reason: String },
 }
 
@@ -42,7 +42,7 @@ pub struct Program {
     id: u32,
     sources: HashMap<MapData, u32, SourceBytes>,
     destinations: HashMap<MapData, MacBytes, DestinationBytes>,
-    /// The most destinations that fit.
+    /// The maximum number of destinations that fit.
     room: u32,
     admitted: HashMap<MapData, AdmittedBytes, u8>,
     is_filtered: bool,
@@ -55,7 +55,7 @@ pub struct LoadedPrograms(BTreeMap<u32, ProgramInfo>);
 
 impl LoadedPrograms {
     pub fn read() -> Self {
-        // A program that cannot be read has ended meanwhile.
+        // A program that cannot be read was unloaded in the meantime.
         Self(loaded_programs().flatten().map(|info| (info.id(), info)).collect())
     }
 
@@ -79,8 +79,8 @@ impl LoadedPrograms {
 }
 
 impl Program {
-    /// Loads the program with empty maps. Then it leaves every frame to the bridge. `room`: the most destinations.
-    /// `is_filtered`: it forwards only what [`Self::admit`] allows.
+    /// Loads the program with empty maps. Then it leaves every frame to the bridge. `room`: the maximum number of
+    /// destinations. `is_filtered`: it forwards only what [`Self::admit`] allows.
     pub fn load(room: u32, is_filtered: bool) -> Result<Self, FastPathError> {
         let mut object = Object::parse(OBJECT).map_err(|e| refused(&e))?;
         let defined = std::mem::take(&mut object.maps);
@@ -126,7 +126,7 @@ impl Program {
             sources: map("sources")?.try_into().map_err(|e| cannot("open", e))?,
             room: destinations.map().info().map_err(|e| cannot("open", e))?.max_entries(),
             destinations,
-            // The map's size tells this also of a program that an earlier daemon has loaded.
+            // The map's size records this, so it can also be read from a program that an earlier daemon loaded.
             is_filtered: admitted.map().info().map_err(|e| cannot("open", e))?.max_entries() == MAX_ADMITTED,
             admitted,
             counters: map("counters")?.try_into().map_err(|e| cannot("open", e))?,
@@ -227,7 +227,7 @@ fn cannot(act: &'static str, error: impl std::error::Error + 'static) -> FastPat
     FastPathError::Map { act, reason: first_cause(&error) }
 }
 
-/// The sum of what each processor has counted: packets and bytes.
+/// The sum of what each CPU has counted: packets and bytes.
 fn sum(counted: &[[u64; 2]]) -> Amount {
     let amounts = counted.iter().map(|[packets, bytes]| Amount { packets: *packets, bytes: *bytes });
     amounts.fold(Amount::default(), |sum, one| sum + one)
@@ -250,7 +250,8 @@ fn unless_gone(deleted: Result<(), MapError>) -> Result<(), FastPathError> {
     }
 }
 
-/// The innermost error, which is the kernel's answer. The errors that wrap it name system calls, and contain the verifier's log.
+/// The innermost error, which is the kernel's response. The errors that wrap it name system calls, and contain the
+/// verifier's log.
 fn first_cause(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.last().unwrap_or(error).to_string()

@@ -30,5 +30,5 @@ fn a_full_map_is_read_back_also_by_the_next_daemon() {
 #[test]
 fn a_map_that_is_too_small_gives_an_error() {
     let refused = Program::load(100, false).unwrap().put_destinations(destinations()).unwrap_err();
-    assert!(refused.to_string().starts_with("cannot write to a map of the fast path: "), "{refused}");
+    assert!(refused.to_string().starts_with("cannot write to a fast path map: "), "{refused}");
 }

@@ -1,6 +1,6 @@
 //! Keeps the programs that forward frames past the bridges of networks, and attaches them to devices.
 //!
-//! Devices keep their program while no daemon runs. The next daemon finds it there, and goes on with its maps.
+//! Devices keep their program while no daemon runs. The next daemon finds it there, and reuses its maps.
 
 use crate::KernelError;
 use crate::netlink::query::index_of;
@@ -45,7 +45,9 @@ impl FastPathPrograms {
         }
         match self.found.get_or_init(LoadedPrograms::read).open(attached?) {
             Ok(program) => self.put(scope, program?),
-            Err(error) => tracing::debug!(%scope, %error, "an earlier daemon's program is replaced"),
+            Err(error) => {
+                tracing::debug!(%scope, %error, "replacing the fast path program of a previous daemon")
+            }
         }
         self.get(scope)
     }
@@ -73,7 +75,7 @@ impl FastPathPrograms {
     }
 }
 
-/// Tests in an empty namespace whether the kernel accepts the program. The error is a sentence for the user.
+/// Tests in an empty namespace whether the kernel accepts the program. The error is a message for the user.
 pub fn detect() -> Result<(), String> {
     let test = || -> Result<(), KernelError> {
         let program = Program::load(1, false)?;
@@ -110,14 +112,14 @@ fn add_filter(route: &mut NetlinkSocket, index: u32, program: &Program) -> Resul
     batch.attr_u32(tc::BPF_FD, program.fd().as_raw_fd().cast_unsigned());
     batch.attr_text(tc::BPF_NAME, "swarmd").attr_u32(tc::BPF_FLAGS, tc::BPF_DIRECT);
     batch.close(options);
-    route.run_all(batch, "attach the program of the fast path")
+    route.run_all(batch, "attach the fast path program")
 }
 
 pub fn detach(route: &mut NetlinkSocket, index: u32) -> Result<(), KernelError> {
     let mut batch = Messages::default();
     batch.begin(tc::DEL_QDISC, 0, &tc::header(index, 0, tc::INGRESS, 0));
     let absent = [Errno::ENOENT, Errno::EINVAL, Errno::ENODEV];
-    route.run_ignoring(batch, &absent, "detach the program of the fast path")
+    route.run_ignoring(batch, &absent, "detach the fast path program")
 }
 
 /// The devices of the socket's namespace that have a queueing discipline for incoming frames. In a network's namespace only the fast path
@@ -126,7 +128,7 @@ pub fn devices_with_programs(route: &mut NetlinkSocket) -> Result<Vec<u32>, Kern
     let request = |m: &mut Messages| {
         m.begin(tc::GET_QDISC, 0, &tc::header(0, 0, 0, 0));
     };
-    let answers = route.dump(request, "look for programs of the fast path")?;
+    let answers = route.dump(request, "look for fast path programs")?;
     // `tcmsg` has the interface's index at byte 4, and the parent at byte 12.
     let is_ingress = |body: &[u8]| wire::u32_at(body, 12) == Some(tc::INGRESS);
     Ok(answers.iter().filter(|a| is_ingress(&a.body)).filter_map(|a| wire::u32_at(&a.body, 4)).collect())
@@ -137,7 +139,7 @@ pub fn attached_program(route: &mut NetlinkSocket, index: u32) -> Result<Option<
     let request = |m: &mut Messages| {
         m.begin(tc::GET_FILTER, 0, &tc::header(index, 0, tc::INGRESS_HANDLE, 0));
     };
-    let answers = route.dump(request, "look for the program of the fast path")?;
+    let answers = route.dump(request, "look for the fast path program")?;
     Ok(answers.iter().find_map(|answer| read_program(&answer.body)))
 }
 

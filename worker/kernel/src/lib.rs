@@ -1,8 +1,8 @@
 //! Makes this host's kernel match the desired state: netlink, nftables, sysctls, network namespaces and IPsec.
 //!
-//! A desired state goes one way. [`reconcile`] decides which operations are needed and when, `scope` executes them, and `netlink` and
-//! `netfilter` send them to the kernel. [`esp`] does the same for encryption. This crate does not talk to managers: its callers give it the
-//! desired state.
+//! The desired state flows in one direction. [`reconcile`] decides which operations are needed and when, `scope`
+//! executes them, and `netlink` and `netfilter` send them to the kernel. [`esp`] does the same for encryption. This
+//! crate does not talk to managers: its callers give it the desired state.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use swarm_overlay::GATEWAY_BRIDGE;
 
-/// Limits of the neighbour table. Above `gc_thresh3` the kernel refuses new entries; between `gc_thresh1` and `gc_thresh3` it may collect
+/// Limits of the neighbor table. Above `gc_thresh3` the kernel refuses new entries; between `gc_thresh1` and `gc_thresh3` it may collect
 /// them early. All namespaces of a host share one table, and only the initial one can change its limits. Our own entries are permanent and
 /// do not count, but those that sandboxes learn do.
 const NEIGHBOUR_LIMITS: [(&str, &str); 3] =
@@ -24,7 +24,7 @@ pub fn disable_bridge_netfilter() {
         if Path::new(&path).exists()
             && let Err(error) = fs::write(&path, "0")
         {
-            tracing::warn!(path, %error, "cannot keep bridged packets away from the IP firewall");
+            tracing::warn!(path, %error, "cannot disable IP firewall filtering of bridged packets");
         }
     }
 }
@@ -119,7 +119,7 @@ pub fn close_to_ip(ifname: &str) -> Result<(), KernelError> {
     closing_switches(ifname).iter().try_for_each(|name| set_switch(name, true))
 }
 
-/// True if the settings of [`close_to_ip`] are still in place. For `rp_filter`, strict (1) and loose (2) both do.
+/// True if the settings of [`close_to_ip`] are still in place. For `rp_filter`, strict (1) and loose (2) both count.
 pub fn is_closed_to_ip(ifname: &str) -> bool {
     let is_on = |name: &String| {
         fs::read_to_string(Path::new("/proc/sys/net").join(name)).map_or(true, |text| text.trim() != "0")
@@ -127,7 +127,7 @@ pub fn is_closed_to_ip(ifname: &str) -> bool {
     closing_switches(ifname).iter().all(is_on)
 }
 
-/// Sets a switch below /proc/sys/net/ipv4 if it differs. A switch of an interface that does not exist (yet, or any more) is skipped.
+/// Sets a switch below /proc/sys/net/ipv4 if it differs. A switch of an interface that does not exist (yet, or anymore) is skipped.
 pub fn set_ipv4(name: &str, on: bool) -> Result<(), KernelError> {
     set_switch(&format!("ipv4/{name}"), on)
 }
@@ -143,7 +143,7 @@ fn set_switch(name: &str, on: bool) -> Result<(), KernelError> {
     fs::write(&path, wanted).map_err(|e| KernelError::io(format!("write {wanted} to {path}"), e))
 }
 
-/// Raises the neighbour table's limits where they are lower. They stay as they are where this namespace cannot see or write them.
+/// Raises the neighbor table's limits where they are lower. They stay as they are where this namespace cannot see or write them.
 pub fn raise_neighbour_limits() {
     for family in ["ipv4", "ipv6"] {
         for (name, least) in NEIGHBOUR_LIMITS {
@@ -151,9 +151,9 @@ pub fn raise_neighbour_limits() {
             let lower = |held: &String| held.trim().parse::<u64>().ok() < least.parse::<u64>().ok();
             if fs::read_to_string(&path).is_ok_and(|held| lower(&held)) {
                 match fs::write(&path, least) {
-                    Ok(()) => tracing::info!(path, least, "raised a neighbour table limit"),
+                    Ok(()) => tracing::info!(path, least, "raised a neighbor table limit"),
                     Err(error) => {
-                        tracing::warn!(path, least, %error, "could not raise a neighbour table limit")
+                        tracing::warn!(path, least, %error, "could not raise a neighbor table limit")
                     }
                 }
             }

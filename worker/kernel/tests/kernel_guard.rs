@@ -1,5 +1,5 @@
 //! Tests that the guard drops forged VXLAN packets: from an ordinary program on a node, from a host that is not on the network, from a
-//! sandbox through the gateway, and unencrypted ones into an encrypted network (F49).
+//! sandbox through the gateway, and unencrypted ones into an encrypted network.
 
 mod net;
 
@@ -106,7 +106,8 @@ fn a_deleted_guard_is_loaded_again() {
     assert!(!send(&world.hosts[0].ns, "192.0.2.2", VNI));
 }
 
-/// Loading the table takes longer than the other steps of an attach, and other hosts would drop the first packets meanwhile.
+/// Loading the table takes longer than the other steps of an attach, and other hosts would drop the first packets in
+/// the meantime.
 #[test]
 fn a_new_network_and_its_members_change_only_the_sets_of_the_guard() {
     let mut world = pair().world;

@@ -137,7 +137,7 @@ fn macvlan_errors_are_explained() {
     must(&world.hosts[0].ns, "ip link add v9 master br9 type veth peer name v8");
     for (options, said) in [
         (&[("parent", "v9")][..], "part of a bridge"),
-        (&[("parent", "nope")], "interface nope does not exist"),
+        (&[("parent", "nope")], "interface \"nope\" does not exist"),
         (&[("parent", "lo")], "not an Ethernet interface"),
         (&[("parent", "eth0"), ("mtu", "9000")], "its MTU is smaller than the network's"),
     ] {
@@ -153,5 +153,5 @@ fn macvlan_errors_are_explained() {
     network.apply(&world.hosts[0]).unwrap();
     network.attach(&mut world.hosts[0], b);
     let refused = network.apply(&world.hosts[0]).unwrap_err();
-    assert!(refused.contains("passthru needs the interface for itself"), "{refused}");
+    assert!(refused.contains("passthru needs exclusive use of the interface"), "{refused}");
 }

@@ -1,4 +1,4 @@
-//! Tests the answers to single questions about a namespace: routes, neighbours, and the rule that drops a packet.
+//! Tests single lookups in a namespace: routes, neighbors, and the rule that drops a packet.
 
 mod net;
 

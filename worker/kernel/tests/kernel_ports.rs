@@ -183,7 +183,8 @@ fn datagrams_from_one_port_follow_changes_of_published_ports() {
     assert_eq!(ask(briefly), None, "nothing is published any more");
 }
 
-/// A target that answers nothing, like one on a host that has failed. The caller's kernel repeats the first packet from the same port.
+/// A target that answers nothing, like one on a host that has failed. The caller's kernel retransmits the first packet
+/// from the same port.
 #[test]
 fn unanswered_connection_reaches_the_new_target() {
     let mut world = World::new(2, 1500);
@@ -300,7 +301,7 @@ fn datagrams_are_masqueraded_again_after_rules_were_missing() {
 struct TranslatedConnection {
     client: TcpStream,
     server: TcpStream,
-    /// The server's next sequence number and acknowledgement number.
+    /// The server's next sequence number and acknowledgment number.
     numbers: [u32; 2],
 }
 

@@ -13,7 +13,7 @@ use swarm_overlay::engine_dns::{self, NAMES_SET, NAMES_TABLE};
 use swarm_overlay::mesh::{Mesh, Standing, Table, VirtualService, timeouts};
 use swarm_overlay::table::Rule;
 
-/// The table of a sandbox. Each number is a virtual address with this many endpoints.
+/// The table of a sandbox. Each number is a virtual IP with this many endpoints.
 fn virtual_addresses(endpoints: &[u32]) -> Table {
     let standing =
         Standing { node: Id::from_random([1; 16]), readiness: Readiness::Ready, is_drained: false };

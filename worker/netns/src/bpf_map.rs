@@ -18,7 +18,7 @@ const MOST_READ: usize = 4096;
 #[repr(C)]
 #[derive(Default)]
 struct Batch {
-    /// Where to go on reading; 0: at the beginning.
+    /// Where to continue reading; 0 starts at the beginning.
     from: u64,
     next: u64,
     keys: u64,
@@ -49,7 +49,7 @@ pub fn put_entries<const K: usize, const V: usize>(
     Ok(unsafe { call(UPDATE_BATCH, map, &mut batch) }?)
 }
 
-/// All entries of a hash map. If others change it meanwhile, some may be missing.
+/// All entries of a hash map. If others change it in the meantime, some may be missing.
 pub fn read_entries<const K: usize, const V: usize>(
     map: BorrowedFd<'_>,
 ) -> io::Result<Vec<([u8; K], [u8; V])>> {
@@ -100,6 +100,6 @@ fn check_sizes<const K: usize, const V: usize>(map: BorrowedFd<'_>) -> io::Resul
     if sizes == [Some(HASH), Some(K as u64), Some(V as u64)] {
         Ok(())
     } else {
-        Err(io::Error::new(io::ErrorKind::InvalidInput, "this is no such BPF map"))
+        Err(io::Error::new(io::ErrorKind::InvalidInput, "unexpected BPF map type or entry size"))
     }
 }

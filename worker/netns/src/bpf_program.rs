@@ -58,7 +58,7 @@ pub fn load_classifier(instructions: &[[u8; 8]], license: &CStr, name: &str) -> 
     let field = |name: &str| {
         described
             .field(name)
-            .ok_or_else(|| io::Error::other(format!("the kernel does not tell the program's {name}")))
+            .ok_or_else(|| io::Error::other(format!("the kernel does not report the program's {name}")))
     };
     let id = field("prog_id")?.parse().map_err(io::Error::other)?;
     let tag = u64::from_str_radix(field("prog_tag")?, 16).map_err(io::Error::other)?;

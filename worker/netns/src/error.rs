@@ -8,13 +8,13 @@ pub enum NsError {
     #[error("{} is not a network namespace: expected a path such as /proc/PID/ns/net or /run/netns/NAME", path.display())]
     NotANetNs { path: PathBuf },
     #[error(
-        "there is no network namespace at {}: check the path, and that the process or container it belongs to still runs",
+        "there is no network namespace at {}; check the path, and that its process or container is still running",
         path.display()
     )]
     NoSuchNetNs { path: PathBuf },
-    #[error("there is no process {pid}: it has ended, or it runs in another PID namespace")]
+    #[error("there is no process {pid}; it has exited, or it runs in another PID namespace")]
     NoSuchProcess { pid: i32 },
-    #[error("process {pid} has ended, and another process has this pid now")]
+    #[error("process {pid} has exited, and its PID has been reused")]
     OtherProcess { pid: i32 },
     #[error("could not {act}: {source}{}", hint(.source))]
     System { act: String, source: io::Error },

@@ -37,7 +37,7 @@ pub fn exec_in(spec: &ExecSpec) -> Result<Spawned, SpawnError> {
         cwd: cwd()?,
         detached: false,
     };
-    // If the process has ended, the opened files may belong to another process with the same pid.
+    // If the process has exited, the opened files may belong to another process with the same pid.
     if held.has_exited() {
         return Err(crate::NsError::NoSuchProcess { pid: spec.pid }.into());
     }

@@ -1,4 +1,4 @@
-//! Reads what the kernel tells about an open file in `/proc`.
+//! Reads what the kernel reports about an open file in `/proc`.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};

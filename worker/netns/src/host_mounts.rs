@@ -1,4 +1,4 @@
-//! Makes the names of network namespaces in the host's mount namespace.
+//! Creates the names of network namespaces in the host's mount namespace.
 //!
 //! Such a name is a bind mount, which disappears together with its mount namespace. systemd runs the daemon
 //! in a separate mount namespace (because of `ProtectSystem=strict`), which ends with the daemon. Containers

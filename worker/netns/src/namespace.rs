@@ -31,7 +31,7 @@ pub struct NetNs {
 const NSFS_MAGIC: i64 = 0x6e73_6673;
 
 impl NetNs {
-    /// Creates a namespace with its loopback interface up, and names it `path`. The folder of `path` must
+    /// Creates a namespace with its loopback interface up, and names it `path`. The directory of `path` must
     /// exist. If a crash left a file or mount at `path`, the new mount covers it. [`crate::remove`] removes
     /// both.
     pub fn create(path: &Path) -> Result<Self, NsError> {
@@ -43,7 +43,8 @@ impl NetNs {
     /// Creates a namespace that exists only as long as it is used.
     pub fn unnamed() -> Result<Self, NsError> {
         on_thread(|| {
-            unshare(CloneFlags::CLONE_NEWNET).map_err(|e| NsError::system("make a network namespace", e))?;
+            unshare(CloneFlags::CLONE_NEWNET)
+                .map_err(|e| NsError::system("create a network namespace", e))?;
             crate::set_loopback_up().map_err(|e| NsError::system("set the loopback interface up", e))?;
             Self::current()
         })?
@@ -72,7 +73,7 @@ impl NetNs {
     }
 
     fn from_file(file: File, path: &Path) -> Result<Self, NsError> {
-        let failed = |e: io::Error| NsError::system(format!("look at {}", path.display()), e);
+        let failed = |e: io::Error| NsError::system(format!("inspect {}", path.display()), e);
         let kind = nix::sys::statfs::fstatfs(&file).map_err(|e| failed(e.into()))?.filesystem_type();
         if kind.0 != NSFS_MAGIC || namespace_type(&file) != Some(nix::libc::CLONE_NEWNET) {
             return Err(NsError::NotANetNs { path: path.to_owned() });

@@ -1,5 +1,5 @@
 //! Takes over descriptors that this process was started with, such as sockets that systemd kept for it.
-#![allow(unsafe_code)] // A descriptor that only a number names has no safe wrapper.
+#![allow(unsafe_code)] // There is no safe wrapper for a raw descriptor number.
 
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd, RawFd};

@@ -45,7 +45,7 @@ impl Process {
         self.id
     }
 
-    /// Returns whether the process has ended. Also true for a zombie, for which its parent has not waited
+    /// Returns whether the process has exited. Also true for a zombie, for which its parent has not waited
     /// yet.
     pub fn has_exited(&self) -> bool {
         use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -53,7 +53,7 @@ impl Process {
         poll(&mut fds, PollTimeout::ZERO).is_ok_and(|ready| ready > 0)
     }
 
-    /// Waits for the end of the process. Needs a tokio runtime.
+    /// Waits for the process to exit. Needs a tokio runtime.
     pub async fn exited(&self) -> io::Result<()> {
         // SAFETY: the descriptor is borrowed from `self`, so it stays open and the same until the watch is
         // dropped.
@@ -61,7 +61,7 @@ impl Process {
         watched.map_err(|e| io::Error::other(e.to_string()))?.readable().await.map(drop)
     }
 
-    /// Sends a signal. Succeeds if the process has already ended.
+    /// Sends a signal. Succeeds if the process has already exited.
     pub fn signal(&self, signal: nix::sys::signal::Signal) -> io::Result<()> {
         let (fd, number) = (self.pidfd.as_raw_fd(), signal as libc::c_int);
         // SAFETY: pidfd_send_signal(2) takes plain numbers and a null siginfo; the descriptor is open.

@@ -1,7 +1,7 @@
 //! Finds the processes in a network namespace.
 //!
-//! Sandboxes have no PID namespace, because their commands are to see the host's processes. So processes that
-//! a command started can still run after the command has ended. They are found by their network namespace.
+//! Sandboxes have no PID namespace, because their commands must see the host's processes. So processes that
+//! a command started can still run after the command has exited. They are found by their network namespace.
 
 use crate::{NetNs, NsId, Process};
 use std::collections::BTreeSet;

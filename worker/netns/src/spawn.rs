@@ -53,7 +53,7 @@ pub struct Spawned {
 pub enum SpawnError {
     #[error("no command was given")]
     NoCommand,
-    #[error("{}: command not found: a sandbox runs programs of this host, there are no images", program.display())]
+    #[error("{}: command not found; a sandbox runs this host's programs and does not use an image", program.display())]
     NotFound { program: PathBuf },
     #[error("{}: cannot be executed: {source}", program.display())]
     NotExecutable { program: PathBuf, source: io::Error },
@@ -107,7 +107,7 @@ impl PreparedSpawn {
     pub fn spawn(self, spec: SpawnSpec) -> Result<Spawned, SpawnError> {
         match self.specs.send(spec) {
             Ok(()) => self.results.recv().unwrap_or_else(|_| {
-                Err(SpawnError::Fork(io::Error::other("the thread that starts the command has ended")))
+                Err(SpawnError::Fork(io::Error::other("the thread that starts the command has exited")))
             }),
             Err(mpsc::SendError(spec)) => spawn_in(&spec),
         }
@@ -193,12 +193,12 @@ pub(crate) fn start(
     let report = crate::steps::read_report(reader);
     match (spawned, report) {
         (Ok(mut first), Some(Report::Pid(pid))) if detached => {
-            // The direct child has forked the command and ends at once.
+            // The direct child has forked the command and exits at once.
             first.wait().map_err(SpawnError::Fork)?;
             Ok(Spawned { pid, child: None })
         }
         (Ok(_), _) if detached => {
-            Err(SpawnError::Fork(io::Error::other("the command's process did not report")))
+            Err(SpawnError::Fork(io::Error::other("the child process did not report its status")))
         }
         (Ok(child), _) => Ok(Spawned { pid: child.id().cast_signed(), child: Some(child) }),
         (Err(e), Some(Report::Failed(step, _))) => Err(step_error(step, &labels, e)),

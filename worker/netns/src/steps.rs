@@ -51,7 +51,7 @@ impl Step {
         match self {
             Self::EnterMounts => "enter the mount namespace",
             Self::EnterUts => "enter the UTS namespace",
-            Self::Isolate => "make mount and UTS namespaces (this needs root)",
+            Self::Isolate => "create mount and UTS namespaces (this needs root)",
             Self::EnterNet => "enter the network namespace (this needs root)",
             Self::Bind(_) => "mount the sandbox's files",
             Self::Hostname => "set the hostname",

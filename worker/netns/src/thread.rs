@@ -16,5 +16,5 @@ pub(crate) fn on_thread<T: Send>(act: impl FnOnce() -> T + Send) -> Result<T, Ns
 }
 
 pub fn thread_error() -> NsError {
-    NsError::system("finish the work inside a namespace", io::Error::other("its thread ended early"))
+    NsError::system("finish the work inside a namespace", io::Error::other("its thread exited unexpectedly"))
 }

@@ -123,7 +123,7 @@ async fn process_end_is_noticed_and_reused_pid_refused() {
     assert!(matches!(Process::reopen(other), Err(NsError::OtherProcess { .. })));
     held.signal(nix::sys::signal::Signal::SIGKILL).unwrap();
     tokio::time::timeout(Duration::from_secs(5), held.exited()).await.unwrap().unwrap();
-    // A process that has ended but was not waited for counts as ended.
+    // A process that has exited but was not waited for counts as exited.
     assert!(matches!(Process::open(held.id().pid), Err(NsError::NoSuchProcess { .. })));
     child.wait().unwrap();
     held.signal(nix::sys::signal::Signal::SIGKILL).unwrap();
@@ -133,7 +133,7 @@ async fn process_end_is_noticed_and_reused_pid_refused() {
 async fn only_processes_of_the_namespace_are_found() {
     let (named, other) = (TestNamespace::new(), TestNamespace::new());
     let mut outside = spawn_in(&other.spec(&["sleep", "60"])).unwrap().child.unwrap();
-    // The command ends and leaves a process in the background.
+    // The command exits and leaves a process in the background.
     let (code, out) = named.shell("sleep 60 >&- & echo $!", |_| {});
     assert_eq!(code, 0);
     let left: i32 = out.trim().parse().unwrap();
@@ -223,7 +223,7 @@ async fn detached_command_is_no_child_and_can_be_entered() {
 #[test]
 fn command_sees_the_files_of_its_viewpoint_process() {
     let named = TestNamespace::new();
-    // A process with its own mount namespace. Only there, the folder contains a name of the network namespace
+    // A process with its own mount namespace. Only there, the directory contains a name of the network namespace
     // and a `hosts` file.
     let place = named.dir.path().join("only-there");
     std::fs::create_dir(&place).unwrap();

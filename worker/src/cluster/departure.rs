@@ -1,4 +1,4 @@
-//! Records that this node is leaving the cluster or was removed from it. Such a node runs no tasks (O7).
+//! Records that this node is leaving the cluster or was removed from it. Such a node runs no tasks.
 //!
 //! The record is on disk, because the saved assignment still lists the tasks: a daemon that restarts without a manager would start them
 //! again. Losing contact with the managers is never a departure.
@@ -44,7 +44,7 @@ impl DepartureRecord {
         self.current.subscribe()
     }
 
-    /// Nothing takes this back. Without tasks, an interrupted `leave` has stopped none, so a restarted daemon need not know about it.
+    /// This cannot be undone. Without tasks, an interrupted `leave` has stopped none, so a restarted daemon need not know about it.
     pub(crate) fn note_leaving(&self, has_tasks: bool) {
         self.current.send_modify(|current| {
             *current = Some(Departure::Leaving);
@@ -58,7 +58,7 @@ impl DepartureRecord {
         self.current.send_if_modified(|current| {
             let is_new = current.is_none();
             if is_new {
-                tracing::warn!("this node was removed from the cluster: stopping its tasks");
+                tracing::warn!("this node was removed from the cluster; stopping its tasks");
                 self.save(REMOVED);
                 *current = Some(Departure::Removed);
             }

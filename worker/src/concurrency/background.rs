@@ -12,7 +12,7 @@ pub(crate) struct BackgroundTasks {
     /// Cancelled when the worker stops. Every task ends then.
     pub(crate) stop: CancellationToken,
     tracker: TaskTracker,
-    /// For tasks that are started outside of the runtime, as in `drop`.
+    /// For tasks that are started outside the runtime, as in `drop`.
     runtime: Handle,
 }
 
@@ -33,7 +33,7 @@ impl BackgroundTasks {
         F: Future<Output = Result<T, WorkerError>> + Send + 'static,
     {
         let ended = self.tracker.spawn_on(work, &self.runtime).await;
-        ended.unwrap_or_else(|e| Err(WorkerError::Internal(format!("the operation ended early: {e}"))))
+        ended.unwrap_or_else(|e| Err(WorkerError::Internal(format!("the operation was aborted: {e}"))))
     }
 
     /// Ends all tasks, and waits for them. May be called twice.
@@ -41,7 +41,7 @@ impl BackgroundTasks {
         self.stop.cancel();
         self.tracker.close();
         if tokio::time::timeout(within, self.tracker.wait()).await.is_err() {
-            tracing::warn!("{} operations were still under way", self.tracker.len());
+            tracing::warn!("operations still in progress at shutdown: {}", self.tracker.len());
         }
     }
 }

@@ -14,7 +14,7 @@ const CHECK_DEADLINE: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(crate) struct EngineStatus {
-    /// Troubles with the engine that an operator should know.
+    /// Problems with the engine that an operator should know about.
     troubles: Mutex<Vec<EngineTrouble>>,
     /// The running containers, by their ids.
     containers: Mutex<BTreeMap<String, ContainerStatus>>,
@@ -80,7 +80,7 @@ impl EngineStatus {
         self.containers.lock().entry(container.into()).or_default().files = files;
     }
 
-    /// Sets the trouble of a container; `None` clears it.
+    /// Sets the problem of a container; `None` clears it.
     pub(crate) fn set_container_trouble(&self, container: &str, trouble: Option<EngineTrouble>) {
         let mut containers = self.containers.lock();
         let held = &mut containers.entry(container.into()).or_default().trouble;

@@ -94,7 +94,7 @@ impl HealthBoard {
         check
     }
 
-    /// Replaces the findings of one check. New ones get the present time.
+    /// Replaces the findings of one check. New ones get the current time.
     fn set(&self, area: Area, mut findings: Vec<Finding>) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         findings.iter_mut().for_each(|finding| finding.since_ms = ms(now));

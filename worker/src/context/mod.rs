@@ -73,7 +73,7 @@ pub(crate) struct HostKernel {
     pub(crate) esp: Esp,
     /// The peers to encrypt with. Until they are known this is `None`, and encryption is left as it is.
     pub(crate) esp_target: watch::Sender<Option<Arc<EspTarget>>>,
-    /// The obstacles that keep sandboxes from reaching the outside.
+    /// The obstacles that keep sandboxes from reaching the external network.
     pub(crate) obstacles: watch::Sender<Vec<Obstacle>>,
     /// The interfaces through which sandboxes' packets leave the host. Locked while the rules of other programs are checked.
     pub(crate) outbound_interfaces: Arc<tokio::sync::Mutex<CachedReading<BTreeSet<String>>>>,
@@ -121,8 +121,7 @@ impl Sandboxes {
         match tokio::time::timeout(START_DEADLINE, self.start_permits.acquire()).await {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) | Err(_) => Err(WorkerError::Unavailable(format!(
-                "{MAX_STARTING} other sandboxes are being started on this host, and this one has waited longer than \
-                 {} s: try again",
+                "{MAX_STARTING} other sandboxes are starting on this host, and this one has waited longer than {} s; try again",
                 START_DEADLINE.as_secs()
             ))),
         }

@@ -181,7 +181,9 @@ impl WorkerContext {
         self.refuse_if_unable_to_encrypt(sandbox).await?;
         self.cluster.assignments.wait_until_kernel_may_change(ACT_WITHIN).await;
         match self.submit() {
-            None => Err(WorkerError::Unavailable("no assignment has come from a manager yet".into())),
+            None => {
+                Err(WorkerError::Unavailable("no assignment has been received from a manager yet".into()))
+            }
             Some(submitted) => {
                 let revision = self.cluster.assignments.revision().unwrap_or_default();
                 let (programmed, saved) = tokio::join!(
@@ -217,7 +219,7 @@ impl WorkerContext {
         let Some(name) = self.encrypted_network(sandbox) else { return Ok(()) };
         if self.cluster.report.addresses.borrow().is_translated() {
             return Err(WorkerError::Precondition(format!(
-                "network {name} is encrypted, which does not work behind a NAT gateway (--data-path-advertise-addr)"
+                "network \"{name}\" is encrypted, which does not work behind a NAT gateway (`--data-path-advertise-addr`)"
             )));
         }
         // The missing modules may have been installed since.
@@ -225,10 +227,10 @@ impl WorkerContext {
         match lacks.map_err(|e| WorkerError::Internal(e.to_string()))? {
             None if self.kernel.facts.recheck_encryption().await => Ok(()),
             None => Err(WorkerError::Unavailable(format!(
-                "network {name} is encrypted, and this host has only just become able to encrypt: try again"
+                "network \"{name}\" is encrypted, and encryption has only just become available on this host; try again"
             ))),
             Some(lacks) => Err(WorkerError::Precondition(format!(
-                "network {name} is encrypted, and this host cannot encrypt: {lacks}"
+                "network \"{name}\" is encrypted, and this host cannot encrypt: {lacks}"
             ))),
         }
     }
@@ -250,8 +252,10 @@ impl WorkerContext {
         let Some(submitted) = self.submit() else { return };
         match tokio::time::timeout(DEADLINE, submitted.wait_all()).await {
             Ok(Ok(())) => {}
-            Ok(Err(e)) => tracing::warn!("removing sandbox {}: {e}", sandbox.short()),
-            Err(_) => tracing::warn!("removing sandbox {} takes long", sandbox.short()),
+            Ok(Err(e)) => tracing::warn!("could not remove sandbox \"{}\": {e}", sandbox.short()),
+            Err(_) => {
+                tracing::warn!("removing sandbox \"{}\" is taking longer than expected", sandbox.short())
+            }
         }
     }
 }

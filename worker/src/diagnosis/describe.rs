@@ -7,7 +7,7 @@ use crate::store::Sandbox;
 use std::fmt::Write;
 use swarm_proto::v1;
 
-/// The most characters of a file, so that the answer does not keep the session busy for long.
+/// The maximum number of characters of a file, so that the answer does not keep the session busy for long.
 const MOST_CHARACTERS: usize = 96 * 1024;
 
 pub(crate) async fn describe(worker: &WorkerContext) -> v1::Description {
@@ -27,7 +27,7 @@ pub(crate) async fn describe(worker: &WorkerContext) -> v1::Description {
 fn shortened(text: String) -> String {
     match text.char_indices().nth(MOST_CHARACTERS) {
         None => text,
-        Some(_) => text.chars().take(MOST_CHARACTERS).chain("\n(the rest is left out)\n".chars()).collect(),
+        Some(_) => text.chars().take(MOST_CHARACTERS).chain("\n(truncated)\n".chars()).collect(),
     }
 }
 

@@ -1,4 +1,5 @@
-//! The figures of this host's networks that the daemon exports as metrics. The kernel's counters are read only when they are asked for.
+//! The statistics of this host's networks that the daemon exports as metrics. The kernel's counters are read only when
+//! they are asked for.
 
 use crate::context::WorkerContext;
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use swarm_model::{DnsName, NetworkId, Scope};
 use swarm_netns::{NetNs, NsError};
 use swarm_overlay::{NetworkTraffic, OverlayNs};
 
-/// The figures of one network that has endpoints on this host.
+/// The statistics of one network that has endpoints on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NetworkFigures {
     pub name: DnsName,

@@ -1,4 +1,4 @@
-//! Answers what operators ask about this node: its health, its traffic and the way of its packets. Nothing else depends on the answers.
+//! Diagnostics for operators: this node's health, its traffic and the path of its packets. Nothing else depends on them.
 
 pub mod describe;
 pub mod figures;

@@ -1,4 +1,4 @@
-//! Answers questions about this node, from a manager or from the local socket.
+//! Handles diagnostic requests about this node, from a manager or from the local socket.
 
 use super::describe::describe;
 use super::trace::{self, TraceSearches};
@@ -16,7 +16,7 @@ use swarm_proto::v1::{self, answer, question};
 use tokio::time::timeout;
 use tonic::Status;
 
-/// Time for an answer, if the question does not say.
+/// The deadline for a request that specifies none.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(2);
 const LONGEST_DEADLINE: Duration = Duration::from_secs(60);
 /// An examination ends this long before the deadline, so that its findings can still be sent.
@@ -28,7 +28,7 @@ pub(crate) fn findings_of(worker: &WorkerContext) -> FindingSource {
     FindingSource { changes: health.watch(), read: Box::new(move || v1::Findings::new(&health.findings())) }
 }
 
-/// Answers questions to this node. All clones share the searches of traces.
+/// Handles requests to this node. All clones share the searches of traces.
 #[derive(Clone)]
 pub(crate) struct Answerer {
     worker: Arc<WorkerContext>,
@@ -47,7 +47,7 @@ impl Answerer {
         })
     }
 
-    /// Answers within the question's deadline.
+    /// Responds within the request's deadline.
     pub(crate) async fn answer(&self, question: v1::Question) -> v1::Answer {
         let within = match question.deadline_ms {
             0 if matches!(question.kind, Some(question::Kind::Examine(_))) => {
@@ -59,11 +59,11 @@ impl Answerer {
         let answered = match question.kind {
             Some(kind) => timeout(within, self.answer_kind(kind, within.saturating_sub(RESERVE))).await,
             None => Ok(Err(Status::unimplemented(
-                "this node runs an older release, which does not know the question",
+                "this node runs an older release, which does not support this request",
             ))),
         };
         let late = || {
-            Err(Status::deadline_exceeded(format!("the answer took longer than {} ms", within.as_millis())))
+            Err(Status::deadline_exceeded(format!("the request took longer than {} ms", within.as_millis())))
         };
         v1::Answer::new(question.number, answered.unwrap_or_else(|_| late()))
     }

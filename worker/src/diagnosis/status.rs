@@ -43,7 +43,7 @@ pub struct WorkerStatus {
     pub names_forwarded: u64,
     /// A container engine runs here and gets the cluster's networks.
     pub engine: bool,
-    /// Problems with the container engine, as sentences.
+    /// Problems with the container engine, as messages.
     pub engine_troubles: Vec<String>,
     /// Nodes that this host cannot send VXLAN packets to: their data-path address is unusable, or has another IP version than this host's.
     pub out_of_reach: Vec<String>,
@@ -54,11 +54,12 @@ pub struct WorkerStatus {
     pub gossip_dropped: u64,
     /// Encryption with the nodes that share encrypted networks with this host.
     pub tunnels: Vec<Tunnel>,
-    /// The obstacles that keep sandboxes from reaching the outside, such as firewall rules of other programs, as sentences.
+    /// The obstacles that keep sandboxes from reaching the external network, such as firewall rules of other programs,
+    /// as messages.
     pub blocked_by_firewall: Vec<String>,
-    /// Sandboxes that have lost an interface which the managers do not create again, as sentences.
+    /// Sandboxes that have lost an interface which the managers do not create again, as messages.
     pub lost: Vec<String>,
-    /// Programs of this host that cannot be reached because their port is published on every node, as sentences.
+    /// Programs of this host that cannot be reached because their port is published on every node, as messages.
     pub shadowed: Vec<String>,
     /// The first difference between the kernel and what it should be; empty if there is none.
     pub last_error: String,

@@ -23,7 +23,7 @@ pub(crate) struct DnsRedirect(Arc<Mutex<Redirect>>);
 
 #[derive(Default)]
 enum Redirect {
-    /// Our server does not answer yet, or not any more.
+    /// Our server does not answer yet, or not anymore.
     #[default]
     Off,
     /// The rule could not be loaded. The next renewal tries again.

@@ -27,7 +27,7 @@ impl EngineServer {
         Self { netns, free_slots: Semaphore::new(MAX_QUERIES) }
     }
 
-    /// Answers one query. `leads_outside` is true if one of our networks in the container leads outside.
+    /// Answers one query. `leads_outside` is true if one of our networks in the container leads to the external network.
     pub(super) async fn ask(
         &self,
         query: &[u8],
@@ -50,9 +50,10 @@ impl EngineServer {
 
     /// True if the container is also on a network of its engine.
     ///
-    /// Engines forward names even for a container without a way out (CVE-2024-29018). So the queries of a container that is only on our
-    /// internal networks are not passed to its engine. If the container is also on a network of its engine, its queries are passed on,
-    /// because the engine knows the names on that network, and whether it leads outside.
+    /// Engines forward names even for a container without external access (CVE-2024-29018). So the queries of a
+    /// container that is only on our internal networks are not passed to its engine. If the container is also on a
+    /// network of its engine, its queries are passed on, because the engine knows the names on that network, and
+    /// whether it leads to the external network.
     async fn has_networks_of_its_own(&self) -> io::Result<bool> {
         let looked = self.netns.run_async(has_foreign_links).await.map_err(io::Error::other)?;
         looked.map_err(io::Error::other)

@@ -1,7 +1,7 @@
 //! Forwards queries for names that no endpoint has, as the host's own resolver would.
 //!
 //! Like the C library, it asks the second server only if the first one has refused, failed or not answered in time, because the two may know
-//! different names. A server that has not answered lately gets only a short time.
+//! different names. A server that has not answered recently gets only a short time.
 
 use super::engine_server::EngineServer;
 use super::health::LookupHistory;
@@ -21,17 +21,19 @@ use swarm_netns::NetNs;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-/// The most queries of all sandboxes at a time. The limit exists because each query costs memory. Sockets are shared ([`super::pool`]).
+/// The maximum number of queries of all sandboxes at a time. The limit exists because each query costs memory. Sockets
+/// are shared ([`super::pool`]).
 const MAX_QUERIES: usize = 16_384;
-/// The most queries of one sandbox at a time. The limit is lower while others have many too ([`Forwarder::ask`]).
+/// The maximum number of queries of one sandbox at a time. The limit is lower while others have many too
+/// ([`Forwarder::ask`]).
 pub(crate) const MAX_QUERIES_OF_ONE: usize = MAX_QUERIES / 2;
-/// How long to wait for a server that has not answered lately, in case it works again.
+/// How long to wait for a server that has not answered recently, in case it works again.
 const SILENT_PATIENCE: Duration = Duration::from_millis(100);
 
 /// The server for names that are not ours.
 #[derive(Clone)]
 pub(crate) enum ForwardTo {
-    /// The host's resolvers, if a network of the sandbox leads outside.
+    /// The host's resolvers, if a network of the sandbox leads to the external network.
     Host,
     /// The container engine's server in that namespace. The engine decides what it forwards.
     Engine(Arc<EngineServer>),
@@ -61,7 +63,7 @@ impl Forwarder {
     /// Returns a server's answer, or SERVFAIL if no server has one. `None` if `query` is not a query.
     ///
     /// `sandbox_slots` limits the queries of this sandbox and has [`MAX_QUERIES_OF_ONE`] permits. `leads_outside` is true if one of its
-    /// networks leads outside.
+    /// networks leads to the external network.
     pub(crate) async fn ask(
         &self,
         query: ClientQuery<'_>,

@@ -5,7 +5,7 @@ use hickory_proto::op::Message;
 use std::net::IpAddr;
 use swarm_overlay::dns::{Answer, Kind};
 
-/// The most bytes that are sent over UDP.
+/// The maximum number of bytes that are sent over UDP.
 const MOST_ANSWER: usize = 4096;
 
 /// Panics if an answer is malformed, belongs to another query, or is too long for UDP.

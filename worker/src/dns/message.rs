@@ -34,7 +34,7 @@ pub(crate) enum QueryAction {
     Reply(Vec<u8>),
     /// Ask another name server.
     Forward,
-    /// Not a query. It is dropped, because two servers could answer each other for ever.
+    /// Not a query. It is dropped, because two servers could answer each other forever.
     Drop,
 }
 

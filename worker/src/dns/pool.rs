@@ -13,7 +13,8 @@ use tokio::net::UdpSocket;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-/// The most sockets that take new queries. A forged answer has to match the port of one socket and the query's id (RFC 5452 §9).
+/// The maximum number of sockets that take new queries. A forged answer has to match the port of one socket and the
+/// query's id (RFC 5452 §9).
 const MAX_SOCKETS: usize = 64;
 /// After this time a socket takes no new queries. Otherwise its port would never change under load.
 const TAKES_QUERIES: Duration = Duration::from_secs(10);

@@ -21,7 +21,7 @@ const PORTS: RangeInclusive<u16> = 61_053..=61_060;
 const RECEIVE_BYTES: usize = 1 << 20;
 /// The pause between a change of rules and the check, because often many rules change at once.
 const SETTLE: Duration = Duration::from_millis(100);
-/// The most notifications that are skipped before one check.
+/// The maximum number of notifications that are skipped before one check.
 const MAX_DISCARDED: usize = 4096;
 
 pub(super) struct Sockets {
@@ -103,6 +103,6 @@ impl RedirectKeeper {
 
 fn warn_if_failed(done: Result<Result<(), KernelError>, swarm_netns::NsError>) {
     if let Err(e) = done.map_err(KernelError::from).and_then(|done| done) {
-        tracing::warn!("redirecting port 53 to a sandbox's name server: {e}");
+        tracing::warn!("could not redirect port 53 to a sandbox's name server: {e}");
     }
 }

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use swarm_overlay::dns::Kind;
 
-/// The most names counted at a time. Only names with several addresses are counted.
+/// The maximum number of names counted at a time. Only names with several addresses are counted.
 const MAX_NAMES: usize = 256;
 
 #[derive(Default)]

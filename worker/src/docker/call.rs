@@ -53,7 +53,7 @@ pub(super) enum Call {
 pub(super) enum CallError {
     /// The engine ignores this error.
     UnknownMethod,
-    /// The body is missing. Engines repeat a call without its body if swarmd is restarted meanwhile.
+    /// The body is missing. Engines repeat a call without its body if swarmd is restarted in the meantime.
     MissingBody,
     Invalid(String),
 }
@@ -136,7 +136,7 @@ fn answer(value: Value) -> Result<Call, CallError> {
 }
 
 fn parse<T: std::str::FromStr>(what: &str, given: &str) -> Result<T, CallError> {
-    given.parse().map_err(|_| CallError::Invalid(format!("{what} {given:?} cannot be read")))
+    given.parse().map_err(|_| CallError::Invalid(format!("invalid {what} {given:?}")))
 }
 
 fn parse_optional<T: std::str::FromStr>(what: &str, given: &str) -> Result<Option<T>, CallError> {
@@ -165,8 +165,8 @@ impl CallBody {
         let id = options.and_then(|options| options.get(NETWORK_OPTION)).and_then(Value::as_str);
         id.map(str::to_owned).ok_or_else(|| {
             CallError::Invalid(
-                "create networks of swarmd with `swarmctl network create --attachable NAME`; the Docker engine of \
-                 every host gets them by itself"
+                "create swarmd networks with `swarmctl network create --attachable NAME`; they appear in the Docker \
+                 engine of every host automatically"
                     .into(),
             )
         })
@@ -184,7 +184,7 @@ impl CallBody {
         if self.option(ADDRESS_KIND) != Some(GATEWAY) {
             return Ok(Call::RequestAddress { pool, address });
         }
-        let ip = address.ok_or_else(|| CallError::Invalid("a gateway's address must be given".into()))?;
+        let ip = address.ok_or_else(|| CallError::Invalid("a gateway address is required".into()))?;
         answer(json!({ "Address": format!("{ip}/{}", pool.subnet.prefix_len()), "Data": {} }))
     }
 
@@ -200,7 +200,7 @@ impl CallBody {
     fn create_endpoint(&self) -> Result<Call, CallError> {
         let interface = self.interface.as_ref();
         let wrong =
-            || CallError::Invalid("an endpoint without an address: was the network made by swarmd?".into());
+            || CallError::Invalid("the endpoint has no address; was the network created by swarmd?".into());
         let interface = interface.filter(|interface| !interface.address.is_empty()).ok_or_else(wrong)?;
         let net: ipnet::IpNet = parse("Address", &interface.address)?;
         let mac = parse_optional("MacAddress", &interface.mac_address)?;

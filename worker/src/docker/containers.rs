@@ -1,5 +1,5 @@
 //! Updates the engine's containers on the cluster's networks: gives them their names, releases endpoints that the engine has removed while the
-//! daemon was stopped, and starts containers that failed to start because the daemon or the managers were away.
+//! daemon was stopped, and starts containers that failed to start because the daemon or the managers were unavailable.
 
 use super::api::{ContainerDetails, ContainerSummary};
 use super::client::DockerClient;
@@ -59,7 +59,9 @@ impl Containers {
         let held = sandbox::engine_ids_in_containers(&self.host).into_iter().collect();
         let removed_by_engine = removed_by_engine(&self.docker, held, &running).await;
         for endpoint in removed_by_engine.iter().flatten() {
-            tracing::info!("a container was disconnected while swarmd was stopped: its endpoint is released");
+            tracing::info!(
+                "releasing the endpoint of a container that was disconnected while swarmd was stopped"
+            );
             sandbox::release_endpoint(self.host.clone(), EndpointRef::ById(endpoint.clone())).await;
         }
         let ids: BTreeSet<&str> = running.iter().map(|container| container.id.as_str()).collect();
@@ -80,8 +82,9 @@ impl Containers {
         Ok(removed_by_engine.is_ok() && are_named)
     }
 
-    /// Starts containers with a restart policy that could not start because the daemon or the managers were away: Docker tries only once.
-    /// Returns how long to wait before this is called again: while no manager is reached, and if a container has failed to start again.
+    /// Starts containers with a restart policy that could not start because the daemon or the managers were
+    /// unavailable: Docker tries only once. Returns how long to wait before this is called again: while no manager is
+    /// reached, and if a container has failed to start again.
     pub(super) async fn start_failed(&self) -> Result<Option<Duration>, DockerError> {
         if !self.host.cluster.managers.no_session_reason().is_empty() {
             return Ok(Some(RETRY));
@@ -95,9 +98,9 @@ impl Containers {
                 let name = found.name;
                 match &started {
                     Ok(()) => tracing::info!(
-                        "started container {name}, which had failed to start without its network"
+                        "started container \"{name}\", which had failed to start without its network"
                     ),
-                    Err(e) => tracing::info!("container {name} fails to start again: {e}"),
+                    Err(e) => tracing::info!("could not restart container \"{name}\": {e}"),
                 }
                 again = again.or(started.is_err().then_some(RECHECK));
             }
@@ -154,7 +157,7 @@ async fn apply_inspection(
     }
     for (address, called) in names {
         if let Err(e) = sandbox::name_container(host, address, called).await {
-            tracing::warn!("container {} is not known by its name yet: {e}", found.id);
+            tracing::warn!("the name of container {} is not registered yet: {e}", found.id);
             is_complete = false;
         }
     }
@@ -243,7 +246,7 @@ async fn name_starting(host: &Arc<WorkerContext>, docker: &DockerClient, network
         && !sandbox::shares_name(host, address, &called)
         && let Err(e) = sandbox::name_container(host, address, called).await
     {
-        tracing::debug!("container {container} is not known by its name yet: {e}");
+        tracing::debug!("the name of container {container} is not registered yet: {e}");
     }
 }
 

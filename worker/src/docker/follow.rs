@@ -41,8 +41,8 @@ pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, re
     let hangs = matches!(ended, Err(DockerError::Timeout(_)));
     match ended {
         // An engine that still runs is asked again after a pause.
-        Err(e) if engine.listens() => tracing::debug!("a request to the Docker engine has failed: {e}"),
-        _ => tracing::info!("the connection to the Docker engine has ended"),
+        Err(e) if engine.listens() => tracing::debug!("a request to the Docker engine failed: {e}"),
+        _ => tracing::info!("the connection to the Docker engine was closed"),
     }
     if host.engine.is_served() {
         host.task_board.note_engine_ended();
@@ -64,7 +64,10 @@ async fn serve(
     let docker = DockerClient::connect(engine, DEADLINE).await?;
     let mut events = docker.events(&["network", "container"]).await?;
     restarts.set_engine(Some(docker.clone()));
-    tracing::info!("the Docker engine at {} gets the cluster's attachable networks", engine.socket.display());
+    tracing::info!(
+        "providing the cluster's attachable networks to the Docker engine at {}",
+        engine.socket.display()
+    );
     let (containers, swarm_leave) = (Containers::new(host, &docker), SwarmLeave::default());
     let kept = BTreeMap::new();
     let mut follower = Follower { host, docker: docker.clone(), containers, swarm_leave, kept };
@@ -73,7 +76,7 @@ async fn serve(
         Ok(events) => events.iter().for_each(|Event { action, actor, .. }| {
             follower.containers.health.handle(&actor.id, action, &actor.attributes);
         }),
-        Err(e) => tracing::debug!("the Docker engine does not tell which containers are stopping: {e}"),
+        Err(e) => tracing::debug!("cannot get the stopping containers from the Docker engine: {e}"),
     }
     let mut refusals = host.engine.refusals.subscribe();
     let mut wanted_check = host.engine.wanted_check.subscribe();
@@ -148,7 +151,7 @@ impl Follower<'_> {
             let is_manager = info.swarm.control_available;
             self.host.engine.set_troubles(vec![EngineTrouble::InSwarmMode { is_manager }]);
             self.swarm_leave.remember(&self.docker).await?;
-            // The engine does not tell when it leaves swarm mode, so it has to be asked again.
+            // The engine does not report when it leaves swarm mode, so it has to be asked again.
             return Ok(false);
         }
         let of_tasks = self.host.cluster.assignments.read(|assigned| task_networks(assigned));
@@ -180,7 +183,7 @@ impl Follower<'_> {
                 continue;
             }
             if let Err(e) = self.docker.remove_network(&id).await {
-                tracing::debug!("the engine keeps its network {id} for now: {e}");
+                tracing::debug!("could not remove network {id} from the Docker engine yet: {e}");
                 done = false;
             }
         }
@@ -253,8 +256,10 @@ pub(super) async fn withdraw(engine: &EngineProcess) -> Vec<String> {
     let mut disconnected = BTreeSet::new();
     match tokio::time::timeout(WITHDRAW_WITHIN, withdraw_all(engine, &mut disconnected)).await {
         Ok(Ok(())) => {}
-        Ok(Err(e)) => tracing::warn!("the Docker engine keeps networks of the cluster: {e}"),
-        Err(_) => tracing::warn!("the Docker engine keeps networks of the cluster: it does not answer"),
+        Ok(Err(e)) => tracing::warn!("could not remove cluster networks from the Docker engine: {e}"),
+        Err(_) => {
+            tracing::warn!("could not remove cluster networks from the Docker engine: it does not respond")
+        }
     }
     disconnected.into_iter().collect()
 }
@@ -264,7 +269,7 @@ async fn withdraw_all(
     disconnected: &mut BTreeSet<String>,
 ) -> Result<(), DockerError> {
     let docker = DockerClient::connect(engine, DEADLINE).await?;
-    // Repeat, because a network may have been created meanwhile.
+    // Repeat, because a network may have been created in the meantime.
     while let ours @ [_, ..] = docker.list_our_networks().await?.as_slice() {
         for network in ours.iter().map(|network| network.id.as_str()) {
             // Stopped containers are disconnected, too, because they could not start without the network.

@@ -97,8 +97,8 @@ impl PluginHandler {
             sandbox::hand_out(&self.host, &endpoint).await?;
             return self.answer_ipv4(pool.network, &endpoint).await;
         }
-        // A starting engine requests addresses for one container after the other, and answers no other requests meanwhile. So refuse at
-        // once. The containers are started later.
+        // A starting engine requests addresses for one container after the other, and answers no other requests in the
+        // meantime. So refuse at once. The containers are started later.
         let trouble = self.host.cluster.managers.no_session_reason();
         if !trouble.is_empty() && self.refused.lock().is_some_and(|at| at.elapsed() < REFUSE_AT_ONCE) {
             return Err(WorkerError::Unavailable(trouble));
@@ -151,8 +151,7 @@ impl PluginHandler {
         let held = self.pending_ipv6.lock().take_if(|second| second.network == pool.network);
         let Some(PendingIpv6 { first, address: held, .. }) = held else {
             return Err(WorkerError::Precondition(
-                "an IPv6 address was asked for without an IPv4 address before it: start the container again"
-                    .into(),
+                "an IPv6 address was requested before an IPv4 address; start the container again".into(),
             ));
         };
         if asked.is_none_or(|ip| ip == held.addr()) {
@@ -188,7 +187,8 @@ impl PluginHandler {
             return Err(Status::failed_precondition(refusal).into());
         }
         let name = sandbox::make_interface(self.host.clone(), endpoint, key).await?;
-        // No gateway is returned, so the engine's own bridge leads outside and carries the ports published with `-p`.
+        // No gateway is returned, so the engine's own bridge leads to the external network and carries the ports
+        // published with `-p`.
         Ok(json!({ "InterfaceName": { "SrcName": name, "DstPrefix": "eth" } }))
     }
 }

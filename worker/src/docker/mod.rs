@@ -84,7 +84,7 @@ pub(crate) async fn run(host: Arc<WorkerContext>) {
     }
 }
 
-/// A host need not have an engine. A missing one is a trouble only if it has left tasks behind.
+/// A host need not have an engine. A missing one is a problem only if it has left tasks behind.
 fn note_no_engine(host: &WorkerContext) {
     host.task_board.note_no_engine();
     let has_tasks = || {
@@ -136,7 +136,7 @@ pub(crate) async fn remove_tasks(host: &WorkerContext) {
     if let Some(engine) = find(&mut EngineSearch::default(), config, host.sandboxes.live.own_netns).await
         && let Err(e) = follow::remove_tasks(&engine, host.config.node).await
     {
-        tracing::warn!("containers of this node's tasks may still run: {e}");
+        tracing::warn!("task containers may still be running on this node: {e}");
     }
 }
 

@@ -14,7 +14,8 @@ pub(super) const DEFAULT_NETWORK: &str = "bridge";
 /// How many characters of its id Docker uses as a container's name.
 const SHORT: usize = 12;
 
-/// A container's names, by its address on each of its networks. Text that is no DNS name is left out, because nobody could look it up.
+/// A container's names, by its address on each of its networks. Text that is not a DNS name is left out, because nobody
+/// could look it up.
 pub(super) fn names(container: &ContainerDetails) -> Vec<(IpAddr, ContainerNames)> {
     let of = |settings: &EndpointSettings| {
         let address = settings.ip_address.parse().ok()?;

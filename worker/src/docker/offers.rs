@@ -28,7 +28,7 @@ pub(super) async fn follow(cluster: &ClusterLink, offered: &watch::Sender<Option
             }
             Ok((_, None)) => {}
             Err(e) => {
-                tracing::debug!("the networks for the container engine are not known: {e}");
+                tracing::debug!("could not get the networks for the container engine: {e}");
                 seen = 0;
                 let _ = tokio::time::timeout(PAUSE, session.changed()).await;
             }

@@ -22,13 +22,13 @@ use tokio::net::UnixListener;
 /// The media type of the protocol. The engine itself may send none, or another one.
 const MEDIA: &str = "application/vnd.docker.plugins.v1.2+json";
 const MOST_BYTES: usize = 1 << 20;
-const MISSING_BODY: &str = "the engine repeated a request without its contents, as it does when swarmd is restarted \
-                            meanwhile: start the container again";
+const MISSING_BODY: &str = "the engine repeated a request without its body, which happens when swarmd restarts during \
+                            the request; start the container again";
 
 /// Opens the socket and serves it until the worker stops.
 pub(super) async fn serve(host: &Arc<WorkerContext>, restarts: &Arc<Restarts>) -> io::Result<()> {
     let path = host.config.plugin_socket();
-    // A container engine makes a folder here if a container mounts the socket before it exists.
+    // A container engine creates a directory here if a container mounts the socket before it exists.
     match std::fs::remove_file(&path).or_else(|e| std::fs::remove_dir(&path).map_err(|_| e)) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
         _ => {}
@@ -58,13 +58,13 @@ async fn answer(State(handler): State<Arc<PluginHandler>>, uri: Uri, body: Bytes
         }
         Err(CallError::Invalid(why)) => return json_answer(&refused(&method, &why)),
     };
-    tracing::debug!(%method, ?call, "the Docker engine asks");
+    tracing::debug!(%method, ?call, "request from the Docker engine");
     if let Call::Answer(value) = call {
         return json_answer(&value);
     }
     let done = handler.finish(call).await;
     json_answer(&done.unwrap_or_else(|e| {
-        tracing::info!("refused the Docker engine's {method}: {e}");
+        tracing::info!("rejected {method} request from the Docker engine: {e}");
         match &e {
             e if e.is_temporary() => refused_for_now(&handler, &method, RETRY, &e.to_string()),
             e if e.can_be_resolved() => refused_for_now(&handler, &method, RECHECK, &e.to_string()),

@@ -1,6 +1,7 @@
-//! Makes the link by which the engine finds the plugin: the engine looks for plugins in one folder.
+//! Creates the symlink through which the engine finds the plugin: the engine looks for plugins in one directory.
 //!
-//! The link is made in the host's mount namespace, because a service with `ProtectSystem=strict` may write to its own folders only.
+//! The link is made in the host's mount namespace, because a service with `ProtectSystem=strict` may write to its own
+//! directories only.
 
 use super::DRIVER;
 use crate::config::{DockerConfig, PLUGIN_SOCKET};
@@ -12,7 +13,7 @@ fn link_in(plugins: &Path) -> PathBuf {
     plugins.join(format!("{DRIVER}.sock"))
 }
 
-/// Makes the link, unless it exists. An error is a sentence.
+/// Creates the link, unless it exists. The error is a message for the user.
 pub(super) fn create(socket: &Path, plugins: &Path) -> Result<(), String> {
     let link = link_in(plugins);
     if std::fs::read_link(&link).is_ok_and(|to| to == socket) {
@@ -28,7 +29,10 @@ pub(super) fn create(socket: &Path, plugins: &Path) -> Result<(), String> {
     let made = with_host_mounts(put).map_err(|e| e.to_string());
     let made = made.and_then(|made| made.map_err(|e| e.to_string()));
     made.map_err(|e| {
-        format!("could not make the link {}, by which the engine finds swarmd: {e}", link.display())
+        format!(
+            "could not create the plugin link {}, which the engine needs to find swarmd: {e}",
+            link.display()
+        )
     })
 }
 
@@ -70,7 +74,7 @@ fn wrong_link_is_replaced_and_foreign_link_is_kept() {
     assert!(!link.is_symlink());
     std::fs::write(&others, "no folder").unwrap();
     let said = create(&ours, &others.join("plugins")).unwrap_err();
-    assert!(said.contains("could not make the link"), "{said}");
+    assert!(said.contains("could not create the plugin link"), "{said}");
 }
 
 #[cfg(test)]

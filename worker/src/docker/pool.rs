@@ -28,6 +28,6 @@ impl FromStr for Pool {
             let (network, subnet) = given.split_once('/')?;
             Some(Self { network: network.parse().ok()?, subnet: subnet.parse().ok()? })
         };
-        read().ok_or_else(|| format!("{given:?} is not an address pool of swarmd"))
+        read().ok_or_else(|| format!("{given:?} is not a swarmd address pool"))
     }
 }

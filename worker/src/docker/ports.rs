@@ -39,7 +39,7 @@ fn labelled_ports(container: &ContainerDetails) -> Result<Option<LabelledPorts>,
     let Some(given) = container.config.labels.get(LABEL) else { return Ok(None) };
     let ports = publications(given).into_iter().map(|one| match one.parse::<Publication>() {
         Ok(Publication { port, mode: PublishMode::Ingress, .. }) => Ok(port),
-        Ok(_) => Err(format!("{one:?} publishes on one host only: use docker run -p for that")),
+        Ok(_) => Err(format!("{one:?} publishes on one host only; use `docker run -p` for that")),
         Err(e) => Err(e.to_string()),
     });
     let ports = ports.collect::<Result<Vec<_>, _>>()?;

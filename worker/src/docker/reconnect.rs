@@ -1,5 +1,5 @@
-//! Reconnects stopped containers whose network was removed and made again. An engine stores the network's id with a container, so such a
-//! container could not start any more.
+//! Reconnects stopped containers whose network was removed and recreated. An engine stores the network's id with a container, so such a
+//! container could not start anymore.
 
 use super::DRIVER;
 use super::api::{ContainerDetails, ContainerSummary, EngineNetwork};
@@ -14,9 +14,12 @@ pub(super) async fn reconnect_stopped(docker: &DockerClient) -> Result<(), Docke
     for (container, network) in outdated(&stopped, &networks) {
         let name = container.names.first().unwrap_or(&container.id);
         match reconnect_one(docker, &container.id, network).await {
-            Ok(()) => tracing::info!("container {name} is on the new network {}", network.name),
+            Ok(()) => tracing::info!("moved container \"{name}\" to the new network \"{}\"", network.name),
             Err(e) => {
-                tracing::warn!("container {name} could not move to the new network {}: {e}", network.name)
+                tracing::warn!(
+                    "could not move container \"{name}\" to the new network \"{}\": {e}",
+                    network.name
+                )
             }
         }
     }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Short, because the engine waits for the plugin meanwhile.
+/// Short, because the engine waits for the plugin in the meantime.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Holds a client only while the engine's API answers. A starting engine starts its containers before that, so a paused or drained

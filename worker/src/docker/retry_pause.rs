@@ -1,4 +1,4 @@
-//! Spaces the requests to an engine that refuses them, or that is in swarm mode. Both can last until an operator acts.
+//! Backs off requests to an engine that refuses them, or that is in swarm mode. Both can last until an operator acts.
 
 use super::{RECHECK, RETRY};
 use std::time::Duration;

@@ -85,8 +85,8 @@ impl SwarmLeave {
                 continue;
             };
             match connect(docker, container, held, settings).await {
-                Ok(()) => tracing::info!("container {name} is on network {network} again"),
-                Err(e) => tracing::warn!("container {name} has lost network {network}: {e}"),
+                Ok(()) => tracing::info!("reconnected container \"{name}\" to network \"{network}\""),
+                Err(e) => tracing::warn!("container \"{name}\" has lost network \"{network}\": {e}"),
             }
         }
         Ok(())
@@ -107,7 +107,7 @@ pub(super) async fn connect(
     };
     let options = with_chosen_mac(settings, docker.connects_with_mac());
     if let Err(e) = connect(options.clone()).await {
-        tracing::info!("container {container} gets another address on network {}: {e}", network.name);
+        tracing::info!("container {container} gets a new address on network \"{}\": {e}", network.name);
         connect(EndpointOptions { addresses: Value::Null, ..options }).await?;
     }
     Ok(())
@@ -127,7 +127,8 @@ fn with_chosen_mac(settings: &EndpointSettings, connects_with_mac: bool) -> Endp
     options
 }
 
-/// Removes attachable networks of the cluster that no container needs, also no stopped one. The plan then makes them again.
+/// Removes attachable networks of the cluster that no container needs, not even a stopped one. The plan then recreates
+/// them.
 pub(super) async fn remove_attachable(
     docker: &DockerClient,
     held: Vec<EngineNetwork>,

@@ -132,7 +132,7 @@ fn plan_adds_missing_networks_and_removes_old_ones() {
     assert_eq!(id_of(&there[0]), Some(web.id));
     assert_eq!(plan(&[&web, &db], &there), Default::default(), "a second plan must change nothing");
     assert_eq!(plan(&[&db], &there).remove, ["a"]);
-    // A network that was removed and made again under the same name has another id, so the engine's network is replaced.
+    // A network that was removed and recreated under the same name has another id, so the engine's network is replaced.
     let anew = plan(&[&network(3, "web"), &db], &there);
     assert_eq!((anew.remove.as_slice(), anew.create.len()), (["a".to_owned()].as_slice(), 1));
     // The engine's own networks are left alone.

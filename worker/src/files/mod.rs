@@ -1,4 +1,4 @@
-//! Reads and writes the files of this host that need more care than the standard library takes.
+//! File access that needs more than the standard library offers: size limits and crash safety.
 
 pub mod bounded;
 pub mod open_sockets;

@@ -7,7 +7,7 @@ use swarm_health::sandbox::Listener;
 use swarm_kernel::OpenSocket;
 use swarm_model::{HostPort, Protocol};
 
-/// The most that is read of one table, about 7,000 sockets. Programs in a sandbox can open any number.
+/// The maximum read from one table, about 7,000 sockets. Programs in a sandbox can open any number.
 const MOST_BYTES: u64 = 1 << 20;
 
 pub struct OpenSockets {

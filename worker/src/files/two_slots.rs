@@ -1,8 +1,9 @@
 //! Files that survive a crash during a write, with either the old or the new contents.
 //!
-//! Replacing a file costs two commits of the file system's journal, one for the file and one for its folder, and each waits for everything
-//! else in that journal. Here the file has two slots, and the older one is overwritten in place, which costs one flush of the data. A slot
-//! has a checksum. If a slot was only partly written, its checksum is wrong and the other slot is used.
+//! Replacing a file costs two commits of the file system's journal, one for the file and one for its directory, and
+//! each waits for everything else in that journal. Here the file has two slots, and the older one is overwritten in
+//! place, which costs one flush of the data. A slot has a checksum. If a slot was only partly written, its checksum is
+//! wrong and the other slot is used.
 //!
 //! A small change of large contents can be added as a record, in the free part of the slot behind them. A record's checksum includes the
 //! checksum before it. So a record that was only partly written is ignored, and so are those that belong to earlier contents of the slot.
@@ -74,7 +75,7 @@ impl TwoSlots {
         let held = newest(&bytes).ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
-                "it is damaged, or has a format this version does not know",
+                "it is damaged or has a format that this version does not support",
             )
         })?;
         let (records, end) = held.records();

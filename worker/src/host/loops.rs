@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// How long a starting worker waits for a manager before it changes the kernel. The stored assignment may be slightly older than the
 /// kernel's state, so it is used only if no manager has answered by then.
 const MANAGER_WAIT: Duration = Duration::from_secs(3);
-/// The most endpoints released with one request.
+/// The maximum number of endpoints released with one request.
 const RELEASE_AT_ONCE: usize = 250;
 const RELEASE_DEADLINE: Duration = Duration::from_secs(10);
 /// The pause after a manager refused or did not answer.
@@ -55,8 +55,8 @@ pub(crate) async fn apply_assignments(host: Arc<WorkerContext>) {
 
 /// Releases endpoints that are assigned to this node but belong to no sandbox here.
 ///
-/// The worker chooses an endpoint's id and lists it before it asks a manager. So an id that is not on the list comes from a request that the
-/// worker gave up, and that a manager carried out later.
+/// The worker chooses an endpoint's id and lists it before it asks a manager. So an id that is not on the list comes
+/// from a request that the worker abandoned, and that a manager carried out later.
 fn release_unknown(host: &WorkerContext) {
     // The assigned endpoints must be read before the sandboxes. In the other order, an endpoint that is listed and assigned in between
     // would seem unknown.
@@ -72,7 +72,7 @@ fn release_unknown(host: &WorkerContext) {
         own.into_iter().filter(|id| !known.contains(id)).collect()
     });
     if !unknown.is_empty() && host.cluster.assignments.may_change_kernel() {
-        tracing::info!("releasing {} endpoints of this node that belong to no sandbox", unknown.len());
+        tracing::info!("releasing {} orphaned endpoint(s) of this node", unknown.len());
         host.sandboxes.store.change(|contents| contents.releasing.extend(unknown));
     }
 }
@@ -172,7 +172,7 @@ pub(crate) async fn release_endpoints(host: Arc<WorkerContext>) {
                 host.sandboxes.store.change(|contents| contents.releasing.retain(|id| !due.contains(id)));
             }
             Err(e) => {
-                tracing::warn!("could not release {} endpoints yet: {e}", due.len());
+                tracing::warn!("could not release {} endpoint(s) yet: {e}", due.len());
                 tokio::select! {
                     () = tokio::time::sleep(RELEASE_PAUSE) => {}
                     () = host.tasks.stop.cancelled() => return,

@@ -19,22 +19,22 @@ use tokio_util::sync::CancellationToken;
 
 /// The pause between a change and the check. A program that reloads its rules causes many changes, which one check can cover.
 const SETTLE: Duration = Duration::from_millis(200);
-/// The least time between two checks.
+/// The minimum time between two checks.
 const PACE: Duration = Duration::from_secs(1);
 /// The time until the next check if nothing changes.
 const AUDIT: Duration = Duration::from_secs(30);
 const READ_BYTES: usize = 16 * 1024;
-/// The most notifications that are skipped before one check.
+/// The maximum number of notifications that are skipped before one check.
 const MAX_DISCARDED: usize = 65_536;
 
 pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) {
     let rule_events = match EventSocket::for_rules().and_then(EventSocket::into_async) {
         Ok(events) => events,
-        Err(e) => return tracing::warn!("cannot follow changes of other programs' rules: {e}"),
+        Err(e) => return tracing::warn!("cannot watch other programs' firewall rules: {e}"),
     };
     let setting_events = match EventSocket::for_settings().and_then(EventSocket::into_async) {
         Ok(events) => events,
-        Err(e) => return tracing::warn!("cannot follow changes of the interfaces' settings: {e}"),
+        Err(e) => return tracing::warn!("cannot watch interface settings: {e}"),
     };
     let mut facts = kernel.facts.facts.clone();
     let mut buffer = vec![0; READ_BYTES];
@@ -58,8 +58,8 @@ pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) 
     }
 }
 
-/// Adds missing rules now, and sets what still keeps sandboxes from reaching the outside. One check runs at a time, because two
-/// would add the same rules.
+/// Adds missing rules now, and sets what still keeps sandboxes from reaching the external network. One check runs at a
+/// time, because two would add the same rules.
 pub(crate) async fn check(kernel: &HostKernel) {
     let mut outbound = kernel.outbound_interfaces.clone().lock_owned().await;
     // The lock is held until the result is published, so that an older result cannot replace a newer one.
@@ -90,7 +90,8 @@ async fn forwarding_changed(settings: &AsyncFd<EventSocket>, is_blocked: bool) {
     std::future::pending().await
 }
 
-/// Checks the tables of other programs and adds missing rules. Returns what still keeps sandboxes from reaching the outside.
+/// Checks the tables of other programs and adds missing rules. Returns what still keeps sandboxes from reaching the
+/// external network.
 fn add_missing_rules(outbound: &mut CachedReading<BTreeSet<String>>) -> Vec<Obstacle> {
     let mut opened = || {
         let chains = Chains::read(&swarm_kernel::list_rules(&["list", "chains"])?);
@@ -116,7 +117,7 @@ fn add_missing_rules(outbound: &mut CachedReading<BTreeSet<String>>) -> Vec<Obst
             );
             let Some(text) = missing_rules(place, &listing, &outs) else { continue };
             match swarm_kernel::load_rules(&text) {
-                Ok(()) => tracing::info!("the rules of {} let packets of swarm_gwbridge pass", place.table),
+                Ok(()) => tracing::info!("the rules of {} now allow swarm_gwbridge traffic", place.table),
                 Err(e) => obstacles.push(Obstacle::RuleRefused { table: table(), error: e.to_string() }),
             }
         }

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 /// Nodes asked at a time.
 const MAX_ASKED: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(2);
-/// The least pause between two rounds, however often the assignment changes.
+/// The minimum pause between two rounds, however often the assignment changes.
 const PACE: Duration = Duration::from_millis(100);
 /// Every link that can carry IPv6 has at least this MTU. So a smaller value comes from a device on the path and not from the node, and is
 /// ignored.

@@ -164,7 +164,7 @@ impl WorkerHandle {
         &self.host.health
     }
 
-    /// Answers a question about this host, within the question's deadline.
+    /// Handles a diagnostic request about this host, within the request's deadline.
     pub async fn answer(&self, question: v1::Question) -> v1::Answer {
         self.answerer.answer(question).await
     }
@@ -268,15 +268,15 @@ impl WorkerHandle {
             host.balancer.leaving.cancel();
             let containers = docker::leave(&host).await;
             let sandboxes = sandbox::end_all(&host).await;
-            // Namespaces that outlive their sandboxes must not keep the rules of virtual addresses.
+            // Namespaces that outlive their sandboxes must not keep the rules of virtual IPs.
             if let Err(error) = host.balancer.wait_applied().await {
-                tracing::warn!(%error, "rules of virtual addresses may be left in namespaces");
+                tracing::warn!(%error, "virtual IP rules may be left in namespaces");
             }
             shutdown.session.cancel();
             let (leave_notice, reason) =
                 leave::outcome_of_answer(host.cluster.calls.leave(LEAVE_DEADLINE).await);
             if !reason.is_empty() {
-                tracing::warn!("leaving, although no manager has accepted that this node leaves: {reason}");
+                tracing::warn!("leaving the cluster without confirmation from a manager: {reason}");
             }
             // If this fails, `leave` can be repeated, which needs a running reconciler. So the reconciler is stopped only afterwards.
             host.remove_everything().await?;
@@ -289,7 +289,7 @@ impl WorkerHandle {
         };
         // This is not one of the worker's own tasks, because it waits until those have ended.
         let left = tokio::spawn(leaving).await;
-        left.unwrap_or_else(|e| Err(WorkerError::Internal(format!("leaving ended early: {e}"))))
+        left.unwrap_or_else(|e| Err(WorkerError::Internal(format!("leaving the cluster was aborted: {e}"))))
     }
 
     /// Call this before `shutdown` if the daemon comes back soon. The cluster then leaves the tasks of services on this node for a while.
@@ -321,8 +321,8 @@ impl PendingRun {
         &self.sandbox
     }
 
-    /// Second half of `swarmctl run`: the command runs as `pid`, and the sandbox ends with it. If the command has ended already, the result is a
-    /// sandbox in state EXITED.
+    /// Second half of `swarmctl run`: the command runs as `pid`, and the sandbox ends with it. If the command has
+    /// exited already, the result is a sandbox in state EXITED.
     pub async fn started(mut self, pid: i32) -> Result<v1::Sandbox, WorkerError> {
         let Some(host) = self.host.clone() else { return Err(WorkerError::sandbox_ended()) };
         let id = self.id;

@@ -5,7 +5,7 @@ use crate::cluster::session::is_another_host;
 use swarm_proto::LeaveNotice;
 use tonic::Code;
 
-/// The effects of `leave` on this host, and the managers' answer.
+/// The effects of `leave` on this host, and the managers' response.
 #[derive(Debug)]
 pub struct LeaveOutcome {
     /// Names of the sandboxes that `leave` ended.
@@ -18,7 +18,7 @@ pub struct LeaveOutcome {
     pub reason: String,
 }
 
-/// Converts the managers' answer. The text says why they did not accept that the node leaves.
+/// Converts the managers' response. The text says why they did not accept that the node leaves.
 pub(crate) fn outcome_of_answer(said: Result<(), WorkerError>) -> (LeaveNotice, String) {
     let Err(error) = said else { return (LeaveNotice::Told, String::new()) };
     let leave_notice = match &error {

@@ -16,7 +16,7 @@ pub(crate) struct Shutdown {
     /// Stops the session.
     pub(crate) session: CancellationToken,
     pub(crate) announced: Arc<AnnouncedStop>,
-    /// Stops the tasks that write files. Used last, when nothing can change the contents any more.
+    /// Stops the tasks that write files. Used last, when nothing can change the contents anymore.
     flush: CancellationToken,
     writers: TaskTracker,
 }

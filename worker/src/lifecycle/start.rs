@@ -190,7 +190,7 @@ fn make_folders(config: &WorkerConfig) -> Result<(), WorkerError> {
     for folder in [config.state_dir.join("worker"), config.netns_dir(), config.run_dir.join("sandboxes")] {
         let mut builder = std::fs::DirBuilder::new();
         builder.recursive(true).mode(0o700).create(&folder).map_err(|e| {
-            WorkerError::Internal(format!("could not make the folder {}: {e}", folder.display()))
+            WorkerError::Internal(format!("could not create the directory {}: {e}", folder.display()))
         })?;
     }
     Ok(())

@@ -58,7 +58,7 @@ fn ensure_timeouts(wanted: Option<Table>) {
         if wanted.is_some() && matches!(error, KernelError::Refused { .. }) {
             *TIMEOUTS_REFUSED.lock() = Some(Instant::now());
         }
-        tracing::warn!(%error, "translated connections that are idle end as early as the kernel's defaults say");
+        tracing::warn!(%error, "idle NAT connections will expire after the kernel's default timeouts");
     }
 }
 
@@ -84,7 +84,7 @@ fn forget_later(netns: Option<NetNs>, connections: BTreeSet<Flow>) {
             None => delete_unanswered(&connections),
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(forget).await {
-            tracing::warn!(%error, "connections that began while a host failed may wait for it until they time out");
+            tracing::warn!(%error, "connections opened to a failed host may hang until they time out");
         }
     });
 }
@@ -117,7 +117,7 @@ pub(crate) async fn remove_from_kernel() {
     let remove = || ensure_table(SOURCE_PORTS_TABLE, None).and_then(|_| in_host(false, None, None));
     match tokio::task::spawn_blocking(remove).await {
         Ok(Ok(_)) => {}
-        Ok(Err(e)) => tracing::warn!("the rules of published ports could not be removed: {e}"),
-        Err(e) => tracing::warn!("the rules of published ports could not be removed: {e}"),
+        Ok(Err(e)) => tracing::warn!("could not remove the rules for published ports: {e}"),
+        Err(e) => tracing::warn!("could not remove the rules for published ports: {e}"),
     }
 }

@@ -24,11 +24,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// The pause before the next attempt to open a port that another program uses.
 const RETRY: Duration = Duration::from_secs(10);
-/// The most connections at a time; each takes 16 KB.
+/// The maximum number of connections at a time; each takes 16 KB.
 const MAX_CONNECTIONS: usize = 16_384;
 /// The pause after a connection that could not be accepted, most likely because there are no file descriptors left.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The least time between two warnings about refused callers.
+/// The minimum time between two warnings about refused callers.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How many ports and connections are served. Together they use at most a quarter of the daemon's file descriptors, so that a flood of
@@ -74,7 +74,7 @@ impl Ipv6Relay {
             let was_over_limit = std::mem::replace(&mut is_over_limit, published.len() > limits.ports);
             if is_over_limit && !was_over_limit {
                 tracing::warn!(
-                    "not all published ports are answered by IPv6: this daemon may open too few files (`ulimit -n`)"
+                    "some published ports are not served over IPv6 because the daemon's open file limit is too low (`ulimit -n`)"
                 );
             }
             let wanted: BTreeSet<u16> = published.into_iter().take(limits.ports).collect();
@@ -110,7 +110,7 @@ impl Ipv6Relay {
             let Some(slot) = callers.enter_unless_spared(port) else {
                 if warned.is_none_or(|warned| warned.elapsed() > WARN_INTERVAL) {
                     tracing::warn!(
-                        "refusing IPv6 connections to port {port}: the limit of this daemon is reached"
+                        "refusing IPv6 connections to port {port}: the daemon's connection limit is reached"
                     );
                     warned = Some(Instant::now());
                 }

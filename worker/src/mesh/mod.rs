@@ -1,4 +1,4 @@
-//! The routing mesh on this host: published ports and virtual addresses. `sandbox/router.rs` keeps the router that leads to other nodes.
+//! The routing mesh on this host: published ports and virtual IPs. `sandbox/router.rs` keeps the router that leads to other nodes.
 //!
 //! `swarm_overlay::mesh` describes how it works, and writes the rules.
 
@@ -138,13 +138,13 @@ impl Balancer {
             Ok(Ok(status)) => Err(WorkerError::Internal(status.trouble.clone())),
             Ok(Err(_)) => Err(WorkerError::Unavailable("the worker is stopping".into())),
             Err(_) => Err(WorkerError::Unavailable(format!(
-                "the published ports were not ready within {} s: look at the daemon's log and try again",
+                "the published ports were not ready within {} s; check the daemon's log and try again",
                 WITHIN.as_secs()
             ))),
         }
     }
 
-    /// The first problem, as a sentence; empty if there is none.
+    /// The first problem, as a message; empty if there is none.
     pub(crate) fn trouble(&self) -> String {
         let status = self.status.borrow();
         let all = [&status.trouble, &status.no_router, &status.inside];

@@ -114,7 +114,7 @@ struct SandboxTable {
 
 impl AppliedTables {
     /// Applies the tables. Sandboxes come first, because the host's table sends connections to the router, which is one of them. Returns
-    /// what failed, as sentences: on the host, and in a sandbox.
+    /// what failed, as messages: on the host, and in a sandbox.
     async fn apply(
         &mut self,
         live: &LiveSandboxes,
@@ -141,7 +141,7 @@ impl AppliedTables {
                     }
                     Err(e) => {
                         in_sandbox =
-                            format!("load balancing does not work in sandbox {}: {e}", step.id.short());
+                            format!("load balancing does not work in sandbox \"{}\": {e}", step.id.short());
                     }
                 }
             }
@@ -153,7 +153,7 @@ impl AppliedTables {
         match tokio::task::spawn_blocking(work).await {
             Ok(Ok(changed)) => {
                 if changed && was_applied {
-                    tracing::warn!("repaired the rules of published ports");
+                    tracing::warn!("repaired the rules for published ports");
                 }
                 self.host.clone_from(wanted);
             }

@@ -106,7 +106,7 @@ fn drop_returned(host: &WorkerContext, sandbox: Sandbox) -> Sandbox {
 fn reopen(host: &WorkerContext, sandbox: &Sandbox) -> Result<(Arc<Live>, Option<Process>), String> {
     match sandbox.phase {
         Phase::Running(_) => {}
-        Phase::Creating | Phase::Ready | Phase::Removing => return Err("it was not finished".into()),
+        Phase::Creating | Phase::Ready | Phase::Removing => return Err("its setup did not finish".into()),
     }
     let process = sandbox.process().map(Process::reopen).transpose().map_err(describe_end)?;
     let name = host.config.netns_of(sandbox.id);
@@ -115,10 +115,10 @@ fn reopen(host: &WorkerContext, sandbox: &Sandbox) -> Result<(Arc<Live>, Option<
             return Err("it has left its last network".into());
         }
         (Ok(netns), Origin::Path(path) | Origin::Engine(Some(path))) if !is_netns_at(path, netns.id()) => {
-            return Err(format!("there is another namespace at {}, or none", path.display()));
+            return Err(format!("the namespace at {} is missing or was replaced", path.display()));
         }
         (Ok(netns), Origin::Tap) if netns.id() != host.sandboxes.live.own_netns => {
-            return Err("its tap is in another network namespace than the daemon's".into());
+            return Err("its tap is not in the daemon's network namespace".into());
         }
         (Ok(netns), _) => netns,
         // The host was restarted. The names that swarmd gave to namespaces are gone, and the path shows a new namespace.
@@ -133,15 +133,17 @@ fn reopen(host: &WorkerContext, sandbox: &Sandbox) -> Result<(Arc<Live>, Option<
         .sandboxes
         .live
         .claim(sandbox.id, netns)
-        .map_err(|other| format!("sandbox {other} uses its namespace"))?;
+        .map_err(|other| format!("sandbox \"{other}\" uses its namespace"))?;
     Ok((live, process))
 }
 
 /// Processes and namespaces end with every restart of the host. The log must not make that look like a failure.
 fn describe_end(error: NsError) -> String {
     match error {
-        NsError::NoSuchProcess { .. } | NsError::OtherProcess { .. } => "its process has ended".into(),
-        NsError::NoSuchNetNs { .. } | NsError::NotANetNs { .. } => "its network namespace has ended".into(),
+        NsError::NoSuchProcess { .. } | NsError::OtherProcess { .. } => "its process no longer exists".into(),
+        NsError::NoSuchNetNs { .. } | NsError::NotANetNs { .. } => {
+            "its network namespace no longer exists".into()
+        }
         NsError::System { .. } => error.to_string(),
     }
 }
@@ -167,7 +169,7 @@ fn drop_unallocated(host: &WorkerContext, id: SandboxId) {
     });
 }
 
-/// Removes namespace names and folders in the run directory that belong to no listed sandbox.
+/// Removes namespace names and directories in the run directory that belong to no listed sandbox.
 fn remove_leftovers(host: &WorkerContext) {
     let known: BTreeSet<SandboxId> =
         host.sandboxes.store.read(|contents| contents.sandboxes.values().map(|sandbox| sandbox.id).collect());

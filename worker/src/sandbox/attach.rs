@@ -40,7 +40,7 @@ pub(crate) async fn attach(
         return match is_same {
             true => connect_wanted(host, held.id, wanted).await.map(|()| held.id),
             false => Err(WorkerError::Exists(format!(
-                "this namespace is sandbox {0} already: use `swarmctl network connect {1} {0}`",
+                "this namespace is already attached as sandbox \"{0}\"; use `swarmctl network connect {1} {0}`",
                 held.name, wanted.network
             ))),
         };
@@ -67,7 +67,7 @@ pub(crate) async fn attach(
             watch_process(&host, id, process);
             Ok(id)
         }
-        // The process ended while it was being attached.
+        // The process exited while it was being attached.
         Some(Err(e)) => {
             remove_without_waiting(&host, id).await;
             Err(e.into())
@@ -106,7 +106,7 @@ fn open_requested_netns(
     let (netns, origin) = match (request.pid, request.netns.as_str(), request.netns_fd.as_str()) {
         (0, "", "") => {
             return Err(WorkerError::Invalid(
-                "which namespace is meant? Give --netns PATH or --pid PID".into(),
+                "no network namespace specified; use `--netns PATH` or `--pid PID`".into(),
             ));
         }
         (0, _, "") => (NetNs::open(&path)?, Origin::Path(path)),
@@ -122,11 +122,13 @@ fn open_requested_netns(
             Process::reopen(process.id())?;
             (netns, Origin::Process(process.id().into()))
         }
-        (_, _, _) => return Err(WorkerError::Invalid("give either --netns or --pid, not both".into())),
+        (_, _, _) => {
+            return Err(WorkerError::Invalid("specify either `--netns` or `--pid`, not both".into()));
+        }
     };
     if netns.id() == host.sandboxes.live.own_netns {
         return Err(WorkerError::Precondition(
-            "this is the host's own network namespace: make one for the sandbox first, as with `ip netns add NAME`".into(),
+            "this is the host's own network namespace; create one for the sandbox first, for example with `ip netns add NAME`".into(),
         ));
     }
     Ok((netns, origin))
@@ -147,11 +149,11 @@ fn sandbox_using(host: &WorkerContext, netns: &NetNs) -> Option<Sandbox> {
 /// Attaches a virtual machine. The name of its tap is stored as the interface's name.
 async fn attach_tap(host: &Arc<WorkerContext>, request: v1::AttachRequest) -> Result<SandboxId, WorkerError> {
     if !request.netns.is_empty() || request.pid != 0 {
-        return Err(WorkerError::Invalid("give either a network namespace or --tap, not both".into()));
+        return Err(WorkerError::Invalid("specify either a network namespace or `--tap`, not both".into()));
     }
     if !request.publish.is_empty() {
         return Err(WorkerError::Precondition(
-            "a virtual machine cannot publish ports: it has no interface towards its host. Leave out --publish".into(),
+            "a virtual machine cannot publish ports because it has no interface to its host; remove `--publish`".into(),
         ));
     }
     let attachment = v1::Attachment { ifname: request.tap.clone(), ..request.attachment.unwrap_or_default() };
@@ -160,7 +162,7 @@ async fn attach_tap(host: &Arc<WorkerContext>, request: v1::AttachRequest) -> Re
     refuse_macvlan(host, &wanted.network)?;
     if nix::net::if_::if_nametoindex(request.tap.as_str()).is_ok() {
         return Err(WorkerError::Exists(format!(
-            "there is an interface {} on this host already: choose another name with --tap, or remove that interface",
+            "interface \"{}\" already exists on this host; choose another name with `--tap`, or remove that interface",
             request.tap
         )));
     }
@@ -189,7 +191,7 @@ fn refuse_macvlan(host: &WorkerContext, network: &str) -> Result<(), WorkerError
     match parent {
         None => Ok(()),
         Some(parent) => Err(WorkerError::Precondition(format!(
-            "network {network} is macvlan, which has no taps: create a macvtap on {} for the virtual machine instead",
+            "network \"{network}\" is macvlan, which does not support taps; create a macvtap on {} for the virtual machine instead",
             parent.ifname
         ))),
     }

@@ -1,4 +1,5 @@
-//! Keeps the commands of sandboxes in the run-time folder, which is in memory. Their arguments may be secret, so they must not get to disk.
+//! Keeps the commands of sandboxes in the runtime directory, which is in memory. Their arguments may be secret, so they
+//! must not be written to disk.
 
 use crate::WorkerConfig;
 use crate::files::two_slots::replace_file;
@@ -32,7 +33,7 @@ pub(crate) fn restore(config: &WorkerConfig, store: &Store) {
             let command = load(&files);
             store.note(|contents| contents.sandboxes.get_mut(&id).map(|sandbox| sandbox.command = command));
         } else if let Err(e) = save(&files, &from_disk) {
-            tracing::warn!("could not store the command of sandbox {}: {e}", id.short());
+            tracing::warn!("could not store the command of sandbox \"{}\": {e}", id.short());
         }
     }
 }

@@ -37,14 +37,14 @@ pub(crate) async fn connect_wanted(
     }
     if sandbox.origin == Origin::Tap {
         return Err(WorkerError::Precondition(format!(
-            "{} is a tap, which is on one network: attach another with `swarmctl attach --tap NAME`, and give the \
-             virtual machine both",
+            "\"{}\" is a tap, which can be on only one network; attach another tap with `swarmctl attach --tap NAME`, \
+             and give the virtual machine both",
             sandbox.name
         )));
     }
     if sandbox.origin == Origin::Host {
         return Err(WorkerError::Precondition(format!(
-            "sandbox {} uses the host's own network, and cannot be connected to another one",
+            "sandbox \"{}\" uses the host network and cannot be connected to another network",
             sandbox.name
         )));
     }
@@ -98,7 +98,7 @@ pub(super) async fn connect_link(
 }
 
 fn already_connected(sandbox: &Sandbox, network: &str) -> WorkerError {
-    WorkerError::Exists(format!("sandbox {} is connected to network {network} already", sandbox.name))
+    WorkerError::Exists(format!("sandbox \"{}\" is already connected to network \"{network}\"", sandbox.name))
 }
 
 /// Disconnects a sandbox from one network.

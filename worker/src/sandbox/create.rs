@@ -156,7 +156,7 @@ fn has_ended(sandbox: &Sandbox) -> bool {
 
 fn claim(host: &WorkerContext, id: SandboxId, netns: NetNs) -> Result<Arc<Live>, WorkerError> {
     host.sandboxes.live.claim(id, netns).map_err(|other| {
-        WorkerError::Exists(format!("this network namespace is being used by sandbox {}", other.short()))
+        WorkerError::Exists(format!("this network namespace is being used by sandbox \"{}\"", other.short()))
     })
 }
 
@@ -168,7 +168,7 @@ fn reserve(host: &WorkerContext, new_sandbox: NewSandbox) -> Result<Vec<Endpoint
     host.sandboxes.store.note(|contents| {
         if let Some(other) = contents.sandboxes.values().find(|other| other.name == new_sandbox.name) {
             return Err(WorkerError::Exists(format!(
-                "the name {} is taken on this host by sandbox {}: choose another, or remove it first",
+                "the name \"{}\" is taken on this host by sandbox {}; choose another name, or remove that sandbox first",
                 new_sandbox.name,
                 other.id.short()
             )));
@@ -199,7 +199,7 @@ fn reserve(host: &WorkerContext, new_sandbox: NewSandbox) -> Result<Vec<Endpoint
     })
 }
 
-/// Makes a namespace, or gives the existing one a name of swarmd's.
+/// Creates a namespace, or mounts the existing one in swarmd's run directory.
 async fn name_netns(host: &WorkerContext, id: SandboxId, given: Option<NetNs>) -> Result<NetNs, WorkerError> {
     let path = host.config.netns_of(id);
     let make = move || match given {

@@ -19,7 +19,7 @@ use swarm_proto::v1;
 const KILL_WAIT: Duration = Duration::from_secs(5);
 /// When many sandboxes end together, this many are worked on at a time.
 const MOST_AT_ONCE: usize = 16;
-/// How long to wait for the end of processes that a command has left running.
+/// How long to wait for processes that a command left running to exit.
 const LEFT_PROCESSES_WAIT: Duration = Duration::from_secs(2);
 
 /// Takes a sandbox down without waiting for managers.
@@ -82,7 +82,7 @@ async fn remove_files(host: &WorkerContext, id: SandboxId) {
         }
     };
     if let Err(e) = tokio::task::spawn_blocking(remove).await {
-        tracing::warn!("removing sandbox {}: {e}", id.short());
+        tracing::warn!("could not remove sandbox \"{}\": {e}", id.short());
     }
 }
 
@@ -133,7 +133,7 @@ async fn kill_left_processes(left_netns: Vec<NetNs>) {
         let gone = futures::future::join_all(left.iter().map(Process::exited));
         if tokio::time::timeout_at(deadline, gone).await.is_err() {
             let pids: Vec<i32> = left.iter().map(|process| process.id().pid).collect();
-            return tracing::warn!("these processes, left running by a command, do not end: {pids:?}");
+            return tracing::warn!("processes left behind by a command did not exit: {pids:?}");
         }
     }
 }
@@ -165,7 +165,7 @@ pub(crate) async fn remove(
     match (&sandbox.origin, sandbox.phase, force) {
         (Origin::Run | Origin::Host, Phase::Running(_), false) => {
             return Err(WorkerError::Precondition(format!(
-                "sandbox {} is running: end its command, or use `swarmctl rm -f {reference}`",
+                "sandbox \"{}\" is running; stop its command, or use `swarmctl rm -f {reference}`",
                 sandbox.name
             )));
         }
@@ -175,7 +175,7 @@ pub(crate) async fn remove(
             false,
         ) => {
             return Err(WorkerError::Precondition(format!(
-                "sandbox {} is attached: use `swarmctl detach {reference}` or `swarmctl rm -f {reference}`",
+                "sandbox \"{}\" is attached; use `swarmctl detach {reference}` or `swarmctl rm -f {reference}`",
                 sandbox.name
             )));
         }
@@ -183,7 +183,8 @@ pub(crate) async fn remove(
     }
     kill(&host, &sandbox).await;
     end(&host, sandbox.id).await;
-    // The result of `end` may lack endpoints: if the command has ended by itself, another call may have marked them for release.
+    // The result of `end` may lack endpoints: if the command has exited by itself, another call may have marked them
+    // for release.
     let endpoints: Vec<EndpointId> = sandbox.links.iter().filter_map(Link::cluster_endpoint).collect();
     host.sandboxes.released(&endpoints, RELEASE_WAIT).await;
     Ok(sandbox.id.to_string())
@@ -206,7 +207,7 @@ async fn kill(host: &WorkerContext, sandbox: &Sandbox) {
         tracing::warn!("could not kill process {}: {e}", process.id().pid);
     }
     if tokio::time::timeout(KILL_WAIT, process.exited()).await.is_err() {
-        tracing::warn!("process {} does not end", process.id().pid);
+        tracing::warn!("process {} did not exit", process.id().pid);
     }
 }
 
@@ -216,7 +217,7 @@ pub(crate) async fn detach(host: Arc<WorkerContext>, request: v1::DetachRequest)
     let sandbox = host.sandboxes.store.find(&request.reference, Purpose::Change)?;
     if matches!(sandbox.origin, Origin::Run | Origin::Host) {
         return Err(WorkerError::Precondition(format!(
-            "sandbox {} was made by `run` and ends with its command: use `swarmctl network disconnect` or `swarmctl rm -f`",
+            "sandbox \"{}\" was created by `swarmctl run` and exists until its command exits; use `swarmctl network disconnect` or `swarmctl rm -f`",
             sandbox.name
         )));
     }

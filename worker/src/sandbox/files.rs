@@ -18,7 +18,7 @@ pub(crate) const RESOLV_CONF: &str = "resolv.conf";
 pub(crate) const HOSTS: &str = "hosts";
 const HOSTNAME: &str = "hostname";
 
-/// Writes a sandbox's files with its present addresses. A sandbox on the host's own network uses the host's files, and a container uses
+/// Writes a sandbox's files with its current addresses. A sandbox on the host's own network uses the host's files, and a container uses
 /// those of its engine.
 pub(crate) async fn write_files(host: &WorkerContext, sandbox: &Sandbox) -> Result<(), WorkerError> {
     if sandbox.origin == Origin::Host || sandbox.origin.is_managed_by_engine() {
@@ -32,7 +32,7 @@ pub(crate) async fn write_files(host: &WorkerContext, sandbox: &Sandbox) -> Resu
     let (dir, conf, sandbox) =
         (host.config.files_of(sandbox.id), host.config.resolv_conf.clone(), sandbox.clone());
     let write = move || {
-        // If the host's `resolv.conf` cannot be read, the sandbox gets no search list. Names of the outside may still work, because the
+        // If the host's `resolv.conf` cannot be read, the sandbox gets no search list. External names may still work, because the
         // forwarder resolves them.
         let host_conf = ResolvConf::parse(&read_beginning(&conf).unwrap_or_default());
         let hostname = nix::unistd::gethostname().unwrap_or_default();
@@ -64,9 +64,9 @@ fn write(dir: &Path, sandbox: &Sandbox, ips: &[IpAddr], host_conf: &ResolvConf) 
     write_one(&dir.join(HOSTNAME), &format!("{}\n", sandbox.hostname))
 }
 
-/// Writes a file that everybody may read, whatever the daemon's umask is, because commands in a sandbox may run as other users. The file is
-/// cut to its new length after the write, instead of emptied before it. So a command that reads the file meanwhile still finds its own
-/// name.
+/// Writes a file that everybody may read, whatever the daemon's umask is, because commands in a sandbox may run as
+/// other users. The file is cut to its new length after the write, instead of emptied before it. So a command that
+/// reads the file in the meantime still finds its own name.
 fn write_one(path: &Path, text: &str) -> io::Result<()> {
     if std::fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());

@@ -11,12 +11,13 @@ use swarm_netns::NetNs;
 use swarm_overlay::local::LocalRefusal;
 use swarm_proto::v1;
 
-/// How long to wait for the assignment that a manager's answer refers to. This is long enough for a new session if the manager is lost.
+/// How long to wait for the assignment that a manager's response refers to. This is long enough for a new session if
+/// the manager is lost.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
 /// How long an answer waits until managers have released the endpoints, so that `network rm` works right after it. If no manager is
-/// reached, the sandbox is removed from this host all the same, and its endpoints are released later.
+/// reached, the sandbox is removed from this host anyway, and its endpoints are released later.
 pub(super) const RELEASE_WAIT: Duration = Duration::from_secs(3);
-/// The most endpoints that managers create in one request.
+/// The maximum number of endpoints that managers create in one request.
 const ENDPOINTS_PER_REQUEST: usize = 32;
 /// How many numbers are tried for `ethN`.
 const MOST_NUMBERS: usize = 1_000;
@@ -63,7 +64,7 @@ pub(crate) fn pick_ifnames(
         let name = match &one.ifname {
             Some(name) if is_taken(&taken, name) => {
                 return Err(WorkerError::Exists(format!(
-                    "the interface name {name} is taken in the sandbox: choose another with --ifname"
+                    "the interface name \"{name}\" is taken in the sandbox; choose another with `--ifname`"
                 )));
             }
             Some(name) => name.clone(),
@@ -203,7 +204,7 @@ fn ingress_name(sandbox: &Sandbox) -> String {
     format!("{name}-{}", sandbox.id.short())
 }
 
-/// Waits until the assignment has reached the revision in a manager's answer.
+/// Waits until the assignment has reached the revision in a manager's response.
 pub(crate) async fn await_revision(host: &WorkerContext, revision: Revision) -> Result<(), WorkerError> {
     if revision == 0 || host.cluster.assignments.reached(revision, ASSIGNMENT_WAIT).await {
         return Ok(());

@@ -33,7 +33,9 @@ pub(crate) fn split_publications(
     }
     let (ingress, host): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| one.mode == PublishMode::Ingress);
     if !host.is_empty() && wanted.is_empty() {
-        return Err(WorkerError::Invalid("a published port needs a network: name one with --network".into()));
+        return Err(WorkerError::Invalid(
+            "a published port needs a network; specify one with `--network`".into(),
+        ));
     }
     if !ingress.is_empty() {
         let mut aliases = vec![name.clone()];
@@ -69,8 +71,8 @@ pub(super) fn check_already_published(
     match parse_publications(given)?.iter().find(|one| !published.contains(one)) {
         None => Ok(()),
         Some(new) => Err(WorkerError::Precondition(format!(
-            "this namespace is sandbox {} already, which does not publish port {}: ports can be published only when \
-             it is attached first. Detach it, and attach it again with all ports",
+            "this namespace is already attached as sandbox \"{}\", which does not publish port {}; ports can be \
+             published only on the first attach, so detach it and attach it again with all ports",
             sandbox.name,
             new.port.host_port()
         ))),
@@ -103,7 +105,7 @@ pub(crate) fn check_other_sandboxes(contents: &Contents, new: &Sandbox) -> Resul
         });
         if let Some(one) = clash {
             return Err(WorkerError::Exists(format!(
-                "port {} of this host is published by sandbox {} already: choose another one",
+                "port {} of this host is already published by sandbox \"{}\"; choose another port",
                 one.port.host_port(),
                 other.name
             )));
@@ -124,7 +126,7 @@ pub(crate) async fn check_ports_free(host: &WorkerContext, id: SandboxId) -> Res
         });
         if let Some(holder) = holder {
             return Err(WorkerError::Exists(format!(
-                "port {port} is published on every node, by {holder}: choose another one"
+                "port {port} is published on every node, by {holder}; choose another port"
             )));
         }
     }
@@ -151,7 +153,7 @@ fn check_port_free(one: &Publication) -> Result<(), WorkerError> {
     let port = one.port.host_port();
     match bound {
         Err(e) if e.kind() == ErrorKind::AddrInUse => Err(WorkerError::Exists(format!(
-            "a program on this host listens on port {port} already (`ss -lntup` names it): end it, or choose another port"
+            "a process on this host already listens on port {port}; find it with `ss -lntup` and stop it, or choose another port"
         ))),
         Err(e) if e.kind() == ErrorKind::AddrNotAvailable => {
             Err(WorkerError::Invalid(format!("{} is not an address of this host", at.ip())))
@@ -181,8 +183,8 @@ pub(crate) fn check_reachable_from_host(host: &WorkerContext, sandbox: &Sandbox)
         return Ok(());
     }
     Err(WorkerError::Precondition(format!(
-        "port {port} cannot be published on this host alone: the sandbox is on internal or macvlan networks only. Publish it on \
-         every node (mode=ingress), or add a network of another kind"
+        "port {port} cannot be published on this host alone: the sandbox is on internal or macvlan networks only; \
+         publish it on every node (`mode=ingress`), or add a network of another kind"
     )))
 }
 

@@ -8,11 +8,11 @@ use swarm_proto::v1;
 
 /// The host's own network.
 const HOST: &str = "host";
-/// The most networks that one sandbox may be on.
+/// The maximum number of networks that one sandbox may be on.
 const MOST_NETWORKS: usize = 64;
 const MOST_ALIASES: usize = 64;
-const IP: &str = "an IP address as in 10.0.1.5";
-/// The most bytes of a runtime's name for a namespace or for its configuration.
+const IP: &str = "an IP address such as 10.0.1.5";
+/// The maximum number of bytes of a runtime's name for a namespace or for its configuration.
 const MOST_OWNER_BYTES: usize = 512;
 
 /// A network that a sandbox is to be on, and what its endpoint should have there.
@@ -38,7 +38,7 @@ impl TryFrom<v1::Attachment> for WantedEndpoint {
 
     fn try_from(given: v1::Attachment) -> Result<Self, WorkerError> {
         if given.network.is_empty() {
-            return Err(WorkerError::Invalid("no network was named: give one with --network".into()));
+            return Err(WorkerError::Invalid("no network specified; use `--network`".into()));
         }
         if given.aliases.len() > MOST_ALIASES {
             return Err(WorkerError::Invalid(format!("more than {MOST_ALIASES} aliases")));
@@ -53,7 +53,7 @@ impl TryFrom<v1::Attachment> for WantedEndpoint {
             )));
         }
         let mac: Option<MacAddr> =
-            swarm_proto::optional("mac", &given.mac, "a MAC address as in 02:42:0a:00:00:05")?;
+            swarm_proto::optional("mac", &given.mac, "a MAC address such as 02:42:0a:00:00:05")?;
         if let Some(mac) = mac.filter(|mac| !mac.is_unicast()) {
             return Err(WorkerError::Invalid(format!(
                 "{mac} is a multicast address: the first byte must be even"
@@ -105,8 +105,7 @@ pub(crate) fn is_host(given: &[v1::Attachment]) -> Result<bool, WorkerError> {
     match given {
         [only] if *only == plain => Ok(true),
         _ if given.iter().any(|one| one.network == HOST) => Err(WorkerError::Invalid(
-            "on the network \"host\" a command uses the host's addresses: it cannot have an address, an alias or \
-             another network"
+            "on network \"host\" a command uses the host's addresses, so it cannot have an address, an alias or another network"
                 .into(),
         )),
         _ => Ok(false),
@@ -117,7 +116,7 @@ pub(crate) fn is_host(given: &[v1::Attachment]) -> Result<bool, WorkerError> {
 pub(crate) fn refuse_unconnectable(network: &str) -> Result<(), WorkerError> {
     match network {
         HOST | "none" | "swarm_gwbridge" => Err(WorkerError::Precondition(format!(
-            "network {network:?} is predefined and cannot have sandboxes: name `bridge`, or one made by \
+            "network {network:?} is predefined and cannot have sandboxes; use `bridge` or a network created with \
              `swarmctl network create`"
         ))),
         _ => Ok(()),
@@ -155,11 +154,11 @@ pub(crate) fn check_hostname(given: &str) -> Result<(), WorkerError> {
         return Ok(());
     }
     Err(WorkerError::Invalid(format!(
-        "{given:?} is not a hostname: use at most 64 letters, digits, '-' and '.'"
+        "{given:?} is not a hostname; use at most 64 letters, digits, '-' and '.'"
     )))
 }
 
-/// The kernel refuses these names, because /proc/sys/net has folders of these names beside those of the interfaces.
+/// The kernel refuses these names, because /proc/sys/net has directories of these names beside those of the interfaces.
 const RESERVED: [&str; 2] = ["all", "default"];
 
 /// Accepts names that the kernel takes, and that are safe in a shell and in file names.
@@ -168,17 +167,17 @@ fn check_ifname(given: &str) -> Result<(), WorkerError> {
     let fits = (1..=15).contains(&given.len()) && given.chars().all(plain) && given != "." && given != "..";
     if !fits {
         return Err(WorkerError::Invalid(format!(
-            "{given:?} is not an interface name: use 1 to 15 letters, digits, '-', '_' or '.'"
+            "{given:?} is not an interface name; use 1 to 15 letters, digits, '-', '_' or '.'"
         )));
     }
     if RESERVED.contains(&given) {
         return Err(WorkerError::Invalid(format!(
-            "the kernel keeps the interface name {given:?} for its own settings: choose another with --ifname"
+            "the interface name {given:?} is reserved by the kernel; choose another with `--ifname`"
         )));
     }
     if given == "lo" || given == GATEWAY_IFNAME {
         return Err(WorkerError::Exists(format!(
-            "the interface name {given:?} is taken in every sandbox: choose another with --ifname"
+            "the interface name {given:?} is taken in every sandbox; choose another with `--ifname`"
         )));
     }
     Ok(())

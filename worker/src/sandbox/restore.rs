@@ -1,5 +1,6 @@
-//! Restores endpoints that the managers have lost: those made after the backup from which a cluster was restored, or on a branch that was
-//! given up. Without its endpoint, an interface is removed. So each lost endpoint is requested again with the same name and addresses.
+//! Restores endpoints that the managers have lost: those made after the backup from which a cluster was restored, or on
+//! an abandoned branch. Without its endpoint, an interface is removed. So each lost endpoint is requested again with
+//! the same name and addresses.
 
 use super::files::refresh_files;
 use super::links::{await_revision, endpoint_request};
@@ -138,7 +139,7 @@ async fn restore(host: &WorkerContext, id: SandboxId, endpoint: EndpointId) -> R
         },
         None => calls.create_endpoints(vec![wanted]).await?,
     };
-    // If the network was made again under its name, it has another id.
+    // If the network was recreated with the same name, it has another id.
     let network = endpoints.first().map(|made| made.network);
     host.sandboxes.store.change(|contents| {
         let links = contents.sandboxes.get_mut(&id).into_iter().flat_map(|sandbox| &mut sandbox.links);
@@ -148,7 +149,7 @@ async fn restore(host: &WorkerContext, id: SandboxId, endpoint: EndpointId) -> R
     await_revision(host, revision).await?;
     refresh_files(host, id).await;
     tracing::info!(
-        "the managers had lost the interface {} of sandbox {}: it is restored",
+        "restored interface {} of sandbox \"{}\", which the managers had lost",
         link.ifname,
         sandbox.name
     );
@@ -172,13 +173,13 @@ fn describe_lost(sandbox: &Sandbox, endpoint: EndpointId, why: &WorkerError) -> 
     let (link, name) = (sandbox.link(endpoint)?, &sandbox.name);
     let network = &link.wanted_network();
     let mended = format!(
-        "Correct what the message names; create a lost network again under its name. swarmd then connects {name} again by itself."
+        "Fix the reported error; if the network was lost, recreate it with the same name. swarmd then reconnects {name} automatically."
     );
     let cure = match &sandbox.origin {
         Origin::Router => return None,
         // The engine has stored the address.
         Origin::Engine(_) => {
-            format!("{mended} If its address is taken, restart the container, which gives it another one.")
+            format!("{mended} If its address is taken, restart the container to get a new one.")
         }
         _ => mended,
     };

@@ -1,7 +1,7 @@
 //! Creates sandboxes for a command, in two steps: before and after the caller has started it.
 //!
 //! `swarmctl run` is the parent of the command, not the daemon (see `cli/src/verbs/sandbox/run.rs`). The daemon makes the namespace,
-//! watches the process by a pidfd, and releases the endpoints when the process ends.
+//! watches the process by a pidfd, and releases the endpoints when the process exits.
 
 use super::create::{NewSandbox, create_sandbox};
 use super::end::remove_without_waiting;
@@ -38,7 +38,7 @@ pub(crate) async fn prepare(
     }
     if on_host_network && !create.publish.is_empty() {
         return Err(WorkerError::Invalid(
-            "on the host's own network every port is reachable already: leave out --publish".into(),
+            "every port is already reachable on the host network; remove `--publish`".into(),
         ));
     }
     let mut wanted = if on_host_network { Vec::new() } else { request::wanted(create.attachments)? };
@@ -58,12 +58,12 @@ pub(crate) async fn prepare(
     create_sandbox(host, new_sandbox, Phase::Ready).await?;
     let saved = tokio::task::spawn_blocking(move || command::save(&files, &command)).await;
     if let Err(e) = saved.unwrap_or_else(|e| Err(io::Error::other(e))) {
-        tracing::warn!("the command of sandbox {} is not shown after a restart: {e}", id.short());
+        tracing::warn!("the command of sandbox \"{}\" will not be shown after a restart: {e}", id.short());
     }
     Ok(id)
 }
 
-/// The second step: the command runs as `pid`. If it has ended already, the sandbox is removed, and that is no error.
+/// The second step: the command runs as `pid`. If it has ended already, the sandbox is removed, and that is not an error.
 pub(crate) async fn started(
     host: &Arc<WorkerContext>,
     id: SandboxId,

@@ -1,4 +1,4 @@
-//! Converts sandboxes to the form in which requests are answered.
+//! Converts sandboxes for API responses.
 
 use super::files::{HOSTS, RESOLV_CONF};
 use super::publish::publications;
@@ -91,7 +91,7 @@ fn mtu_of(network: NetworkId, context: &ViewContext<'_>) -> u32 {
     }
 }
 
-/// One of this host's sandboxes; `None` if it does not exist any more.
+/// One of this host's sandboxes; `None` if it does not exist anymore.
 pub(crate) fn view(host: &WorkerContext, id: SandboxId) -> Option<v1::Sandbox> {
     let sandbox = host.sandboxes.store.get(id)?;
     view_all(host, std::slice::from_ref(&sandbox)).pop()

@@ -1,4 +1,4 @@
-//! Ends a sandbox when its process has ended, or when its namespace is gone from its path.
+//! Ends a sandbox when its process has exited, or when its namespace is gone from its path.
 
 use super::end::end;
 use crate::context::WorkerContext;
@@ -13,7 +13,7 @@ use swarm_netns::{NsId, Process};
 /// How often the paths are checked. Checks are necessary because the kernel does not notify when the name of a namespace is removed.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Ends the sandbox when its process has ended.
+/// Ends the sandbox when its process has exited.
 pub(crate) fn watch_process(host: &Arc<WorkerContext>, id: SandboxId, process: Process) {
     let Some(live) = host.sandboxes.live.get(id) else { return };
     let (watching, stop) = (host.clone(), live.stop.clone());
@@ -24,7 +24,7 @@ pub(crate) fn watch_process(host: &Arc<WorkerContext>, id: SandboxId, process: P
             () = stop.cancelled() => {}
             ended = process.exited() => {
                 if let Err(e) = ended {
-                    tracing::warn!("cannot watch process {} any more: {e}", process.id().pid);
+                    tracing::warn!("can no longer watch process {}: {e}", process.id().pid);
                 }
                 end(&watching, id).await;
             }
@@ -42,7 +42,7 @@ pub(crate) async fn watch_paths(host: Arc<WorkerContext>) {
             () = host.tasks.stop.cancelled() => return,
         }
         for id in vanished(&host) {
-            tracing::info!("sandbox {}: its namespace is gone from its path", id.short());
+            tracing::info!("the namespace of sandbox \"{}\" no longer exists at its path", id.short());
             end(&host, id).await;
         }
     }

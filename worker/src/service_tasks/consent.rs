@@ -3,8 +3,8 @@
 use crate::{ServicesMode, WorkerConfig, WorkerError};
 use std::{fs, io};
 
-/// True if this node takes tasks. Call this before the worker writes any file: an empty folder shows that the node has just joined, and
-/// only then is its consent recorded.
+/// True if this node takes tasks. Call this before the worker writes any file: an empty directory shows that the node
+/// has just joined, and only then is its consent recorded.
 pub(crate) fn takes_tasks(config: &WorkerConfig) -> Result<bool, WorkerError> {
     let consent_file = config.services_file();
     let folder = consent_file.parent().unwrap_or(&config.state_dir);

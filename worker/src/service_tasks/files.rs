@@ -1,6 +1,7 @@
 //! Stores the secrets and configs of this node's tasks as files, which the engine mounts into containers.
 //!
-//! They are in the run folder, which is in memory. Each task has a folder of its own there, so a container starts again without managers.
+//! They are in the run directory, which is in memory. Each task has a directory of its own there, so a container starts
+//! again without managers.
 
 use crate::WorkerError;
 use crate::context::WorkerContext;
@@ -52,7 +53,7 @@ fn write_if_needed(
     let _turn = host.task_board.files.lock();
     // If the task has ended, `remove_unneeded` may have run already, and the file would be left behind.
     if !needs_files(host, task) {
-        return Err(WorkerError::Unavailable("the task has ended meanwhile".into()));
+        return Err(WorkerError::Unavailable("the task has already stopped".into()));
     }
     write(path, used, data)
         .map_err(|e| WorkerError::Internal(format!("cannot write {} to {}: {e}", used.kind, path.display())))
@@ -120,7 +121,7 @@ mod tests {
     use swarm_model::{FileKind, Id};
 
     #[test]
-    fn file_has_its_owner_and_mode_in_a_closed_folder() {
+    fn file_has_its_owner_and_mode_in_a_private_directory() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("task-files/task/0");
         let (kind, file, target) = (FileKind::Secret, Id::from_random([1; 16]), "/run/secrets/s1".into());

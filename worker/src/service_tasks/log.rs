@@ -18,7 +18,7 @@ pub(crate) async fn read_log(
     within: Duration,
 ) -> Result<v1::LogPiece, Status> {
     let engine = host.task_board.engine_client();
-    let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine runs on this node"))?;
+    let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine is running on this node"))?;
     let refused = |e: DockerError| match e {
         DockerError::Refused { status: 404, message } => Status::not_found(message),
         e => Status::unavailable(e.to_string()),

@@ -14,7 +14,7 @@ pub(crate) async fn resolve_image(
     within: Duration,
 ) -> Result<v1::ImageResolution, Status> {
     let engine = host.task_board.engine_client();
-    let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine runs on this node"))?;
+    let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine is running on this node"))?;
     let login = Some(request.registry_login.as_str()).filter(|login| !login.is_empty());
     let failed =
         |error: String, needs_login| v1::ImageResolution { error, needs_login, ..Default::default() };

@@ -90,7 +90,11 @@ impl Runner {
             let pause = match self.advance(&task).await {
                 Ok(pause) => pause,
                 Err(e) => {
-                    tracing::debug!("task {} of service {} waits: {e}", task.id.short(), task.service_name);
+                    tracing::debug!(
+                        "task {} of service \"{}\" is waiting: {e}",
+                        task.id.short(),
+                        task.service_name
+                    );
                     RETRY
                 }
             };
@@ -156,14 +160,14 @@ impl Runner {
             Ok(None) => tasks.with(task.id, |known| known.history.note_prepared()),
             Err(StartError::Engine(e)) => return Err(e),
             Err(StartError::NotYet(reason)) => {
-                tracing::debug!("a task of service {} waits: {reason}", task.service_name);
+                tracing::debug!("a task of service \"{}\" is waiting: {reason}", task.service_name);
                 tasks.with(task.id, |known| known.history.note_wait(reason, now + RETRY));
             }
             Err(StartError::Refused(failure, message)) => {
                 // The engine's error may quote the command or a password, and the log goes into bug reports.
                 let reason =
                     if failure == FailureReason::StartError { "see `swarmctl service ps`" } else { &message };
-                tracing::info!("a task of service {} cannot start: {reason}", task.service_name);
+                tracing::info!("a task of service \"{}\" cannot start: {reason}", task.service_name);
                 tasks
                     .with(task.id, |known| known.history.note_refusal(task, policy, (failure, message), now));
             }
@@ -258,12 +262,13 @@ fn warn_of_host_access(host: &WorkerContext, task: &AssignedTask) {
     {
         let service = &task.service_name;
         tracing::warn!(
-            "a running task of service {service} is not unprivileged, and will not restart on this node: {fields}"
+            "a running task of service \"{service}\" needs host access and will not restart on this node, which runs \
+             only unprivileged tasks: {fields}"
         );
     }
 }
 
-/// Gets everything that can be had before the task's predecessor stops.
+/// Prepares everything that is available before the task's predecessor stops.
 async fn prepare(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask) -> Result<(), StartError> {
     check_host_access(host, task)?;
     fetch_image(host, docker, task).await
@@ -456,7 +461,7 @@ mod tests {
     use super::*;
     use serde_json::{from_value, json};
 
-    /// Regression: the plugin refuses a start that no runner waits for, and that refusal paused good updates.
+    /// Regression: the plugin refuses a start that no runner waits for, and that refusal paused healthy updates.
     #[test]
     fn interrupted_start_is_no_failure() {
         let state_of = |status: &str| {

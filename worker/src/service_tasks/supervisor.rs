@@ -18,7 +18,7 @@ pub(crate) const TASK_LABEL: &str = "com.docker.swarm.task.id";
 pub(super) const NODE_LABEL: &str = "com.docker.swarm.node.id";
 /// The pause after a request to the engine has failed, and while the engine is in swarm mode.
 pub(super) const RETRY: Duration = Duration::from_secs(3);
-/// How often the supervisor looks for images that no task needs any more.
+/// How often the supervisor looks for images that no task needs anymore.
 const IMAGES_CHECK: Duration = Duration::from_secs(600);
 
 type Running = BTreeMap<TaskId, (watch::Sender<AssignedTask>, AbortOnDropHandle<()>)>;
@@ -134,6 +134,6 @@ async fn remove(docker: &DockerClient, container: &str) {
         docker.remove_container(container).await
     };
     if let Err(e) = removed.await {
-        tracing::debug!("container {container} of a former task was not removed: {e}");
+        tracing::debug!("could not remove container {container} of a previous task: {e}");
     }
 }

@@ -1,4 +1,4 @@
-//! Stops and removes the containers of all tasks when the node leaves the cluster or was removed from it (O7).
+//! Stops and removes the containers of all tasks when the node leaves the cluster or was removed from it.
 
 use super::supervisor::{self, RETRY, containers_of};
 use crate::cluster::departure::Departure;

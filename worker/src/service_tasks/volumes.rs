@@ -12,7 +12,7 @@ pub(crate) async fn find_volumes(
     asked: v1::FindVolumes,
 ) -> Result<v1::FoundVolumes, Status> {
     let engine = host.task_board.engine_client();
-    let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine runs on this node"))?;
+    let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine is running on this node"))?;
     let unavailable = |e: DockerError| Status::unavailable(e.to_string());
     // A host that has lost its state directory keeps running the containers of its former node id.
     let is_leftover = |container: &ContainerSummary| {

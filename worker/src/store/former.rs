@@ -1,5 +1,5 @@
-//! Remembers on which networks the ended containers of container runtimes were, because a paused or drained node accepts only containers
-//! that it had before.
+//! Remembers on which networks the exited containers of container runtimes were, because a paused or drained node
+//! accepts only containers that it had before.
 //!
 //! A runtime makes a new namespace each time it starts a container, and does not say whether the container is new.
 
@@ -7,7 +7,7 @@ use super::{Contents, Link, Sandbox};
 use serde::{Deserialize, Serialize};
 use swarm_model::EndpointId;
 
-/// How many are remembered. Runtimes do not tell when a container is removed for good, so the oldest are forgotten.
+/// How many are remembered. Runtimes do not report when a container is removed permanently, so the oldest are forgotten.
 const MAX_REMEMBERED: usize = 500;
 
 /// A network that a container was on.

@@ -53,7 +53,7 @@ pub(crate) struct Contents {
     /// because at the next start of the host those networks may not be up yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) gateway: Option<Ipv4Net>,
-    /// For ended containers of container runtimes: the networks they were on, the latest last.
+    /// For exited containers of container runtimes: the networks they were on, the latest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     former: Vec<FormerEndpoint>,
     /// False if an earlier release has written the contents, with the commands of sandboxes.
@@ -128,7 +128,10 @@ fn import_old_file(file: &mut TwoSlots) -> io::Result<Option<Saved>> {
 fn decode(bytes: &[u8]) -> Result<Contents, String> {
     let contents: Contents = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
     if contents.version != VERSION {
-        return Err(format!("its format is {}, this version knows {VERSION}", contents.version));
+        return Err(format!(
+            "it has format {}, but this version supports format {VERSION}",
+            contents.version
+        ));
     }
     Ok(contents)
 }
@@ -150,7 +153,7 @@ impl Store {
     pub(crate) fn load(path: PathBuf) -> Result<Self, WorkerError> {
         let wrong = |why: String| {
             WorkerError::Internal(format!(
-                "the list of sandboxes in {} cannot be used: {why}. If the sandboxes are gone, remove the file",
+                "the list of sandboxes in {} cannot be used: {why}; if the sandboxes are gone, remove the file",
                 path.display()
             ))
         };
@@ -182,7 +185,7 @@ impl Store {
         look(&self.contents.lock().contents)
     }
 
-    /// Changes memory only; the change gets to disk together with the next one. For changes that a restart may lose.
+    /// Changes memory only; the change is written to disk together with the next one. For changes that a restart may lose.
     pub(crate) fn note<T>(&self, change: impl FnOnce(&mut Contents) -> T) -> T {
         change(&mut self.contents.lock().contents)
     }
@@ -211,7 +214,7 @@ impl Store {
         self.read(|contents| select(contents.user_sandboxes(), reference, purpose).cloned())
     }
 
-    /// Changes one sandbox; the result is `None` if it does not exist any more.
+    /// Changes one sandbox; the result is `None` if it does not exist anymore.
     pub(crate) fn update<T>(
         &self,
         id: SandboxId,
@@ -234,12 +237,12 @@ impl Store {
             Ok(Ok(written)) if written.change >= change => return Ok(()),
             Ok(Ok(written)) => written.failed.as_ref().map_or_else(String::new, |(_, why)| why.to_string()),
             Ok(Err(_)) => "the worker is stopping".into(),
-            Err(_) => format!("the disk did not answer within {} s", DEADLINE.as_secs()),
+            Err(_) => format!("the disk did not respond within {} s", DEADLINE.as_secs()),
         };
         Err(WorkerError::Internal(format!("could not write {}: {why}", self.path.display())))
     }
 
-    /// Writes each change until stopped, then writes a last time.
+    /// Writes each change until stopped, then writes one last time.
     pub(crate) async fn write_changes(self: Arc<Self>, stop: CancellationToken) {
         let mut changed = self.changed.subscribe();
         // There may have been changes before this task started.

@@ -48,7 +48,7 @@ pub(crate) struct Sandbox {
 pub(crate) enum Origin {
     /// Made here for a command; ends with the command.
     Run,
-    /// The host's own namespace, used by a command. The namespace stays when the command ends.
+    /// The host's own namespace, used by a command. The namespace stays when the command exits.
     Host,
     /// Attached by a path that the daemon sees too. Ends when the path shows another namespace or none.
     Path(PathBuf),
@@ -99,7 +99,7 @@ pub(crate) struct StoredProcess {
 /// are removed, except for containers whose start the engine will continue (`sandbox/adopt.rs`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
-    /// The sandbox has no addresses yet. This phase gets to disk only together with another change.
+    /// The sandbox has no addresses yet. This phase is written to disk only together with another change.
     Creating,
     /// The sandbox has its addresses, and its interfaces are made or being made. Its command has not started.
     Ready,
@@ -166,7 +166,7 @@ pub(crate) enum Stage {
     Promised,
     /// The interface is in the daemon's namespace, and the engine is about to move it into the container.
     Lent,
-    /// The interface is in its sandbox, and reconciling keeps it in order there.
+    /// The interface is in its sandbox, and the reconciler maintains it there.
     Held,
     /// The engine is about to move the interface out of the container.
     Returned,
@@ -217,7 +217,7 @@ impl Phase {
 }
 
 impl Sandbox {
-    /// The process whose end ends the sandbox.
+    /// The process whose exit ends the sandbox.
     pub(crate) fn process(&self) -> Option<ProcessId> {
         let runner = match (&self.origin, &self.phase) {
             (Origin::Process(runner), _) | (Origin::Run | Origin::Host, Phase::Running(Some(runner))) => {
@@ -254,8 +254,7 @@ impl Sandbox {
             return Ok(());
         }
         Err(WorkerError::Precondition(format!(
-            "{} is a container of the Docker engine on this host: use `docker network connect`, `docker network disconnect` or \
-             `docker rm` for it",
+            "\"{}\" is a Docker container; manage it with `docker network connect`, `docker network disconnect` or `docker rm`",
             self.name
         )))
     }

@@ -58,7 +58,7 @@ pub(crate) fn select_link<'a>(
             Err(WorkerError::Ambiguous { what: "network", reference: reference.into(), matches: more + 1 })
         }
         (None, _) => Err(WorkerError::Precondition(format!(
-            "sandbox {} is not connected to a network {reference:?}",
+            "sandbox \"{}\" is not connected to network {reference:?}",
             sandbox.name
         ))),
     }

@@ -1,4 +1,4 @@
-//! What an examination finds on a host and in its sandboxes. Where the finding names a command, that command mends the fault.
+//! What an examination finds on a host and in its sandboxes. Where the finding names a command, that command fixes the fault.
 
 use super::manager::MockManager;
 use super::world::{Host, attach, on_a_host, shell, until};
@@ -57,7 +57,7 @@ fn name_server(address: &str) {
     });
 }
 
-/// A host with a way out, a name server and one sandbox.
+/// A host with external access, a name server and one sandbox.
 async fn healthy(host: &Host) -> (MockManager, WorkerHandle, NetNs) {
     shell("ip route add default via 192.0.2.9");
     name_server("127.0.0.53:53");
@@ -74,7 +74,7 @@ async fn healthy(host: &Host) -> (MockManager, WorkerHandle, NetNs) {
 }
 
 #[test]
-fn faults_of_the_host_are_found_and_their_commands_mend_them() {
+fn host_faults_are_found_and_their_commands_fix_them() {
     on_a_host(|host| async move {
         let (_manager, worker, _ns) = healthy(&host).await;
         for (fault, code) in [

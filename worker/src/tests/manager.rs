@@ -42,7 +42,7 @@ type AllSessions = Arc<Mutex<Vec<mpsc::WeakSender<Message>>>>;
 #[derive(Clone)]
 pub(super) struct FailedCreate {
     pub(super) status: Status,
-    /// The endpoints are created all the same.
+    /// The endpoints are created anyway.
     pub(super) creates: bool,
 }
 

@@ -1,4 +1,4 @@
-//! DNS queries for names of the outside, with different resolvers on the host.
+//! DNS queries for external names, with different resolvers on the host.
 
 use super::manager::MockManager;
 use super::names::{addresses, ask};

@@ -67,7 +67,7 @@ fn encrypted_network_is_refused_without_esp_in_the_kernel() {
         assert_eq!(refused.code(), Code::FailedPrecondition);
         let words = refused.message();
         assert!(
-            words.starts_with("network secret is encrypted, and this host cannot encrypt: this kernel "),
+            words.starts_with("network \"secret\" is encrypted, and this host cannot encrypt: this kernel "),
             "{words}"
         );
         until("the endpoint is released", || manager.endpoints().is_empty()).await;
@@ -248,11 +248,11 @@ fn sandbox_is_removed_if_its_command_is_not_started() {
         drop(worker.run(create("web", &["net"])).await.unwrap());
         until("nothing is left", || worker.list(true).is_empty() && manager.endpoints().is_empty()).await;
         assert!(host.files_in("sandboxes").is_empty());
-        // A process outside of the sandbox is refused.
+        // A process outside the sandbox is refused.
         let pending = worker.run(create("web", &["net"])).await.unwrap();
         assert!(pending.started(std::process::id().cast_signed()).await.is_err());
         until("nothing is left", || worker.list(true).is_empty() && manager.endpoints().is_empty()).await;
-        // A command that has already ended is no error.
+        // A command that has already exited is not an error.
         let pending = worker.run(create("web", &["net"])).await.unwrap();
         let mut command = Inside::start(pending.sandbox());
         command.kill();

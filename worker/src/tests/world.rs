@@ -1,4 +1,4 @@
-//! The host of one test: its namespaces and folders, and workers on it.
+//! The host of one test: its namespaces and directories, and workers on it.
 
 use super::manager::MockManager;
 use crate::files::two_slots::TwoSlots;
@@ -144,14 +144,14 @@ impl Host {
         Attached { manager, worker, path, ns }
     }
 
-    /// Makes a namespace that is not swarmd's, with a name outside of swarmd's folders.
+    /// Makes a namespace that is not swarmd's, with a name outside swarmd's directories.
     pub(super) fn make_netns(&self, name: &str) -> (PathBuf, NetNs) {
         let path = self.dir.join(name);
         let netns = NetNs::create(&path).unwrap();
         (path, netns)
     }
 
-    /// The files in a folder of the run directory.
+    /// The files in a directory of the run directory.
     pub(super) fn files_in(&self, folder: &str) -> Vec<String> {
         let entries = std::fs::read_dir(self.dir.join("run").join(folder)).into_iter().flatten().flatten();
         entries.map(|entry| entry.file_name().into_string().unwrap()).collect()

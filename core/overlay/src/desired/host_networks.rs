@@ -1,7 +1,7 @@
 //! Derives the desired state of this host's own networks.
 //!
 //! A bridge network is an overlay's segment without a VXLAN device: the same kind of namespace and bridge, the same
-//! check on each port, the same names, the same way to the outside. Docker puts such a bridge into the host's own
+//! check on each port, the same names, the same egress path. Docker puts such a bridge into the host's own
 //! namespace and gives it the gateway's address. swarmd gives the host no address on the bridge. So the host cannot reach the
 //! sandboxes there, and its firewall does not affect traffic between them.
 
@@ -19,8 +19,8 @@ use swarm_model::{LocalNetwork, SandboxId};
 type NetworkWithEndpoints<'a> = (&'a LocalNetwork, &'a Vec<Local<'a>>);
 
 impl Desired {
-    /// Adds the host's own networks. `with_default_route`: the sandboxes that reach the outside through the gateway bridge.
-    /// This function adds those on a bridge network of this host, unless the network is internal.
+    /// Adds the host's own networks. `with_default_route`: the sandboxes that reach the external network through the
+    /// gateway bridge. This function adds those on a bridge network of this host, unless the network is internal.
     pub(crate) fn add_host_networks(
         &mut self,
         here: HostObjects<'_>,

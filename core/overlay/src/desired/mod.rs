@@ -172,7 +172,7 @@ impl Desired {
         match scope {
             Scope::Gateway => alloc::format!("bridge {scope}"),
             Scope::Macvlan => "interfaces of macvlan networks".into(),
-            Scope::Overlay(OverlayNs::PATH_CHECK) => "the network that checks the data path".into(),
+            Scope::Overlay(OverlayNs::PATH_CHECK) => "the data path check network".into(),
             Scope::Overlay(ns) => match self.names.get(&ns) {
                 Some(name) => alloc::format!("network {name} ({scope})"),
                 None => alloc::format!("network {scope}"),
@@ -196,9 +196,9 @@ struct GatewayUsers<'a> {
 }
 
 impl<'a> GatewayUsers<'a> {
-    /// A sandbox can reach the outside if it has an endpoint on a network that is not internal. `ingress` counts only
-    /// if the sandbox is on no internal network, because a published port must not give an internal sandbox a way to
-    /// the outside.
+    /// A sandbox can reach the external network if it has an endpoint on a network that is not internal. `ingress`
+    /// counts only if the sandbox is on no internal network, because a published port must not give an internal sandbox
+    /// external access.
     fn of(
         assigned: &NodeAssignment,
         sandboxes: &'a [Arc<LocalSandbox>],

@@ -25,7 +25,7 @@ pub struct Zone {
     network: String,
     endpoints: BTreeMap<EndpointId, EndpointNames>,
     names: BTreeMap<String, Vec<NamedAddress>>,
-    /// Virtual addresses by alias, with one item for each endpoint that has the alias.
+    /// Virtual IPs by alias, with one item for each endpoint that has the alias.
     virtuals: BTreeMap<String, Vec<NamedAddress>>,
     addresses: BTreeMap<IpAddr, Vec<EndpointId>>,
     stacks: StackServices,
@@ -138,7 +138,7 @@ impl Zone {
         counts: &dyn Fn(&EndpointId) -> bool,
         is_doubted: &dyn Fn(&NodeId) -> bool,
     ) -> Option<Vec<NamedAddress>> {
-        // If the alias has a virtual address, only that is returned. Connections to it are spread over the endpoints.
+        // If the alias has a virtual IP, only that is returned. Connections to it are load-balanced across the endpoints.
         if let Some(of_alias) =
             self.virtuals.get(name).and_then(|all| all.iter().find(|at| counts(&at.endpoint)))
         {
@@ -212,16 +212,16 @@ pub enum Answer {
     Names(Vec<String>),
     /// The name is known and has no records of this type: NOERROR without records.
     Empty,
-    /// The name is unknown here. Other servers may be asked if the sandbox can reach the outside.
+    /// The name is unknown here. Other servers may be asked if the sandbox can reach the external network.
     Unknown,
 }
 
 /// The order of several addresses in an answer.
 #[derive(Clone, Copy)]
 pub struct Order<'o> {
-    /// Returns how often this name and type were asked for before, so that the addresses take turns at being the first. One count for
-    /// several names or types would not do: clients ask for A and AAAA in turn, and then each type would always get the same half of the
-    /// addresses first.
+    /// Returns how often this name and type were asked for before, so that the addresses take turns at being the first.
+    /// A single counter for several names or types would not work: clients ask for A and AAAA in turn, and then each
+    /// type would always get the same half of the addresses first.
     pub turn: &'o dyn Fn() -> u64,
     /// True for nodes that may be down. Their addresses come last, but are not left out, because the nodes may be up
     /// after all.

@@ -1,7 +1,7 @@
 //! Plans the next steps towards the wanted associations and policies.
 //!
 //! An association is never overwritten, and none is created twice with the same [`SaId`]. If an association is missing
-//! although this daemon has created it, or if it counts fewer packets than before, the daemon draws another
+//! although this daemon has created it, or if it counts fewer packets than before, the daemon generates a new
 //! incarnation. This gives it other keys. So no nonce is ever used twice, and old packets cannot be replayed.
 
 use super::peer::{PeerState, WantedPeer};
@@ -16,10 +16,10 @@ use swarm_model::{GenerationNumber, Incarnation, NodeId, PairRing, PairSecret};
 pub const PROBE_MS: u64 = 20_000;
 /// A key is no longer in use if nothing has arrived through it for this long: five probes.
 pub const QUIET_MS: u64 = 5 * PROBE_MS;
-/// How long the associations of a former peer stay. Meanwhile no policy uses them, and the guard accepts no packets of
-/// encrypted networks from that node. If the node becomes a peer again within this time, they can be used again. Once
-/// deleted, they must not be created again. This node would have to draw another incarnation, and so all its peers
-/// would need new keys.
+/// How long the associations of a former peer stay. In the meantime, no policy uses them, and the guard accepts no
+/// packets of encrypted networks from that node. If the node becomes a peer again within this time, they can be used
+/// again. Once deleted, they must not be created again. This node would have to generate a new incarnation, and so all
+/// its peers would need new keys.
 pub const LINGER_MS: u64 = 600_000;
 /// After this time, the former peer may have deleted its associations before this node does. If it becomes a peer again, they
 /// are used only once a probe has come back.
@@ -31,7 +31,7 @@ pub const ANSWER_MS: u64 = 1_000;
 /// A peer counts as silent if this many probes in a row have not come back, for [`SILENCE_MS`] or longer.
 const LOST_PROBES: usize = 5;
 const SILENCE_MS: u64 = 4_000;
-/// The least time between two incarnations.
+/// The minimum time between two incarnations.
 const MIN_RENEWAL_MS: u64 = 10_000;
 
 /// The peers to encrypt for.
@@ -101,7 +101,7 @@ pub struct Plan {
     pub peers: BTreeMap<NodeId, PeerState>,
     /// The peers from which no probe comes back: neither through the key in use nor, if there is none, through the new one.
     pub silent: BTreeSet<NodeId>,
-    /// Draw another incarnation ([`Memory::renew`]) and report it.
+    /// Generate a new incarnation ([`Memory::renew`]) and report it.
     pub renew: bool,
     /// When to plan again, at the latest.
     pub again_ms: u64,
@@ -268,7 +268,7 @@ impl Planner<'_> {
         }
         match self.ensure_sa(ring, Tunnel { generation: ring.current, from: own, to: other }) {
             Some(id) => self.probe_and_use(id, ring.current, peer),
-            None => self.keep_all(peer, "another key is being made for it"),
+            None => self.keep_all(peer, "a new key is being negotiated for it"),
         }
     }
 
@@ -278,7 +278,7 @@ impl Planner<'_> {
         let id = SaId { src: tunnel.from.vtep, dst: tunnel.to.vtep, spi };
         match self.observed.sas.get(&id) {
             // The association exists. If this incarnation has not created it, somebody else has, and it has the same
-            // SPI by chance or on purpose. Then it is not used, and another incarnation is drawn.
+            // SPI by chance or on purpose. Then it is not used, and a new incarnation is generated.
             Some(seen) => {
                 self.out.plan.renew |= seen.is_near_limit() || !self.memory.made.contains(&id);
                 self.kept.insert(id);
@@ -314,7 +314,7 @@ impl Planner<'_> {
                 self.use_for_data(peer, id.spi);
                 PeerState::Verified { generation, at_ms }
             }
-            None => self.keep_current(peer, "no probe has come back from it yet"),
+            None => self.keep_current(peer, "it has not replied to a probe yet"),
         }
     }
 
@@ -384,7 +384,7 @@ impl Planner<'_> {
     }
 
     /// Removes associations that are no longer wanted. An old association with a peer is removed once the newest key
-    /// is verified and nothing arrives through the old association any more. Associations with a former peer are
+    /// is verified and nothing arrives through the old association anymore. Associations with a former peer are
     /// removed after [`LINGER_MS`].
     fn remove_stale_sas(&mut self) {
         for id in self.observed.sas.keys() {
@@ -418,7 +418,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether this host already sends to the peer by the newest key. `None` if the other end is no peer.
+    /// Whether this host already sends to the peer by the newest key. `None` if the other end is not a peer.
     fn sends_by_newest_key(&self, id: &SaId) -> Option<bool> {
         let other = if id.src == self.wanted.vtep { id.dst } else { id.src };
         let (node, _) = self.wanted.peers.iter().find(|(_, peer)| peer.vtep == other)?;

@@ -19,7 +19,7 @@ pub(super) const POOLS: [Ipv4Net; 2] = [
     Ipv4Net::new_assert(Ipv4Addr::new(172, 16, 0, 0), 16),
 ];
 const PREFIX: u8 = 24;
-/// The most networks of one host, without the predefined one.
+/// The maximum number of networks of one host, without the predefined one.
 const MAX_NETWORKS: usize = 256;
 
 /// A request for a new network.

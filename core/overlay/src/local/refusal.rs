@@ -100,65 +100,65 @@ impl fmt::Display for LocalRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Invalid(error) => fmt::Display::fmt(error, f),
-            Self::NotOfHost => f.write_str("an overlay network belongs to the cluster: create it through a manager"),
-            Self::Reserved(name) => write!(f, "{name} is reserved on every host: choose another name"),
+            Self::NotOfHost => f.write_str("an overlay network belongs to the cluster; create it through a manager"),
+            Self::Reserved(name) => write!(f, "network name \"{name}\" is reserved; choose another name"),
             Self::NameTaken { name, of_cluster } => {
                 let whose = if *of_cluster { "the cluster" } else { "this host" };
-                write!(f, "{whose} has a network {name} already: choose another name")
+                write!(f, "{whose} already has a network \"{name}\"; choose another name")
             }
             Self::AliasTaken { alias, network } => {
-                write!(f, "alias {alias} is the name of another sandbox on network {network}: choose another one")
+                write!(f, "alias \"{alias}\" is the name of another sandbox on network \"{network}\"; choose another alias")
             }
-            Self::Limit(limit) => write!(f, "this host has {limit} networks of its own, and no more can be made"),
+            Self::Limit(limit) => write!(f, "this host has reached the limit of {limit} local networks"),
             Self::Option { option, driver, expected } => {
                 write!(f, "a {driver} network has no option {option:?}: expected {expected}")
             }
             Self::NoParent => f.write_str(
-                "a macvlan network needs a parent interface of this host: name it, as in --opt parent=eth0",
+                "a macvlan network needs a parent interface on this host; specify one, such as `--opt parent=eth0`",
             ),
             Self::Parent(given) => write!(f, "parent={given:?} is not the name of an interface"),
             Self::Mode(error) => write!(f, "macvlan_mode: {error}"),
             Self::InternalMacvlan => f.write_str(
-                "a macvlan network is a part of its parent's network, so it cannot be --internal: use -d bridge",
+                "a macvlan network is part of its parent's network, so it cannot be `--internal`; use `-d bridge`",
             ),
             Self::NoSubnet => f.write_str(
-                "a macvlan network uses its parent's subnet: give that with --subnet, and with --ip-range a part of \
-                 it from which nothing else assigns addresses",
+                "a macvlan network uses its parent's subnet; specify it with `--subnet`, and use `--ip-range` to select \
+                 a range from which nothing else assigns addresses",
             ),
             Self::Overlap { subnet, other, network } => {
                 write!(f, "subnet {subnet} overlaps with {other}, ")?;
                 match network {
-                    Some(network) => write!(f, "which network {network} uses: choose another"),
-                    None => f.write_str("through which this host's sandboxes reach the outside: choose another"),
+                    Some(network) => write!(f, "which network \"{network}\" uses; choose another subnet"),
+                    None => f.write_str("which this host's sandboxes use for external traffic; choose another subnet"),
                 }
             }
             Self::NoFreeSubnet => {
                 let [first, second] = POOLS;
-                write!(f, "no subnet of {first} or {second} is free on this host: give one with --subnet")
+                write!(f, "no subnet of {first} or {second} is free on this host; specify one with `--subnet`")
             }
             Self::NoGateway(subnet) => write!(f, "subnet {subnet} has no address left for a gateway"),
             Self::AddressOutside { ip, network, subnets } => {
-                write!(f, "{ip} is not in network {network}, which has ")?;
+                write!(f, "{ip} is not in network \"{network}\", which has ")?;
                 list(f, subnets)
             }
             Self::AddressReserved { ip, network } => {
-                write!(f, "{ip} is reserved on network {network} (gateway, auxiliary, network or broadcast address)")
+                write!(f, "{ip} is reserved on network \"{network}\" (gateway, auxiliary, network or broadcast address)")
             }
             Self::AddressTaken { ip, network, by } => {
-                write!(f, "{ip} is taken on network {network} by {by}: choose another")
+                write!(f, "{ip} is taken on network \"{network}\" by \"{by}\"; choose another address")
             }
             Self::MacTaken { mac, network, by } => {
-                write!(f, "{mac} is taken on network {network} by {by}: choose another")
+                write!(f, "{mac} is taken on network \"{network}\" by \"{by}\"; choose another address")
             }
-            Self::Exhausted { network } => write!(f, "no address is left on network {network}"),
-            Self::Twice(network) => write!(f, "network {network} was given twice, perhaps once by its id"),
+            Self::Exhausted { network } => write!(f, "no address is left on network \"{network}\""),
+            Self::Twice(network) => write!(f, "network \"{network}\" was given twice, possibly once by its ID"),
             Self::Predefined(name) => {
-                write!(f, "network {name} is predefined and cannot be removed")
+                write!(f, "network \"{name}\" is predefined and cannot be removed")
             }
             Self::InUse { network, by } => {
-                write!(f, "network {network} is in use by ")?;
+                write!(f, "network \"{network}\" is in use by ")?;
                 list(f, by)?;
-                f.write_str(": disconnect or remove them first")
+                f.write_str("; disconnect or remove them first")
             }
         }
     }

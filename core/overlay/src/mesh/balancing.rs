@@ -1,4 +1,4 @@
-//! Writes the part of an nftables rule that spreads connections to a published port over its targets.
+//! Writes the part of an nftables rule that load-balances connections to a published port across its targets.
 
 use alloc::format;
 use alloc::string::String;

@@ -30,7 +30,7 @@ pub struct Eligible<T> {
 
 /// Chooses endpoints. `doubted`: nodes that may be down; they are still better than none.
 pub fn choose<T: Copy>(all: &[(Standing, T)], doubted: &dyn Fn(&NodeId) -> bool) -> Eligible<T> {
-    // Lower is better. A doubted node weighs most, then the readiness, then a drained node.
+    // Lower is better. Compares first whether the node may be down, then the readiness, then whether the node is drained.
     let rank = |one: &Standing| (doubted(&one.node), one.readiness.rank(), one.is_drained);
     let rank_if_ready = |one: &Standing| (doubted(&one.node), one.is_drained);
     let least = all.iter().map(|(one, _)| rank(one)).min();

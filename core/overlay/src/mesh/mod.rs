@@ -1,5 +1,5 @@
-//! The routing mesh of one host: nftables tables that spread connections to published ports and virtual addresses
-//! over endpoints.
+//! The routing mesh of one host: nftables tables that load-balance connections to published ports and virtual IPs
+//! across endpoints.
 //!
 //! Two address translations do this, because many kernels lack IPVS. First, a table in the host's namespace gives a
 //! connection its target. Endpoints of this host are reached directly, at their gateway interface, and see the

@@ -14,17 +14,17 @@ use core::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use ipnet::Ipv4Net;
 use swarm_model::{Endpoint, HostPort, NodeAssignment, NodeId, SandboxId};
 
-/// All published ports and virtual addresses that a host needs tables for.
+/// All published ports and virtual IPs that a host needs tables for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mesh {
     /// The gateway bridge's address and subnet; `None` if there is no such bridge.
     pub gateway_cidr: Option<Ipv4Net>,
-    /// A sandbox of this host can send packets to the outside.
+    /// A sandbox of this host can send packets to the external network.
     pub has_way_out: bool,
     pub services: BTreeMap<HostPort, Service>,
     /// The router, and its address on the gateway bridge. `None` until it exists.
     pub router: Option<(SandboxId, Ipv4Addr)>,
-    /// Virtual addresses, by the sandbox that can call them.
+    /// Virtual IPs, by the sandbox that can call them.
     pub balanced: BTreeMap<SandboxId, Arc<[VirtualService]>>,
 }
 

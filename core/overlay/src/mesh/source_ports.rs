@@ -1,4 +1,4 @@
-//! The table that chooses the source ports of packets that sandboxes send to the outside.
+//! The table that chooses the source ports of packets that sandboxes send to the external network.
 //!
 //! Masquerading keeps a packet's source port if no other flow to the same peer has it. That is a problem
 //! with programs that send from the port they listen on, as WireGuard and peer-to-peer networks do. Suppose a
@@ -34,7 +34,7 @@ const TEMPORARY: RangeInclusive<u16> = 32_768..=u16::MAX;
 const PRIVILEGED_FREE: RangeInclusive<u16> = 600..=1023;
 
 impl Mesh {
-    /// Returns `None` if no sandbox can send to the outside.
+    /// Returns `None` if no sandbox can send to the external network.
     ///
     /// `listening`: the ports on which programs of the host listen.
     pub fn source_ports_table(&self, listening: &BTreeSet<HostPort>) -> Option<Table> {
@@ -96,7 +96,7 @@ impl Mesh {
     }
 }
 
-/// The longest part of `within` without any of these ports.
+/// The longest subrange of `within` without any of these ports.
 fn widest_gap(used: &BTreeSet<u16>, within: RangeInclusive<u16>) -> Option<RangeInclusive<u16>> {
     let (mut begin, end) = (Some(*within.start()), *within.end());
     let mut gaps = Vec::new();

@@ -1,12 +1,11 @@
 //! The table that makes connection tracking remember idle flows for longer, wherever we translate them.
 //!
-//! Connection tracking forgets a flow after some time without packets. The next packet of a translated flow
-//! is then lost, because it does not get its real address back. Some of the kernel's default times are
-//! shorter than pauses of ordinary programs. The table sets other times for our flows alone. So the flows of
-//! the host's other programs keep the host's settings. And where an administrator has changed a setting, it
-//! counts for our flows too.
+//! Connection tracking forgets a flow after some time without packets. The next packet of a translated flow is then
+//! lost, because it does not get its real address back. Some of the kernel's default timeouts are shorter than pauses
+//! of ordinary programs. The table sets other timeouts for our flows alone. So the flows of the host's other programs
+//! keep the host's settings. And where an administrator has changed a setting, it counts for our flows too.
 //!
-//! The table is apart from those with the redirects, because a flow loses its times when the table that gave them is
+//! The table is separate from the redirect tables, because a flow loses its timeouts when the table that set them is
 //! replaced.
 
 use super::Table;
@@ -54,7 +53,7 @@ impl Timeout {
 /// side still exists turns on keepalives. By default Linux sends the first one after two hours without data, so the
 /// flow is kept a little longer.
 const HALF_CLOSED: u32 = 2 * 3600 + 240;
-/// Packets are on their way that have not been acknowledged. Then Linux repeats them at least every two minutes. An
+/// Unacknowledged packets are in flight. Linux retransmits them at least every two minutes. An
 /// established connection in this state is kept for five minutes by default.
 const UNACKNOWLEDGED: u32 = 300;
 

@@ -1,9 +1,9 @@
-//! The table inside a sandbox that spreads connections to virtual addresses over the endpoints behind them.
+//! The table inside a sandbox that load-balances connections to virtual IPs across the endpoints behind them.
 //!
 //! A connection gets its target where it begins, in the caller's namespace. So no other namespace on the way has to
 //! remember the target, and a sandbox can be its own target.
 //!
-//! The retired addresses of a service's tasks are redirected like its virtual address. Only the first packet of a connection passes
+//! The retired addresses of a service's tasks are redirected like its virtual IP. Only the first packet of a connection passes
 //! these rules, so connections that a stopping task already has stay with it.
 
 use super::eligible::{Standing, choose};
@@ -21,7 +21,7 @@ use swarm_model::{DnsName, Endpoint, NetworkId, NodeAssignment, NodeId, SandboxI
 const OWN: Hook = Hook::nat(Stage::Output, -100);
 const ANSWERS: Hook = Hook::filter(Stage::Output, 0);
 
-/// One virtual address, and the endpoints it stands for.
+/// One virtual IP, and the endpoints it stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VirtualService {
     pub ip: Ipv4Addr,
@@ -30,14 +30,14 @@ pub struct VirtualService {
     pub retired: Vec<Ipv4Addr>,
 }
 
-/// The virtual addresses that each sandbox of this host can call: those of its networks. Sandboxes on the same networks share one list.
+/// The virtual IPs that each sandbox of this host can call: those of its networks. Sandboxes on the same networks share one list.
 pub fn derive(
     assigned: &IndexedAssignment,
     sandboxes: &[Arc<LocalSandbox>],
 ) -> BTreeMap<SandboxId, Arc<[VirtualService]>> {
     let mut networks: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, VirtualService>> = BTreeMap::new();
     let mut by_alias: BTreeMap<(NetworkId, &DnsName), Ipv4Addr> = BTreeMap::new();
-    // Only routers can connect to endpoints on `ingress`, and they use no virtual addresses.
+    // Only routers can connect to endpoints on `ingress`, and they use no virtual IPs.
     let is_on_ingress = |endpoint: &Endpoint| {
         assigned.networks.get(&endpoint.network).is_some_and(|network| network.predefined)
     };

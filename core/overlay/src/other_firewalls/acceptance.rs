@@ -14,7 +14,7 @@ const MAX_JUMPS: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Direction {
-    /// From the gateway bridge to the outside.
+    /// From the gateway bridge to the external network.
     Out,
     /// Answers, and connections to published ports.
     In,
@@ -86,7 +86,8 @@ impl Search<'_> {
         })
     }
 
-    /// `bridge_in`: the direction in which this interface is the gateway bridge. In the other one it leads to the outside.
+    /// `bridge_in`: the direction in which this interface is the gateway bridge. In the other one it leads to the
+    /// external network.
     fn matches_interface(&self, value: &[&str], bridge_in: Direction) -> bool {
         match self.direction == bridge_in {
             true => names(value, GATEWAY_BRIDGE),

@@ -44,8 +44,8 @@ pub const KNOWN_TABLES: [ForeignTable; 2] = [
 ];
 
 /// Returns the text to load so that the gateway's packets pass; `None` if nothing has to change. If the table drops
-/// nothing, the text removes our rules. `outs`: the interfaces that lead to the outside. Bridges of other engines are
-/// not among them, because it is up to those engines who may reach their containers.
+/// nothing, the text removes our rules. `outs`: the interfaces that lead to the external network. Bridges of other
+/// engines are not among them, because it is up to those engines who may reach their containers.
 pub fn missing_rules(foreign: ForeignTable, listing: &Listing, outs: &BTreeSet<String>) -> Option<String> {
     if !may_drop(foreign, listing) {
         return listing.chain(CHAIN).map(|_| removal(foreign, listing));
@@ -89,8 +89,8 @@ fn is_ours(rule: &Rule) -> bool {
     rule.text.strip_prefix("jump ") == Some(CHAIN)
 }
 
-/// The chain that the jump belongs in: the users' chain, or the main chain if nothing leads to the users' chain any
-/// more, as after `iptables -F`.
+/// The chain that the jump belongs in: the users' chain, or the main chain if nothing leads to the users' chain
+/// anymore, as after `iptables -F`.
 fn jump_chain(foreign: ForeignTable, listing: &Listing) -> &'static str {
     let is_used = |user_chain: &&str| {
         let forward = listing.chain(foreign.chain);

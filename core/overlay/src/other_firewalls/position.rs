@@ -27,15 +27,20 @@ struct Effect {
 /// Where the packets go that are not dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Onward {
-    /// At least some of them go on to the next rule.
+    /// At least some of them continue to the next rule.
     Next,
-    /// None go on to the next rule. They return to the rule after the last jump.
+    /// None continue to the next rule. They return to the rule after the last jump.
     Back,
     /// None are checked any further in this table.
     Nowhere,
 }
 
 impl Effect {
+    /// True if at least some packets reach the next rule.
+    fn falls_through(&self) -> bool {
+        self.onward == Onward::Next
+    }
+
     /// True if no packet reaches the following rules.
     fn ends_chain(&self) -> bool {
         self.onward != Onward::Next
@@ -63,8 +68,14 @@ impl PositionFinder<'_> {
     /// [`PositionFinder::insert_before`] returns. So the jump does not move when another program adds a rule that drops
     /// nothing.
     pub(super) fn is_good_position(&self, ahead: &[&Rule], behind: &[&Rule]) -> bool {
-        let mut until_end = behind.iter().map(|rule| self.effect(rule, 0)).take_while(|e| !e.ends_chain());
-        !ahead.iter().any(|rule| self.effect(rule, 0).ends_chain()) && !until_end.any(|effect| effect.drops)
+        let is_reached = ahead.iter().all(|rule| self.effect(rule, 0).falls_through());
+        // The jump accepts packets, so it bypasses the rules behind it. That is intended only for the rule that ends the chain.
+        let bypasses_a_drop = behind
+            .iter()
+            .map(|rule| self.effect(rule, 0))
+            .take_while(|effect| effect.falls_through())
+            .any(|effect| effect.drops);
+        is_reached && !bypasses_a_drop
     }
 
     fn effect(&self, rule: &Rule, jumps: usize) -> Effect {
@@ -88,7 +99,7 @@ impl PositionFinder<'_> {
             Verdict::Goto(to) => follow(to, Onward::Back),
             Verdict::Continue => none,
         };
-        // A rule with conditions may not match all packets, so some go on to the next rule.
+        // A rule with conditions may not match all packets, so some continue to the next rule.
         if conditions.is_empty() { effect } else { Effect { onward: Onward::Next, ..effect } }
     }
 

@@ -3,7 +3,7 @@
 //! Connection tracking gives a flow its target with the first packet, and keeps that target as long as more packets
 //! follow. For datagrams this means that a caller that always sends from the same port would never reach an endpoint
 //! that was added or moved since. For TCP it means that all attempts of a caller to connect go to the same endpoint,
-//! even if that endpoint's host has failed meanwhile. So such flows are deleted from connection tracking. A TCP
+//! even if that endpoint's host has failed in the meantime. So such flows are deleted from connection tracking. A TCP
 //! connection that was answered would end, so it is forgotten only after its task has exited. Its next segment then
 //! goes to another task, which resets it. Otherwise the caller would retransmit for a quarter of an hour.
 
@@ -63,7 +63,7 @@ impl Flow {
             covering.map(|redirect| redirect.has_target(self.answered_by))
         };
         let retired = wanted.and_then(|table| table.retired.get(self.answered_by.ip()));
-        // If no rule applies any more, only flows that an earlier rule redirected are outdated.
+        // If no rule applies anymore, only flows that an earlier rule redirected are outdated.
         (self.can_be_forgotten() || retired.is_some_and(|retired| retired.has_exited))
             && has_target(wanted).map_or_else(|| has_target(held) == Some(true), |is_target| !is_target)
     }

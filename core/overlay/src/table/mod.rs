@@ -18,7 +18,7 @@ pub struct Table {
     pub name: &'static str,
     /// The flows that the rules redirect. If a destination is listed twice, the first entry counts.
     pub redirects: Vec<Redirect>,
-    /// Virtual addresses, and the targets of new connections to them.
+    /// Virtual IPs, and the targets of new connections to them.
     new_connections: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
     retired: BTreeMap<Ipv4Addr, Retired>,
     pub objects: Vec<Object>,
@@ -28,7 +28,7 @@ pub struct Table {
 /// A task's retired address that the rules redirect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retired {
-    /// The virtual address whose targets get the new connections.
+    /// The virtual IP whose targets get the new connections.
     pub service: Ipv4Addr,
     /// The task's container has exited, so its connections are dead.
     pub has_exited: bool,
@@ -74,7 +74,7 @@ impl Table {
         self
     }
 
-    /// Notes where the rules send new connections to a virtual address.
+    /// Notes where the rules send new connections to a virtual IP.
     pub fn with_new_connections(mut self, to: Ipv4Addr, targets: &[Ipv4Addr]) -> Self {
         self.new_connections.extend(targets.iter().map(|target| (to, *target)));
         self

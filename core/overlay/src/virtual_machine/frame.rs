@@ -103,7 +103,7 @@ pub fn datagram(addresses: &DatagramAddresses, payload: &[u8], mtu: u32) -> Vec<
     let most = (usize::try_from(mtu).unwrap_or_default().max(HEADERS + 8) - 20) & !7;
     let last = udp.len().saturating_sub(1) / most;
     // All fragments of a datagram have the same identification. It is made from the content, so two datagrams sent at
-    // the same time mostly differ.
+    // the same time usually differ.
     let identity = payload.iter().fold(length, |sum, byte| sum.rotate_left(5) ^ u16::from(*byte));
     let fragments = udp.chunks(most).enumerate().map(|(number, part)| {
         let offset = u16::try_from(number * most / 8).unwrap_or_default();

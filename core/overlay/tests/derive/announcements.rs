@@ -1,4 +1,4 @@
-//! Tests the ARP and neighbour announcements that tell sandboxes the new MAC of an address.
+//! Tests the ARP and neighbor announcements that tell sandboxes the new MAC of an address.
 
 use super::*;
 

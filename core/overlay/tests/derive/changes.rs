@@ -82,7 +82,7 @@ impl SandboxChange {
     }
 }
 
-/// The forwarding and neighbour entries of a network, read from all endpoints.
+/// The forwarding and neighbor entries of a network, read from all endpoints.
 fn entries(
     assigned: &NodeAssignment,
     network: NetworkId,

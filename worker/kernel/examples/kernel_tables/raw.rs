@@ -73,7 +73,7 @@ impl Space {
         Self { _ns: ns, _dir: dir, path, socket, bridge, vxlan }
     }
 
-    /// Sends one piece and waits for the acknowledgement of its last message.
+    /// Sends one piece and waits for the acknowledgment of its last message.
     fn send(&self, piece: &[u8]) {
         assert_eq!(self.socket.send(piece, 0).unwrap(), piece.len());
         let (said, _) = self.socket.recv_from_full().unwrap();

@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The pause after a pass that failed.
 const RETRY: Duration = Duration::from_secs(1);
-/// The most probes whose replies are awaited. If a pass would exceed this, all earlier probes are forgotten.
+/// The maximum number of probes whose replies are awaited. If a pass would exceed this, all earlier probes are forgotten.
 const MAX_WAITING: usize = 16 * 1024;
 
 /// The peers to encrypt with, and the UDP port of VXLAN.
@@ -52,7 +52,7 @@ pub struct EspStatus {
     pub peers: BTreeMap<NodeId, PeerState>,
     /// The peers from which no probe comes back, so encrypted packets are lost on the way to them or back.
     pub silent: BTreeSet<NodeId>,
-    /// The last error as a sentence; empty if there is none.
+    /// The last error as a message; empty if there is none.
     pub trouble: String,
 }
 
@@ -91,7 +91,8 @@ impl Esp {
     }
 }
 
-/// Returns a sentence about what the kernel lacks for encryption between addresses of this family; `None` if it lacks nothing.
+/// Returns a message that says what the kernel lacks for encryption between addresses of this family; `None` if it
+/// lacks nothing.
 pub fn lacks(data_path_addr: IpAddr) -> Option<String> {
     xfrm::detect(data_path_addr.is_ipv4()).err()
 }
@@ -177,7 +178,7 @@ impl Task {
         // A pass that panicked has lost its state. Continue with a new state, as after a restart.
         let PassResult { state, peers, silent, trouble, sent, pause } =
             passed.unwrap_or_else(|error| PassResult {
-                trouble: format!("the work on encryption ended early: {error}"),
+                trouble: format!("the encryption task exited unexpectedly: {error}"),
                 ..PassResult::nothing(PassState::new(Memory::new(new_incarnation())))
             });
         self.incarnations.send_if_modified(|told| {

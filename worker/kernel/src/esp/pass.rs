@@ -40,7 +40,7 @@ pub struct PassResult {
     pub state: PassState,
     pub peers: BTreeMap<NodeId, PeerState>,
     pub silent: BTreeSet<NodeId>,
-    /// The first error as a sentence; empty if there is none.
+    /// The first error as a message; empty if there is none.
     pub trouble: String,
     /// The probes that were sent, and the associations that they test.
     pub sent: Vec<(Nonce, SaId)>,
@@ -91,7 +91,7 @@ pub fn pass(
     }
 }
 
-/// The plan, the first error as a sentence (empty if there is none), and the probes that were sent.
+/// The plan, the first error as a message (empty if there is none), and the probes that were sent.
 type StepsResult = (Plan, String, Vec<(Nonce, SaId)>);
 
 fn run_steps(

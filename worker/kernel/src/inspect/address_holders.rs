@@ -1,5 +1,5 @@
 //! Finds out which machines on this node's network hold an IPv4 address, with the probe of RFC 5227. It changes no machine's
-//! neighbour table.
+//! neighbor table.
 
 use crate::KernelError;
 use crate::netlink::query::{addresses, links};
@@ -32,7 +32,7 @@ pub fn address_holders(own: Ipv4Addr, wanted: &[Ipv4Addr]) -> Result<Option<Addr
     };
     let wanted: Vec<IpAddr> = wanted.iter().copied().map(IpAddr::V4).collect();
     let answers = ask(link.index, (Ipv4Addr::UNSPECIFIED.into(), mac), &wanted)
-        .map_err(|error| KernelError::io("ask who holds this node's address", error))?;
+        .map_err(|error| KernelError::io("probe for duplicates of this node's address", error))?;
     let is_ours = |mac: &MacAddr| links.iter().any(|link| link.mac == Some(*mac));
     let other = |(ip, mac): (IpAddr, MacAddr)| match ip {
         IpAddr::V4(ip) if !is_ours(&mac) => Some((ip, mac)),

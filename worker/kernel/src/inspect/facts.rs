@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 /// Often many changes come at once. So the host is read only once, after this pause.
 const SETTLE: Duration = Duration::from_millis(100);
-/// The most notifications that are skipped before the host is read again.
+/// The maximum number of notifications that are skipped before the host is read again.
 const MAX_DISCARDED: usize = 4096;
 const READ_BYTES: usize = 16 * 1024;
 /// How long a negative answer about IPsec is kept.
@@ -50,7 +50,7 @@ pub struct DataPathSource {
 
 /// Why a host behind a NAT gateway does not encrypt.
 const TRANSLATED: &str =
-    "a NAT gateway translates its data-path address, and the keys of IPsec belong to addresses";
+    "a NAT gateway translates its data-path address, and IPsec keys are bound to addresses";
 
 /// Inputs to the facts that do not come from the kernel.
 struct FactInputs {
@@ -65,7 +65,7 @@ struct FactInputs {
 
 impl FactsWatch {
     /// Reads the facts and keeps them current until every receiver is dropped. Must be called within a tokio runtime whose threads are in
-    /// the host's namespace. `gateway` is the gateway's last known subnet. The error is a sentence for the user.
+    /// the host's namespace. `gateway` is the gateway's last known subnet. The error is a message for the user.
     pub async fn start(
         node: NodeId,
         data_path: DataPathSource,
@@ -99,7 +99,7 @@ impl FactsWatch {
         tokio::spawn(async move {
             tokio::select! {
                 () = sender.closed() => {}
-                () = follow(&events, inputs, &sender, encryption) => tracing::warn!("cannot follow the host's links any more"),
+                () = follow(&events, inputs, &sender, encryption) => tracing::warn!("can no longer watch the host's links"),
             }
         });
         Ok(Self { facts, data_path, smaller_mtus, networks })
@@ -129,7 +129,7 @@ impl FastPathMode {
     fn lacks(self) -> Option<Arc<str>> {
         match self {
             Self::Auto => crate::fast_path::detect().err().map(Arc::from),
-            Self::Off => Some(Arc::from("switched off in the settings")),
+            Self::Off => Some(Arc::from("disabled in the settings")),
         }
     }
 }

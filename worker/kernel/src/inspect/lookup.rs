@@ -1,4 +1,4 @@
-//! Answers single questions about the calling thread's namespace: where a packet to an address would go, whether the next hop
+//! Single lookups in the calling thread's namespace: where a packet to an address would go, whether the next hop
 //! answers, and how many packets were encrypted.
 
 use crate::KernelError;
@@ -70,7 +70,7 @@ pub fn refusal_of(flow: &VxlanFlow) -> Result<Option<Refusal>, KernelError> {
 
 fn ask(request: Messages) -> Result<RouteTo, KernelError> {
     let mut route = NetlinkSocket::route()?;
-    let answer = match route.get(request, "ask for a route") {
+    let answer = match route.get(request, "look up a route") {
         Ok(Some(answer)) => answer.body,
         Ok(None) => return Ok(RouteTo::Missing),
         Err(error) => {
@@ -99,24 +99,24 @@ fn ask(request: Messages) -> Result<RouteTo, KernelError> {
     }))
 }
 
-/// The entries for an address in the neighbour table of this namespace.
+/// The entries for an address in the neighbor table of this namespace.
 fn neighbour_entries(neighbour: IpAddr) -> Result<Vec<read::Neighbour>, KernelError> {
     let family = if neighbour.is_ipv4() { AF_INET } else { AF_INET6 };
     let request = |messages: &mut Messages| {
         messages.begin(GET_NEIGH, 0, &[family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     };
-    let answers = NetlinkSocket::route()?.dump(request, "read the neighbour table")?;
+    let answers = NetlinkSocket::route()?.dump(request, "read the neighbor table")?;
     let entries = answers.iter().filter_map(|answer| read::neighbour(&answer.body));
     Ok(entries.filter(|entry| entry.to == Some(neighbour)).collect())
 }
 
-/// True if a neighbour has not answered the last ARP requests or neighbour solicitations of this namespace.
+/// True if a neighbor has not answered the last ARP requests or neighbor solicitations of this namespace.
 pub fn is_silent(neighbour: IpAddr) -> Result<bool, KernelError> {
     let entries = neighbour_entries(neighbour)?;
     Ok(entries.iter().any(|entry| entry.state & (NUD_INCOMPLETE | NUD_FAILED) != 0))
 }
 
-/// A neighbour's MAC, as an entry of this namespace has it.
+/// A neighbor's MAC, as an entry of this namespace has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NeighbourMac {
     pub mac: MacAddr,
@@ -124,7 +124,7 @@ pub struct NeighbourMac {
     pub is_permanent: bool,
 }
 
-/// The MAC to which packets for a neighbour are sent.
+/// The MAC to which packets for a neighbor are sent.
 pub fn neighbour_mac(neighbour: IpAddr) -> Result<Option<NeighbourMac>, KernelError> {
     let entries = neighbour_entries(neighbour)?;
     Ok(entries.iter().find_map(|entry| {

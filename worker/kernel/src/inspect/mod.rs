@@ -1,4 +1,4 @@
-//! Answers questions about the host and its sandboxes. Nothing here changes the kernel.
+//! Inspects the host and its sandboxes. Nothing here changes the kernel.
 
 pub mod address_holders;
 pub mod counters;

@@ -1,6 +1,6 @@
 //! Lists the sockets that accept connections or datagrams.
 //!
-//! The kernel goes only through the listening sockets. For `/proc/net/tcp` it goes through the host's table
+//! The kernel walks only the listening sockets. For `/proc/net/tcp` it goes through the host's table
 //! of connections, which takes 10 ms for each namespace, however few connections there are.
 
 use crate::KernelError;
@@ -21,7 +21,7 @@ const IPV6_ONLY: u16 = 11;
 /// makes the kernel go through all connections.
 const PROTOCOLS: [(Protocol, u8, u32); 2] = [(Protocol::Tcp, 6, 10), (Protocol::Udp, 17, 7)];
 
-/// The most sockets that are listed. Programs in a sandbox can open any number of them.
+/// The maximum number of sockets that are listed. Programs in a sandbox can open any number of them.
 const MOST: usize = 10_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

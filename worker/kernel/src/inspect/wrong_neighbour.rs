@@ -1,4 +1,4 @@
-//! Finds a permanent neighbour entry that sends this host's packets to a wrong MAC.
+//! Finds a permanent neighbor entry that sends this host's packets to a wrong MAC.
 //!
 //! The kernel never corrects such an entry. To check the entry, this module asks all machines on the link, as
 //! the kernel does for other entries.
@@ -31,8 +31,8 @@ pub fn wrong_neighbour(flow: &VxlanFlow) -> Result<Option<WrongNeighbour>, Kerne
     let Some(entry) = neighbour_mac(ip)?.filter(|entry| entry.is_permanent) else { return Ok(None) };
     let link = link_of(&mut NetlinkSocket::route()?, &interface)?;
     let Some((index, own)) = link.and_then(|link| Some((link.index, link.mac?))) else { return Ok(None) };
-    let answers =
-        ask(index, (flow.from, own), &[ip]).map_err(|e| KernelError::io("ask for a neighbour's MAC", e))?;
+    let answers = ask(index, (flow.from, own), &[ip])
+        .map_err(|e| KernelError::io("look up a neighbor's MAC address", e))?;
     // Several machines may answer, such as one that answers for others (proxy ARP).
     let is_right = answers.iter().any(|(_, mac)| *mac == entry.mac);
     let other = answers.first().filter(|_| !is_right);

@@ -48,7 +48,7 @@ pub fn conntrack_setting(name: &str) -> Option<u32> {
     text.ok()?.trim().parse().ok()
 }
 
-/// Deletes the entries of flows that the rules of published ports or virtual addresses now send to another target. Call it after the rules
+/// Deletes the entries of flows that the rules of published ports or virtual IPs now send to another target. Call it after the rules
 /// have changed from `held` to `wanted`.
 ///
 /// Returns the TCP connections that must be forgotten too, unless their target still answers. Pass them to [`delete_unanswered`] a moment
@@ -119,7 +119,7 @@ fn delete_flows(selection: Selection, mut must_go: impl FnMut(&Flow) -> bool) ->
             batch.begin(DELETE, 0, &IPV4).attr(ORIGINAL | NESTED, original);
         }
     }
-    // The kernel reports an error for an entry that has expired meanwhile. That error is ignored.
+    // The kernel reports an error for an entry that has expired in the meantime. That error is ignored.
     if batch.is_empty() { Ok(()) } else { socket.run(batch).map(drop) }
 }
 

@@ -61,7 +61,7 @@ pub(super) fn begin_batch() -> Messages {
     messages
 }
 
-/// Ends a batch. Also returns the index of the message that asks for an acknowledgement. The kernel reports errors without being asked, so
+/// Ends a batch. Also returns the index of the message that asks for an acknowledgment. The kernel reports errors without being asked, so
 /// only the last message asks.
 pub(super) fn end_batch(mut messages: Messages) -> (Messages, usize) {
     let last = messages.flag_last(ACK);

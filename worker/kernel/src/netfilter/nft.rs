@@ -19,7 +19,7 @@ pub fn load(text: &str) -> Result<(), KernelError> {
     let written = child.stdin.take().map(|mut stdin| stdin.write_all(text.as_bytes()));
     let stderr = child.stderr.take();
     let error_output = read_output(&mut child, stderr, MAX_ERROR_BYTES);
-    let ended = child.wait().map_err(|e| rules_error(format!("cannot tell how nft ended: {e}")))?;
+    let ended = child.wait().map_err(|e| rules_error(format!("cannot get the exit status of nft: {e}")))?;
     match (error_output, written) {
         (Some(_), _) if ended.success() => Ok(()),
         (None, _) => Err(timed_out()),
@@ -41,7 +41,7 @@ pub fn list(args: &[&str]) -> Result<String, KernelError> {
     let mut child = start(nft(args).stdout(Stdio::piped()))?;
     let stdout = child.stdout.take();
     let listed = read_output(&mut child, stdout, MAX_LISTING_BYTES);
-    let ended = child.wait().map_err(|e| rules_error(format!("cannot tell how nft ended: {e}")))?;
+    let ended = child.wait().map_err(|e| rules_error(format!("cannot get the exit status of nft: {e}")))?;
     match listed {
         Some(text) if ended.success() => Ok(text),
         Some(_) => Err(rules_error(format!("`nft {}` failed", args.join(" ")))),
@@ -62,7 +62,7 @@ fn nft(args: &[&str]) -> Command {
 }
 
 fn start(command: &mut Command) -> Result<Child, KernelError> {
-    command.spawn().map_err(|e| rules_error(format!("nft does not start: {e}; install the package nftables")))
+    command.spawn().map_err(|e| rules_error(format!("cannot run nft: {e}; install the nftables package")))
 }
 
 fn rules_error(reason: String) -> KernelError {
@@ -70,7 +70,7 @@ fn rules_error(reason: String) -> KernelError {
 }
 
 fn timed_out() -> KernelError {
-    rules_error(format!("nft did not end within {} s", DEADLINE.as_secs()))
+    rules_error(format!("nft did not exit within {} s", DEADLINE.as_secs()))
 }
 
 /// Reads what nft prints until it ends, and keeps about `max_bytes` of it. Kills nft and returns `None` after [`DEADLINE`].
@@ -103,7 +103,7 @@ fn read_output(child: &mut Child, stream: Option<impl Read + AsFd>, max_bytes: u
 fn refusal(words: &str) -> String {
     // Earlier versions cannot combine raw parts of a packet with other values in one set.
     if words.contains("variable sized data types") {
-        return "the installed nftables is too old: swarmd needs version 1.0.4 or newer".to_owned();
+        return "the installed nftables is too old; swarmd needs version 1.0.4 or newer".to_owned();
     }
     first_line(words)
 }

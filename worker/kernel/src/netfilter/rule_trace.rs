@@ -31,7 +31,7 @@ impl RuleTrace {
             stdout
                 .take(MOST_BYTES)
                 .read_to_end(&mut reports)
-                .map_err(|e| KernelError::io("read what nft reports", e))?;
+                .map_err(|e| KernelError::io("read the output of nft", e))?;
         }
         removed.map(|()| String::from_utf8_lossy(&reports).into_owned())
     }
@@ -39,7 +39,7 @@ impl RuleTrace {
 
 impl Drop for RuleTrace {
     fn drop(&mut self) {
-        // Both fail only if the program has ended already.
+        // Both fail only if the program has already exited.
         let _ = self.monitor.kill();
         let _ = self.monitor.wait();
     }

@@ -1,4 +1,4 @@
-//! Builds rtnetlink requests about links, addresses, routes, neighbour and forwarding entries.
+//! Builds rtnetlink requests about links, addresses, routes, neighbor and forwarding entries.
 
 use super::uapi::*;
 use super::wire::Messages;
@@ -43,7 +43,7 @@ pub fn get_link_at(messages: &mut Messages, index: u32) {
     messages.begin(GET_LINK, 0, &link_header(index, 0, 0));
 }
 
-/// Creates a bridge and sets it up. It gets a MAC of its own: a bridge that takes over a port's MAC loses all its neighbour entries
+/// Creates a bridge and sets it up. It gets a MAC of its own: a bridge that takes over a port's MAC loses all its neighbor entries
 /// whenever ports change.
 pub fn add_bridge(messages: &mut Messages, name: &str, bridge: &Bridge) {
     messages.begin(NEW_LINK, CREATE | EXCLUSIVE, &link_header(0, 0, 0)).attr_text(IFLA_IFNAME, name);
@@ -53,7 +53,7 @@ pub fn add_bridge(messages: &mut Messages, name: &str, bridge: &Bridge) {
     set_up(messages, name);
 }
 
-/// Sets a bridge's MTU and options. `mac` is `None` unless it must change: setting it, even to the same value, deletes every neighbour
+/// Sets a bridge's MTU and options. `mac` is `None` unless it must change: setting it, even to the same value, deletes every neighbor
 /// entry on the bridge.
 pub fn set_bridge(messages: &mut Messages, name: &str, mtu: u32, mac: Option<MacAddr>) {
     messages.begin(NEW_LINK, 0, &UP).attr_text(IFLA_IFNAME, name).attr_u32(IFLA_MTU, mtu);
@@ -105,7 +105,7 @@ pub fn add_vxlan(messages: &mut Messages, name: &str, vxlan: &Vxlan, namespace: 
     messages.close(info);
 }
 
-/// Attaches the device to the bridge. The bridge answers ARP and NDP from its neighbour entries (`neigh_suppress`), floods no frames to the
+/// Attaches the device to the bridge. The bridge answers ARP and NDP from its neighbor entries (`neigh_suppress`), floods no frames to the
 /// device, and learns no addresses from it.
 pub fn set_vxlan(messages: &mut Messages, name: &str, mtu: u32, bridge: u32) {
     no_link_local(messages, name);
@@ -216,7 +216,7 @@ pub fn set_port_host(messages: &mut Messages, port: PortName, link: &PortLink, b
 
 /// Sets up a port's inner end, found by its index: name, alias and MTU. Also sets the sandbox's loopback up.
 ///
-/// `mac` is `None` unless it must change: setting it, even to the same value, deletes every neighbour entry of the interface.
+/// `mac` is `None` unless it must change: setting it, even to the same value, deletes every neighbor entry of the interface.
 pub fn set_port_inside(
     messages: &mut Messages,
     port: PortName,
@@ -248,10 +248,10 @@ pub fn set_alias(messages: &mut Messages, name: &str, port: PortName) {
 /// Milliseconds between two ARP or NDP requests. With the kernel's default of one second, the first packet would wait that long if a
 /// request is lost.
 const REQUEST_INTERVAL_MS: u64 = 100;
-/// The number of requests before the kernel gives up on a neighbour: three seconds in all, as by default.
+/// The number of requests before the kernel gives up on a neighbor: three seconds in all, as by default.
 const MAX_REQUESTS: u32 = 30;
 
-/// Sets how often an interface asks for its neighbours. The kernel refuses this for an address family that the interface does not have.
+/// Sets how often an interface asks for its neighbors. The kernel refuses this for an address family that the interface does not have.
 pub fn set_neighbour_requests(messages: &mut Messages, index: u32) {
     for (family, table) in [(AF_INET, "arp_cache"), (AF_INET6, "ndisc_cache")] {
         messages.begin(SET_NEIGHBOUR_TABLE, 0, &[family, 0, 0, 0]).attr_text(NDTA_NAME, table);
@@ -363,7 +363,7 @@ fn neighbour_header(family: u8, index: u32, state: u16, flags: u8) -> [u8; 12] {
     header
 }
 
-/// Adds or replaces the forwarding entry of a remote endpoint. Its neighbour entry is on the bridge, which answers ARP and NDP for it, so
+/// Adds or replaces the forwarding entry of a remote endpoint. Its neighbor entry is on the bridge, which answers ARP and NDP for it, so
 /// nothing is flooded to other hosts.
 ///
 /// One message changes both tables: the VXLAN device's own and the bridge's.

@@ -1,4 +1,4 @@
-//! Speaks netlink with the kernel: the wire format, sockets, requests and the parsing of answers.
+//! Netlink: the wire format, sockets, requests and the parsing of responses.
 
 pub mod messages;
 pub mod port_links;

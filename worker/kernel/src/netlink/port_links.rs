@@ -1,4 +1,4 @@
-//! Recognises the interfaces of our ports among a namespace's links, by their aliases.
+//! Recognizes the interfaces of our ports among a namespace's links, by their aliases.
 
 use super::read::Link;
 use swarm_overlay::PortName;

@@ -29,14 +29,14 @@ pub fn link_at(route: &mut NetlinkSocket, index: u32) -> Result<Option<read::Lin
 }
 
 fn ask_for_link(route: &mut NetlinkSocket, request: Messages) -> Result<Option<read::Link>, KernelError> {
-    let answer = route.get(request, "ask for an interface")?;
+    let answer = route.get(request, "look up an interface")?;
     Ok(answer.and_then(|a| read::link(&a.body)))
 }
 
 /// All links of the socket's namespace.
 pub fn links(route: &mut NetlinkSocket) -> Result<Vec<Link>, KernelError> {
     let request = |m: &mut Messages| {
-        // The kernel would add up the counters of each link over all processors.
+        // The kernel would add up the counters of each link over all CPUs.
         m.begin(GET_LINK, 0, &messages::link_header(0, 0, 0)).attr_u32(IFLA_EXT_MASK, WITHOUT_COUNTERS);
     };
     Ok(route.dump(request, "read the interfaces")?.iter().filter_map(|a| read::link(&a.body)).collect())

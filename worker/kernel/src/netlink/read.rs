@@ -246,21 +246,21 @@ pub fn changed_forwarding(body: &[u8]) -> Option<(u32, u32)> {
     forwarding(body).filter(|_| attr(body, 4, SETTINGS_SOURCE_CHECK).is_none())
 }
 
-/// One entry of a neighbour or forwarding table.
+/// One entry of a neighbor or forwarding table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Neighbour {
     pub family: u8,
     pub index: u32,
     pub state: u16,
     pub flags: u8,
-    /// The neighbour's address; for a forwarding entry, that of the other host.
+    /// The neighbor's address; for a forwarding entry, that of the other host.
     pub to: Option<IpAddr>,
     pub mac: Option<MacAddr>,
     /// The entry is in the bridge's table, not in the device's own.
     pub in_bridge: bool,
 }
 
-/// Reads the body of a neighbour message: the 12 bytes of `ndmsg`, then attributes.
+/// Reads the body of a neighbor message: the 12 bytes of `ndmsg`, then attributes.
 pub fn neighbour(body: &[u8]) -> Option<Neighbour> {
     Some(Neighbour {
         family: *body.first()?,

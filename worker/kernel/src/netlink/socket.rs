@@ -64,7 +64,7 @@ enum End {
 }
 
 impl NetlinkSocket {
-    /// Opens a socket for the links, addresses, routes and neighbours of the calling thread's namespace.
+    /// Opens a socket for the links, addresses, routes and neighbors of the calling thread's namespace.
     pub fn route() -> Result<Self, KernelError> {
         Self::open(netlink_sys::protocols::NETLINK_ROUTE)
     }
@@ -90,13 +90,13 @@ impl NetlinkSocket {
     }
 
     /// Sends all messages and returns those that failed; the others took effect. Only the last message of each piece asks for an
-    /// acknowledgement. The kernel reports errors without being asked.
+    /// acknowledgment. The kernel reports errors without being asked.
     pub fn run(&mut self, messages: Messages) -> Result<Vec<Failure>, KernelError> {
         self.send_all(messages, PIECE_BYTES)
     }
 
     /// Like [`Self::run`], but in one piece, for batches that the kernel executes as one transaction. The messages must ask for their
-    /// acknowledgements themselves; `answers_to` is the index of the last one that does.
+    /// acknowledgments themselves; `answers_to` is the index of the last one that does.
     pub fn transact(&mut self, messages: Messages, answers_to: usize) -> Result<Vec<Failure>, KernelError> {
         let first = self.advance(messages.len());
         let mut failures = Vec::new();
@@ -133,7 +133,7 @@ impl NetlinkSocket {
         self.run_ignoring(messages, &[], act)
     }
 
-    /// Like [`Self::run_all`], but the errors listed in `ignored` are no failures.
+    /// Like [`Self::run_all`], but the errors listed in `ignored` are not failures.
     pub fn run_ignoring(
         &mut self,
         messages: Messages,
@@ -168,7 +168,8 @@ impl NetlinkSocket {
         }
     }
 
-    /// Reads a whole table. Starts again if the table changes meanwhile. If its device goes meanwhile, the rest is missing.
+    /// Reads a whole table. Starts again if the table changes in the meantime. If its device is removed during the
+    /// dump, the rest is missing.
     pub fn dump(&mut self, message: impl Fn(&mut Messages), act: &str) -> Result<Vec<Answer>, KernelError> {
         for _ in 0..DUMP_ATTEMPTS {
             let (mut messages, mut answers) = (Messages::default(), Vec::new());
@@ -208,7 +209,7 @@ impl NetlinkSocket {
         take: &mut dyn FnMut(&Received<'_>),
     ) -> Result<End, KernelError> {
         let first = self.advance(1);
-        // A list ends with `MESSAGE_DONE`. The answer about one object ends with the acknowledgement.
+        // A list ends with `MESSAGE_DONE`. The answer about one object ends with the acknowledgment.
         let flags = if flags == 0 { REQUEST | ACK } else { REQUEST | flags };
         for piece in messages.pieces(first, usize::MAX, flags, 0) {
             self.send(&piece.bytes)?;
@@ -272,15 +273,15 @@ impl NetlinkSocket {
         if sent == bytes.len() {
             return Ok(());
         }
-        Err(KernelError::io("send to the kernel", std::io::Error::other("only a part went out")))
+        Err(KernelError::io("send to the kernel", std::io::Error::other("partial write")))
     }
 
     fn receive<'b>(&self, buffer: &'b mut [u8]) -> Result<&'b [u8], KernelError> {
-        let lost = |source| KernelError::io("read the kernel's answer", source);
+        let lost = |source| KernelError::io("read the kernel's response", source);
         loop {
             match recv(self.socket.as_raw_fd(), buffer, MsgFlags::MSG_TRUNC) {
                 Ok(got) => {
-                    let large = || lost(std::io::Error::other("an answer was larger than the buffer"));
+                    let large = || lost(std::io::Error::other("a response was larger than the buffer"));
                     return buffer.get(..got).ok_or_else(large);
                 }
                 Err(Errno::EINTR) => {}

@@ -1,4 +1,4 @@
-//! Constants of the kernel's netlink interface (include/uapi/linux/{rtnetlink,if_link,neighbour,netfilter}*.h).
+//! Constants of the kernel's netlink interface (include/uapi/linux/{rtnetlink,if_link,neighbor,netfilter}*.h).
 
 pub const REQUEST: u16 = 0x1;
 pub const ACK: u16 = 0x4;

@@ -2,7 +2,8 @@
 //!
 //! The policy for a peer contains the SPI of the association in use. So changing the key takes one message, which replaces that policy.
 //!
-//! Requests and the kernel's answers contain keys, so neither is ever printed: errors carry only a number and the kernel's error message.
+//! Requests and the kernel's responses contain keys, so neither is ever printed: errors carry only a number and the
+//! kernel's error message.
 
 use super::socket::{Answer, NetlinkSocket};
 use super::uapi::{ACK, AF_INET, AF_INET6, CREATE, EXCLUSIVE};
@@ -331,8 +332,8 @@ pub fn execute(
     Ok(failed.collect())
 }
 
-/// Finds out what the kernel supports, by creating an association between documentation addresses and deleting it again. `Err` is a
-/// sentence that says what is missing.
+/// Finds out what the kernel supports, by creating an association between documentation addresses and deleting it
+/// again. `Err` is a message that says what is missing.
 pub fn detect(ipv4: bool) -> Result<EspContext, String> {
     let mut socket = NetlinkSocket::xfrm().map_err(|_| {
         "this kernel has no IPsec: it was built without CONFIG_XFRM_USER, or the module xfrm_user is missing".to_owned()
@@ -366,8 +367,8 @@ fn missing(errno: Errno) -> String {
     match errno {
         Errno::ENOSYS => format!("this kernel lacks AES-GCM for IPsec ({ALGORITHM}): it was built without CONFIG_CRYPTO_GCM, or the module gcm is missing"),
         Errno::EPROTONOSUPPORT => "this kernel lacks ESP: it was built without CONFIG_INET_ESP, or the module esp4 (esp6) is missing".to_owned(),
-        Errno::EPERM => "the daemon may not set up IPsec here: it lacks CAP_NET_ADMIN".to_owned(),
-        other => format!("this kernel refuses ESP with AES-GCM: {} ({other})", other.desc()),
+        Errno::EPERM => "the daemon is not permitted to set up IPsec: it lacks CAP_NET_ADMIN".to_owned(),
+        other => format!("this kernel rejects ESP with AES-GCM: {} ({other})", other.desc()),
     }
 }
 

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use swarm_model::MacAddr;
 use tokio::sync::Notify;
 
-/// The most notifications kept. If more arrive, all of these are replaced with one [`Notification::Lost`].
+/// The maximum number of notifications kept. If more arrive, all of these are replaced with one [`Notification::Lost`].
 const MAX_KEPT: usize = 8192;
 /// Most notifications take a few hundred bytes, but one about a link can take a few thousand.
 pub(super) const READ_BYTES: usize = 16 * 1024;
@@ -107,7 +107,7 @@ pub async fn listen(socket: EventSocket, pass_on: impl Fn(Vec<Notification>)) {
             Ok(Ok(notifications)) if notifications.is_empty() => {}
             Ok(Ok(notifications)) => pass_on(notifications),
             Ok(Err(error)) => {
-                tracing::warn!(%error, "cannot receive the kernel's notifications any more");
+                tracing::warn!(%error, "can no longer receive kernel notifications");
                 return pass_on(vec![Notification::Lost]);
             }
             Err(_would_block) => {}

@@ -1,4 +1,4 @@
-//! Receives the kernel's notifications about links, addresses, routes, neighbours and nftables.
+//! Receives the kernel's notifications about links, addresses, routes, neighbors and nftables.
 
 use crate::KernelError;
 use crate::netfilter::{admissions, filter, guard_sets};
@@ -88,7 +88,7 @@ const HOST_GROUPS: [u32; 4] = [GROUP_LINK, GROUP_IPV4_ADDR, GROUP_IPV6_ADDR, GRO
 impl EventSocket {
     /// Opens both sockets of a scope (rtnetlink, nftables) in the calling thread's namespace.
     pub fn for_scope(scope: Scope) -> Result<[Self; 2], KernelError> {
-        // The host's namespace has many neighbour entries, and none is ours. An overlay's namespace does not forward IP packets.
+        // The host's namespace has many neighbor entries, and none is ours. An overlay's namespace does not forward IP packets.
         let unneeded = if matches!(scope, Scope::Overlay(_)) { GROUP_IPV4_SETTINGS } else { GROUP_NEIGH };
         let groups = SCOPE_GROUPS.into_iter().filter(|group| *group != unneeded);
         let route = Self::open(netlink_sys::protocols::NETLINK_ROUTE, groups)?;
@@ -206,7 +206,7 @@ pub async fn foreign_table_changed(rules: &AsyncFd<EventSocket>, buffer: &mut [u
             return;
         }
     }
-    // The socket failed, so no change will be reported any more.
+    // The socket failed, so no change will be reported anymore.
     std::future::pending().await
 }
 

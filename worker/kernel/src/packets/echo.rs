@@ -83,7 +83,7 @@ impl ProbeSocket {
             ),
         };
         if let Err(error) = sent {
-            tracing::debug!(%to, %error, "a probe was not sent");
+            tracing::debug!(%to, %error, "could not send a probe");
         }
     }
 

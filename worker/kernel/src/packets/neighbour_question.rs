@@ -1,5 +1,5 @@
-//! Asks the machines on a network which MAC an address has, as the kernel does for its neighbour table: by
-//! ARP, or by neighbour discovery for IPv6. A request without a sender address changes no machine's neighbour
+//! Asks the machines on a network which MAC an address has, as the kernel does for its neighbor table: by
+//! ARP, or by neighbor discovery for IPv6. A request without a sender address changes no machine's neighbor
 //! table.
 
 use super::echo::checksum;
@@ -53,7 +53,7 @@ pub(crate) fn ask(
     }
 }
 
-/// The ARP request or neighbour solicitation for an address. `None` if the addresses are of different IP versions.
+/// The ARP request or neighbor solicitation for an address. `None` if the addresses are of different IP versions.
 fn question((from, mac): (IpAddr, MacAddr), ip: IpAddr) -> Option<Vec<u8>> {
     match (from, ip) {
         (IpAddr::V4(from), IpAddr::V4(ip)) => Some(arp_request((from, mac), ip)),

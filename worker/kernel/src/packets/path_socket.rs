@@ -48,7 +48,7 @@ impl PathSocket {
     /// Sends a frame. An error is only logged, because a frame can also be lost on the way.
     pub fn send(&self, frame: &[u8]) {
         if let Err(error) = send(self.socket.get_ref().as_raw_fd(), frame, MsgFlags::MSG_DONTWAIT) {
-            tracing::debug!(%error, "a frame that checks the data path was not sent");
+            tracing::debug!(%error, "could not send a data path probe");
         }
     }
 
@@ -77,7 +77,7 @@ pub async fn is_dropped_here(netns_dir: &Path, frame: Vec<u8>) -> Result<bool, K
         Ok(dropped_packets()? > before)
     };
     let sent = ns.run_async(send_and_count).await?;
-    sent.map_err(|e| KernelError::io("test whether this host drops its packets to others", e))
+    sent.map_err(|e| KernelError::io("test whether this host drops its packets to other nodes", e))
 }
 
 /// The packets that the VXLAN device of the calling thread's namespace could not send. The kernel counts them as dropped with IPv4

@@ -148,7 +148,7 @@ impl Actor {
         if event == Event::Lost {
             self.config.registry.count(|c| c.lost += 1);
         }
-        tracing::debug!(scope = %self.config.scope, ?event, "something changed");
+        tracing::debug!(scope = %self.config.scope, ?event, "kernel state changed");
         let allowed_at = self.budget.next_allowed();
         tokio::select! {
             () = sleep_until(allowed_at) => self.pass(Cause::Notification).await,
@@ -211,7 +211,8 @@ impl Actor {
                 let shared = &self.config.registry.shared;
                 let (scope, folder) = (self.config.scope, &self.config.netns_dir);
                 self.netlink = Some(NetlinkScope::new(scope, folder, shared, self.inbox.clone()));
-                let sentence = format!("the work on {} ended early: {error}", self.config.scope);
+                let sentence =
+                    format!("the reconciler for {} exited unexpectedly: {error}", self.config.scope);
                 Report { failures: vec![Failure { port: None, sentence }], ..Report::default() }
             }
         }
@@ -268,7 +269,7 @@ impl Actor {
     }
 }
 
-/// Sleeps until the given time; for ever if there is none.
+/// Sleeps until the given time; forever if there is none.
 async fn sleep_until_some(then: Option<Instant>) {
     match then {
         Some(then) => sleep_until(then).await,

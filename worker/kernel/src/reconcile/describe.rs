@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use swarm_overlay::{Op, Scope, Segment, diff_segment};
 
-/// The most operations in one list. A large network has one for each endpoint of other hosts.
+/// The maximum number of operations in one list. A large network has one for each endpoint of other hosts.
 const MOST_LISTED: usize = 300;
 
 impl ReconcilerHandle {

@@ -247,7 +247,7 @@ impl ReconcilerHandle {
         self.cancel.cancel();
         self.tasks.close();
         if timeout(DEADLINE, self.tasks.wait()).await.is_err() {
-            tracing::warn!("the work on the kernel did not end in time");
+            tracing::warn!("timed out waiting for kernel changes to finish");
         }
     }
 
@@ -339,7 +339,7 @@ impl Submitted {
                 }
                 Ok(Err(_)) => reasons.push(format!("{}: the daemon is stopping", wait.scope)),
                 Err(_) => reasons.push(format!(
-                    "{} was not ready within {} s: look at the daemon's log and try again",
+                    "{} was not ready within {} s; check the daemon's log and try again",
                     wait.scope,
                     DEADLINE.as_secs()
                 )),

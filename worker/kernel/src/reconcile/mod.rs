@@ -31,7 +31,7 @@ impl ReconcileConfig {
     }
 }
 
-/// Why the kernel does not match. Each reason is a sentence for the user.
+/// Why the kernel does not match. Each reason is a message for the user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .reasons.join("; "))]
 pub struct ReconcileError {
@@ -52,6 +52,6 @@ pub struct Counters {
     pub lost: u64,
     /// Operations that failed.
     pub failures: u64,
-    /// The first difference that remains now, as a sentence. `None` if none is known.
+    /// The first difference that remains now, as a message. `None` if none is known.
     pub last_error: Option<String>,
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_overlay::{Act, Op, PortName, Segment, diff_segment};
 
-/// The most attempts in one pass. After a failure the scope is read again, because it may differ from what was assumed.
+/// The maximum number of attempts in one pass. After a failure the scope is read again, because it may differ from what
+/// was assumed.
 const ATTEMPTS: usize = 2;
 
 /// The result of a pass.

@@ -60,7 +60,7 @@ const PERIODIC_SHARE: u32 = 100;
 pub struct AuditTimes(BTreeMap<Scope, Duration>);
 
 impl AuditTimes {
-    /// Notes an audit. Returns the least pause until the scope's next periodic one.
+    /// Notes an audit. Returns the minimum pause until the scope's next periodic one.
     pub fn note(&mut self, scope: Scope, took: Duration) -> Duration {
         self.0.insert(scope, took);
         self.0.values().sum::<Duration>() * PERIODIC_SHARE

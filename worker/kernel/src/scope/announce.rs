@@ -1,8 +1,8 @@
-//! Sends gratuitous ARP and unsolicited neighbour advertisements.
+//! Sends gratuitous ARP and unsolicited neighbor advertisements.
 //!
 //! `core/overlay/src/announce.rs` decides which addresses are announced.
 //!
-//! Errors are only logged, because a neighbour that missed an announcement learns the MAC later by itself.
+//! Errors are only logged, because a neighbor that missed an announcement learns the MAC later by itself.
 
 use super::open::{NetlinkScope, SandboxNamespace};
 use crate::KernelError;

@@ -1,4 +1,4 @@
-//! Changes forwarding entries, neighbour entries and elements of the port check, many per batch. The port check lets a port send only with
+//! Changes forwarding entries, neighbor entries and elements of the port check, many per batch. The port check lets a port send only with
 //! the MAC and IP addresses that are elements of two nftables sets.
 //!
 //! This module knows which errors of the kernel mean that an entry is already deleted.
@@ -17,13 +17,13 @@ use swarm_overlay::{Act, FdbEntry, Op};
 /// Failures, each with the index of its operation in the group. An error that concerns the whole group has index 0.
 pub type Failures = Vec<(usize, KernelError)>;
 
-/// Changes forwarding and neighbour entries, with one message for each.
+/// Changes forwarding and neighbor entries, with one message for each.
 pub fn change_entries(netlink: &mut NetlinkScope, ops: &[Op]) -> Failures {
     if ops.iter().any(|op| !op.act.is_removal())
         && let Err(error) = netlink.guard_loader.admit_new_nodes()
     {
         // The gateway's scope loads the guard too, and reports the failure.
-        tracing::debug!(%error, "the guard may drop answers from new nodes");
+        tracing::debug!(%error, "the guard may drop replies from new nodes");
     }
     try_entries(netlink, ops).unwrap_or_else(|error| vec![(0, error)])
 }

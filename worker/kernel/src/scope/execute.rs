@@ -104,7 +104,7 @@ impl NetlinkScope {
         let here = self.here()?;
         let mut batch = Messages::default();
         messages::add_bridge(&mut batch, name, bridge);
-        here.route.run_ignoring(batch, &[Errno::EAFNOSUPPORT], &format!("make the bridge {name}"))?;
+        here.route.run_ignoring(batch, &[Errno::EAFNOSUPPORT], &format!("create the bridge {name}"))?;
         here.bridge = None;
         here.bridge_index(scope)?;
         self.set_gateway_address(bridge)
@@ -120,7 +120,7 @@ impl NetlinkScope {
         let current = link_of(&mut here.route, name)?.and_then(|link| link.mac);
         let mac = Some(bridge.mac).filter(|mac| current != Some(*mac));
         messages::set_bridge(&mut batch, name, bridge.mtu, mac);
-        here.route.run_all(batch, &format!("set the bridge {name}"))?;
+        here.route.run_all(batch, &format!("configure the bridge {name}"))?;
         self.set_gateway_address(bridge)
     }
 
@@ -157,7 +157,7 @@ impl NetlinkScope {
             // has our name, so it may be deleted.
             let mut batch = Messages::default();
             messages::delete_link(&mut batch, VXLAN);
-            here.route.run_ignoring(batch, &[Errno::ENODEV], "delete a device in the way")?;
+            here.route.run_ignoring(batch, &[Errno::ENODEV], "delete a conflicting device")?;
         }
         let mut batch = Messages::default();
         messages::add_vxlan(&mut batch, VXLAN, vxlan, here.ns.as_raw_fd());
@@ -216,7 +216,7 @@ fn vxlan_refused(failure: Failure, vxlan: &Vxlan) -> KernelError {
     match failure.errno {
         Errno::EEXIST => KernelError::ForeignVxlan { vni: vxlan.vni, port: vxlan.port },
         Errno::EADDRINUSE => KernelError::PortInUse { port: vxlan.port },
-        _ => failure.into_error(format!("make the vxlan device with VNI {}", vxlan.vni)),
+        _ => failure.into_error(format!("create the vxlan device with VNI {}", vxlan.vni)),
     }
 }
 

@@ -33,7 +33,7 @@ pub fn change(netlink: &mut NetlinkScope, ops: &[Op]) {
     }
     errors.extend(put_remote(netlink, &mut remote).err());
     if let Some(error) = errors.first() {
-        tracing::warn!(scope = %netlink.scope, %error, "some packets take the slower way over the bridge");
+        tracing::warn!(scope = %netlink.scope, %error, "some packets take the slow path through the bridge");
     }
 }
 

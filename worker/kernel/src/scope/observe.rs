@@ -244,7 +244,7 @@ impl OpenNamespace {
     fn observe_neighbours(&mut self, index: u32, segment: &mut Segment) -> Result<(), KernelError> {
         for family in [AF_INET, AF_INET6] {
             let request = |m: &mut Messages| messages::dump_neighbours(m, family, index);
-            for entry in neighbours(&mut self.route, request, "read the neighbour table")? {
+            for entry in neighbours(&mut self.route, request, "read the neighbor table")? {
                 if entry.index == index && entry.state & NUD_PERMANENT != 0 {
                     segment.neighbours.extend(entry.to.zip(entry.mac));
                 }

@@ -37,7 +37,7 @@ impl NetlinkScope {
         for path in paths {
             match self.refresh_sandbox(&path).and_then(|sandbox| ObservedSandbox::read(&mut sandbox.route)) {
                 Ok(observed) => drop(found.insert(path, observed)),
-                Err(error) => tracing::debug!(%path, %error, "cannot look into a sandbox"),
+                Err(error) => tracing::debug!(%path, %error, "cannot inspect a sandbox"),
             }
         }
         found

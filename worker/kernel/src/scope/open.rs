@@ -125,7 +125,7 @@ impl NetlinkScope {
     pub fn create(&mut self) -> Result<(), KernelError> {
         let Some(path) = self.path() else { return Ok(()) };
         std::fs::create_dir_all(&self.netns_dir)
-            .map_err(|e| KernelError::io(format!("make the folder {}", self.netns_dir.display()), e))?;
+            .map_err(|e| KernelError::io(format!("create the directory {}", self.netns_dir.display()), e))?;
         let ns = NetNs::create(&path)?;
         ns.run(sysctl::disable_bridge_netfilter)?;
         self.switch_to(ns)
@@ -149,7 +149,7 @@ impl NetlinkScope {
         Ok(())
     }
 
-    /// Removes the namespace's name. The kernel deletes the namespace when nothing uses it any more.
+    /// Removes the namespace's name. The kernel deletes the namespace when nothing uses it anymore.
     pub fn delete(&mut self) -> Result<(), KernelError> {
         self.close();
         self.fast_path_programs.forget(self.scope);

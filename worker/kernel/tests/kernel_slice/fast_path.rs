@@ -26,8 +26,8 @@ fn three() -> Three {
     Three { endpoints: placed.map(|(.., endpoint)| endpoint), world, network, inside }
 }
 
-/// Pings from the first sandbox to both others. Returns how many packets bypassed the bridge of its host meanwhile: to the other host, from
-/// there, and within the host.
+/// Pings from the first sandbox to both others. Returns how many packets bypassed the bridge of its host in the
+/// meantime: to the other host, from there, and within the host.
 fn ping_others(three: &Three) -> [u64; 3] {
     let counts = || {
         let traffic = three.world.hosts[0].reconciler.fast_path_traffic();
@@ -128,7 +128,7 @@ fn traffic_counters_include_what_bypassed_the_bridge() {
         let (received_before, sent_before) = read();
         must(&three.inside[0], "ping -c 5 -i 0.01 -s 1000 10.0.1.4");
         let (received_after, sent_after) = read();
-        // There may be neighbour requests too.
+        // There may be neighbor requests too.
         for (before, after) in [(received_before, received_after), (sent_before, sent_after)] {
             let passed = after.since(before);
             assert!((5..10).contains(&passed.packets) && passed.bytes >= 5 * 1042, "{fast_path}: {passed:?}");

@@ -123,7 +123,7 @@ fn neighbour_requests_are_repeated_within_a_second() {
     }
 }
 
-/// Without an announcement, neighbours on both hosts would remember the old MAC for up to 48 s.
+/// Without an announcement, neighbors on both hosts would remember the old MAC for up to 48 s.
 #[test]
 fn an_address_with_a_new_mac_is_reached_at_once() {
     let mut world = World::new(2, 1500);

@@ -1,4 +1,4 @@
-//! The present assignment in memory.
+//! The current assignment in memory.
 
 use super::zones::Zones;
 use parking_lot::{Mutex, RwLock};
@@ -10,10 +10,10 @@ use swarm_model::{
 use swarm_overlay::IndexedAssignment;
 use tokio::sync::watch;
 
-/// The most messages kept until they are written. If more arrive, the whole assignment is written instead.
+/// The maximum number of messages kept until they are written. If more arrive, the whole assignment is written instead.
 const MAX_UNWRITTEN: usize = 1024;
 
-/// The most endpoints listed in [`Unsubmitted`].
+/// The maximum number of endpoints listed in [`Unsubmitted`].
 const MAX_LISTED: usize = 100;
 
 /// The assignment and its DNS zones. Both are updated together, so that they always have the same revision.
@@ -21,7 +21,8 @@ pub(crate) struct Assignments {
     held: RwLock<IndexedAssignment>,
     /// Locked after `held`.
     unsubmitted: Mutex<Unsubmitted>,
-    /// The messages that have been applied since the assignment was written. `None` if the whole must be written.
+    /// The messages that have been applied since the assignment was written. `None` if the whole assignment must be
+    /// written.
     unwritten: Mutex<Option<Vec<Assignment>>>,
     pub(crate) zones: Zones,
     /// `None` until an assignment was loaded or received. Until then the kernel is left as it is.
@@ -114,7 +115,8 @@ impl Assignments {
             Some(Assignment::Complete(_)) | None => self.zones.reset(&held),
         }
         let mut unwritten = self.unwritten.lock();
-        // The list becomes `None`, so that the whole is written, after a complete assignment or too many messages.
+        // The list becomes `None`, so that the whole assignment is written, after a complete assignment or too many
+        // messages.
         *unwritten = unwritten.take().zip(message).and_then(|(mut messages, message)| {
             messages.push(message);
             (messages.len() <= MAX_UNWRITTEN).then_some(messages)
@@ -137,9 +139,9 @@ impl Assignments {
         self.set_expected(ExpectedEpoch { lineage, is_return: false });
     }
 
-    /// Accepts managers of a former epoch from which the present one descends. A node returns to a former epoch only on an operator's
-    /// request, and only if the managers there know the present epoch and have not followed it. Then the present epoch is a branch that was
-    /// given up.
+    /// Accepts managers of a former epoch from which the current one descends. A node returns to a former epoch only on
+    /// an operator's request, and only if the managers there know the current epoch and have not followed it. Then the
+    /// current epoch is an abandoned branch.
     pub(crate) fn return_to_epoch(&self, lineage: Lineage) {
         self.set_expected(ExpectedEpoch { lineage, is_return: true });
     }

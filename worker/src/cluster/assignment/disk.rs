@@ -11,10 +11,10 @@ use tokio_util::sync::CancellationToken;
 /// The shortest time between two writes, so that many changes at once cost few writes.
 const PAUSE: Duration = Duration::from_millis(2);
 /// How many bytes are written in a second on average. After a quiet time, this many may be written at once. So large files are not written
-/// all the time, and a file that was not written lately need not wait.
+/// all the time, and a file that was not written recently need not wait.
 const BYTES_A_SECOND: u32 = 8 << 20;
 
-/// How much was written lately: the time that these writes should take at `BYTES_A_SECOND`, less the time that has passed.
+/// The write backlog: the time that recent writes should take at `BYTES_A_SECOND`, minus the time that has passed.
 #[derive(Default)]
 struct WriteDebt(Duration);
 
@@ -27,7 +27,7 @@ impl WriteDebt {
     }
 }
 
-/// Writes each new assignment until stopped, then writes a last time as a whole, which earlier releases can read too.
+/// Writes each new assignment until stopped, then writes a final full copy, which earlier releases can read too.
 pub(crate) fn keep(
     assignments: Arc<Assignments>,
     file: SavedAssignment,

@@ -1,5 +1,6 @@
-//! Keeps the keys of gossip in the run-time folder, which is in memory. So no disk has them, and a daemon that restarts can take part in
-//! gossip before a manager answers. A locked manager needs that until it is unlocked. After a restart of the host the keys are gone.
+//! Keeps the keys of gossip in the runtime directory, which is in memory. So no disk has them, and a daemon that
+//! restarts can take part in gossip before a manager answers. A locked manager needs that until it is unlocked. After a
+//! restart of the host the keys are gone.
 
 use crate::files::two_slots::replace_file;
 use prost::Message;

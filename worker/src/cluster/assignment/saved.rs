@@ -1,5 +1,5 @@
-//! The file with the last assignment: the whole, and the changes since it was written. So a change of one endpoint costs the same on a small
-//! and on a large network.
+//! The file with the last assignment: a full copy, and the changes since it was written. So a change of one endpoint
+//! costs the same on a small and on a large network.
 
 use super::Assignments;
 use super::gossip_keys::SavedGossipKeys;
@@ -24,7 +24,7 @@ pub(crate) struct SavedAssignment {
     gossip_keys: SavedGossipKeys,
     task_specs: SavedTaskSpecs,
     encoder: FileEncoder,
-    /// True until the whole has been written after the lock was turned on or off.
+    /// True until the whole assignment has been written after the lock was turned on or off.
     is_outdated: bool,
 }
 
@@ -131,7 +131,7 @@ fn read(path: &Path) -> Result<Option<NodeAssignment>, String> {
     let mut assigned = decode(&mut decoder, &saved.contents)?;
     let apply = |record: &Vec<u8>| apply_record(&mut decoder, &mut assigned, record);
     if let Err(why) = saved.records.iter().try_for_each(apply) {
-        tracing::warn!("the last changes of the assignment in {} cannot be used: {why}", path.display());
+        tracing::warn!("cannot load the latest assignment changes from {}: {why}", path.display());
     }
     Ok(Some(assigned))
 }
@@ -143,7 +143,7 @@ fn read(path: &Path) -> Result<Option<NodeAssignment>, String> {
 /// keys of gossip, and the root CA's key, which earlier managers sent.
 pub(crate) fn load(files: &AssignmentFiles, is_locked: bool) -> (SavedAssignment, Option<NodeAssignment>) {
     let mut assigned = read(&files.disk).unwrap_or_else(|why| {
-        tracing::warn!("the last assignment in {} cannot be used: {why}", files.disk.display());
+        tracing::warn!("cannot load the saved assignment from {}: {why}", files.disk.display());
         None
     });
     let mut saved = SavedAssignment {
@@ -182,7 +182,8 @@ impl SavedAssignment {
         }
     }
 
-    /// True if the whole must be written although the assignment has not changed: the file may have secrets, or lacks the specs of tasks.
+    /// True if the whole assignment must be written although the assignment has not changed: the file may have secrets,
+    /// or lacks the specs of tasks.
     pub(super) fn is_outdated(&self) -> bool {
         self.is_outdated || self.file.has_secrets()
     }
@@ -204,7 +205,7 @@ impl SavedAssignment {
     /// Returns how many bytes were written.
     pub(super) fn write_whole(&mut self, assignments: &Assignments) -> io::Result<usize> {
         let whole = assignments.read(|assigned| {
-            // The whole includes all messages so far, and no further one can arrive while the assignment is read.
+            // The full copy includes all messages so far, and no further one can arrive while the assignment is read.
             drop(assignments.take_unwritten());
             self.encoder.whole(assigned)
         });

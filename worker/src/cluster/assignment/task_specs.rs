@@ -1,4 +1,4 @@
-//! Keeps the tasks of a locked manager in the run-time directory, which is in memory. Its disk has them without their specs and error details, which
+//! Keeps the tasks of a locked manager in the runtime directory, which is in memory. Its disk has them without their specs and error details, which
 //! often contain passwords. So its containers still restart after a restart of the daemon, but after a restart of the host they wait until
 //! the manager is unlocked.
 

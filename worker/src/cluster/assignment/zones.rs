@@ -102,7 +102,8 @@ impl Zones {
         own.iter().for_each(|(_, endpoint)| table.put(endpoint));
     }
 
-    /// Looks up a name on a sandbox's networks. Also returns whether an unknown name may be forwarded: only if one of them leads outside.
+    /// Looks up a name on a sandbox's networks. Also returns whether an unknown name may be forwarded: only if one of
+    /// them leads to the external network.
     pub(crate) fn ask(
         &self,
         (sandbox, networks): (SandboxId, &[NetworkId]),
@@ -120,7 +121,7 @@ impl Zones {
         )
     }
 
-    /// True if one of these networks leads outside.
+    /// True if one of these networks leads to the external network.
     pub(crate) fn lead_outside(&self, networks: &[NetworkId]) -> bool {
         let (table, own) = (self.table.read(), self.own.read());
         let mut zones =

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 pub(super) struct GossipAssignment {
     pub keys: Vec<model::GossipKey>,
     pub roster: Vec<(Number, SocketAddr)>,
-    /// True if connections to published ports or to virtual addresses may lead to this node.
+    /// True if connections to published ports or to virtual IPs may lead to this node.
     pub is_relied_on: bool,
 }
 

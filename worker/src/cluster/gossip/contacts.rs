@@ -9,7 +9,8 @@ use swarm_model::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The most announcements that wait to be read. Further ones are ignored: the nodes are asked regularly anyway.
+/// The maximum number of announcements that wait to be read. Further ones are ignored: the nodes are asked regularly
+/// anyway.
 const MOST_ANNOUNCED: usize = 1024;
 
 /// The last time of each kind of contact with another node.
@@ -66,7 +67,7 @@ impl Contacts {
         add(&self.to_greet, nodes);
     }
 
-    /// Waits for nodes to greet on the data path.
+    /// Waits for nodes to send a hello frame to on the data path.
     pub(crate) async fn to_greet(&self) -> BTreeSet<NodeId> {
         take(&self.to_greet).await
     }

@@ -36,7 +36,7 @@ pub fn gossip_frame(bytes: &[u8]) {
             "the header differs after it was read and written again"
         );
     }
-    // Use the first bytes to damage a real frame, and all bytes as the message of a lying member.
+    // Use the first bytes to damage a real frame, and all bytes as the message of a misbehaving member.
     sealed(&mut inbox, bytes);
     if let Ok(message) = Message::decode(bytes) {
         assert_eq!(message.encode(), bytes, "the message differs after it was read and written again");

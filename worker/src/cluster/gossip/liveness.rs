@@ -1,4 +1,4 @@
-//! Keeps what gossip knows about other nodes. DNS and published ports use this as advice.
+//! Keeps what gossip knows about other nodes. DNS and published ports use this as a hint.
 
 use super::contacts::Contacts;
 use parking_lot::Mutex;

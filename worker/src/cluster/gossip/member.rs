@@ -13,11 +13,11 @@ use swarm_model::{self as model, NodeId};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// The cost of handling a frame, and each piece of news in it, in units of work. `task.rs` limits how many units are spent in a second.
+/// The cost of handling a frame, and each notification in it, in units of work. `task.rs` limits how many units are spent in a second.
 const FRAME_WORK: u32 = 1;
 /// The work of a frame that cannot be decrypted.
 const DECRYPT_WORK: u32 = 5;
-/// This many bytes of a message count as one piece of news.
+/// This many bytes of a message count as one notification.
 const UPDATE_BYTES: u32 = 24;
 
 /// A datagram to send, or a stream to open.
@@ -134,7 +134,7 @@ impl LocalMember {
         u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Takes over the members and keys that are assigned now.
+    /// Adopts the members and keys that are assigned now.
     pub(super) fn set_assignment(&mut self, given: &GossipAssignment) -> Vec<Outgoing> {
         if self.keys != given.keys {
             let key = |k: &model::GossipKey| GossipKey {
@@ -195,7 +195,7 @@ impl LocalMember {
         (answer, self.apply_effects(said.effects))
     }
 
-    /// Counts the work for the news in a message.
+    /// Counts the work for the notifications in a message.
     fn count_work(&mut self, message: &[u8]) {
         self.work = self
             .work
@@ -231,8 +231,8 @@ impl LocalMember {
             contact.heard = now;
             contact.answered = if answers { now } else { contact.answered };
         });
-        // The other node has sent a probe for a check, so it may be missing frames from this one. If this one greets it on the data path, both
-        // learn which direction is broken.
+        // The other node has sent a probe for a check, so it may be missing frames from this one. If this one sends it
+        // a hello frame on the data path, both learn which direction is broken.
         if asks {
             self.liveness.contacts.greet([node]);
         }

@@ -1,6 +1,6 @@
 //! Runs gossip on this host: sockets, keys and clock around `swarm_gossip`, which makes the decisions.
 //!
-//! Gossip is advice. Nothing may be created, moved or deleted because of it.
+//! Gossip is advisory. Nothing may be created, moved or deleted because of it.
 
 mod assigned;
 mod contacts;

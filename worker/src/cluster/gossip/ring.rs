@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 /// The newest key, the one before it, and the one that a node may still use if it was away.
 const MOST_KEYS: usize = 3;
-/// The most derived keys that are kept (600 bytes each). Others are derived again when needed.
+/// The maximum number of derived keys that are kept (600 bytes each). Others are derived again when needed.
 const MOST_DERIVED: usize = 1024;
 
 /// One of the cluster's gossip keys. Secret.
@@ -181,8 +181,8 @@ mod tests {
         assert_eq!(at_b.open(&mut ring, &before), Err(Dropped::Replayed));
     }
 
-    /// Without this limit, anybody with a key could silence a member for good, by sending a frame in its name with a boot number far in the
-    /// future.
+    /// Without this limit, anybody with a key could silence a member permanently, by sending a frame in its name with a
+    /// boot number far in the future.
     #[test]
     fn boot_in_the_future_is_refused_and_new_key_starts_afresh() {
         let mut at_b = inbox(B);

@@ -1,8 +1,8 @@
 //! Numbers the runs of gossip on this node. Each start of the daemon begins a new run. In frames, the number of a run is called `boot`.
 //!
-//! Keys are derived from this number, so no number may be used twice. The number is on disk before the first frame is sent, and is taken
-//! from the clock if the clock is ahead of the numbers on disk. So a state folder that was copied or restored from a backup does not begin
-//! the same run again.
+//! Keys are derived from this number, so no number may be used twice. The number is on disk before the first frame is
+//! sent, and is taken from the clock if the clock is ahead of the numbers on disk. So a state directory that was copied
+//! or restored from a backup does not begin the same run again.
 //!
 //! If such a copy is started on another host, other members take it for this node, and ignore this node's earlier run. When this node hears
 //! of the copy's run, it begins a later one.
@@ -77,7 +77,10 @@ impl Runs {
         match self.begin(least, Some(self.latest())).await {
             Ok(run) => Some(run),
             Err(e) => {
-                tracing::warn!("other nodes ignore this node's gossip: {}: {e}", self.path.display());
+                tracing::warn!(
+                    "other nodes ignore this node's gossip because {} cannot be updated: {e}",
+                    self.path.display()
+                );
                 None
             }
         }
@@ -99,7 +102,7 @@ impl Runs {
 fn begin(path: PathBuf, least: u32, latest: Option<u32>) -> io::Result<u32> {
     let (mut file, contents) = match TwoSlots::load(path.clone()) {
         Ok(loaded) => loaded,
-        // The old numbers cannot be read, so the new one is taken from the clock alone, as in an empty folder.
+        // The old numbers cannot be read, so the new one is taken from the clock alone, as in an empty directory.
         Err(e) if e.kind() == io::ErrorKind::InvalidData => (TwoSlots::new(path), None),
         Err(e) => return Err(e),
     };
@@ -107,7 +110,7 @@ fn begin(path: PathBuf, least: u32, latest: Option<u32>) -> io::Result<u32> {
     let contents = contents.unwrap_or_default();
     let numbers = contents.as_chunks::<4>().0.iter().map(|number| u32::from_be_bytes(*number));
     let mut used = UsedRuns::new(numbers.collect());
-    let run = used.begin(least, latest).ok_or_else(|| io::Error::other("no further run can be counted"))?;
+    let run = used.begin(least, latest).ok_or_else(|| io::Error::other("the run counter is exhausted"))?;
     file.write(&used.numbers().iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>())?;
     Ok(run)
 }

@@ -16,12 +16,13 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// The most streams that others may have open here.
+/// The maximum number of streams that others may have open here.
 const MOST_ACCEPTED: usize = 32;
-/// The most connections, also of strangers. Above the limit, a new one replaces the oldest that has not sent a valid frame yet. So strangers
-/// can displace each other, but not members.
+/// The maximum number of connections, also of strangers. Above the limit, a new one replaces the oldest that has not
+/// sent a valid frame yet. So strangers can displace each other, but not members.
 const MOST_CONNECTIONS: Cap = Cap { total: 256, per_address: 4 };
-/// The most streams that are opened from here at a time. Further ones are left out, until gossip asks for a stream again.
+/// The maximum number of streams that are opened from here at a time. Further ones are left out, until gossip asks for
+/// a stream again.
 const MOST_OPENED: usize = 4;
 /// The pause between two accepted connections, so that nobody can keep this host busy by connecting.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(1);
@@ -30,7 +31,7 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 const FRAME_DEADLINE: Duration = Duration::from_secs(3);
 /// The longest time that a stream may stay open.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// The most frames that may wait for the member.
+/// The maximum number of frames that may wait for the member.
 pub(super) const MOST_WAITING: usize = 16;
 
 /// A request of a stream to the member. If the answer is `None`, the stream is closed.
@@ -120,8 +121,8 @@ impl Streams {
         }
     }
 
-    /// Sends and receives frames in turn until both sides have sent everything. Errors are ignored, because a later stream exchanges the
-    /// same news.
+    /// Sends and receives frames in turn until both sides have sent everything. Errors are ignored, because a later
+    /// stream exchanges the same notifications.
     async fn exchange_frames(&self, stream: &mut TcpStream, mut turn: StreamReply) {
         let _ = stream.set_nodelay(true);
         while send(stream, &turn.frames).await.is_ok() && turn.next.is_some() {

@@ -23,10 +23,10 @@ use tokio_util::sync::CancellationToken;
 
 /// The pause before a port that is in use is tried again.
 const PORT_PAUSE: Duration = Duration::from_secs(10);
-/// The most datagrams that are read before timers are handled.
+/// The maximum number of datagrams that are read before timers are handled.
 const AT_ONCE: usize = 64;
-/// The most units of work in a second. A frame costs one unit, and so does each piece of news in it (see `member.rs`).
-/// This many take 10 to 20 % of a processor. Only an attack causes more; further input then has to wait.
+/// The maximum number of units of work in a second. A frame costs one unit, and so does each notification in it (see
+/// `member.rs`). This many take 10 to 20 % of a CPU. Only an attack causes more; further input then has to wait.
 const MOST_WORK_PER_SECOND: u32 = 100_000;
 
 /// Runs until the worker stops. If the host cannot gossip, the worker runs without gossip.
@@ -41,7 +41,12 @@ pub(crate) async fn run(
     let mut runs = Runs::new(config.gossip_run_file(), clock_ahead);
     let run = match runs.begin_first().await {
         Ok(run) => run,
-        Err(e) => return tracing::warn!("this node does not gossip: {}: {e}", runs.path().display()),
+        Err(e) => {
+            return tracing::warn!(
+                "gossip is disabled because {} cannot be updated: {e}",
+                runs.path().display()
+            );
+        }
     };
     let sockets = async { Sockets { datagrams: bind_datagrams().await, listener: bind_streams().await } };
     let Some(sockets) = tasks.stop.run_until_cancelled(sockets).await else { return };
@@ -79,7 +84,7 @@ async fn until_free<T, F: Future<Output = io::Result<T>>>(kind: &str, bind: impl
             Ok(socket) => return socket,
             Err(e) if !is_reported => {
                 is_reported = true;
-                tracing::warn!("this node does not gossip until {kind} port {GOSSIP_PORT} is free: {e}");
+                tracing::warn!("gossip is disabled until {kind} port {GOSSIP_PORT} is free: {e}");
             }
             Err(_) => {}
         }
@@ -106,7 +111,7 @@ pub(super) async fn gossip(
 struct GossipTask {
     member: LocalMember,
     runs: Runs,
-    /// The highest value of [`Runs::latest`] so far. If a later value is much lower, a clock was set back.
+    /// The highest value of [`Runs::latest`] so far. If a later value is much lower, a clock moved backward.
     latest: u32,
     datagrams: UdpSocket,
     streams: Streams,
@@ -168,7 +173,7 @@ impl GossipTask {
         let went_back = latest < self.latest.saturating_sub(MAX_AHEAD_S);
         if went_back || self.runs.is_ignored() {
             let Some(run) = self.runs.begin_again(latest.saturating_sub(MAX_AHEAD_S)).await else { return };
-            tracing::warn!("a clock was far ahead, and is right now: this node's gossip starts again");
+            tracing::warn!("restarting gossip because a clock that was far ahead has been corrected");
             self.member.set_latest_run(latest);
             let seed = u64::from_be_bytes(swarm_identity::random::bytes());
             let outgoing = self.member.start_again(run, seed, is_relied_on);
@@ -182,13 +187,13 @@ impl GossipTask {
     /// Begins a later run after other members have received frames of a copy of this node. They ignore this node's frames, because its run
     /// is earlier than the copy's.
     ///
-    /// Other members cannot tell a copied state folder from a restarted node, so they believe the later run. They send their answers to the
-    /// node's address on record, so this node learns of the other run.
+    /// Other members cannot tell a copied state directory from a restarted node, so they believe the later run. They
+    /// send their answers to the node's address on record, so this node learns of the other run.
     async fn begin_later_run(&mut self, other: u32) {
         let Some(run) = self.runs.begin_after(other).await else { return };
         tracing::warn!(
-            "other nodes mistook another daemon for this node, so this node's gossip starts again: if a second host \
-             runs on a copy of this node's state folder, run `swarmctl leave --force` there"
+            "restarting gossip because other nodes mistook another daemon for this node; if a second host runs on a \
+             copy of this node's state directory, run `swarmctl leave --force` there"
         );
         let outgoing = self.member.begin_run(run);
         self.send(outgoing);

@@ -1,4 +1,5 @@
-//! Logs what gossip says about other nodes. The number of lines is limited, so that a member that lies cannot fill the disk.
+//! Logs what gossip says about other nodes. The number of lines is limited, so that a misbehaving member cannot fill
+//! the disk.
 
 use std::time::Duration;
 use swarm_gossip::{Number, Verdict};
@@ -26,12 +27,9 @@ impl VerdictLog {
         }
         let skipped = std::mem::take(&mut self.skipped);
         if skipped > 0 {
-            tracing::warn!(
-                skipped,
-                "gossip reports more changes than are logged: a member's state changes all the time"
-            );
+            tracing::warn!(skipped, "suppressed gossip log lines because a member's state is flapping");
         }
-        tracing::info!(node = %of.node(), ?verdict, "gossip says");
+        tracing::info!(node = %of.node(), ?verdict, "gossip member state changed");
     }
 
     fn take_line(&mut self, now: Instant) -> bool {

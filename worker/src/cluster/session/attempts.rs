@@ -10,7 +10,7 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     /// The first address that was not tried yet; those named by an operator come first. When all were tried, it starts again with the one
-    /// tried first. After a session this is the session's manager, which may have restarted meanwhile.
+    /// tried first. After a session this is the session's manager, which may have restarted in the meantime.
     pub(crate) fn next(&self, candidates: &[String]) -> Option<String> {
         let untried = |addr: &&String| !self.tried.contains(addr);
         let mut left = candidates.iter().filter(untried);

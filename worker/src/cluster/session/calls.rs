@@ -55,7 +55,7 @@ impl Calls {
         let endpoints = answer.endpoints.into_iter().map(Endpoint::try_from);
         let endpoints = endpoints
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|e| WorkerError::Internal(format!("a manager's answer cannot be read: {e}")))?;
+            .map_err(|e| WorkerError::Internal(format!("invalid response from a manager: {e}")))?;
         Ok((endpoints, answer.revision))
     }
 
@@ -110,19 +110,18 @@ impl Calls {
             client.offer_networks(v1::OfferNetworksRequest { seen }).await
         };
         let asked = tokio::time::timeout(NEWS_DEADLINE, asked).await;
-        let answer = asked
-            .map_err(|_| WorkerError::Unavailable(self.no_answer_message("no answer in time")))??
-            .into_inner();
+        let answer =
+            asked.map_err(|_| WorkerError::Unavailable(self.no_answer_message("timed out")))??.into_inner();
         if answer.revision == seen {
             return Ok((seen, None));
         }
         let networks = answer.networks.into_iter().map(Network::try_from).collect::<Result<_, _>>();
         let networks =
-            networks.map_err(|e| WorkerError::Internal(format!("a manager's answer cannot be read: {e}")))?;
+            networks.map_err(|e| WorkerError::Internal(format!("invalid response from a manager: {e}")))?;
         Ok((answer.revision, Some(networks)))
     }
 
-    /// Sends a question about the packets of a trace to the host of another endpoint. The question goes only through the session's manager,
+    /// Sends a trace request to the host of another endpoint. The request goes only through the session's manager,
     /// because it must not be answered twice.
     pub(crate) async fn ask_about_packets(
         &self,
@@ -136,7 +135,7 @@ impl Calls {
         let request = v1::FollowPacketsRequest { endpoint: endpoint.to_string(), question };
         let mut client = AttachmentsClient::new(current.channel);
         let asked = tokio::time::timeout(DEADLINE, client.follow_packets(request)).await;
-        let answer = asked.map_err(|_| unavailable("no answer in time"))??.into_inner().answer;
+        let answer = asked.map_err(|_| unavailable("timed out"))??.into_inner().answer;
         Ok(answer.unwrap_or_default().into_result()?)
     }
 
@@ -182,7 +181,7 @@ impl Calls {
             }
             match timeout_at(end.min(Instant::now() + HEDGE), asked.next()).await {
                 Err(_) => continue,
-                Ok(None) => connection_error = "no manager's address is known".to_owned(),
+                Ok(None) => connection_error = "no manager address is known".to_owned(),
                 Ok(Some((addr, answer))) => {
                     rotation.answered(&addr);
                     match answer {
@@ -225,7 +224,7 @@ impl Calls {
         let known = self.managers.candidates();
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
         let why = if trouble.is_empty() { String::new() } else { format!(" ({trouble})") };
-        format!("no manager answered in time{why}; the managers known are: {known}")
+        format!("no manager answered in time{why}; known managers: {known}")
     }
 }
 

@@ -3,7 +3,7 @@
 use swarm_model::{ManagerPeer, NodeId};
 
 /// All known managers, each once: first the one on this node, then those of the assignment, then the seeds. The order of those in the
-/// assignment begins at another place on each node, so that workers spread over managers.
+/// assignment starts at a different position on each node, so that workers spread over managers.
 pub(crate) fn candidates(
     node: NodeId,
     own: Option<&str>,

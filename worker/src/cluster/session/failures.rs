@@ -17,7 +17,7 @@ pub(crate) enum Severity {
     Removed,
 }
 
-/// Why a session has ended or could not begin. `reason` is a sentence.
+/// Why a session has ended or could not begin. `reason` is a message for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SessionFailure {
     pub(crate) severity: Severity,
@@ -26,7 +26,7 @@ pub(crate) struct SessionFailure {
 
 /// How long a reason is remembered. In this time each known address is tried again.
 const KEPT: Duration = Duration::from_secs(30);
-/// The most addresses that are remembered.
+/// The maximum number of addresses that are remembered.
 const MOST: usize = 64;
 
 #[derive(Debug, Default)]

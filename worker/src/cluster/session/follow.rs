@@ -101,8 +101,8 @@ impl Interruption {
         match self {
             Self::OwnManager => "moving to this node's own manager",
             Self::Moved => "this node's address has changed",
-            Self::Named => "an operator has named managers to go to",
-            Self::Epoch => "the cluster is at another epoch",
+            Self::Named => "an operator specified other managers",
+            Self::Epoch => "the cluster's epoch has changed",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The managers that this worker can connect to: their addresses, the present session, and why there is none.
+//! The managers that this worker can connect to: their addresses, the current session, and why there is none.
 
 use super::candidates::candidates;
 use super::failures::{SessionFailure, SessionFailures, Severity};
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-/// The manager of the present session.
+/// The manager of the current session.
 #[derive(Clone)]
 pub(crate) struct Current {
     pub(crate) addr: String,
@@ -99,7 +99,7 @@ impl Managers {
         *self.seeds.lock() = seeds;
     }
 
-    /// Ends the present session and tries these addresses first. They must be among the seeds.
+    /// Ends the current session and tries these addresses first. They must be among the seeds.
     pub(crate) fn prefer_managers(&self, addresses: Vec<String>) {
         self.named.send_replace(addresses);
     }
@@ -114,7 +114,7 @@ impl Managers {
     }
 
     /// The connection of the session, then all known managers in the order to try them. The manager of the session appears twice, so that
-    /// it is dialled again if its connection has broken.
+    /// it is dialed again if its connection has broken.
     pub(crate) fn routes(&self) -> Vec<Route> {
         let current = self.current.borrow().clone();
         let current = current.map(|current| Route { addr: current.addr, channel: Some(current.channel) });

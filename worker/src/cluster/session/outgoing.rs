@@ -1,4 +1,4 @@
-//! Sends reports and answers over an open session.
+//! Sends reports and responses over an open session.
 
 use super::failures::{SessionFailure, Severity, failure};
 use super::registration::AnswerQuestion;
@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
-/// The most questions that are answered at a time. The manager does not send more at a time.
+/// The maximum number of requests in progress. The manager does not exceed it.
 const MOST_QUESTIONS: usize = 16;
 
 pub struct OpenSession {
@@ -34,7 +34,7 @@ pub struct OpenSession {
     pub beat: Duration,
 }
 
-/// The questions that are being answered. They end with the session.
+/// The requests in progress. They end with the session.
 pub struct OpenQuestions {
     pub answers: mpsc::Sender<v1::WorkerMessage>,
     pub tasks: JoinSet<()>,
@@ -44,7 +44,9 @@ impl OpenQuestions {
     pub fn answer(&mut self, question: v1::Question, answer: &AnswerQuestion) {
         while self.tasks.try_join_next().is_some() {}
         if self.tasks.len() >= MOST_QUESTIONS {
-            return tracing::warn!("ignoring a question of the manager: {MOST_QUESTIONS} others are open");
+            return tracing::warn!(
+                "ignoring a request from the manager because {MOST_QUESTIONS} others are in progress"
+            );
         }
         let (answering, answers) = (answer(question), self.answers.clone());
         self.tasks.spawn(async move {

@@ -28,7 +28,7 @@ pub(crate) struct Registration {
     pub(crate) programmed: watch::Receiver<Revision>,
     /// The root CA that issued this node's certificate (SHA-256 of the root's DER).
     pub(crate) trusted: watch::Receiver<Option<[u8; 32]>>,
-    /// A problem of this node that an operator should know; empty: none.
+    /// A problem of this node that an operator should know about; empty: none.
     pub(crate) trouble: watch::Receiver<String>,
     /// The nodes that did not answer a probe of this host.
     pub(crate) unanswered: watch::Receiver<BTreeSet<NodeId>>,
@@ -41,7 +41,7 @@ pub(crate) struct Registration {
     /// The engine on which this node takes tasks; `None` until that is known.
     pub(crate) engine: watch::Receiver<Option<Option<Engine>>>,
     pub(crate) findings: FindingSource,
-    /// Answers a manager's question.
+    /// Handles a manager's request.
     pub(crate) answer: AnswerQuestion,
     pub(crate) announced: Arc<AnnouncedStop>,
     /// The session records here whether the managers count this node as a member.
@@ -70,5 +70,5 @@ pub(crate) struct FindingSource {
     pub(crate) read: Box<dyn Fn() -> v1::Findings + Send + Sync>,
 }
 
-/// Answers a question to this node.
+/// Handles a request to this node.
 pub(crate) type AnswerQuestion = Box<dyn Fn(v1::Question) -> BoxFuture<'static, v1::Answer> + Send + Sync>;

@@ -18,9 +18,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// The time for a manager to answer the first message.
 const WELCOME_DEADLINE: Duration = Duration::from_secs(5);
-/// The most messages that may wait for a slow connection. There is no use for more than one of each kind.
+/// The maximum number of messages that may wait for a slow connection. There is no use for more than one of each kind.
 const OUTGOING: usize = 11;
-/// How long a complete assignment is refused if its revision is lower than the present one. In this time the manager may catch up, or
+/// How long a complete assignment is refused if its revision is lower than the current one. In this time the manager may catch up, or
 /// another one may answer. After this time the lower revision is accepted, because the cluster has probably returned to an earlier state.
 const BEHIND: Duration = Duration::from_secs(10);
 
@@ -28,15 +28,15 @@ pub struct Session<'a> {
     pub managers: &'a Managers,
     pub assignments: &'a Assignments,
     pub registration: &'a Registration,
-    /// Since when managers have sent only older assignments than the present one.
+    /// Since when managers have sent only older assignments than the current one.
     pub behind: &'a mut Option<Instant>,
     pub backoff: &'a mut Backoff,
     /// The feature level of the session's manager.
     pub manager_level: u32,
-    /// The feature level of the manager that sent the last complete assignment. The next session continues from the present one if
+    /// The feature level of the manager that sent the last complete assignment. The next session continues from the current one if
     /// its manager has the same level: an older manager may have left fields out. 0: there was none yet.
     pub assigned_at_level: &'a mut u32,
-    /// The manager's state is older than the present assignment, and it has asked for this node's endpoints.
+    /// The manager's state is older than the current assignment, and it has asked for this node's endpoints.
     pub reports_endpoints: bool,
 }
 
@@ -54,7 +54,7 @@ fn heartbeats(first: Duration, beat: Duration) -> tokio::time::Interval {
 impl Session<'_> {
     pub async fn hold(&mut self, addr: Option<&str>) -> SessionFailure {
         let Some(addr) = addr else {
-            return failure(Severity::Unreachable, "no manager's address is known");
+            return failure(Severity::Unreachable, "no manager address is known");
         };
         let opened = match self.open(addr).await {
             // The manager has refused because it wants this node's endpoints. The second registration has them.
@@ -71,7 +71,7 @@ impl Session<'_> {
     async fn open(&mut self, addr: &str) -> Result<OpenSession, SessionFailure> {
         let channel = self.managers.dial(addr).await.map_err(|why| failure(Severity::Unreachable, why))?;
         let (outgoing, queued) = mpsc::channel(OUTGOING);
-        // Answers have a queue of their own, because one that waits must not keep heartbeats from being sent.
+        // Responses have their own queue, so that a waiting response does not block heartbeats.
         let (answers, answered) = mpsc::channel(1);
         let mut findings = self.registration.findings.changes.clone();
         findings.mark_changed();
@@ -111,7 +111,7 @@ impl Session<'_> {
                 failure_of(&status)
             })?;
         let Some(Message::Welcome(welcome)) = first.and_then(|m| m.message) else {
-            return Err(failure(Severity::NotNow, "did not begin with a welcome"));
+            return Err(failure(Severity::NotNow, "did not start with a welcome message"));
         };
         self.managers.set_last_session(welcome.session.clone());
         self.manager_level = welcome.features;
@@ -237,8 +237,7 @@ impl Session<'_> {
     }
 
     fn handle(&mut self, assignment: Result<Assignment, ConvertError>) -> Result<(), SessionFailure> {
-        let unreadable =
-            |e| failure(Severity::NotNow, format!("sent an assignment that cannot be read: {e}"));
+        let unreadable = |e| failure(Severity::NotNow, format!("sent an invalid assignment: {e}"));
         let assignment = assignment.map_err(unreadable)?;
         if let Assignment::Complete(whole) = &assignment {
             self.check_not_older(whole)?;
@@ -254,9 +253,9 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Refuses an assignment of an epoch that this node does not follow. For the time `BEHIND`, also refuses one with a lower revision than the
-    /// present one: it would remove the interfaces of new endpoints. A manager that has asked for this node's endpoints has the cluster's newest
-    /// state, and has taken them over.
+    /// Refuses an assignment of an epoch that this node does not follow. For the time `BEHIND`, also refuses one with a
+    /// lower revision than the current one: it would remove the interfaces of new endpoints. A manager that has asked
+    /// for this node's endpoints has the cluster's newest state, and has taken them over.
     fn check_not_older(&mut self, whole: &NodeAssignment) -> Result<(), SessionFailure> {
         let theirs = &whole.settings.lineage;
         if let Some(reason) = self.assignments.lineage().refusal(theirs) {
@@ -269,10 +268,12 @@ impl Session<'_> {
             Some(held) if revision < held && epoch == held_epoch && !self.reports_endpoints => {
                 let since = *self.behind.get_or_insert_with(Instant::now);
                 if since.elapsed() < BEHIND {
-                    let behind = format!("it is behind: at revision {revision}, this node holds {held}");
+                    let behind = format!("it is behind (at revision {revision}, while this node has {held})");
                     return Err(failure(Severity::NotNow, behind));
                 }
-                tracing::warn!("going back from revision {held} to {revision}: no manager has a newer one");
+                tracing::warn!(
+                    "reverting from revision {held} to {revision} because no manager has a newer one"
+                );
             }
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! Makes sure that the image of a task is on this host, and removes those that no task needs any more.
+//! Makes sure that the image of a task is on this host, and removes those that no task needs anymore.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use swarm_services::LocalImage;
 const REFRESH_WAIT: Duration = Duration::from_millis(500);
 /// How long to wait for a registry to begin its answer when the image is not on this host.
 const REGISTRY_WAIT: Duration = Duration::from_secs(60);
-/// The least time between two checks for a newer version of an image, unless an update is forced.
+/// The minimum time between two checks for a newer version of an image, unless an update is forced.
 const FRESH: Duration = Duration::from_secs(60);
 
 pub(crate) struct Images {
@@ -81,7 +81,7 @@ impl Images {
                 Ok(()) if pulled_id.is_some() => self.note_pulled(docker, image).await?,
                 // The name stays that of the user who has pulled it first.
                 Ok(()) => {}
-                Err(e) => tracing::info!("image {image} is used as it is on this host: {e}"),
+                Err(e) => tracing::info!("using the local copy of image \"{image}\": {e}"),
             }
         } else {
             docker.pull_image(image, login, REGISTRY_WAIT).await?;
@@ -110,7 +110,7 @@ impl Images {
             match self.remove(docker, &image).await {
                 Ok(()) => self.change(|pulled| pulled.remove(&image)),
                 // For example, another container uses the image.
-                Err(e) => tracing::debug!("image {image} stays: {e}"),
+                Err(e) => tracing::debug!("could not remove image \"{image}\": {e}"),
             }
         }
     }
@@ -120,7 +120,7 @@ impl Images {
         let found = docker.inspect_image(image).await?;
         if found.zip(self.pulled_id(image)).is_some_and(|(found, id)| local(image, &found).is_pulled(&id)) {
             docker.remove_image(image).await?;
-            tracing::info!("removed image {image}: no task needs it any more");
+            tracing::info!("removed image \"{image}\", which no task needs");
         }
         Ok(())
     }

@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 /// The pause after a report. Changes that follow each other closely are reported together.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The most tasks in one report. The rest follow as these are recorded, so a report costs the same however many tasks change.
+/// The maximum number of tasks in one report. The rest follow as these are recorded, so a report costs the same however
+/// many tasks change.
 const MAX_REPORTED: usize = 512;
 
 /// Tasks with the status that they should have.

@@ -1,4 +1,5 @@
-//! Runs the check of the data path to other nodes. `core/health/src/data_path` decides which nodes to greet, and what is wrong.
+//! Runs the check of the data path to other nodes. `core/health/src/data_path` decides which nodes to send a hello
+//! frame to, and what is wrong.
 
 use super::CHANGES;
 use crate::context::WorkerContext;

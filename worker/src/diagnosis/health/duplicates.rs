@@ -9,7 +9,7 @@ use swarm_health::host::{AddressProbe, NodeAddresses, ProbedNode};
 use swarm_health::{Interface, NodeRef};
 use swarm_kernel::{AddressHolders, address_holders};
 
-/// The most nodes that are probed together with this one: those that seem dead, and some to compare with.
+/// The maximum number of nodes that are probed together with this one: those that seem dead, and some to compare with.
 const MOST_DOUBTED: usize = 8;
 const COMPARED: usize = 2;
 

@@ -233,7 +233,7 @@ fn way_out(host: &WorkerContext, is_forwarding: bool) -> WayOut {
         one.origin != Origin::Tap
             && (one.publishes() || host.cluster.assignments.zones.lead_outside(&one.networks()))
     };
-    // Containers reach the outside by their engine's own bridges.
+    // Containers reach the external network by their engine's own bridges.
     let needs_bridge = sandboxes.iter().filter(needs).any(|one| !one.origin.is_managed_by_engine());
     WayOut {
         is_needed: sandboxes.iter().any(|one| needs(&one)),

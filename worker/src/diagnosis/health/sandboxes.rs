@@ -61,7 +61,7 @@ async fn read_some(host: &WorkerContext, checks: &mut SandboxChecks, count: usiz
             continue;
         };
         let reading = SandboxReading { now_ms: ms(begun.elapsed()), ..reading(host, &sandbox, inside) };
-        // If its record has changed meanwhile, the interfaces may not match it.
+        // If its record has changed in the meantime, the interfaces may not match it.
         if host.sandboxes.store.get(id).as_ref() == Some(&sandbox) {
             checks.add(&host.health.node, id, &reading);
         }

@@ -1,4 +1,4 @@
-//! Answers the questions that belong to traces, and converts their values from and to the wire.
+//! Handles trace requests, and converts their values from and to the wire.
 
 use super::entry::EntryWatch;
 use super::observer::{ObservedPair, Observer, VxlanTunnel};
@@ -65,7 +65,7 @@ pub(crate) async fn watch_packets(
     searches: &Arc<TraceSearches>,
     asked: v1::WatchPackets,
 ) -> Result<answer::Kind, WorkerError> {
-    let id = |field, text: &str| swarm_proto::parse::<EndpointId>(field, text, "an endpoint's id");
+    let id = |field, text: &str| swarm_proto::parse::<EndpointId>(field, text, "an endpoint ID");
     let (own, other) = (id("endpoint", &asked.endpoint)?, id("other", &asked.other)?);
     let to: IpAddr = swarm_proto::parse("to", &asked.to, "an IP address")?;
     let flow = flow_from_wire(asked.flow)?;
@@ -136,12 +136,14 @@ fn keep(
 ) -> Result<(), WorkerError> {
     match searches.put(&host.tasks, id, search) {
         true => Ok(()),
-        false => Err(WorkerError::Unavailable("too many traces at a time: try again in some seconds".into())),
+        false => {
+            Err(WorkerError::Unavailable("too many concurrent traces; try again in a few seconds".into()))
+        }
     }
 }
 
 fn is_over() -> WorkerError {
-    WorkerError::Precondition("this trace has taken too long, or the daemon was restarted: try again".into())
+    WorkerError::Precondition("the trace timed out or the daemon was restarted; try again".into())
 }
 
 /// 0 means no port.
@@ -172,13 +174,13 @@ pub(super) fn flow_to_wire(flow: Flow) -> watch_packets::Flow {
 fn flow_from_wire(flow: Option<watch_packets::Flow>) -> Result<Flow, WorkerError> {
     let number = |given: u32| {
         u16::try_from(given)
-            .map_err(|_| WorkerError::Invalid(format!("{given} is not a port or identifier of a ping")))
+            .map_err(|_| WorkerError::Invalid(format!("{given} is not a valid port or ping identifier")))
     };
     match flow {
         Some(watch_packets::Flow::Echo(echo)) => Ok(Flow::Echo { id: number(echo.id)?, nonce: echo.nonce }),
         Some(watch_packets::Flow::TcpPort(port)) => Ok(Flow::Tcp { port: number(port)? }),
         Some(watch_packets::Flow::UdpPort(port)) => Ok(Flow::Udp { port: number(port)? }),
-        None => Err(WorkerError::Invalid("the packets to look for are not described".into())),
+        None => Err(WorkerError::Invalid("the request does not specify the packets to capture".into())),
     }
 }
 

@@ -1,7 +1,7 @@
-//! Looks for the packets of a trace at the places where this host sees them.
+//! Looks for the packets of a trace at the capture points of this host.
 //!
-//! At each place a packet socket gets copies of them. Its filter runs in the kernel, so other traffic costs little. The sockets are closed when
-//! the trace is over.
+//! At each capture point a packet socket gets copies of them. Its filter runs in the kernel, so other traffic costs
+//! little. The sockets are closed when the trace is over.
 
 use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
@@ -12,26 +12,26 @@ use swarm_health::trace::{CapturePoint, Encapsulation, HostView, PacketPattern, 
 use swarm_model::MacAddr;
 use swarm_netns::{NetNs, network_packet_socket};
 
-/// The most bytes that are read of a packet. All headers fit.
+/// The maximum number of bytes that are read of a packet. All headers fit.
 const PACKET_BYTES: usize = 256;
-/// The most packets that are read from a socket at a time.
+/// The maximum number of packets that are read from a socket at a time.
 const MOST_PACKETS: usize = 256;
 /// `PACKET_OTHERHOST` and `PACKET_OUTGOING` of linux/if_packet.h.
 const TO_ANOTHER_MAC: u8 = 3;
 const OUTGOING: u8 = 4;
 
-/// A place to look at.
+/// A capture point.
 pub(super) struct CaptureSource {
     pub(super) point: CapturePoint,
     /// `None` for the host's own namespace.
     pub(super) netns: Option<NetNs>,
     /// The interface's name; `None`: all of them.
     pub(super) interface: Option<String>,
-    /// Set if the packets are inside of VXLAN there.
+    /// Set if the packets are inside VXLAN there.
     pub(super) encapsulation: Option<Encapsulation>,
 }
 
-/// One packet of the trace at one place.
+/// One packet of the trace at one capture point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CapturedPacket {
     pub(super) point: CapturePoint,
@@ -51,14 +51,14 @@ pub(super) struct Capture {
 }
 
 impl Capture {
-    /// Begins to look. Places that do not exist are left out.
+    /// Starts capturing. Capture points that do not exist are skipped.
     pub(super) async fn begin(pattern: PacketPattern, sources: Vec<CaptureSource>) -> Self {
         let mut sockets = Vec::new();
         for source in sources {
             let (point, encapsulation) = (source.point, source.encapsulation);
             match source.open(&pattern).await {
                 Ok(socket) => sockets.push((point, encapsulation, socket)),
-                Err(error) => tracing::debug!(?point, %error, "not looking for the packets of a trace there"),
+                Err(error) => tracing::debug!(?point, %error, "cannot capture trace packets at this point"),
             }
         }
         Self { pattern, sockets, seen: Vec::new() }
@@ -96,7 +96,7 @@ impl Capture {
     }
 }
 
-/// The places where the packets were seen.
+/// The capture points where the packets were seen.
 pub(super) fn places(seen: &[CapturedPacket]) -> HostView {
     let mut view = HostView::default();
     for captured in seen {

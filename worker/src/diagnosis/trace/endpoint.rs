@@ -13,7 +13,7 @@ use swarm_health::trace::{
 use swarm_kernel::{Outgoing, RouteTo};
 use swarm_overlay::mtu::{OVERHEAD_IPV4, OVERHEAD_IPV6};
 
-/// Bytes that ESP adds to a packet at least: header, initialisation vector, trailer and checksum.
+/// Bytes that ESP adds to a packet at least: header, initialization vector, trailer and checksum.
 const ESP_BYTES: u32 = 8 + 8 + 2 + 16;
 
 /// Enough to lose at least one of them on a path that loses many.
@@ -117,7 +117,7 @@ impl Tracer<'_> {
         let pattern = PacketPattern { ipv4: to.is_ipv4(), from: None, to: Some(to), flow: probe.flow() };
         let observed = ObservedPair { pair: pair.clone(), tunnel, is_sender: true, finds_rule };
         let Some(mut sender) = Observer::begin(self.host, observed, pattern).await else {
-            return self.cannot_send(&"the sandbox has ended meanwhile");
+            return self.cannot_send(&"the sandbox no longer exists");
         };
         let receiver = OtherEnd::watch(self.host, pair, pattern, finds_rule).await;
         let outcome = probe.send().await;
@@ -154,7 +154,7 @@ fn added_bytes(tunnel: &VxlanTunnel) -> u32 {
     vxlan + if tunnel.is_encrypted { ESP_BYTES } else { 0 }
 }
 
-/// Finds out to which endpoint the sandbox's packets to a virtual address go: sends some, and reads the address that they have when they
+/// Finds out to which endpoint the sandbox's packets to a virtual IP go: sends some, and reads the address that they have when they
 /// leave the sandbox.
 pub(super) async fn behind_virtual_address(
     tracer: &Tracer<'_>,

@@ -177,7 +177,7 @@ fn sandbox_name(endpoint: &swarm_model::Endpoint) -> &str {
     endpoint.aliases.first().unwrap_or(&endpoint.name).as_str()
 }
 
-/// The port inside of a sandbox to which a published port leads.
+/// The port inside a sandbox to which a published port leads.
 fn inner_port(sandbox: &Sandbox, port: HostPort) -> Option<HostPort> {
     let published = publications(sandbox).into_iter().find(|one| one.port.host_port() == port)?;
     Some(HostPort { port: published.port.target, ..port })

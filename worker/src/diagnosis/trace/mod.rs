@@ -1,7 +1,7 @@
-//! Runs `swarmctl trace`: sends packets from inside of a sandbox and follows them, or follows a connection from outside to a published port.
+//! Runs `swarmctl trace`: sends packets from inside a sandbox and follows them, or follows a connection from outside to a published port.
 //!
-//! `swarm_health::trace` turns what is seen here into steps. The host of the other endpoint is asked through a manager. `answer` handles such
-//! questions on that host.
+//! `swarm_health::trace` turns what is seen here into steps. The host of the other endpoint is asked through a manager.
+//! `answer` handles these requests on that host.
 
 mod answer;
 mod capture;
@@ -56,11 +56,11 @@ pub(super) struct Traced {
     /// Its networks by name.
     networks: Vec<String>,
     leads_outside: bool,
-    /// The sandbox is a container, whose engine provides its way to the outside.
+    /// The sandbox is a container, whose engine provides its external access.
     has_engine: bool,
 }
 
-/// A trace under way.
+/// A trace in progress.
 struct Tracer<'a> {
     host: &'a WorkerContext,
     from: Traced,
@@ -84,12 +84,12 @@ impl Traced {
         match sandbox.origin {
             Origin::Tap => {
                 return Err(WorkerError::Precondition(format!(
-                    "{name} is a virtual machine, and packets cannot be sent from inside of it: trace towards it instead"
+                    "cannot send packets from inside virtual machine \"{name}\"; use it as the destination instead"
                 )));
             }
             Origin::Host => {
                 return Err(WorkerError::Precondition(format!(
-                    "{name} uses the host's own network, not one of swarmd's"
+                    "\"{name}\" uses the host network, not a swarmd network"
                 )));
             }
             Origin::Run
@@ -99,7 +99,8 @@ impl Traced {
             | Origin::Engine(_)
             | Origin::Router => {}
         }
-        let ended = || WorkerError::Precondition(format!("the network namespace of {name} is not there"));
+        let ended =
+            || WorkerError::Precondition(format!("the network namespace of \"{name}\" does not exist"));
         let netns = host.sandboxes.live.get(sandbox.id).ok_or_else(ended)?.netns.clone();
         let networks = sandbox.networks();
         let names =
@@ -255,7 +256,7 @@ impl Tracer<'_> {
             None => None,
         };
         if let Some(socket) = socket.as_mut().filter(|_| pinged.is_some()) {
-            // After a change, hosts take over a smaller MTU one after the other. This one may do so just now.
+            // After a change, hosts adopt a smaller MTU one by one, and this host may be doing so right now.
             let until = Instant::now() + MTU_FOLLOWS_WITHIN;
             while socket.answered_sizes(&[mtu]).await.is_empty() && Instant::now() < until {
                 let current = self.mtu_towards(to).await.unwrap_or(mtu);

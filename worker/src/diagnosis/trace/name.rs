@@ -1,4 +1,4 @@
-//! Looks up a name as a program in the sandbox would: from inside of its namespace, at the name server in its `resolv.conf`.
+//! Looks up a name as a program in the sandbox would: from inside its namespace, at the name server in its `resolv.conf`.
 
 use super::Traced;
 use crate::files::bounded::read_beginning;
@@ -34,7 +34,7 @@ pub(super) async fn server_of(traced: &Traced) -> IpAddr {
     tokio::task::spawn_blocking(look).await.ok().flatten().unwrap_or(NAME_SERVER)
 }
 
-/// Asks a name server from inside of a namespace for a name's addresses.
+/// Asks a name server from inside a namespace for a name's addresses.
 pub(super) async fn look_up(netns: &NetNs, server: IpAddr, name: &str) -> NameAnswer {
     let Ok(absolute) = Name::from_ascii(format!("{}.", name.trim_end_matches('.'))) else {
         return NameAnswer::NoSuchName;
@@ -97,7 +97,7 @@ async fn ask(netns: &NetNs, server: IpAddr, name: Name, kind: RecordType) -> io:
     timeout(DEADLINE, asked).await?
 }
 
-/// Must run inside of the namespace.
+/// Must run inside the namespace.
 fn connect(server: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr =
         if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };

@@ -170,7 +170,7 @@ impl Observer {
         view
     }
 
-    /// Settings inside of the sandbox and of this host that lose the packets.
+    /// Settings inside the sandbox and of this host that lose the packets.
     async fn misconfigurations(&self) -> Vec<Misconfiguration> {
         let mut found: Vec<Misconfiguration> = self.wrong_mac_inside().await.into_iter().collect();
         if let Some(tunnel) = self.observed.tunnel {
@@ -181,7 +181,7 @@ impl Observer {
         found
     }
 
-    /// The sandbox's neighbour entry for the other endpoint, if its MAC is wrong.
+    /// The sandbox's neighbor entry for the other endpoint, if its MAC is wrong.
     async fn wrong_mac_inside(&self) -> Option<Misconfiguration> {
         let (ip, right) = (self.other_ip()?, self.observed.pair.other.mac);
         let held =
@@ -189,7 +189,7 @@ impl Observer {
         (held.mac != right).then(|| Misconfiguration::neighbour(ip, &self.ifname, (held.mac, right)))
     }
 
-    /// Encrypted packets cannot be recognised between the hosts. Their counters stand for them.
+    /// Encrypted packets cannot be recognized between the hosts. The IPsec counters are used instead.
     fn add_encrypted(&self, view: &mut HostView) {
         let Some(tunnel) = self.observed.tunnel.filter(|tunnel| tunnel.is_encrypted) else { return };
         let now = tunnel.encrypted_packets();
@@ -257,7 +257,7 @@ pub(super) async fn listening_in(netns: &NetNs, ip: IpAddr, port: HostPort) -> O
     Some(listening(&sockets, &ipv6_only, SocketAddr::new(ip, port.port)))
 }
 
-/// The places on this host that the packets pass.
+/// The capture points on this host that the packets pass.
 fn sources(host: &WorkerContext, observed: &ObservedPair, port: PortName) -> Vec<CaptureSource> {
     let path = host.config.netns_dir().join(OverlayNs::of(observed.pair.network).to_string());
     let Ok(netns) = NetNs::open(&path) else { return Vec::new() };
@@ -317,7 +317,7 @@ fn problems_between(tunnel: &VxlanTunnel) -> Option<PathProblem> {
         }
         Ok(RouteTo::Missing | RouteTo::Refuses) => Some(PathProblem::NoRoute),
         Err(error) => {
-            tracing::debug!(%error, "cannot ask for the route to another host");
+            tracing::debug!(%error, "cannot look up the route to another host");
             None
         }
     }

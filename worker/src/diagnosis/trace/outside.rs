@@ -1,4 +1,5 @@
-//! Follows packets to an address that is no endpoint's: through this host, to the outside, or to this host itself.
+//! Follows packets to an address that belongs to no endpoint: through this host, to the external network, or to this
+//! host itself.
 
 use super::Tracer;
 use super::capture::{Capture, CaptureSource, CapturedPacket, places};

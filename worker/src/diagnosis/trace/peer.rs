@@ -45,7 +45,7 @@ impl OtherEnd {
             let observed = ObservedPair { pair, tunnel: None, is_sender: false, finds_rule };
             return match Observer::begin(host, observed, pattern).await {
                 Some(observer) => Self::Here(Box::new(observer)),
-                None => Self::Unwatched("its sandbox has ended meanwhile".into()),
+                None => Self::Unwatched("its sandbox no longer exists".into()),
             };
         }
         let (id, endpoint) = (u64::from_ne_bytes(random::bytes()), pair.other.id);

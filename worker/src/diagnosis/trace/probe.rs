@@ -1,4 +1,4 @@
-//! Sends the packets of a trace from a socket inside of a sandbox: pings, a connection, or datagrams.
+//! Sends the packets of a trace from a socket inside a sandbox: pings, a connection, or datagrams.
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 use std::collections::BTreeMap;
@@ -12,10 +12,11 @@ use swarm_netns::NetNs;
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The most requests that are sent without an answer. The first one may be lost while the kernel looks for the neighbour.
+/// The maximum number of requests that are sent without an answer. The first one may be lost while the kernel looks for
+/// the neighbor.
 const ATTEMPTS: u16 = 3;
 const REPEAT_AFTER: Duration = Duration::from_millis(400);
-/// Longer than the second after which the kernel repeats the first segment of a connection.
+/// Longer than the second after which the kernel retransmits the first segment of a connection.
 const CONNECT_WITHIN: Duration = Duration::from_millis(1500);
 /// How long to wait for answers to packets of several sizes.
 const SIZES_WITHIN: Duration = Duration::from_millis(400);
@@ -70,7 +71,7 @@ impl Probe {
         Ok(Self { to, port: port.map_or(0, |port| port.port), socket })
     }
 
-    /// How its packets are recognised on the way.
+    /// How its packets are recognized on the way.
     pub(super) fn flow(&self) -> Flow {
         match &self.socket {
             Socket::Echo(socket) => socket.flow(),
@@ -129,7 +130,7 @@ async fn exchange(socket: &UdpSocket) -> Reply {
 
 /// Sends pings that hold a random number.
 pub(super) struct EchoSocket {
-    /// The runtime has no type for raw sockets. This one only sends and receives, which is the same for both.
+    /// The runtime has no type for raw sockets. This socket only sends and receives, which works the same as for UDP.
     socket: UdpSocket,
     to: IpAddr,
     /// The ICMP identifier of the pings, and the random number in them.
@@ -139,7 +140,7 @@ pub(super) struct EchoSocket {
 }
 
 impl EchoSocket {
-    /// Must run inside of the namespace.
+    /// Must run inside the namespace.
     pub(super) fn open(to: IpAddr) -> io::Result<Self> {
         let (family, protocol) = match to {
             IpAddr::V4(_) => (AddressFamily::Inet, SockProtocol::Icmp),
@@ -166,7 +167,7 @@ impl EchoSocket {
         None
     }
 
-    /// How its packets are recognised on the way.
+    /// How its packets are recognized on the way.
     pub(super) fn flow(&self) -> Flow {
         let (id, nonce) = self.identity;
         Flow::Echo { id, nonce }

@@ -15,7 +15,7 @@ pub(super) struct RulePlace {
     pub(super) netns: NetNs,
     /// It belongs to a sandbox, not to the host.
     pub(super) is_inside: bool,
-    /// Set if the packets are inside of VXLAN packets there.
+    /// Set if the packets are inside VXLAN packets there.
     pub(super) encapsulation: Option<Encapsulation>,
     /// The interface at which packets arrive. Chains of the family netdev are followed only there.
     pub(super) interface: Option<String>,
@@ -90,12 +90,12 @@ impl RuleSearch {
 }
 
 impl Following {
-    /// Must run inside of the namespace.
+    /// Must run inside the namespace.
     fn end_ingress(&self) {
         if self.has_ingress
             && let Err(error) = load_rules(&end_ingress_rules())
         {
-            tracing::warn!(%error, "a table of nftables is left over from a trace");
+            tracing::warn!(%error, "an nftables table is left over from a trace");
         }
     }
 }
@@ -108,7 +108,7 @@ impl Drop for RuleSearch {
                 load_rules(&end_trace_rules())
             });
             if let Err(error) = removed.map_err(Into::into).and_then(|removed| removed) {
-                tracing::warn!(%error, "a table of nftables is left over from a trace");
+                tracing::warn!(%error, "an nftables table is left over from a trace");
             }
         }
     }

@@ -51,7 +51,7 @@ pub(crate) async fn make_host_bridge(host: &WorkerContext, references: &[&str]) 
         HOST_BRIDGE.parse().map_err(|e| WorkerError::Internal(format!("{HOST_BRIDGE}: {e}")))?;
     let id = host_network_id(host.config.node, HOST_BRIDGE);
     match make(host, id, plain(name), &routes(host)?).await {
-        // Another request has created it meanwhile.
+        // Another request has created it in the meantime.
         Err(_) if there() => Ok(()),
         made => made.map(drop),
     }
@@ -77,6 +77,6 @@ async fn make(
     });
     let network = made?;
     host.sandboxes.store.saved(change).await?;
-    tracing::info!(network = %network.name(), driver = %network.spec.driver, "made a network of this host");
+    tracing::info!(network = %network.name(), driver = %network.spec.driver, "created a local network");
     Ok(network)
 }

@@ -27,7 +27,7 @@ pub(crate) fn keep_gateway_clear(host: &WorkerContext) {
     };
     if let Some(before) = before {
         tracing::info!(
-            "swarm_gwbridge moves from {} to {}, because another network overlaps with its old subnet",
+            "moving swarm_gwbridge from {} to {} because another network overlaps with its old subnet",
             before.trunc(),
             now.trunc()
         );
@@ -36,7 +36,7 @@ pub(crate) fn keep_gateway_clear(host: &WorkerContext) {
 }
 
 /// Gives each sandbox an address on the gateway bridge. A sandbox keeps its address when others are created or removed. An engine's containers
-/// get none, because they reach the outside by the engine's bridges.
+/// get none, because they reach the external network by the engine's bridges.
 fn assign_addresses(contents: &mut Contents, gateway: Ipv4Net) {
     let sandboxes = || contents.sandboxes.values().filter(|sandbox| !sandbox.origin.is_managed_by_engine());
     let given = assign(gateway, sandboxes().map(|sandbox| (sandbox.id, sandbox.gateway)));

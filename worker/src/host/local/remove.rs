@@ -9,7 +9,7 @@ use swarm_overlay::local::LocalRefusal;
 pub(crate) async fn remove(store: &Store, reference: &str) -> Result<String, WorkerError> {
     if HOST_NETWORKS.contains(&reference) {
         return Err(WorkerError::Precondition(format!(
-            "network {reference} is predefined and cannot be removed"
+            "network \"{reference}\" is predefined and cannot be removed"
         )));
     }
     let (removed, change) = store.change(|contents| {

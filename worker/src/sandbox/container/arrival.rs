@@ -35,7 +35,7 @@ pub(in crate::sandbox) fn release_if_unused(host: &Arc<WorkerContext>, id: Sandb
             () = watching.tasks.stop.cancelled() => return,
         }
         if watching.sandboxes.store.get(id).is_some_and(|sandbox| sandbox.phase == Phase::Ready) {
-            tracing::info!("an address that the container engine requested was not used, and is released");
+            tracing::info!("releasing an address that the container engine requested but did not use");
             remove_without_waiting(&watching, id).await;
         }
     });
@@ -57,7 +57,10 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
         let pause = match arrival {
             Ok(Arrival::Done) => return,
             Ok(_) if Instant::now() >= deadline => {
-                tracing::info!("container {} was never started, and its address is released", sandbox.name);
+                tracing::info!(
+                    "releasing the address of container {}, which was never started",
+                    sandbox.name
+                );
                 let engine_id = link.engine.map(|engine| engine.id).unwrap_or_default();
                 return release_endpoint(host.clone(), EndpointRef::ById(engine_id)).await;
             }
@@ -125,7 +128,7 @@ async fn claim_if_arrived(
         () = host.tasks.stop.cancelled() => return Ok(Arrival::NoInterface),
     };
     let _busy = live.busy.lock().await;
-    // The engine may have taken the interface back meanwhile.
+    // The engine may have taken the interface back in the meantime.
     if awaited_link(host, sandbox.id, link.endpoint).is_none() {
         return Ok(Arrival::Done);
     }
@@ -146,7 +149,8 @@ async fn claim_if_arrived(
     host.program(sandbox.id).await.map(|()| Arrival::Done)
 }
 
-/// Opens the container's namespace, gives it a name of swarmd's and starts DNS in it; `None` while the namespace does not exist.
+/// Opens the container's namespace, mounts it in swarmd's run directory and starts DNS in it; `None` while the
+/// namespace does not exist.
 async fn open_container(
     host: &Arc<WorkerContext>,
     sandbox: &Sandbox,
@@ -162,7 +166,7 @@ async fn open_container(
         // The task of another interface of this container has already opened the namespace.
         Err(other) if other == sandbox.id => return Ok(host.sandboxes.live.get(other)),
         Err(other) => {
-            let said = format!("its network namespace is used by sandbox {} already", other.short());
+            let said = format!("its network namespace is already used by sandbox \"{}\"", other.short());
             return Err(WorkerError::Exists(said));
         }
     };

@@ -20,7 +20,7 @@ pub(crate) async fn renew_dns_rules(host: Arc<WorkerContext>) {
         }
         let renew_all = move || {
             for live in open {
-                // Errors are expected in a container that is ending.
+                // Errors are expected in a container that is exiting.
                 if let Err(e) = live.dns_redirect.renew(&live.netns)
                     && !live.stop.is_cancelled()
                 {

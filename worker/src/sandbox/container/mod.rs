@@ -1,10 +1,11 @@
 //! Gives containers of the Docker engine their endpoints and interfaces, one endpoint at a time as the engine asks for them.
 //!
-//! When the engine asks for an interface, the container's namespace does not exist yet. So the port is made with its inner end in the
-//! daemon's own namespace, and the engine moves it into the container. Meanwhile only the port's end at the bridge is reconciled. The
-//! engine does not say when the interface has arrived. So `arrival` looks for the interface in the namespace at the path that the engine
-//! gave, and recognises it by its alias. From then on the interface is reconciled like every other. When the container ends, swarmd first
-//! stops reconciling the interface, and then the engine moves it back.
+//! When the engine asks for an interface, the container's namespace does not exist yet. So the port is made with its
+//! inner end in the daemon's own namespace, and the engine moves it into the container. In the meantime, only the
+//! port's end at the bridge is reconciled. The engine does not say when the interface has arrived. So `arrival` looks
+//! for the interface in the namespace at the path that the engine gave, and recognizes it by its alias. From then on
+//! the interface is reconciled like every other. When the container exits, swarmd first stops reconciling the
+//! interface, and then the engine moves it back.
 
 mod arrival;
 mod dns_rules;

@@ -15,7 +15,7 @@ use swarm_model::PublishedPort;
 pub(super) const CONTAINER_IFNAME: &str = "mesh0";
 
 /// Publishes ports on all nodes for the container with one of these addresses. The ports lead to the container through `ingress` only, also on its
-/// own host, because the container's way to the outside belongs to its engine.
+/// own host, because the container's egress path belongs to its engine.
 pub(crate) async fn publish_container(
     host: &Arc<WorkerContext>,
     addresses: &[IpAddr],
@@ -24,7 +24,7 @@ pub(crate) async fn publish_container(
 ) -> Result<(), WorkerError> {
     let found = addresses.iter().find_map(|address| find_endpoint(host, &EndpointRef::ByAddress(*address)));
     let (id, _) =
-        found.ok_or_else(|| WorkerError::Precondition("it is on no network of the cluster".into()))?;
+        found.ok_or_else(|| WorkerError::Precondition("it is not on any cluster network".into()))?;
     let live = host.sandboxes.live.get(id).ok_or_else(WorkerError::sandbox_ended)?;
     let _busy = live.busy.lock().await;
     let sandbox = host.sandboxes.store.get(id).ok_or_else(WorkerError::sandbox_ended)?;

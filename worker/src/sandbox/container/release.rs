@@ -65,11 +65,15 @@ pub(crate) async fn release_interface(host: Arc<WorkerContext>, engine_id: Strin
     match tokio::time::timeout(STOP_RECONCILING_WAIT, submitted.wait_for(id)).await {
         Ok(Ok(())) => {}
         Ok(Err(e)) => tracing::warn!("could not release an interface of container {}: {e}", id.short()),
-        Err(_) => tracing::warn!("releasing an interface of container {} takes long", id.short()),
+        Err(_) => tracing::warn!(
+            "releasing an interface of container {} is taking longer than expected",
+            id.short()
+        ),
     }
 }
 
-/// Releases an endpoint that the engine no longer needs. An unknown endpoint is no error, because it was released before.
+/// Releases an endpoint that the engine no longer needs. An unknown endpoint is not an error, because it was released
+/// before.
 pub(crate) async fn release_endpoint(host: Arc<WorkerContext>, reference: EndpointRef) {
     let Some((id, endpoint)) = find_endpoint(&host, &reference) else { return };
     let live = host.sandboxes.live.get(id);

@@ -36,7 +36,7 @@ pub(crate) async fn hand_out(host: &Arc<WorkerContext>, endpoint: &Endpoint) -> 
     let returned = changes.wait_for(|_| host.sandboxes.store.read(is_free));
     let returned = tokio::time::timeout(RETURN_WAIT, returned).await.is_ok_and(|answer| answer.is_ok());
     if !returned {
-        let message = "the container that had this address before has not returned it yet";
+        let message = "the container that had this address before has not released it yet";
         return Err(WorkerError::Unavailable(message.into()));
     }
     let link = link(endpoint);

@@ -64,7 +64,7 @@ pub fn ensure(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Re
         Some(end) if other_end(&inside, port, &end).is_some() => (end, false),
         existing => (add_veth(netlink, port, link, existing)?, true),
     };
-    let act = format!("set the interface {port} on the host");
+    let act = format!("configure the interface {port} on the host");
     let done =
         set_host_end(netlink, port, link, &end, &act).and_then(|()| plug_in(netlink, port, link, &end));
     if done.is_err() && is_new {
@@ -87,10 +87,10 @@ fn add_veth(
     existing.iter().for_each(|end| messages::delete_index(&mut batch, end.index));
     // An interface with this name is a leftover: no other endpoint has the name.
     messages::delete_link(&mut batch, port.as_str());
-    host.run_ignoring(batch, &[Errno::ENODEV], "delete an interface in the way")?;
+    host.run_ignoring(batch, &[Errno::ENODEV], "delete a conflicting interface")?;
     let mut batch = Messages::default();
     messages::add_port(&mut batch, port, link, None, sandbox.as_raw_fd());
-    let act = format!("make the interface {} in a sandbox", link.inside.ifname);
+    let act = format!("create the interface {} in a sandbox", link.inside.ifname);
     match host.run(batch)?.into_iter().next() {
         None => {}
         Some(failure) if failure.errno == Errno::EEXIST => {
@@ -178,5 +178,5 @@ pub fn delete_strays(desired: &Desired) -> Result<(), KernelError> {
     {
         messages::delete_index(&mut batch, link.index);
     }
-    route.run_ignoring(batch, &[Errno::ENODEV], "delete interfaces of an earlier daemon")
+    route.run_ignoring(batch, &[Errno::ENODEV], "delete interfaces of a previous daemon")
 }

@@ -14,7 +14,7 @@ use nix::errno::Errno;
 use swarm_model::MacAddr;
 use swarm_overlay::{Act, Inside, Op, PortLink, PortName, Scope};
 
-/// Errors that are ignored inside a sandbox. There, the neighbour table of a missing address family gives ENOENT.
+/// Errors that are ignored inside a sandbox. There, the neighbor table of a missing address family gives ENOENT.
 const IGNORED_INSIDE: [Errno; 2] = [Errno::EAFNOSUPPORT, Errno::ENOENT];
 
 /// Sets up the inner end. `mac` is `None` unless it must change.
@@ -26,7 +26,7 @@ pub fn set_inside(
 ) -> Result<(), KernelError> {
     let index = inner_index(netlink, port, &link.inside)?;
     let sandbox = netlink.sandbox(&link.inside.sandbox)?;
-    let act = format!("set the interface {} in a sandbox", link.inside.ifname);
+    let act = format!("configure the interface {} in a sandbox", link.inside.ifname);
     let mut batch = Messages::default();
     messages::set_port_inside(&mut batch, port, link, index, mac);
     messages::set_neighbour_requests(&mut batch, index);

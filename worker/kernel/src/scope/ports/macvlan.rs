@@ -50,9 +50,9 @@ fn refused(failure: Failure, link: &PortLink, parent: &Parent, found: &Link) -> 
         Errno::EINVAL if link.mtu > found.mtu => "its MTU is smaller than the network's",
         Errno::EINVAL if found.loopback => "it is not an Ethernet interface",
         Errno::EINVAL => {
-            "mode passthru needs the interface for itself, and another macvlan interface uses it"
+            "mode passthru needs exclusive use of the interface, and another macvlan interface uses it"
         }
-        _ => return failure.into_error(format!("make an interface on {ifname}")),
+        _ => return failure.into_error(format!("create an interface on {ifname}")),
     };
     KernelError::ParentRefused { ifname, mode, why }
 }

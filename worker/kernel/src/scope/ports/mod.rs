@@ -68,7 +68,7 @@ fn add_veth(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Resu
     if exists && index_of(&mut netlink.sandbox(&link.inside.sandbox)?.route, &link.inside.ifname)?.is_some() {
         return Err(name_taken(&link.inside));
     }
-    check_added(failures, scope, format!("make the interface {} in a sandbox", link.inside.ifname))
+    check_added(failures, scope, format!("create the interface {} in a sandbox", link.inside.ifname))
 }
 
 /// Creates a port for a container engine, which moves the inner end into the container itself.
@@ -82,13 +82,13 @@ fn add_lent(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Resu
     // An interface with this name is a leftover: no other endpoint has the name.
     let mut batch = Messages::default();
     messages::delete_link(&mut batch, &link.inside.ifname);
-    outside.run_ignoring(batch, &[Errno::ENODEV], "delete an interface in the way")?;
+    outside.run_ignoring(batch, &[Errno::ENODEV], "delete a conflicting interface")?;
     let here = netlink.here()?;
     let bridge = here.bridge_index(scope)?;
     let mut batch = Messages::default();
     messages::add_port(&mut batch, port, link, Some(bridge), own.as_raw_fd());
     messages::set_port_host(&mut batch, port, link, bridge);
-    check_added(here.route.run(batch)?, scope, format!("make the interface {}", link.inside.ifname))?;
+    check_added(here.route.run(batch)?, scope, format!("create the interface {}", link.inside.ifname))?;
     let mut batch = Messages::default();
     messages::set_alias(&mut batch, &link.inside.ifname, port);
     outside.run_ignoring(batch, &WITHOUT_IPV6, &format!("mark the interface {}", link.inside.ifname))
@@ -108,7 +108,7 @@ pub fn set(
         let bridge = here.bridge_index(scope)?;
         let mut batch = Messages::default();
         messages::set_port_host(&mut batch, port, link, bridge);
-        here.route.run_ignoring(batch, &WITHOUT_IPV6, &format!("set the port {port}"))?;
+        here.route.run_ignoring(batch, &WITHOUT_IPV6, &format!("configure the port {port}"))?;
     }
     if link.inside.is_lent() {
         netlink.inner.remove(&port);
@@ -117,7 +117,7 @@ pub fn set(
     set_inside(netlink, port, link, Some(link.mac).filter(|mac| *mac != current_mac))
 }
 
-/// Deletes ports. After deleting an interface, the kernel waits until no processor uses it any more, which takes 10 to 20 ms. For the
+/// Deletes ports. After deleting an interface, the kernel waits until no CPU uses it anymore, which takes 10 to 20 ms. For the
 /// interfaces of a group it waits only once, so several ports are deleted as a group.
 pub fn delete(netlink: &mut NetlinkScope, ops: &[Op]) -> Failures {
     let ports = ops.iter().enumerate().filter_map(|(index, op)| Some((index, op.act.port()?)));

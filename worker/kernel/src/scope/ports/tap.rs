@@ -36,7 +36,7 @@ pub fn connect_to_port(
         Some(device) => device,
         None => {
             swarm_netns::make_tap(alt_name.as_str())
-                .map_err(|e| KernelError::io(format!("make the tap {name}"), e))?;
+                .map_err(|e| KernelError::io(format!("create the tap {name}"), e))?;
             link_of(route, alt_name.as_str())?.ok_or_else(|| not_found(name))?
         }
     };
@@ -114,7 +114,7 @@ fn install(
 ) -> Result<(), KernelError> {
     let mut batch = Messages::default();
     batch.begin(tc::DEL_QDISC, 0, &tc::header(from, 0, tc::INGRESS, 0));
-    let act = "connect a tap with its port";
+    let act = "connect a tap to its port";
     // Usually the interface has no queueing discipline yet.
     route.run_ignoring(batch, &[Errno::ENOENT, Errno::EINVAL], act)?;
     let mut batch = Messages::default();

@@ -36,7 +36,7 @@ pub fn wait_until_local(route: &mut NetlinkSocket, ops: &[Op]) {
             let mut request = Messages::default();
             messages::get_route(&mut request, address.addr().into());
             // If there is no route to the address yet, the kernel returns an error. Then the address is not in use yet either.
-            let answer = route.get(request, "ask for the way to an address").ok().flatten();
+            let answer = route.get(request, "look up the route to an address").ok().flatten();
             // `rtmsg` has the route's type at byte 7.
             answer.is_some_and(|a| a.body.get(7) == Some(&ROUTE_LOCAL))
         };
