@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_heads_are_read_on_and_http2_is_recognised() {
+    fn incomplete_head_needs_more_data_and_http2_is_recognized() {
         assert_eq!(parse(b"").unwrap(), None);
         assert_eq!(parse(b"GET / HTTP/1.1\r\nHost: a\r\n").unwrap(), None);
         assert!(matches!(parse(b"PRI * HTTP/2.0\r\n"), Ok(Some(Begun::Http2(_)))));

@@ -2,9 +2,9 @@
 //!
 //! It does not touch the kernel: no netlink, no namespaces.
 //!
-//! The way of a call through the folders: `services` admits it by the rules in `access`, `consensus` takes it to the
-//! leader, and `replica` applies what Raft has committed. `peers` knows the other managers, `leader` has the periodic
-//! duties, and `lifecycle` starts and stops everything. The folders never import each other in a circle;
+//! A request passes through the modules in this order: `services` admits it by the rules in `access`, `consensus` takes
+//! it to the leader, and `replica` applies what Raft has committed. `peers` knows the other managers, `leader` has the
+//! periodic duties, and `lifecycle` starts and stops everything. The modules have no import cycles;
 //! `scripts/layers.py` checks that.
 //!
 //! How the daemon uses it: call `Manager::start`. Serve `tls_routes()` on TCP 2377 with `swarm_identity::Listener`,

@@ -246,7 +246,7 @@ fn b5_restore_of_a_bad_backup_changes_nothing() {
         for (bytes, fact) in [
             (b"not a backup at all".to_vec(), "not a backup"),
             (Vec::new(), "not a backup"),
-            (good[..good.len() - 7].to_vec(), "cut short"),
+            (good[..good.len() - 7].to_vec(), "truncated"),
             (flipped, "damaged"),
         ] {
             std::fs::write(&file, bytes)?;

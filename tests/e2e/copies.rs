@@ -86,7 +86,7 @@ fn f26_copy_of_a_running_worker_gets_no_session() {
         h3.start()?;
         eventually("the copy names the reason", || {
             let info = h3.ctl("info")?.ok()?;
-            ensure!(info.contains("is connected already"), "{info}");
+            ensure!(info.contains("is already connected"), "{info}");
             Ok(())
         })?;
         // The copy keeps trying, which must not disturb the original.
@@ -129,11 +129,11 @@ fn f26_leave_of_a_copied_worker_keeps_the_original() {
         copy_state(h2, h3)?;
         h3.start()?;
         eventually("the copy names the reason", || {
-            ensure!(h3.ctl("info")?.ok()?.contains("is connected already"));
+            ensure!(h3.ctl("info")?.ok()?.contains("is already connected"));
             Ok(())
         })?;
         let said = h3.ctl("leave --force")?.ok()?;
-        ensure!(said.contains("Another host runs under this node's identity"), "{said}");
+        ensure!(said.contains("Another host is using this node's identity"), "{said}");
         let row = h1.nodes()?.into_iter().find(|n| n.hostname == "h2").context("h2 is not listed")?;
         ensure!(row.status == "Ready", "{row:?}");
         ensure!(
@@ -145,7 +145,7 @@ fn f26_leave_of_a_copied_worker_keeps_the_original() {
         let token = h1.ctl("join-token -q worker")?.ok()?;
         h3.ctl(&format!("join --token {} 10.88.0.1:2377", token.trim()))?.ok()?;
         let said = h2.ctl("leave")?.ok()?;
-        ensure!(said.contains("Ended 1 sandbox: a") && said.contains("Node left the swarm."), "{said}");
+        ensure!(said.contains("Removed 1 sandbox: a") && said.contains("Node left the swarm."), "{said}");
         Ok(())
     });
 }

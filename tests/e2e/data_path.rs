@@ -228,7 +228,7 @@ fn unreachable_data_path_address_is_named() {
             ("data-path-dropped", "rp_filter drops the packets at eth0"),
         )?;
         let all = drop_arriving("ip daddr 10.88.0.102");
-        let silent = ("data-path-address", &["h1 and h2 do not reach each other", "10.88.0.102"][..]);
+        let silent = ("data-path-address", &["h1 and h2 cannot reach each other", "10.88.0.102"][..]);
         check_fault(w, &[(2, &all)], &[(2, LET_IN)], silent)
     });
 }

@@ -196,7 +196,7 @@ fn f34_rebooted_host_can_use_its_networks_again() {
             })?;
         let log = w.host(2).log();
         let is_calm =
-            |line: &str| line.contains("cleaning up after sandbox b") && line.ends_with("has ended");
+            |line: &str| line.contains("cleaning up after sandbox b") && line.ends_with("no longer exists");
         ensure!(log.lines().any(is_calm), "the end of b must not read like a failure: {log}");
         let c = w.host(2).run("c", "--network my_net").with_context(|| format!("after {took:?}"))?;
         all_ping(&[&a, &c])

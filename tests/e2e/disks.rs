@@ -157,7 +157,7 @@ fn f08_manager_with_a_full_disk_counts_as_lost() {
             let said = asked.ctl("info")?.ok()?;
             ensure!(said.contains("3 (2 reachable)") && said.contains("the loss of no manager"), "{said}");
             let warned = asked.ctl("node ls")?.stderr;
-            ensure!(warned.contains("no room left") && warned.contains(&full.name), "{warned}");
+            ensure!(warned.contains("no space left") && warned.contains(&full.name), "{warned}");
             let pretty = asked.ctl(&format!("node inspect --pretty {}", full.name))?.ok()?;
             ensure!(pretty.contains("Unreachable (disk full)"), "{pretty}");
             Ok(())

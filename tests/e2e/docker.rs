@@ -500,7 +500,10 @@ fn containers_keep_running_when_their_host_leaves() {
         w.host(1).start()?;
         w.wait_until_ready(2)?;
         let left = w.host(2).ctl("leave")?.ok()?;
-        ensure!(left.contains("Took 2 containers of Docker off the cluster's networks: down, up"), "{left}");
+        ensure!(
+            left.contains("Disconnected 2 Docker containers from the cluster's networks: down, up"),
+            "{left}"
+        );
         engine.docker("start down")?.ok()?;
         engine.docker("exec up true")?.ok()?;
         no_interface_is_left(w.host(2))?;
@@ -535,7 +538,10 @@ fn publish_label_makes_containers_reachable_on_every_node() {
         taken?.ok()?;
         eventually("the container that cannot have the port is named", || {
             let said = w.host(1).ctl("info")?.ok()?;
-            ensure!(said.contains("swarm.publish of container other") && said.contains("8080/tcp"), "{said}");
+            ensure!(
+                said.contains("swarm.publish of container \"other\"") && said.contains("8080/tcp"),
+                "{said}"
+            );
             Ok(())
         })?;
         restart(w.host(1), Ending::Kill)?;

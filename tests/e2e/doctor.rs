@@ -92,7 +92,7 @@ fn dead_host_is_one_finding_until_it_is_back() {
             let listed = w.host(1).ctl("node ls")?;
             ensure!(listed.stderr.contains("problems on h3"), "{listed}");
             let shown = w.host(2).ctl("info")?.ok()?;
-            ensure!(shown.contains("h3 does not answer"), "{shown}");
+            ensure!(shown.contains("h3 is not responding"), "{shown}");
             Ok(())
         })?;
         let other = w.host(1).ctl("doctor h2 --format json")?;
@@ -208,7 +208,7 @@ fn report_has_all_nodes_and_no_secret() {
         }
         let path = h1.state_dir().join("report.tar");
         let said = h1.ctl(&format!("doctor --bundle {}", path.display()))?.ok()?;
-        ensure!(said.contains("Report of 3 nodes"), "{said}");
+        ensure!(said.contains("report of 3 nodes"), "{said}");
         let report = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
         for expected in ["findings.json", "h3-", "on-h2", "vxlan", "session", "networks.json"] {
             ensure!(report.contains(expected), "the report lacks {expected:?}");

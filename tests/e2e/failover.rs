@@ -58,7 +58,10 @@ fn s39_f01_lost_leader_is_replaced_and_returns_as_a_follower() {
                     begun.elapsed()
                 );
                 let log = old.log();
-                ensure!(!log.contains("not handed over") && !log.contains("did not end in time"), "{log}");
+                ensure!(
+                    !log.contains("could not transfer leadership") && !log.contains("did not close in time"),
+                    "{log}"
+                );
             } else {
                 old.kill()?
             }

@@ -107,7 +107,7 @@ fn full_disk_is_named_before_and_after_writes_fail() {
         let free = format!("rm {dir}/ballast");
         check_fault(h1, &fill(80), ("disk-nearly-full", &["nearly full", "h1"]), &free)?;
         // The only manager takes no changes with a full disk, so the cluster has no quorum.
-        check_fault(h1, &fill(20), ("quorum-lost", &["the disks of h1 are full"]), &free)?;
+        check_fault(h1, &fill(20), ("quorum-lost", &["the disk is full on h1"]), &free)?;
         Ok(())
     });
 }

@@ -81,7 +81,7 @@ fn local_network_works_without_a_manager_and_keeps_its_name() {
         h1.ctl("network create --attachable web")?.ok()?;
         let there = h1.run("there", "--network web")?;
         let known = h1.ctl("network create -d bridge web")?;
-        known.refused_naming(&[code::FAILED], &["the cluster has a network web"])?;
+        known.refused_naming(&[code::FAILED], &["the cluster already has a network \"web\""])?;
         h2.ctl("network create -d bridge lan")?.ok()?;
         let cluster = h1.ctl("network create --attachable lan")?.ok()?;
         // Both networks are called `lan`. On h2 the name means the local one, and the cluster's is chosen by its id.
@@ -125,7 +125,7 @@ fn predefined_networks_bridge_host_and_none_work() {
         let (c, d) = (h1.run("c", "--network host")?, h1.run("d", "--network host")?);
         h1.restart()?;
         ensure!(h1.ctl("ps -q")?.ok()?.lines().count() == 4);
-        h1.ctl("network connect bridge c")?.refused_naming(&[code::FAILED], &["host's own network"])?;
+        h1.ctl("network connect bridge c")?.refused_naming(&[code::FAILED], &["uses the host network"])?;
         let both = h1.ctl("run --network host --network bridge -- true")?;
         both.refused_naming(&[code::RUN_FAILED], &["another network"])?;
         c.remove()?;
@@ -170,7 +170,7 @@ fn macvlan_sandboxes_are_on_the_network_of_the_host() {
 
         for (options, said) in [
             ("", "parent=eth0"),
-            ("--opt parent=eth7", "the parent interface eth7 does not exist"),
+            ("--opt parent=eth7", "parent interface \"eth7\" does not exist"),
             ("--opt parent=eth0.10", "type vlan id 10"),
         ] {
             let made =

@@ -120,7 +120,7 @@ fn few_letters_of_an_id_change_nothing() {
                 // The node is a worker already, so `node demote` only looks it up. A short prefix is enough for that.
                 if !words.starts_with("node demote") {
                     h1.ctl(&words)?
-                        .refused_naming(&[code::FAILED, code::RUN_FAILED], &["too short for an id"])?;
+                        .refused_naming(&[code::FAILED, code::RUN_FAILED], &["too short for an ID"])?;
                 }
             }
         }

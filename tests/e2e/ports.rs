@@ -217,7 +217,7 @@ fn port_published_on_one_host_keeps_the_callers_address() {
         dns.remove()?;
         within(Duration::from_secs(30), "info names the port and its sandbox", || {
             let said = h2.ctl("info")?.ok()?;
-            ensure!(said.contains("port 8080/tcp, which is published by sandbox web"), "{said}");
+            ensure!(said.contains("port 8080/tcp, which is published by sandbox \"web\""), "{said}");
             ensure!(!said.contains("port 80/tcp"), "{said}");
             Ok(())
         })?;

@@ -60,7 +60,7 @@ fn s41_reachable_managers_are_counted_without_a_quorum() {
             let reachable = view::number(&info, "reachable_managers");
             ensure!(reachable == Some(2), "{info}");
             let listed = h1.ctl("node ls")?;
-            ensure!(listed.stderr.contains("2 of 4 managers do not answer (h3, h4)"), "{listed}");
+            ensure!(listed.stderr.contains("2 of 4 managers do not respond (h3, h4)"), "{listed}");
             let shown = view::nodes(&listed.ok()?)?;
             let away: Vec<_> =
                 shown.iter().filter(|n| n.manager == "Unreachable").map(|n| &*n.hostname).collect();

@@ -63,7 +63,16 @@ fn check_messages_during_demotion(host: &Host) -> Result<()> {
         for command in ["network create x_of_the_demoted", "node ls", "info"] {
             let said = host.ctl(command)?;
             let all = format!("{}{}", said.stdout, said.stderr);
-            for wrong in ["force-new-cluster", "do not answer", "does not answer", "quorum"] {
+            for wrong in [
+                "force-new-cluster",
+                "not responding",
+                "not respond",
+                "not responding",
+                "no response from",
+                "do not answer",
+                "does not answer",
+                "quorum",
+            ] {
                 ensure!(!all.contains(wrong), "{}: {command}: {all}", host.name);
             }
             if all.contains("not a manager") {
@@ -96,7 +105,7 @@ fn s33_removed_node_says_that_it_was_removed() {
         }
         ensure!(h4.ctl("ps")?.stderr.contains("no manager accepts this node"));
         let said = h4.ctl("leave")?.ok()?;
-        ensure!(said.contains("which had removed it before"), "{said}");
+        ensure!(said.contains("which had already removed it"), "{said}");
         Ok(())
     });
 }
@@ -291,7 +300,7 @@ fn s35_paused_or_drained_node_takes_no_new_endpoints() {
         for availability in ["pause", "drain"] {
             let out = h1.ctl(&format!("node update --availability {availability} h2"))?;
             ensure!(
-                out.code == 0 && out.stderr.contains("reachable there: b"),
+                out.code == 0 && out.stderr.contains("remain reachable: b"),
                 "the warning does not name b: {out}"
             );
             let refused = h2.ctl("run -d --name c --network my_net -- sleep 60")?;
@@ -311,7 +320,7 @@ fn s35_paused_or_drained_node_takes_no_new_endpoints() {
         let stale = view::number(&shown, "revision").unwrap_or_default();
         h1.ctl("node update --label-rm disk h2")?.ok()?;
         h1.ctl(&format!("node update --if-revision {stale} --label-add zone=b h2"))?
-            .refused_naming(&[code::FAILED], &["changed meanwhile"])?;
+            .refused_naming(&[code::FAILED], &["changed since it was read"])?;
         h1.ctl("node update --label-rm disk h2")?.refused(&[code::NOT_FOUND])?;
         h1.ctl("node update h2")?.refused(&[code::USAGE])?;
         ensure!(h1.ctl("node ls -q -f label=zone=a")?.ok()?.lines().count() == 1);

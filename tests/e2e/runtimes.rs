@@ -275,7 +275,7 @@ fn only_podman_containers_that_ran_before_start_on_a_drained_node() {
         eventually("db starts after a restart of the daemon", || podman.call_ok("start db"))?;
         eventually("db is reached by name again", || far.pings_name("db"))?;
         let refused = podman.run("new", "--network my_net").err().context("a new container started")?;
-        ensure!(format!("{refused:#}").contains("takes no new endpoints"), "{refused:#}");
+        ensure!(format!("{refused:#}").contains("accepts no new endpoints"), "{refused:#}");
         podman.remove("db new")
     });
 }
@@ -318,7 +318,7 @@ fn ports_published_by_podman_reach_its_containers() {
             .run("second", "--network my_net -p 8080:80")
             .err()
             .context("two containers could publish the same port")?;
-        ensure!(taken.to_string().contains("published by sandbox web already"), "{taken}");
+        ensure!(taken.to_string().contains("already published by sandbox \"web\""), "{taken}");
         // When its container ends, a port is free again.
         podman.remove("web all second")?;
         podman.run("next", "--network my_net -p 8080:80")?;

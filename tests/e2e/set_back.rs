@@ -114,7 +114,7 @@ fn f26_write_survives_although_its_only_witness_was_set_back() {
         let written = absent.ctl("network create lost")?;
         written.refused(&[code::UNAVAILABLE])?;
         let said = absent.ctl("info")?.ok()?;
-        ensure!(said.contains("set back to an earlier state"), "{said}");
+        ensure!(said.contains("restored to an earlier state"), "{said}");
         leader.start()?;
         within(Duration::from_secs(20), "the cluster goes on with the acknowledged network", || {
             w.hosts().iter().try_for_each(|host| ensure_network(host, "precious"))

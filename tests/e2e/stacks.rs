@@ -126,7 +126,7 @@ fn stack_is_deployed_in_order_and_goes_on_under_dockers_client() {
         ensure!(listed == "shop=2", "{listed}");
         h1.ctl("stack rm shop")?.ok()?;
         ensure!(containers(h1)?.is_empty() && h1.ctl("secret ls -q")?.ok()?.is_empty());
-        h1.ctl("stack ps shop")?.refused_naming(&[code::NOT_FOUND], &["no stack shop"]).map(drop)
+        h1.ctl("stack ps shop")?.refused_naming(&[code::NOT_FOUND], &["stack \"shop\" not found"]).map(drop)
     });
 }
 
@@ -143,7 +143,10 @@ fn failed_deployment_names_the_reason_and_what_depends_on_it() {
         let missing = deploy(&format!(
             "services: {{web: {{image: {IMAGE}, networks: [n], secrets: [s]}}}}\nnetworks: {{n: {{external: true}}}}\nsecrets: {{s: {{external: true}}}}"
         ))?;
-        missing.refused_naming(&[code::FAILED], &["network n does not exist", "secret s does not exist"])?;
+        missing.refused_naming(
+            &[code::FAILED],
+            &["network \"n\" does not exist", "secret \"s\" does not exist"],
+        )?;
         let migrate = format!(
             "migrate: {{image: {IMAGE}, command: \"sh -c 'echo no table; exit 3'\", deploy: {{mode: replicated-job, restart_policy: {{condition: none}}}}}}"
         );
@@ -151,8 +154,10 @@ fn failed_deployment_names_the_reason_and_what_depends_on_it() {
             "web: {{image: {IMAGE}, depends_on: {{migrate: {{condition: service_completed_successfully}}}}}}"
         );
         let failed = deploy(&format!("services:\n  {migrate}\n  {web}\n"))?;
-        failed
-            .refused_naming(&[code::FAILED], &["non-zero exit (3): no table", "shop_web was not changed"])?;
+        failed.refused_naming(
+            &[code::FAILED],
+            &["non-zero exit (3): no table", "\"shop_web\" was not changed"],
+        )?;
         let services = h1.ctl("service ls --format {{.Name}}")?.ok()?;
         ensure!(services == "shop_migrate", "{services}");
         Ok(())
@@ -180,9 +185,11 @@ fn deployment_that_another_one_overtakes_fails() {
         })?;
         first.refused_naming(
             &[code::FAILED],
-            &["changed shop_web during the deploy", "environment RELEASE"],
+            &["changed service \"shop_web\" during the deploy", "environment RELEASE"],
         )?;
-        deploy("Shop", 2, "true")?.refused_naming(&[code::FAILED], &["there is a stack shop"]).map(drop)
+        deploy("Shop", 2, "true")?
+            .refused_naming(&[code::FAILED], &["stack \"shop\" already exists"])
+            .map(drop)
     });
 }
 
@@ -289,7 +296,7 @@ fn all_nodes_run_the_image_that_a_tag_meant_when_it_was_deployed() {
             ensure!(back.contains("web:2 → 1") || back.contains("image 2 → 1"), "{back}");
             h1.ctl(&format!("{remote} service update --image 127.0.0.1:1/web:3 shop_web"))?.refused_naming(
                 &[code::FAILED],
-                &["cannot resolve image 127.0.0.1:1/web:3", "--no-resolve-image"],
+                &["cannot resolve image \"127.0.0.1:1/web:3\"", "--no-resolve-image"],
             )?;
             Ok(())
         })

@@ -128,7 +128,7 @@ fn subnet_that_overlaps_a_route_of_the_host_gives_a_warning() {
         let h1 = w.host(1);
         for subnet in ["10.88.0.0/24", "10.88.0.0/16"] {
             let created = h1.ctl(&format!("network create --subnet {subnet} routed"))?;
-            for fact in ["warning", "overlaps 10.88.0.0/24", "out of reach"] {
+            for fact in ["warning", "overlaps 10.88.0.0/24", "are unreachable"] {
                 ensure!(created.stderr.contains(fact), "{fact:?} is missing in the warning: {created}");
             }
             created.ok()?;

@@ -22,7 +22,7 @@ fn s9_old_token_is_refused_after_a_rotation() {
         let old = h1.token("worker")?;
         let new = h1.ctl("join-token --rotate -q worker")?.ok()?;
         h3.start()?;
-        ensure!(join_refused(h3, &old)?.contains("not valid any more"));
+        ensure!(join_refused(h3, &old)?.contains("it was rotated"));
         h3.ctl(&format!("join --token {new} {MANAGER}"))?.ok()?;
         w.wait_until_ready(3)
     });

@@ -170,7 +170,7 @@ fn trace_names_what_is_lost_between_hosts() {
                 h1,
                 "a b",
                 "answered",
-                &["b answers", "UDP 4789 from 10.88.0.2 to 10.88.0.1"],
+                &["b replies", "UDP 4789 from 10.88.0.2 to 10.88.0.1"],
             )
         })?;
         with_dropped(w, "udp dport 4789 ip length > 1400", || {
@@ -195,7 +195,7 @@ fn trace_names_what_is_lost_between_hosts() {
         let half = "type filter hook input priority 0;";
         h2.sh(&format!("nft 'add table inet half; add chain inet half drops {{ {half} }}; add rule inet half drops udp dport 4789 numgen random mod 2 == 0 drop'"))?.ok()?;
         let cure = &format!("on h2: nft insert rule inet half drops {accept}");
-        let lost = ["packets were lost between h1 and h2, whatever their size", "numgen random mod 2"];
+        let lost = ["packets were lost between h1 and h2, regardless of size", "numgen random mod 2"];
         wait_until_cured(h1, "a b", ("size", &lost), (h2, cure))?;
 
         h1.ctl("node update --availability drain h2")?.ok()?;
@@ -219,7 +219,7 @@ fn trace_names_what_is_wrong_in_the_other_sandbox() {
         let target = b.ip()?;
         a.sh(&format!("ip neigh replace {target} lladdr 02:00:00:00:00:77 dev eth0 nud permanent"))?.ok()?;
         let cure = format!("ip neigh del {target} dev eth0");
-        let facts = ["inside of a", "02:00:00:00:00:77", "on h1: nsenter", &cure];
+        let facts = ["inside a", "02:00:00:00:00:77", "on h1: nsenter", &cure];
         wait_until_failed_at(h1, "a b", "forwarding", &facts)?;
         a.sh(&cure)?.ok()?;
         wait_until_passed(h1, "a b")?;
@@ -251,7 +251,7 @@ fn trace_names_what_is_wrong_in_the_other_sandbox() {
         )?;
         wait_until_passed(h1, "a b")?;
         nft(&b.net(), "add rule inet own inwards icmp type echo-request drop")?;
-        wait_until_failed_at(h1, "a b", "answered", &["icmp type echo-request drop", "inside of b"])
+        wait_until_failed_at(h1, "a b", "answered", &["icmp type echo-request drop", "inside b"])
     });
 }
 
@@ -270,7 +270,7 @@ fn trace_to_the_outside_compares_with_the_host() {
             steps(&out) == ["route", "source check", "leaves", "answered", "size", "round trip"],
             "{out:#}"
         );
-        ensure!(out.to_string().contains("by eth0, from 10.88.0.1"), "{out:#}");
+        ensure!(out.to_string().contains("via eth0, from 10.88.0.1"), "{out:#}");
         let _service = Service::begin(&w.wire.net(), 8080, "outside")?;
         wait_until_passed(h1, &format!("a {OUTSIDE}:8080"))?;
         wait_until_failed_at(
@@ -279,7 +279,7 @@ fn trace_to_the_outside_compares_with_the_host() {
             "port",
             &["refused", "no program at 10.88.0.253"],
         )?;
-        wait_until_failed_at(h1, "a 10.88.0.99", "answered", &["h1 itself gets no answer either"])?;
+        wait_until_failed_at(h1, "a 10.88.0.99", "answered", &["h1 itself gets no reply either"])?;
         wait_until_failed_at(h1, &format!("closed {OUTSIDE}"), "route", &["internal", "network connect"])?;
         // The name belongs to a network that the sandbox is not on.
         wait_until_failed_at(
@@ -331,13 +331,13 @@ fn trace_follows_services_to_one_of_their_endpoints() {
         let _service = Service::begin(&db.net(), 80, "db1")?;
         let mesh = wait_until_passed(h1, "--from-outside h1:8080")?;
         ensure!(
-            mesh.to_string().contains("by the router of h1") && steps(&mesh).contains(&"arrives"),
+            mesh.to_string().contains("through the routing mesh of h1") && steps(&mesh).contains(&"arrives"),
             "{mesh:#}"
         );
         let direct = wait_until_passed(h1, "--from-outside 10.88.0.2:8080")?;
         ensure!(steps(&direct) == ["published", "reached", "passed on", "port"], "{direct:#}");
         let own = wait_until_passed(h2, "--from-outside 10.88.0.2:8080")?;
-        ensure!(own.to_string().contains("h2 is called from itself"), "{own:#}");
+        ensure!(own.to_string().contains("h2 receives the connection from itself"), "{own:#}");
         wait_until_failed_at(
             h1,
             "--from-outside h2:8081",

@@ -36,7 +36,7 @@ fn zone_whose_loss_would_cost_the_quorum_is_reported() {
     scenario(Setup::hosts(5), |w| {
         form(w)?;
         let (h1, h3) = (w.host(1), w.host(3));
-        let fact = "the loss of zone a (2 of 3 managers) would lose the quorum";
+        let fact = "losing zone a (2 of 3 managers) would break the quorum";
         let said = warnings(h1)?;
         ensure!(said.contains(fact), "{said}");
         info_contains(h1, fact)?;
@@ -61,7 +61,7 @@ fn zone_whose_loss_would_cost_the_quorum_is_reported() {
         wait_until_writable("the others decide", h3, "my_net")?;
         eventually("the missing managers are named", || {
             let said = warnings(h3)?;
-            ensure!(said.contains("2 of 5 managers do not answer (h1, h2)"), "{said}");
+            ensure!(said.contains("2 of 5 managers do not respond (h1, h2)"), "{said}");
             ensure!(said.contains("no further manager can be lost"), "{said}");
             info_contains(h3, "no further manager can be lost")
         })
@@ -83,7 +83,7 @@ fn cluster_of_two_managers_is_advised_to_promote_a_third() {
         w.host(3).kill()?;
         eventually("the missing manager is named", || {
             let said = warnings(w.host(1))?;
-            ensure!(said.contains("1 of 3 managers does not answer (h3)"), "{said}");
+            ensure!(said.contains("1 of 3 managers does not respond (h3)"), "{said}");
             Ok(())
         })
     });

@@ -14,7 +14,7 @@ formed() {
   on 1 'swarmctl network create --attachable --opt encrypted secret; swarmctl network create --attachable --opt encrypted=false open' >/dev/null
   SECRET=$(vni secret); OPEN=$(vni open)
   for id in 1 2 3; do sandbox $id p$id open; done; for id in 1 2; do sandbox $id s$id secret; done
-  check "a kernel without ESP refuses the network and says why" grep -q 'secret is encrypted.*this kernel' <<<"$(on 3 'swarmctl run --network secret -- true' || true)"
+  check "a kernel without ESP refuses the network and says why" grep -q '"secret" is encrypted.*this kernel' <<<"$(on 3 'swarmctl run --network secret -- true' || true)"
   # With the path, because busybox would run its own `ip`.
   check "machine 3 has built nothing of that network" is "$(on 3 'for n in $(ls -d /run/swarmd/netns/* | grep -v datapathtest); do nsenter --net=$n /bin/ip -o link show type vxlan 2>/dev/null; done' | grep -c .)" 1
   on 3 'mv /lib/hidden /lib/modules'

@@ -50,10 +50,10 @@ async fn directories_devices_and_large_files_are_rejected_at_once() {
     nix::unistd::mkfifo(&path("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
     let began = Instant::now();
     for (file, said) in [
-        (daemon.dir.path().to_owned(), "it is a folder"),
+        (daemon.dir.path().to_owned(), "it is a directory"),
         ("/dev/zero".into(), "larger than 64 KiB"),
         (path("large"), "larger than 64 KiB"),
-        (path("pipe"), "nobody writes to"),
+        (path("pipe"), "a pipe with no writer"),
     ] {
         for line in ["join m1 --token-file", "backup b --passphrase-file", "ca --rotate --ca-key x --ca-cert"]
         {

@@ -132,5 +132,5 @@ async fn exec_reports_a_missing_or_stopped_sandbox() {
     assert_eq!((outcome.code, outcome.err.as_str()), (3, "error: sandbox nope not found\n"));
     let outcome = daemon.run("exec box -- true").await;
     assert_eq!(outcome.code, 1, "{outcome:?}");
-    assert!(outcome.err.contains("does not run"), "{outcome:?}");
+    assert!(outcome.err.contains("is not running"), "{outcome:?}");
 }

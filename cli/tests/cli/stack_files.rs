@@ -47,7 +47,7 @@ async fn dot_env_can_name_the_stack_file() {
     ];
     let (container, notes) = config(&files, &[], &[]).await;
     assert_eq!(container["Args"], json!(["top", "sub"]));
-    assert_eq!(notes, "note: reading sub/c.yml, as COMPOSE_FILE says\n");
+    assert_eq!(notes, "note: reading sub/c.yml (set by `COMPOSE_FILE`)\n");
 }
 
 #[tokio::test]
@@ -75,7 +75,7 @@ async fn unset_variable_cannot_move_data_through_an_env_file() {
         command.current_dir(directory.path()).env_clear().env(shell, "/x").args(["stack", "config"]);
         let outcome = finish(command).await;
         assert_eq!(
-            (outcome.code, outcome.err.contains("DATA decides where data is stored")),
+            (outcome.code, outcome.err.contains("DATA\" determines where data is stored")),
             (code, code == 1),
             "{outcome:?}"
         );

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_sizes_and_processors_are_read_exactly() {
+    fn durations_sizes_and_cpus_are_parsed_exactly() {
         assert_eq!(duration("1.5s"), Some(1_500_000_000));
         for (text, expected) in [
             ("64M", Some(64 << 20)),

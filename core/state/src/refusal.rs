@@ -344,7 +344,7 @@ fn count_nodes(number: u32) -> String {
     if number == 1 { "1 node".into() } else { format!("{number} nodes") }
 }
 
-/// `x (ready), y (disconnected: gone for good, `swarmctl node rm y` takes it off the list)`.
+/// Lists nodes with their states, and says how to remove those that have left.
 fn describe_nodes(nodes: &[(NodeId, NodeState)]) -> String {
     let said = nodes.iter().map(|(id, state)| match state {
         NodeState::Disconnected => {

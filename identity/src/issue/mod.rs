@@ -50,8 +50,8 @@ pub enum CaError {
     #[error("the root CA's certificate is not valid before {in_s} s from now")]
     RootNotYetValid { in_s: u64 },
     #[error(
-        "the root CA's certificate ends in {}, and the certificates it is to issue are valid for {}: give a root \
-         that is valid for longer, or shorten the certificates with --cert-expiry",
+        "the root CA's certificate expires in {}, but node certificates are valid for {}; use a root that is valid for \
+         longer, or lower `--cert-expiry`",
         approximate_ms(*.left_ms), approximate_ms(*.needed_ms)
     )]
     EndsTooSoon { left_ms: u64, needed_ms: u64 },

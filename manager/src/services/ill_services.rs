@@ -70,7 +70,10 @@ fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTroub
     let host = state.hostname(task.node);
     let status = &task.status.without_details();
     // Docker's prefix would not fit into the sentence of the finding.
-    let why = status.failure_message().trim_start_matches("task: ").to_owned();
+    let why = match status.failure_message().trim_start_matches("task: ") {
+        "" => "no reason was reported".to_owned(),
+        message => message.to_owned(),
+    };
     Some(match status.failure() {
         Some(FailureReason::RegistryLogin) => ServiceTrouble::NoLogin { host, why },
         Some(FailureReason::ImagePull) => {

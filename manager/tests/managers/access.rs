@@ -93,7 +93,7 @@ async fn check_all_methods(channel: &Channel, who: CallerKind) {
         let denied = matches!(code, Some(Code::PermissionDenied | Code::Unauthenticated));
         let said = answer.err().map(|status| status.message().to_owned()).unwrap_or_default();
         // An invalid token or certificate is rejected with these codes too.
-        let is_about_request = ["token", "certificate shown"].iter().any(|what| said.contains(what));
+        let is_about_request = ["token", "presented certificate"].iter().any(|what| said.contains(what));
         let denied = denied && !(method.starts_with("Ca/") && is_about_request);
         assert_eq!(denied, !may, "{who:?} calls {method}: {code:?} {said}");
     }

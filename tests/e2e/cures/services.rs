@@ -32,7 +32,10 @@ fn services_that_do_not_run_are_named_and_mended() {
 
         swarm(h1, &format!("{create} --name lost no-such-image:1"))?.ok()?;
         let found = finding(h1, "service-image")?;
-        ensure!(text(&found, "What").starts_with("h1 cannot get the image of service lost"), "{found:#}");
+        ensure!(
+            text(&found, "What").starts_with("h1 cannot pull the image of service \"lost\""),
+            "{found:#}"
+        );
         h1.ctl("service rm lost app")?.ok()?;
 
         h1.ctl("update --scheduling pause")?.ok()?;

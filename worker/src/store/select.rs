@@ -110,6 +110,6 @@ mod tests {
             assert_eq!(find(reference).unwrap(), "one");
         }
         let refused = find(&all[0].id.as_str()[..2]).unwrap_err().to_string();
-        assert!(refused.contains("too short for an id"), "{refused}");
+        assert!(refused.contains("too short for an ID"), "{refused}");
     }
 }

@@ -198,7 +198,7 @@ fn faults_in_a_sandbox_are_found() {
         let address = other.endpoints[0].addresses[0].replace("/24", "/32");
         ns.run(|| shell(&format!("ip address add {address} dev lo"))).unwrap();
         let found = finds(&worker, "foreign-address").await;
-        assert!(found.what.contains("belongs to db"), "{found:?}");
+        assert!(found.what.contains("belongs to \"db\""), "{found:?}");
         let command = found.cure.strip_prefix("swarmctl exec web -- ").unwrap();
         ns.run(|| shell(command)).unwrap();
         finds_nothing(&worker).await;

@@ -37,8 +37,8 @@ fn renewal_warning(trouble: &str, until_ms: u64, now_ms: u64) -> Option<String> 
 fn root_warning(until_ms: u64, now_ms: u64) -> Option<String> {
     let when = match until_ms.checked_sub(now_ms) {
         Some(left) if left >= ROOT_WARNING_MS => return None,
-        Some(left) => format!("ends in {}", approximate_ms(left)),
-        None => format!("ended {} ago", approximate_ms(now_ms - until_ms)),
+        Some(left) => format!("expires in {}", approximate_ms(left)),
+        None => format!("expired {} ago", approximate_ms(now_ms - until_ms)),
     };
     Some(format!(
         "the cluster's root CA {when}, and no certificate outlives it; replace it with `swarmctl ca --rotate`, or \
@@ -67,7 +67,7 @@ pub fn clock_warning(ahead_ms: i64) -> Option<String> {
     let which = if ahead_ms < 0 { "behind" } else { "ahead of" };
     (ahead_ms.unsigned_abs() > HARMLESS_MS).then(|| {
         format!(
-            "this host's clock is {} {which} its manager's: correct it, because certificates tolerate at most {}",
+            "this host's clock is {} {which} its manager's; synchronize it, because certificates tolerate at most {}",
             approximate_ms(ahead_ms.unsigned_abs()),
             approximate_ms(HARMLESS_MS)
         )

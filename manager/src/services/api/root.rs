@@ -169,7 +169,7 @@ mod tests {
         let (ca_cert, ca_key) = (cluster.root_ca_cert.clone(), cluster.root_ca_key.clone());
         let again = v1::RotateRootRequest { ca_cert, ca_key, ..Default::default() };
         let refused = successor(&cluster, &again).map(drop).unwrap_err();
-        assert!(refused.message().contains("has already"), "{}", refused.message());
+        assert!(refused.message().contains("already uses"), "{}", refused.message());
         let next = successor(&cluster, &v1::RotateRootRequest::default()).unwrap();
         assert_eq!(next.replaces, cluster.root_ca_cert, "`apply` compares this text with the root on record");
         assert!(!next.root_ca_cert.contains("PRIVATE KEY") && !next.cross_cert.contains("PRIVATE KEY"));

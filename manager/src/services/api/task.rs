@@ -13,7 +13,7 @@ pub fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -
         let usual = if status.is_prepared {
             "waiting for its turn to replace the previous task"
         } else {
-            "pulling the image"
+            "preparing"
         };
         status.message = held.get(&task.id).map_or(usual, String::as_str).to_owned();
     }
