@@ -31,7 +31,7 @@ mod tests {
     const HOUR_MS: u64 = 3_600_000;
 
     #[test]
-    fn s71_one_hour_certificate_is_renewed_after_30_to_48_minutes() {
+    fn one_hour_certificate_is_renewed_after_30_to_48_minutes() {
         let now_ms = 1_700_000_000_000;
         let validity = Validity::starting(now_ms, HOUR_MS);
         assert_eq!(renew_at(validity, 0), now_ms + 30 * 60_000);

@@ -22,7 +22,7 @@ const BETWEEN_TALK: Duration = Duration::from_millis(200);
 const TABLE: &str = "bridge cut";
 
 #[test]
-fn b1_isolated_host_is_reachable_soon_after_it_returns() {
+fn isolated_host_is_reachable_soon_after_it_returns() {
     let seed = number("CHAOS_SEED").unwrap_or(SEED);
     let rounds = number("CUT_OFF_ROUNDS").unwrap_or(ROUNDS);
     scenario(Setup::hosts(3).alone(), |w| {

@@ -61,7 +61,7 @@ fn wait_until_found_at(asked: &Host, name: &str, ip: &str, before: &NodeIdentity
 }
 
 #[test]
-fn s48_unreachable_manager_cannot_join() {
+fn unreachable_manager_cannot_join() {
     scenario(Setup::hosts(2), |w| {
         w.form_first(1, &[])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -82,7 +82,7 @@ fn s48_unreachable_manager_cannot_join() {
 }
 
 #[test]
-fn b4_manager_is_found_at_its_new_address() {
+fn manager_is_found_at_its_new_address() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -124,7 +124,7 @@ fn b4_manager_is_found_at_its_new_address() {
 }
 
 #[test]
-fn f25_worker_is_found_at_its_new_address() {
+fn worker_is_found_at_its_new_address() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -152,7 +152,7 @@ fn restart_all_with_new_addresses(w: &World) -> Result<Vec<String>> {
 
 /// The quorum is lost for a moment and comes back without an operator.
 #[test]
-fn f25_two_of_three_managers_change_address_at_once() {
+fn two_of_three_managers_change_address_at_once() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -166,7 +166,7 @@ fn f25_two_of_three_managers_change_address_at_once() {
 }
 
 #[test]
-fn f25_all_addresses_change_at_once() {
+fn all_addresses_change_at_once() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
@@ -197,7 +197,7 @@ fn f25_all_addresses_change_at_once() {
 }
 
 #[test]
-fn f25_rejoin_to_another_cluster_is_refused() {
+fn rejoin_to_another_cluster_is_refused() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -217,7 +217,7 @@ fn f25_rejoin_to_another_cluster_is_refused() {
 /// A new cluster is forced on h1, which also gets a new address. The other two managers do not find h1 at its old address, so
 /// they form the old cluster's quorum again, until `rejoin` moves them to h1.
 #[test]
-fn f25_rejoin_moves_nodes_to_the_recovered_cluster() {
+fn rejoin_moves_nodes_to_the_recovered_cluster() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
@@ -246,7 +246,7 @@ fn f25_rejoin_moves_nodes_to_the_recovered_cluster() {
 
 /// The managers are lost permanently, and their cluster is restored on a host that was not a member of it.
 #[test]
-fn f25_rejoin_moves_nodes_to_a_restored_cluster() {
+fn rejoin_moves_nodes_to_a_restored_cluster() {
     scenario(Setup::hosts(5), |w| {
         w.form_first(4, &["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4, h5) = (w.host(1), w.host(2), w.host(3), w.host(4), w.host(5));
@@ -278,7 +278,7 @@ fn f25_rejoin_moves_nodes_to_a_restored_cluster() {
 
 /// An address given with `--advertise-addr` stays until an operator gives another one.
 #[test]
-fn f25_rejoin_replaces_the_advertised_address() {
+fn rejoin_replaces_the_advertised_address() {
     scenario(Setup::hosts(2), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -299,7 +299,7 @@ fn f25_rejoin_replaces_the_advertised_address() {
 
 /// The messages must name the missing address and the command that helps, not an election that finds no leader.
 #[test]
-fn f25_manager_without_its_advertised_address_suggests_rejoin() {
+fn manager_without_its_advertised_address_suggests_rejoin() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -337,7 +337,7 @@ fn f25_manager_without_its_advertised_address_suggests_rejoin() {
 
 /// Managers accept a worker's address without connecting to it, so an address that cannot work is refused by its value.
 #[test]
-fn f25_worker_with_an_unusable_address_is_refused() {
+fn worker_with_an_unusable_address_is_refused() {
     scenario(Setup::hosts(2), |w| {
         w.form_first(1, &[])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -360,7 +360,7 @@ fn f25_worker_with_an_unusable_address_is_refused() {
 }
 
 #[test]
-fn f25_rejoin_of_a_removed_node_is_refused() {
+fn rejoin_of_a_removed_node_is_refused() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -389,7 +389,7 @@ fn set_hosts_entry(host: &Host, name: &str, ip: &str) -> Result<()> {
 }
 
 #[test]
-fn f25_worker_finds_its_only_manager_by_host_name() {
+fn worker_finds_its_only_manager_by_host_name() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(1, &[])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

@@ -43,7 +43,7 @@ fn network_names(host: &Host) -> Result<BTreeSet<String>> {
 
 /// A manager without room on its disk can change nothing, so `restore` must refuse before it begins.
 #[test]
-fn f08_restore_to_a_small_disk_is_refused_and_leaves_nothing() {
+fn restore_to_a_small_disk_is_refused_and_leaves_nothing() {
     scenario(Setup::hosts(2), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         let dir = h2.state_dir();
@@ -110,7 +110,7 @@ fn create_until_stopped(host: &Host, stop: &AtomicBool) -> Result<usize> {
 }
 
 #[test]
-fn b5_backup_taken_under_load_restores_the_whole_cluster() {
+fn backup_taken_under_load_restores_the_whole_cluster() {
     scenario(Setup::hosts(6).alone(), |w| {
         w.form_first(4, &["manager", "manager", "worker"])?;
         let (h1, h2, h5) = (w.host(1), w.host(2), w.host(5));
@@ -225,7 +225,7 @@ fn check_restored_cluster_works(w: &World, before: &BTreeMap<String, Value>) -> 
 }
 
 #[test]
-fn b5_restore_of_a_bad_backup_changes_nothing() {
+fn restore_of_a_bad_backup_changes_nothing() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

@@ -28,7 +28,7 @@ fn ensure_warned(host: &Host, facts: &[&str]) -> Result<()> {
 }
 
 #[test]
-fn s53_two_forced_clusters_warn_and_stay_separate() {
+fn two_forced_clusters_warn_and_stay_separate() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
@@ -122,7 +122,7 @@ fn with_forced_minority_and_worker(then: impl Fn(&Host, &Host, &Host, &Host) -> 
 }
 
 #[test]
-fn s53_worker_of_an_abandoned_branch_can_rejoin() {
+fn worker_of_an_abandoned_branch_can_rejoin() {
     with_forced_minority_and_worker(|h1, h2, _, h4| {
         h1.ctl("leave --force")?.ok()?;
         h4.ctl("rejoin 10.88.0.2:2377")?.ok()?;
@@ -142,7 +142,7 @@ fn s53_worker_of_an_abandoned_branch_can_rejoin() {
 }
 
 #[test]
-fn s53_forced_minority_does_not_end_the_majority() {
+fn forced_minority_does_not_end_the_majority() {
     with_forced_minority(|h1, h2, _| {
         let token = h2.token("manager")?;
         h1.ctl("leave --force")?.ok()?;
@@ -155,7 +155,7 @@ fn s53_forced_minority_does_not_end_the_majority() {
 }
 
 #[test]
-fn s53_rejoining_majority_keeps_its_former_raft_files() {
+fn rejoining_majority_keeps_its_former_raft_files() {
     with_forced_minority(|h1, h2, h3| {
         for host in [h3, h2] {
             host.ctl("rejoin 10.88.0.1:2377")?.ok()?;

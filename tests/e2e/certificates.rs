@@ -45,7 +45,7 @@ fn certificate_expiry(host: &Host) -> Result<String> {
 }
 
 #[test]
-fn s67_root_ca_rotation_interrupts_no_connection() {
+fn root_ca_rotation_interrupts_no_connection() {
     scenario(Setup::hosts(4), |w| {
         w.form_first(3, &["manager", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -83,7 +83,7 @@ fn s67_root_ca_rotation_interrupts_no_connection() {
 }
 
 #[test]
-fn s68_overlapping_rotations_end_with_the_last_root() {
+fn overlapping_rotations_end_with_the_last_root() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "worker"])?;
         let h1 = w.host(1);
@@ -101,7 +101,7 @@ fn s68_overlapping_rotations_end_with_the_last_root() {
 }
 
 #[test]
-fn f24_rotation_waits_for_nodes_that_are_down() {
+fn rotation_waits_for_nodes_that_are_down() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
@@ -137,7 +137,7 @@ fn f24_rotation_waits_for_nodes_that_are_down() {
 }
 
 #[test]
-fn s67_rotation_reports_the_tokens_and_users_it_invalidates() {
+fn rotation_reports_the_tokens_and_users_it_invalidates() {
     scenario(Setup::hosts(2), |w| {
         w.form_first(1, &[])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -177,7 +177,7 @@ fn s67_rotation_reports_the_tokens_and_users_it_invalidates() {
 }
 
 #[test]
-fn s67_rotation_without_quorum_names_the_missing_managers() {
+fn rotation_without_quorum_names_the_missing_managers() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         w.host(2).kill()?;
@@ -187,7 +187,7 @@ fn s67_rotation_without_quorum_names_the_missing_managers() {
 }
 
 #[test]
-fn s70_unusable_external_roots_are_refused() {
+fn unusable_external_roots_are_refused() {
     scenario(Setup::hosts(1), |w| {
         let h1 = w.host(1);
         h1.start()?;
@@ -215,7 +215,7 @@ fn s70_unusable_external_roots_are_refused() {
 
 /// Many tools that issue certificates write a certificate and its key into one file.
 #[test]
-fn s70_key_in_the_root_certificate_file_is_not_distributed() {
+fn key_in_the_root_certificate_file_is_not_distributed() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -237,7 +237,7 @@ fn s70_key_in_the_root_certificate_file_is_not_distributed() {
 }
 
 #[test]
-fn s71_certificates_are_renewed_at_50_to_80_percent_of_validity() {
+fn certificates_are_renewed_at_50_to_80_percent_of_validity() {
     scenario(Setup::hosts(3), |w| {
         let clocks = shim::load_everywhere(w)?;
         w.hosts().iter().try_for_each(Host::start)?;
@@ -283,7 +283,7 @@ fn restart_later(w: &World, seconds: i64) -> Result<()> {
 }
 
 #[test]
-fn b10_worker_with_an_expired_certificate_renews_it_by_its_key() {
+fn worker_with_an_expired_certificate_renews_it_by_its_key() {
     scenario(Setup::hosts(2), |w| {
         restart_later(w, 20 * 60 * MINUTE)?;
         within(RENEWED_WITHIN, "both nodes are ready", || w.wait_until_ready(2)).map(drop)
@@ -291,7 +291,7 @@ fn b10_worker_with_an_expired_certificate_renews_it_by_its_key() {
 }
 
 #[test]
-fn b10_worker_is_told_to_join_again_after_the_grace_period() {
+fn worker_is_told_to_join_again_after_the_grace_period() {
     scenario(Setup::hosts(2), |w| {
         restart_later(w, 27 * 60 * MINUTE)?;
         within(RENEWED_WITHIN, "the worker is told to join again", || {

@@ -17,7 +17,7 @@ fn term(host: &Host) -> Result<i64> {
 }
 
 #[test]
-fn s54_f27_force_new_cluster_works_with_expired_certificates() {
+fn force_new_cluster_works_with_expired_certificates() {
     scenario(Setup::hosts(3), |w| {
         let clocks = shim::load_everywhere(w)?;
         w.hosts().iter().try_for_each(Host::start)?;
@@ -81,7 +81,7 @@ fn join_or_fail_for_the_clock(w: &World, number: usize, role: &str) -> Result<()
 }
 
 #[test]
-fn b9_join_with_clocks_two_hours_apart_names_the_difference() {
+fn join_with_clocks_two_hours_apart_names_the_difference() {
     scenario(Setup::hosts(5), |w| {
         let clocks = shim::load_everywhere(w)?;
         for (clock, hours) in clocks.iter().zip([0, 2, -2, 2, -2]) {
@@ -98,7 +98,7 @@ fn b9_join_with_clocks_two_hours_apart_names_the_difference() {
 }
 
 #[test]
-fn b9_join_with_clocks_half_an_hour_apart_gives_no_warning() {
+fn join_with_clocks_half_an_hour_apart_gives_no_warning() {
     // The limit is half an hour; comparing the clocks takes some of it.
     const BELOW_LIMIT: i64 = HOUR / 2 - 30;
     scenario(Setup::hosts(3), |w| {
@@ -129,7 +129,7 @@ fn b9_join_with_clocks_half_an_hour_apart_gives_no_warning() {
 
 /// A host without a battery for its clock starts like this, until NTP answers.
 #[test]
-fn f17_certificate_alarm_ends_when_the_clock_is_right() {
+fn certificate_alarm_ends_when_the_clock_is_right() {
     // The pauses between attempts to renew grow to a minute.
     const DEADLINE: Duration = Duration::from_secs(90);
     scenario(Setup::hosts(2), |w| {
@@ -152,7 +152,7 @@ fn f17_certificate_alarm_ends_when_the_clock_is_right() {
 
 /// The hosts refuse each other's certificates meanwhile, which must not be taken for a removal.
 #[test]
-fn f17_managers_remain_managers_while_one_clock_is_ten_years_ahead() {
+fn managers_remain_managers_while_one_clock_is_ten_years_ahead() {
     scenario(Setup::hosts(3), |w| {
         let clocks = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;
@@ -172,7 +172,7 @@ fn f17_managers_remain_managers_while_one_clock_is_ten_years_ahead() {
 }
 
 #[test]
-fn f17_wrong_wall_clocks_cause_no_election() {
+fn wrong_wall_clocks_cause_no_election() {
     scenario(Setup::hosts(3), |w| {
         let clocks = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;

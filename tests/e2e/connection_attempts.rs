@@ -24,7 +24,7 @@ fn connections_per_second(host: &Host) -> Result<f64> {
 }
 
 #[test]
-fn f02_dead_manager_gets_few_connection_attempts() {
+fn dead_manager_gets_few_connection_attempts() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let leader = w.leader()?;
@@ -44,7 +44,7 @@ fn f02_dead_manager_gets_few_connection_attempts() {
 }
 
 #[test]
-fn f36_older_manager_is_seldom_asked_for_its_feature_level() {
+fn older_manager_is_seldom_asked_for_its_feature_level() {
     scenario(Setup::hosts(3), |w| {
         for host in w.hosts() {
             start_at_first_level(host)?;

@@ -19,7 +19,7 @@ fn raft_id(asked: &Host, name: &str) -> Result<i64> {
 }
 
 #[test]
-fn f26_copy_of_a_running_manager_does_not_start() {
+fn copy_of_a_running_manager_does_not_start() {
     scenario(Setup::hosts(4), |w| {
         w.form_first(3, &["manager", "manager"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
@@ -39,7 +39,7 @@ fn f26_copy_of_a_running_manager_does_not_start() {
 
 /// A copy that starts while the original is down takes its place.
 #[test]
-fn f26_manager_starts_only_after_its_running_copy_has_ended() {
+fn manager_starts_only_after_its_running_copy_has_ended() {
     scenario(Setup::hosts(4), |w| {
         w.form_first(3, &["manager", "manager"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
@@ -77,7 +77,7 @@ fn f26_manager_starts_only_after_its_running_copy_has_ended() {
 }
 
 #[test]
-fn f26_copy_of_a_running_worker_gets_no_session() {
+fn copy_of_a_running_worker_gets_no_session() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -120,7 +120,7 @@ fn f26_copy_of_a_running_worker_gets_no_session() {
 
 /// `swarmd` itself advises to let the copy leave.
 #[test]
-fn f26_leave_of_a_copied_worker_keeps_the_original() {
+fn leave_of_a_copied_worker_keeps_the_original() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -151,7 +151,7 @@ fn f26_leave_of_a_copied_worker_keeps_the_original() {
 }
 
 #[test]
-fn f26_manager_without_its_log_gets_a_new_raft_id() {
+fn manager_without_its_log_gets_a_new_raft_id() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h3) = (w.host(1), w.host(3));

@@ -50,7 +50,7 @@ fn manager_killed_at_any_moment_keeps_its_cluster() {
 }
 
 #[test]
-fn f33_daemon_killed_during_run_leaks_no_address() {
+fn daemon_killed_during_run_leaks_no_address() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));

@@ -9,7 +9,7 @@ use swarm_tests::traffic::{tcp_transfer, udp_echo};
 use swarm_tests::{Host, Sandbox, Setup, eventually, run, scenario, view};
 
 #[test]
-fn s79_sandboxes_ping_each_other_by_address_and_name() {
+fn sandboxes_ping_each_other_by_address_and_name() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable my_net")?.ok()?;
@@ -26,7 +26,7 @@ fn s79_sandboxes_ping_each_other_by_address_and_name() {
 }
 
 #[test]
-fn b2_vxlan_packets_use_the_data_path_addresses() {
+fn vxlan_packets_use_the_data_path_addresses() {
     scenario(Setup::hosts(2), |w| {
         for host in w.hosts() {
             host.sh(&format!("ip addr add 10.88.0.10{}/24 dev eth0", host.number))?.ok()?;
@@ -97,7 +97,7 @@ fn crash(host: &Host) -> Result<()> {
 }
 
 #[test]
-fn b11_f33_killed_daemon_interrupts_no_traffic() {
+fn killed_daemon_interrupts_no_traffic() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable my_net")?.ok()?;
@@ -124,7 +124,7 @@ fn b11_f33_killed_daemon_interrupts_no_traffic() {
 }
 
 #[test]
-fn b14_network_carries_ipv4_and_ipv6() {
+fn network_carries_ipv4_and_ipv6() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable --ipv6 six")?.ok()?;
@@ -174,7 +174,7 @@ fn traffic_continues_while_every_daemon_is_down() {
 }
 
 #[test]
-fn f34_rebooted_host_can_use_its_networks_again() {
+fn rebooted_host_can_use_its_networks_again() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable my_net")?.ok()?;

@@ -27,7 +27,7 @@ fn hosts_except<'w>(w: &'w World, than: &Host) -> Vec<&'w Host> {
 }
 
 #[test]
-fn f06_manager_ends_when_its_disk_fails_and_the_others_go_on() {
+fn manager_ends_when_its_disk_fails_and_the_others_go_on() {
     scenario(Setup::hosts(3), |w| {
         let shims = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;
@@ -84,7 +84,7 @@ fn free_disk(host: &Host) -> Result<()> {
 }
 
 #[test]
-fn f08_full_disks_stop_writes_and_nothing_else() {
+fn full_disks_stop_writes_and_nothing_else() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(mount_small_disk)?;
         w.form(&["manager", "manager"])?;
@@ -144,7 +144,7 @@ fn ensure_manager_status(asked: &Host, host: &Host, as_what: &str) -> Result<()>
 /// A manager with a full disk still answers heartbeats. It must be shown as unreachable and count as lost, and its workers must
 /// move to another manager, because what it tells them is out of date.
 #[test]
-fn f08_manager_with_a_full_disk_counts_as_lost() {
+fn manager_with_a_full_disk_counts_as_lost() {
     scenario(Setup::hosts(4), |w| {
         w.hosts().iter().take(3).try_for_each(mount_small_disk)?;
         w.form(&["manager", "manager", "worker"])?;
@@ -198,7 +198,7 @@ fn unmount_tiny_disk(host: &Host) -> Result<()> {
 }
 
 #[test]
-fn f08_manager_does_not_begin_on_a_disk_that_is_too_small() {
+fn manager_does_not_begin_on_a_disk_that_is_too_small() {
     scenario(Setup::hosts(2), |w| {
         let too_little = ["not enough disk space", "MiB there", "MiB are free"];
         let (first, tiny) = (w.host(1), w.host(2));
@@ -233,7 +233,7 @@ fn mount_own_disk(host: &Host) -> Result<()> {
 
 /// `abort` does what ext4 does after a disk error. Newer kernels then still list the file system as writable.
 #[test]
-fn f06_doctor_names_the_failed_disk_of_a_worker() {
+fn doctor_names_the_failed_disk_of_a_worker() {
     scenario(Setup::hosts(2), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         mount_own_disk(h2)?;
@@ -269,7 +269,7 @@ impl Drop for FrozenDisk<'_> {
 
 /// Regression: a manager whose disk hung counted as one on which others can rely.
 #[test]
-fn f09_manager_with_a_hanging_disk_counts_as_lost() {
+fn manager_with_a_hanging_disk_counts_as_lost() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(mount_own_disk)?;
         w.form(&["manager", "manager"])?;
@@ -314,7 +314,7 @@ fn median_write_time(asked: &Host, name: &str, count: usize) -> Result<Duration>
 
 /// One slow follower must not slow down writes either.
 #[test]
-fn f09_slow_disks_cause_no_election() {
+fn slow_disks_cause_no_election() {
     scenario(Setup::hosts(3).alone(), |w| {
         let shims = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;

@@ -24,7 +24,7 @@ fn can_encrypt(host: &Host) -> Result<bool> {
 }
 
 #[test]
-fn s103_f50_encrypted_networks_are_refused_without_esp() {
+fn encrypted_networks_are_refused_without_esp() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);

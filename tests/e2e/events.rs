@@ -182,7 +182,7 @@ fn traffic_and_round_trips_are_among_the_metrics() {
 }
 
 #[test]
-fn f20_failed_renewal_is_in_events_metrics_and_info() {
+fn failed_renewal_is_in_events_metrics_and_info() {
     scenario(Setup::hosts(3), |w| {
         form(w)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

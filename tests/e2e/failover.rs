@@ -39,7 +39,7 @@ fn start_stream(from: &Sandbox<'_>, to: &Sandbox<'_>) -> Result<Stream> {
 }
 
 #[test]
-fn s39_f01_lost_leader_is_replaced_and_returns_as_a_follower() {
+fn lost_leader_is_replaced_and_returns_as_a_follower() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let mut acknowledged = BTreeSet::new();
@@ -85,7 +85,7 @@ fn s39_f01_lost_leader_is_replaced_and_returns_as_a_follower() {
 }
 
 #[test]
-fn f02_killing_a_follower_during_snapshots_fails_no_write() {
+fn killing_a_follower_during_snapshots_fails_no_write() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h3) = (w.host(1), w.host(3));
@@ -122,7 +122,7 @@ fn f02_killing_a_follower_during_snapshots_fails_no_write() {
 }
 
 #[test]
-fn s42_f03_traffic_and_names_work_without_any_manager() {
+fn traffic_and_names_work_without_any_manager() {
     scenario(Setup::hosts(5), |w| {
         w.form(&["manager", "manager", "worker", "worker"])?;
         let (h1, h4, h5) = (w.host(1), w.host(4), w.host(5));
@@ -157,7 +157,7 @@ fn s42_f03_traffic_and_names_work_without_any_manager() {
 }
 
 #[test]
-fn s52_unreachable_follower_is_shown_and_the_others_write() {
+fn unreachable_follower_is_shown_and_the_others_write() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h3) = (w.host(1), w.host(3));
@@ -181,7 +181,7 @@ fn s52_unreachable_follower_is_shown_and_the_others_write() {
 }
 
 #[test]
-fn s56_killing_nodes_at_random_loses_no_acknowledged_write() {
+fn killing_nodes_at_random_loses_no_acknowledged_write() {
     const MANAGERS: usize = 5;
     let mut chance = Rng::new(56);
     scenario(Setup::hosts(7), |w| {
@@ -234,7 +234,7 @@ fn states_during(asked: &Host, action: impl FnOnce() -> Result<()>) -> Result<BT
 }
 
 #[test]
-fn s58_leader_change_keeps_other_sessions_and_endpoints() {
+fn leader_change_keeps_other_sessions_and_endpoints() {
     scenario(Setup::hosts(5), |w| {
         w.form(&["manager", "manager", "worker", "worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -278,7 +278,7 @@ fn s58_leader_change_keeps_other_sessions_and_endpoints() {
 }
 
 #[test]
-fn s58_sessions_of_a_lost_manager_move_and_no_node_is_down() {
+fn sessions_of_a_lost_manager_move_and_no_node_is_down() {
     scenario(Setup::hosts(5), |w| {
         w.form(&["manager", "manager", "worker", "worker"])?;
         let workers = [w.host(4), w.host(5)];
@@ -318,7 +318,7 @@ fn s58_sessions_of_a_lost_manager_move_and_no_node_is_down() {
 }
 
 #[test]
-fn s72_killed_worker_is_down_and_ready_again_when_restarted() {
+fn killed_worker_is_down_and_ready_again_when_restarted() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -340,7 +340,7 @@ fn s72_killed_worker_is_down_and_ready_again_when_restarted() {
 }
 
 #[test]
-fn f18_paused_leader_shows_no_outdated_state() {
+fn paused_leader_shows_no_outdated_state() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         for round in 0..3 {
@@ -363,7 +363,7 @@ fn f18_paused_leader_shows_no_outdated_state() {
 }
 
 #[test]
-fn f18_paused_worker_resumes_without_changing_its_networks() {
+fn paused_worker_resumes_without_changing_its_networks() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));

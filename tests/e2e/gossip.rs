@@ -40,7 +40,7 @@ fn dropped_frames(host: &Host) -> Result<i64> {
 }
 
 #[test]
-fn s97_nodes_notice_failures_without_a_manager() {
+fn nodes_notice_failures_without_a_manager() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["worker", "worker", "worker"])?;
         let (h1, h4) = (w.host(1), w.host(4));
@@ -88,7 +88,7 @@ fn s97_nodes_notice_failures_without_a_manager() {
 }
 
 #[test]
-fn f43_strangers_get_no_answer_and_old_keys_expire() {
+fn strangers_get_no_answer_and_old_keys_expire() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -205,7 +205,7 @@ fn every_manager_shows_gossip_and_session_of_each_node() {
 
 /// Datagrams to one node are lost, but streams are not. The node refutes the suspicion over a stream, so it is not declared dead.
 #[test]
-fn f14_node_that_gets_no_datagrams_is_not_declared_dead() {
+fn node_that_gets_no_datagrams_is_not_declared_dead() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

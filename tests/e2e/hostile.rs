@@ -153,7 +153,7 @@ fn slowest_network(host: &Host) -> Result<Duration> {
 }
 
 #[test]
-fn f37_a_hostile_client_at_several_ports_disturbs_nobody() {
+fn a_hostile_client_at_several_ports_disturbs_nobody() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let h2 = w.host(2);

@@ -21,7 +21,7 @@ pub fn join_line(text: &str) -> Result<(String, String)> {
 }
 
 #[test]
-fn s1_init_makes_a_leader_and_prints_the_join_line() {
+fn init_makes_a_leader_and_prints_the_join_line() {
     scenario(Setup::hosts(1), |w| {
         let h1 = w.host(1);
         h1.start()?;
@@ -43,7 +43,7 @@ fn s1_init_makes_a_leader_and_prints_the_join_line() {
 }
 
 #[test]
-fn s2_member_can_neither_init_nor_join_again() {
+fn member_can_neither_init_nor_join_again() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -61,7 +61,7 @@ fn s2_member_can_neither_init_nor_join_again() {
 }
 
 #[test]
-fn s3_init_with_several_addresses_needs_a_choice() {
+fn init_with_several_addresses_needs_a_choice() {
     scenario(Setup::hosts(1), |w| {
         let h1 = w.host(1);
         h1.sh("ip addr add 10.88.0.101/24 dev eth0")?.ok()?;
@@ -75,7 +75,7 @@ fn s3_init_with_several_addresses_needs_a_choice() {
 }
 
 #[test]
-fn s3_advertise_addr_takes_an_interface_and_a_port() {
+fn advertise_addr_takes_an_interface_and_a_port() {
     scenario(Setup::hosts(2), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         h1.start()?;
@@ -89,7 +89,7 @@ fn s3_advertise_addr_takes_an_interface_and_a_port() {
 }
 
 #[test]
-fn s4_unspecified_address_is_refused() {
+fn unspecified_address_is_refused() {
     scenario(Setup::hosts(1), |w| {
         let h1 = w.host(1);
         h1.start()?;
@@ -102,7 +102,7 @@ fn s4_unspecified_address_is_refused() {
 }
 
 #[test]
-fn s13_availability_is_set_at_init_and_join() {
+fn availability_is_set_at_init_and_join() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         w.host(1).ctl("init --availability drain")?.ok()?;
@@ -117,7 +117,7 @@ fn s13_availability_is_set_at_init_and_join() {
 }
 
 #[test]
-fn s14_invalid_addresses_are_refused() {
+fn invalid_addresses_are_refused() {
     scenario(Setup::hosts(2), |w| {
         w.form_first(1, &[])?;
         let (token, h2) = (w.host(1).token("worker")?, w.host(2));
@@ -149,7 +149,7 @@ fn s14_invalid_addresses_are_refused() {
 }
 
 #[test]
-fn s17_every_node_uses_the_chosen_data_path_port() {
+fn every_node_uses_the_chosen_data_path_port() {
     scenario(Setup::hosts(2), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         w.host(1).ctl("init --data-path-port 7777")?.ok()?;
@@ -174,7 +174,7 @@ fn s17_every_node_uses_the_chosen_data_path_port() {
 }
 
 #[test]
-fn s18_a_data_path_port_out_of_range_is_refused() {
+fn a_data_path_port_out_of_range_is_refused() {
     scenario(Setup::hosts(1), |w| {
         let h1 = w.host(1);
         h1.start()?;

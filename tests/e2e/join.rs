@@ -19,7 +19,7 @@ fn set_link(world: &World, host: usize, state: &str) -> Result<()> {
 }
 
 #[test]
-fn s6_cluster_works_over_ipv6() {
+fn cluster_works_over_ipv6() {
     scenario(Setup::hosts(2).ipv6(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         h1.start()?;
@@ -43,7 +43,7 @@ fn s6_cluster_works_over_ipv6() {
 
 #[test]
 #[expect(clippy::string_slice, reason = "the text is ASCII")]
-fn s7_bad_tokens_have_three_different_errors() {
+fn bad_tokens_have_three_different_errors() {
     scenario(Setup::hosts(3), |w| {
         w.host(1).start()?;
         w.host(1).ctl("init")?.ok()?;
@@ -72,7 +72,7 @@ fn s7_bad_tokens_have_three_different_errors() {
 }
 
 #[test]
-fn s8_the_token_decides_the_role() {
+fn the_token_decides_the_role() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["worker", "manager"])?;
         let rows = w.host(1).nodes()?;
@@ -88,7 +88,7 @@ fn s8_the_token_decides_the_role() {
 }
 
 #[test]
-fn s8_token_is_read_from_a_file_or_standard_input() {
+fn token_is_read_from_a_file_or_standard_input() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         w.host(1).ctl("init")?.ok()?;
@@ -102,7 +102,7 @@ fn s8_token_is_read_from_a_file_or_standard_input() {
 }
 
 #[test]
-fn s10_worker_and_manager_tokens_rotate_separately() {
+fn worker_and_manager_tokens_rotate_separately() {
     scenario(Setup::hosts(4), |w| {
         w.form_first(2, &["worker"])?;
         let h1 = w.host(1);
@@ -120,7 +120,7 @@ fn s10_worker_and_manager_tokens_rotate_separately() {
 }
 
 #[test]
-fn s11_unanswered_join_stays_pending_until_leave() {
+fn unanswered_join_stays_pending_until_leave() {
     scenario(Setup::hosts(2), |w| {
         w.form_first(1, &[])?;
         let (token, h2) = (w.host(1).token("worker")?, w.host(2));
@@ -138,7 +138,7 @@ fn s11_unanswered_join_stays_pending_until_leave() {
 }
 
 #[test]
-fn s12_pending_join_survives_a_daemon_restart() {
+fn pending_join_survives_a_daemon_restart() {
     scenario(Setup::hosts(2), |w| {
         w.form_first(1, &[])?;
         let (token, h2) = (w.host(1).token("worker")?, w.host(2));
@@ -158,7 +158,7 @@ fn s12_pending_join_survives_a_daemon_restart() {
 }
 
 #[test]
-fn s14_join_at_an_address_without_a_manager_is_refused() {
+fn join_at_an_address_without_a_manager_is_refused() {
     scenario(Setup::hosts(2), |w| {
         w.form_first(1, &[])?;
         let (token, h2) = (w.host(1).token("worker")?, w.host(2));
@@ -189,7 +189,7 @@ fn answer_without_tls(listener: &std::net::TcpListener) {
 }
 
 #[test]
-fn s82_node_that_left_joins_again_as_a_new_node() {
+fn node_that_left_joins_again_as_a_new_node() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let before = view::text(&w.host(2).info()?, "node_id").unwrap_or_default();

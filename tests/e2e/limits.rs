@@ -24,7 +24,7 @@ fn cpu_ticks(host: &Host) -> Result<u64> {
 }
 
 #[test]
-fn f10_manager_without_free_descriptors_keeps_working() {
+fn manager_without_free_descriptors_keeps_working() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -64,7 +64,7 @@ fn f10_manager_without_free_descriptors_keeps_working() {
 }
 
 #[test]
-fn f28_one_of_several_competing_requests_succeeds() {
+fn one_of_several_competing_requests_succeeds() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         for round in 0..4 {
@@ -94,7 +94,7 @@ fn f28_one_of_several_competing_requests_succeeds() {
 }
 
 #[test]
-fn f28_foreign_vxlan_device_is_named_and_left_alone() {
+fn foreign_vxlan_device_is_named_and_left_alone() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -125,7 +125,7 @@ fn f28_foreign_vxlan_device_is_named_and_left_alone() {
 }
 
 #[test]
-fn f46_released_address_is_given_out_again_only_once() {
+fn released_address_is_given_out_again_only_once() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));

@@ -65,7 +65,7 @@ fn wait_until_key_file_changes(host: &Host, before: &[u8]) -> Result<()> {
 }
 
 #[test]
-fn s59_locked_manager_refuses_commands_until_unlocked() {
+fn locked_manager_refuses_commands_until_unlocked() {
     scenario(Setup::hosts(2), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         let key = key_in(&init_with_autolock(w)?)?;
@@ -111,7 +111,7 @@ fn s59_locked_manager_refuses_commands_until_unlocked() {
 }
 
 #[test]
-fn s60_manager_that_was_down_locks_after_catching_up() {
+fn manager_that_was_down_locks_after_catching_up() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h3) = (w.host(1), w.host(3));
@@ -133,7 +133,7 @@ fn s60_manager_that_was_down_locks_after_catching_up() {
 }
 
 #[test]
-fn s62_manager_down_during_rotation_needs_the_old_key_once() {
+fn manager_down_during_rotation_needs_the_old_key_once() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -210,7 +210,7 @@ fn after_a_kill_at_any_moment_a_printed_key_unlocks() {
 }
 
 #[test]
-fn s64_locked_manager_leaves_only_with_force() {
+fn locked_manager_leaves_only_with_force() {
     scenario(Setup::hosts(1).alone(), |w| {
         let h1 = w.host(1);
         init_with_autolock(w)?;
@@ -226,7 +226,7 @@ fn s64_locked_manager_leaves_only_with_force() {
 }
 
 #[test]
-fn s65_key_rotation_during_writes_loses_nothing() {
+fn key_rotation_during_writes_loses_nothing() {
     scenario(Setup::hosts(1).alone(), |w| {
         let h1 = w.host(1);
         init_with_autolock(w)?;

@@ -10,7 +10,7 @@ fn node_names(host: &Host, flags: &str) -> Result<Vec<String>> {
 }
 
 #[test]
-fn s37_nodes_are_listed_in_natural_order_and_filtered() {
+fn nodes_are_listed_in_natural_order_and_filtered() {
     scenario(Setup::named(&["n1", "n10", "n2"]), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (n1, n10, n2) = (w.host(1), w.host(2), w.host(3));
@@ -56,7 +56,7 @@ fn leaders(world: &World, asked: usize) -> Result<Vec<String>> {
 }
 
 #[test]
-fn s40_follower_accepts_writes() {
+fn follower_accepts_writes() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         for asked in 1..=3 {
@@ -83,7 +83,7 @@ fn s40_follower_accepts_writes() {
 }
 
 #[test]
-fn s44_restarting_managers_in_turn_loses_nothing() {
+fn restarting_managers_in_turn_loses_nothing() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         for i in 0..5 {
@@ -113,7 +113,7 @@ fn s44_restarting_managers_in_turn_loses_nothing() {
 }
 
 #[test]
-fn s92_worker_refuses_manager_commands_and_names_a_manager() {
+fn worker_refuses_manager_commands_and_names_a_manager() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let worker = w.host(2);

@@ -32,7 +32,7 @@ fn attach_and_detach(host: &Host, name: &str, rounds: usize, held: &Mutex<BTreeS
 }
 
 #[test]
-fn s86_a_thousand_attach_and_detach_leave_nothing() {
+fn a_thousand_attach_and_detach_leave_nothing() {
     const THREADS: usize = 4;
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
@@ -81,7 +81,7 @@ fn start_many(host: &Host, network: &str, count: usize) -> Result<()> {
 }
 
 #[test]
-fn b12_two_hundred_sandboxes_start_at_once() {
+fn two_hundred_sandboxes_start_at_once() {
     scenario(Setup::hosts(1).alone(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);

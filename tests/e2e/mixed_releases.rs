@@ -55,7 +55,7 @@ fn check_writes(w: &World, managers: usize, name: &str) -> Result<()> {
 }
 
 #[test]
-fn f36_feature_level_rises_with_the_last_upgraded_manager() {
+fn feature_level_rises_with_the_last_upgraded_manager() {
     scenario(Setup::hosts(4), |w| {
         form_older(w, &["manager", "manager", "worker"])?;
         let (h1, h2, h4) = (w.host(1), w.host(2), w.host(4));
@@ -95,7 +95,7 @@ fn f36_feature_level_rises_with_the_last_upgraded_manager() {
 }
 
 #[test]
-fn f36_upgrade_can_be_rolled_back_before_the_level_rises() {
+fn upgrade_can_be_rolled_back_before_the_level_rises() {
     scenario(Setup::hosts(3), |w| {
         form_older(w, &["manager", "manager"])?;
         create_network(w.host(1), "before")?;
@@ -124,7 +124,7 @@ fn f36_upgrade_can_be_rolled_back_before_the_level_rises() {
 }
 
 #[test]
-fn f36_manager_below_the_feature_level_does_not_start() {
+fn manager_below_the_feature_level_does_not_start() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         create_config(w.host(1), "x")?.ok()?;

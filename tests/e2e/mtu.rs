@@ -36,22 +36,22 @@ fn with_underlay(underlay: u32, more: impl Fn(&World, &Sandbox<'_>, &Sandbox<'_>
 }
 
 #[test]
-fn b3_mtu_over_1280() {
+fn mtu_over_1280() {
     with_underlay(1280, |_, _, _| Ok(()));
 }
 
 #[test]
-fn b3_mtu_over_1450() {
+fn mtu_over_1450() {
     with_underlay(1450, |_, _, _| Ok(()));
 }
 
 #[test]
-fn b3_mtu_over_9000() {
+fn mtu_over_9000() {
     with_underlay(9000, |_, _, _| Ok(()));
 }
 
 #[test]
-fn b3_mtu_over_1500_follows_a_change_of_the_hosts() {
+fn mtu_over_1500_follows_a_change_of_the_hosts() {
     with_underlay(1500, |w, a, b| {
         for host in w.hosts() {
             host.sh("ip link set eth0 mtu 1400")?.ok()?;

@@ -6,7 +6,7 @@ use swarm_tests::world::{OUTSIDE, SECOND_OUTSIDE};
 use swarm_tests::{Setup, scenario};
 
 #[test]
-fn s106_known_names_are_answered_and_never_forwarded() {
+fn known_names_are_answered_and_never_forwarded() {
     scenario(Setup::hosts(2), |w| {
         let upstream =
             Upstream::start(&w.wire.net(), OUTSIDE, |_| DnsAnswer::Address([192, 0, 2, 1].into()))?;
@@ -37,7 +37,7 @@ fn s106_known_names_are_answered_and_never_forwarded() {
 }
 
 #[test]
-fn s107_a_large_answer_is_truncated_over_udp_and_whole_over_tcp() {
+fn a_large_answer_is_truncated_over_udp_and_whole_over_tcp() {
     scenario(Setup::hosts(1), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
@@ -64,7 +64,7 @@ fn s107_a_large_answer_is_truncated_over_udp_and_whole_over_tcp() {
 }
 
 #[test]
-fn s108_the_second_resolver_is_asked_and_nxdomain_is_passed_on() {
+fn the_second_resolver_is_asked_and_nxdomain_is_passed_on() {
     scenario(Setup::hosts(1), |w| {
         fn failing(_: &str) -> DnsAnswer {
             DnsAnswer::ServFail

@@ -7,7 +7,7 @@ use swarm_tests::sandbox::all_ping;
 use swarm_tests::{Setup, eventually, scenario, view, within};
 
 #[test]
-fn s78_attaching_to_a_non_attachable_network_is_refused() {
+fn attaching_to_a_non_attachable_network_is_refused() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable=false sealed")?.ok()?;
@@ -33,7 +33,7 @@ fn s78_attaching_to_a_non_attachable_network_is_refused() {
 
 #[test]
 #[expect(clippy::string_slice, reason = "the text is ASCII")]
-fn s80_network_is_found_by_name_id_or_prefix() {
+fn network_is_found_by_name_id_or_prefix() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let id = w.host(1).ctl("network create --attachable my_net")?.ok()?;
@@ -150,7 +150,7 @@ fn few_letters_of_an_id_change_nothing() {
 }
 
 #[test]
-fn s81_network_in_use_is_not_removed() {
+fn network_in_use_is_not_removed() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);
@@ -177,7 +177,7 @@ fn no_vxlan_device_is_left(host: &swarm_tests::Host) -> Result<()> {
 }
 
 #[test]
-fn s82_endpoints_of_a_node_that_leaves_are_released() {
+fn endpoints_of_a_node_that_leaves_are_released() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -205,7 +205,7 @@ fn s82_endpoints_of_a_node_that_leaves_are_released() {
 }
 
 #[test]
-fn s94_disconnected_sandbox_can_be_connected_again() {
+fn disconnected_sandbox_can_be_connected_again() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -241,7 +241,7 @@ fn s94_disconnected_sandbox_can_be_connected_again() {
 }
 
 #[test]
-fn b8_address_that_moves_to_another_host_is_reached_at_once() {
+fn address_that_moves_to_another_host_is_reached_at_once() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

@@ -31,7 +31,7 @@ fn read_audit_log(host: &Host) -> Result<String> {
 }
 
 #[test]
-fn s75_users_can_do_what_their_role_allows() {
+fn users_can_do_what_their_role_allows() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["manager"])?;
         let h3 = w.host(3);
@@ -123,7 +123,7 @@ fn commands_to_the_local_daemon_are_in_its_audit_log() {
 }
 
 #[test]
-fn s75_removed_user_is_refused_within_two_seconds() {
+fn removed_user_is_refused_within_two_seconds() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["manager"])?;
         let file = create_user(w, "anna", "admin")?;

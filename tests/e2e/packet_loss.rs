@@ -44,7 +44,7 @@ fn answered_percent(from: &Sandbox<'_>, to: &Sandbox<'_>) -> Result<u32> {
 }
 
 #[test]
-fn f14_loss_of_one_packet_in_ten_makes_no_node_down() {
+fn loss_of_one_packet_in_ten_makes_no_node_down() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "worker"])?;
         let h1 = w.host(1);
@@ -81,7 +81,7 @@ fn create_or_find(host: &Host, name: &str) -> Result<()> {
 }
 
 #[test]
-fn f16_corrupted_packets_are_dropped_and_change_nothing() {
+fn corrupted_packets_are_dropped_and_change_nothing() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "worker"])?;
         let h1 = w.host(1);

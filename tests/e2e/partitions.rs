@@ -16,7 +16,7 @@ fn term(host: &Host) -> Result<i64> {
 }
 
 #[test]
-fn s50_f11_write_to_an_isolated_leader_is_refused() {
+fn write_to_an_isolated_leader_is_refused() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let old = w.leader()?;
@@ -54,7 +54,7 @@ fn s50_f11_write_to_an_isolated_leader_is_refused() {
 }
 
 #[test]
-fn f11_isolated_managers_refuse_writes_until_they_reconnect() {
+fn isolated_managers_refuse_writes_until_they_reconnect() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let filter = TcpFilter::new(w.wire.net());
@@ -95,7 +95,7 @@ fn write_without_election(w: &World, writers: &[&Host], name: &str) -> Result<()
 }
 
 #[test]
-fn f12_one_way_and_partial_cuts_cause_no_election() {
+fn one_way_and_partial_cuts_cause_no_election() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let leader = w.leader()?;

@@ -20,7 +20,7 @@ fn role(host: &Host) -> Result<String> {
 }
 
 #[test]
-fn s41_writes_are_refused_until_the_quorum_is_back() {
+fn writes_are_refused_until_the_quorum_is_back() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let h1 = w.host(1);
@@ -48,7 +48,7 @@ fn s41_writes_are_refused_until_the_quorum_is_back() {
 }
 
 #[test]
-fn s41_reachable_managers_are_counted_without_a_quorum() {
+fn reachable_managers_are_counted_without_a_quorum() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["manager", "manager", "manager"])?;
         let h1 = w.host(1);
@@ -72,7 +72,7 @@ fn s41_reachable_managers_are_counted_without_a_quorum() {
 }
 
 #[test]
-fn s53_f27_force_new_cluster_keeps_nodes_and_networks() {
+fn force_new_cluster_keeps_nodes_and_networks() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
@@ -123,7 +123,7 @@ fn s53_f27_force_new_cluster_keeps_nodes_and_networks() {
 /// A leader that leaves hands over leadership first. After that, the former leader must still be removed from Raft before the
 /// next manager leaves, or the quorum is lost.
 #[test]
-fn s55_third_manager_works_after_two_leave_at_once() {
+fn third_manager_works_after_two_leave_at_once() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         for (round, later_ms) in [(0, 0), (1, 150), (2, 400)] {
@@ -154,7 +154,7 @@ fn s55_third_manager_works_after_two_leave_at_once() {
 }
 
 #[test]
-fn s55_last_manager_works_after_the_others_have_left() {
+fn last_manager_works_after_the_others_have_left() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

@@ -83,7 +83,7 @@ fn with_two_sandboxes(test: impl Fn(&TwoSandboxes<'_>) -> Result<()>) {
 }
 
 #[test]
-fn b7_forwarding_and_neighbour_entries_come_back() {
+fn forwarding_and_neighbour_entries_come_back() {
     with_two_sandboxes(|pair| {
         let (ip, mac) = (pair.b.ip()?, pair.b.mac()?);
         let by_hand = |script: String| move || in_overlay(pair.host, &script).map(drop);
@@ -113,7 +113,7 @@ fn b7_forwarding_and_neighbour_entries_come_back() {
 }
 
 #[test]
-fn b7_ports_addresses_and_devices_come_back() {
+fn ports_addresses_and_devices_come_back() {
     with_two_sandboxes(|pair| {
         let overlay = |script: &'static str| move || in_overlay(pair.host, script).map(drop);
         let reaches = || pair.reaches();
@@ -147,7 +147,7 @@ fn b7_ports_addresses_and_devices_come_back() {
 }
 
 #[test]
-fn b7_nft_rules_come_back() {
+fn nft_rules_come_back() {
     with_two_sandboxes(|pair| {
         let overlay_rules = || Ok::<_, anyhow::Error>(rules(&in_overlay(pair.host, "nft list ruleset")?));
         let host_rules = || Ok::<_, anyhow::Error>(rules(&pair.host.sh("nft list ruleset")?.ok()?));

@@ -38,7 +38,7 @@ fn create_network(host: &Host, name: &str) -> Result<()> {
 
 /// While a manager is being demoted it must not report a lost quorum, or advise `--force-new-cluster`.
 #[test]
-fn s24_manager_being_demoted_reports_no_lost_quorum() {
+fn manager_being_demoted_reports_no_lost_quorum() {
     scenario(Setup::hosts(5), |w| {
         w.form(&["manager", "manager", "manager", "manager"])?;
         let h1 = w.host(1);
@@ -85,7 +85,7 @@ fn check_messages_during_demotion(host: &Host) -> Result<()> {
 
 /// The node must show that it was removed, even if another manager does not answer at all.
 #[test]
-fn s33_removed_node_says_that_it_was_removed() {
+fn removed_node_says_that_it_was_removed() {
     scenario(Setup::hosts(4), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
@@ -111,7 +111,7 @@ fn s33_removed_node_says_that_it_was_removed() {
 }
 
 #[test]
-fn s23_promoted_worker_serves_as_a_manager() {
+fn promoted_worker_serves_as_a_manager() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -136,7 +136,7 @@ fn s23_promoted_worker_serves_as_a_manager() {
 }
 
 #[test]
-fn s24_demoted_follower_becomes_a_worker() {
+fn demoted_follower_becomes_a_worker() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -166,7 +166,7 @@ fn manager_whose_leave_was_refused_can_be_demoted() {
 }
 
 #[test]
-fn s25_demoting_the_leader_fails_no_command() {
+fn demoting_the_leader_fails_no_command() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -184,7 +184,7 @@ fn s25_demoting_the_leader_fails_no_command() {
 }
 
 #[test]
-fn s26_last_manager_cannot_be_demoted() {
+fn last_manager_cannot_be_demoted() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);
@@ -210,7 +210,7 @@ fn s26_last_manager_cannot_be_demoted() {
 }
 
 #[test]
-fn s31_s33_removed_node_stays_out_of_the_cluster() {
+fn removed_node_stays_out_of_the_cluster() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -251,7 +251,7 @@ fn s31_s33_removed_node_stays_out_of_the_cluster() {
 }
 
 #[test]
-fn s32_manager_must_be_demoted_before_its_removal() {
+fn manager_must_be_demoted_before_its_removal() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let h1 = w.host(1);
@@ -291,7 +291,7 @@ fn manager_demoted_while_down_comes_back_as_a_worker() {
 }
 
 #[test]
-fn s35_paused_or_drained_node_takes_no_new_endpoints() {
+fn paused_or_drained_node_takes_no_new_endpoints() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));

@@ -65,7 +65,7 @@ fn followers<'w>(w: &'w World, leader: &Host) -> Result<[&'w Host; 2]> {
 }
 
 #[test]
-fn f26_follower_that_was_set_back_joins_raft_as_a_new_member() {
+fn follower_that_was_set_back_joins_raft_as_a_new_member() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         for (round, (part, reboots)) in [("", false), ("", true), ("raft", true)].into_iter().enumerate() {
@@ -97,7 +97,7 @@ fn f26_follower_that_was_set_back_joins_raft_as_a_new_member() {
 
 /// Regression: the manager that was set back helped to elect a leader that lacked an acknowledged change.
 #[test]
-fn f26_write_survives_although_its_only_witness_was_set_back() {
+fn write_survives_although_its_only_witness_was_set_back() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let leader = w.leader()?;
@@ -126,7 +126,7 @@ fn f26_write_survives_although_its_only_witness_was_set_back() {
 
 /// The other manager cannot replace it, because every change needs both.
 #[test]
-fn f26_one_of_two_managers_that_was_set_back_catches_up() {
+fn one_of_two_managers_that_was_set_back_catches_up() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["manager"])?;
         let leader = w.leader()?;
@@ -144,7 +144,7 @@ fn f26_one_of_two_managers_that_was_set_back_catches_up() {
 }
 
 #[test]
-fn f26_single_manager_that_was_set_back_takes_over_running_addresses() {
+fn single_manager_that_was_set_back_takes_over_running_addresses() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

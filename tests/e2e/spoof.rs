@@ -6,7 +6,7 @@ use swarm_tests::sandbox::all_ping;
 use swarm_tests::{Setup, scenario};
 
 #[test]
-fn b13_forged_frames_are_dropped_at_the_port() {
+fn forged_frames_are_dropped_at_the_port() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -51,7 +51,7 @@ fn b13_forged_frames_are_dropped_at_the_port() {
 }
 
 #[test]
-fn b13_announcement_of_a_foreign_address_is_dropped() {
+fn announcement_of_a_foreign_address_is_dropped() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));

@@ -22,7 +22,7 @@ fn subnet_of(host: &Host, network: &str) -> Result<String> {
 }
 
 #[test]
-fn s85_ipam_options_are_shown_as_given() {
+fn ipam_options_are_shown_as_given() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["manager"])?;
         let h1 = w.host(1);
@@ -52,7 +52,7 @@ fn s85_ipam_options_are_shown_as_given() {
 }
 
 #[test]
-fn s89_missing_gateway_is_chosen_and_invalid_one_refused() {
+fn missing_gateway_is_chosen_and_invalid_one_refused() {
     scenario(Setup::hosts(1), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
@@ -73,7 +73,7 @@ fn s89_missing_gateway_is_chosen_and_invalid_one_refused() {
 }
 
 #[test]
-fn s90_second_subnet_is_used_when_the_first_is_full() {
+fn second_subnet_is_used_when_the_first_is_full() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));

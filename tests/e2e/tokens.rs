@@ -15,7 +15,7 @@ fn join_refused(host: &Host, token: &str) -> Result<String> {
 }
 
 #[test]
-fn s9_old_token_is_refused_after_a_rotation() {
+fn old_token_is_refused_after_a_rotation() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h3) = (w.host(1), w.host(3));
@@ -29,7 +29,7 @@ fn s9_old_token_is_refused_after_a_rotation() {
 }
 
 #[test]
-fn b6_used_up_expired_and_revoked_tokens_are_refused() {
+fn used_up_expired_and_revoked_tokens_are_refused() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn s67_identity_of_a_replaced_root_is_explained() {
+    fn identity_of_a_replaced_root_is_explained() {
         let addr = || "192.0.2.1:2377".to_owned();
         for error in [
             DialError::ForeignCa { addr: addr() },

@@ -38,7 +38,7 @@ fn external(change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
 }
 
 #[test]
-fn s70_each_unusable_root_has_its_own_error() {
+fn each_unusable_root_has_its_own_error() {
     let (good, good_key) = external(|_| {});
     let (other, other_key) = external(|_| {});
     let (expired, expired_key) = external(|params| params.not_after = rcgen::date_time_ymd(2020, 1, 1));
@@ -101,7 +101,7 @@ fn identity(ca: &RootCa, trusted: &str) -> NodeIdentity {
 }
 
 #[test]
-fn s67_cross_certificate_makes_new_root_trusted_by_old() {
+fn cross_certificate_makes_new_root_trusted_by_old() {
     let old = RootCa::generate(random::new_id(), now_ms()).unwrap();
     let (cert, key) = external(|_| {});
     let own = RootCa::successor(random::new_id(), now_ms()).unwrap();
@@ -126,7 +126,7 @@ fn s67_cross_certificate_makes_new_root_trusted_by_old() {
 }
 
 #[test]
-fn s70_extended_root_accepts_existing_certificates() {
+fn extended_root_accepts_existing_certificates() {
     let key = key();
     let root = |change: fn(&mut CertificateParams)| {
         let mut params = ca_named("Example Root");

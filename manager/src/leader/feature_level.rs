@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn f36_level_rises_only_when_every_voter_knows_it() {
+    fn level_rises_only_when_every_voter_knows_it() {
         let state = of_level(OLD, &[(1, NEW), (2, NEW), (3, OLD)]);
         assert_eq!(next_feature_level(&state, &[report(1, NEW)], NEW), None);
         assert_eq!(managers_below_level(&state, &BTreeMap::new(), NEW), format!("n3 (level {OLD})"));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn f36_new_level_carries_the_newest_values() {
+    fn new_level_carries_the_newest_values() {
         let state = of_level(OLD, &[(1, 0), (2, NEW)]);
         let later = ManagerReport { lineage: Lineage::default().after_recovery(7), ..report(2, NEW) };
         let (_, leader_records) = next_feature_level(&state, &[report(1, NEW), later], NEW).unwrap();

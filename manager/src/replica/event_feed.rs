@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn f20_trouble_of_a_ready_node_begins_and_ends() {
+    fn trouble_of_a_ready_node_begins_and_ends() {
         let (well, ill) = (with(NodeState::Ready, ""), with(NodeState::Ready, "no certificate"));
         let began = node_event(Some(&well), &ill).unwrap();
         assert_eq!(

@@ -127,7 +127,7 @@ mod tests {
 
     /// The machine with the lower level stands for an older release, which could not even decode the entry.
     #[test]
-    fn f36_entry_above_the_feature_level_stops_the_manager() {
+    fn entry_above_the_feature_level_stops_the_manager() {
         let mut old = StateMachine { features: FIRST_RELEASED_LEVEL, ..machine() };
         let command = Command::StopTasks(Vec::new());
         let bytes = Entry { request: None, now_ms: 1, command }.encode().unwrap();

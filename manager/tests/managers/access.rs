@@ -108,7 +108,7 @@ async fn user(control: &mut ControlClient<Channel>, name: &str, role: v1::UserRo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s75_each_kind_of_caller_reaches_exactly_its_methods() {
+async fn each_kind_of_caller_reaches_exactly_its_methods() {
     let host = Host::first().await;
     let (mut control, addr) = (host.control().await, host.addr.to_string());
     let nobody = admission::channel(&addr, &host.credentials.ca_digest()).await.unwrap();
@@ -149,7 +149,7 @@ async fn s75_each_kind_of_caller_reaches_exactly_its_methods() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f21_certificate_of_another_ca_is_refused() {
+async fn certificate_of_another_ca_is_refused() {
     let host = Host::first().await;
     let ours = host.credentials.peer();
     let foreign = RootCa::generate(ours.cluster, 1_000).unwrap();
@@ -163,7 +163,7 @@ async fn f21_certificate_of_another_ca_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f22_repeated_token_request_shows_no_second_secret() {
+async fn repeated_token_request_shows_no_second_secret() {
     let host = Host::first().await;
     let request = v1::CreateJoinTokenRequest {
         role: v1::Role::Worker.into(),
@@ -203,7 +203,7 @@ async fn shown_secrets_are_not_in_the_audit_log() {
 /// Checks every message that a worker receives while another node attaches endpoints to a network that the worker is
 /// not on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s75_worker_receives_only_what_its_endpoints_need() {
+async fn worker_receives_only_what_its_endpoints_need() {
     let host = Host::first().await;
     let (mine, other) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     let (shared, foreign) =

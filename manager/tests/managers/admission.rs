@@ -122,7 +122,7 @@ async fn asked_again(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f23_used_token_admits_only_the_same_key_again() {
+async fn used_token_admits_only_the_same_key_again() {
     let host = Host::first().await;
     let create = v1::CreateJoinTokenRequest {
         role: v1::Role::Worker.into(),
@@ -142,7 +142,7 @@ async fn f23_used_token_admits_only_the_same_key_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f23_repeated_join_respects_later_changes_of_the_node() {
+async fn repeated_join_respects_later_changes_of_the_node() {
     let host = Host::first().await;
     let (_, mut request) = admission_request("w1");
     request.token = host.token(Role::Worker).await.to_string();

@@ -17,7 +17,7 @@ fn heartbeat() -> v1::WorkerMessage {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s73_heartbeat_before_registration_is_an_error() {
+async fn heartbeat_before_registration_is_an_error() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let mut dispatcher = worker.dispatcher(&host).await;
@@ -29,7 +29,7 @@ async fn s73_heartbeat_before_registration_is_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s74_node_that_registers_too_often_has_to_wait() {
+async fn node_that_registers_too_often_has_to_wait() {
     let host = Host::first().await;
     let (worker, other) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     for _ in 0..3 {
@@ -42,7 +42,7 @@ async fn s74_node_that_registers_too_often_has_to_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s75_the_control_api_is_closed_to_workers_and_strangers() {
+async fn the_control_api_is_closed_to_workers_and_strangers() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let mut control = control_of(&worker.credentials, host.addr).await;
@@ -61,7 +61,7 @@ async fn s75_the_control_api_is_closed_to_workers_and_strangers() {
 
 /// A session is a stream. There is no ID with which another node could take part in it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s75_session_belongs_to_the_node_in_the_certificate() {
+async fn session_belongs_to_the_node_in_the_certificate() {
     let host = Host::first().await;
     let (one, two) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     let mut first = Session::open(&one, &host, &[]).await.unwrap();
@@ -78,7 +78,7 @@ async fn s75_session_belongs_to_the_node_in_the_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s76_first_assignment_is_complete() {
+async fn first_assignment_is_complete() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
@@ -91,7 +91,7 @@ async fn s76_first_assignment_is_complete() {
 
 /// Without this, the failure of a manager would make the others send thousands of complete assignments at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s76_new_session_continues_from_the_last_assignment() {
+async fn new_session_continues_from_the_last_assignment() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
@@ -114,7 +114,7 @@ async fn s76_new_session_continues_from_the_last_assignment() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s77_open_session_learns_of_new_managers() {
+async fn open_session_learns_of_new_managers() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let mut session = Session::open(&worker, &host, &[]).await.unwrap();

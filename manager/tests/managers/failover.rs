@@ -39,7 +39,7 @@ fn all_different<T: Ord + Debug>(what: &str, values: impl Iterator<Item = T>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s87_f46_thousand_changes_while_the_leader_is_killed() {
+async fn thousand_changes_while_the_leader_is_killed() {
     let first = Host::first().await;
     let hosts = [Host::joined(&first, "n2").await, Host::joined(&first, "n3").await];
     first.create_network("shared").await.unwrap();

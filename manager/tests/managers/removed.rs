@@ -55,7 +55,7 @@ fn assert_epoch_unchanged(host: &Host) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f21_certificate_of_a_removed_manager_is_useless() {
+async fn certificate_of_a_removed_manager_is_useless() {
     let host = Host::first().await;
     let identity = admit(host.addr, &host.token(Role::Manager).await, "m2").await.unwrap();
     let removed = Credentials::new(identity).unwrap();
@@ -79,7 +79,7 @@ async fn f21_certificate_of_a_removed_manager_is_useless() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f21_reported_epochs_and_addresses_need_confirmation() {
+async fn reported_epochs_and_addresses_need_confirmation() {
     let first = Host::first().await;
     let second = Host::joined(&first, "n2").await;
     let third = Host::joined(&second, "n3").await;
@@ -152,7 +152,7 @@ async fn serve_false_answers(answers: FalseAnswers, credentials: &Credentials) -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f21_only_listed_managers_report_the_last_known_address() {
+async fn only_listed_managers_report_the_last_known_address() {
     let host = Host::first().await;
     let me = Dialler::new(host.credentials.clone());
     let identity = admit(host.addr, &host.token(Role::Manager).await, "m2").await.unwrap();

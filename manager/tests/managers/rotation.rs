@@ -65,7 +65,7 @@ async fn session(credentials: &Credentials, host: &Host, hostname: &str) -> mpsc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s67_both_roots_are_valid_until_all_nodes_have_renewed() {
+async fn both_roots_are_valid_until_all_nodes_have_renewed() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let (old_token, before) = (host.token(Role::Worker).await, worker.credentials.ca_digest());
@@ -107,7 +107,7 @@ async fn s67_both_roots_are_valid_until_all_nodes_have_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s67_user_created_during_a_rotation_outlives_the_old_root() {
+async fn user_created_during_a_rotation_outlives_the_old_root() {
     let host = Host::first().await;
     rotate(&host, "", "").await.unwrap();
     let (key, csr_der) = new_key_and_csr().unwrap();
@@ -137,7 +137,7 @@ async fn s67_user_created_during_a_rotation_outlives_the_old_root() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s68_certificate_of_an_abandoned_root_can_be_renewed() {
+async fn certificate_of_an_abandoned_root_can_be_renewed() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     rotate(&host, "", "").await.unwrap();
@@ -158,7 +158,7 @@ fn external() -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s70_invalid_external_roots_are_rejected_a_valid_one_issues() {
+async fn invalid_external_roots_are_rejected_a_valid_one_issues() {
     let host = Host::first().await;
     let ((good, key), (other, other_key)) = (external(), external());
     let cases = [
@@ -216,7 +216,7 @@ async fn renew_by_key(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn b10_expired_certificate_renews_by_its_key_within_the_grace_period() {
+async fn expired_certificate_renews_by_its_key_within_the_grace_period() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let ours = cluster(&host);
@@ -246,7 +246,7 @@ async fn b10_expired_certificate_renews_by_its_key_within_the_grace_period() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s20_a_certificate_of_another_cluster_or_ca_renews_nothing() {
+async fn a_certificate_of_another_cluster_or_ca_renews_nothing() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let ours = cluster(&host);

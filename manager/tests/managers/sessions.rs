@@ -151,7 +151,7 @@ async fn state_of(host: &Host, hostname: &str) -> v1::NodeState {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s76_session_gets_only_changes_of_its_own_networks() {
+async fn session_gets_only_changes_of_its_own_networks() {
     let host = Host::first().await;
     let (one, two) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     host.create_network("web").await.unwrap();
@@ -199,7 +199,7 @@ async fn node_without_a_session_is_lost_and_ready_with_a_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s72_missed_heartbeats_end_a_session() {
+async fn missed_heartbeats_end_a_session() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let (mut session, _to_manager) = Session::open_silent(&worker, &host, &[]).await.unwrap();
@@ -311,7 +311,7 @@ async fn node_that_left_has_no_endpoints_and_no_permissions() {
 
 /// A copy of a node's files has its certificate but does not know its session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f26_only_the_holder_of_the_session_may_leave() {
+async fn only_the_holder_of_the_session_may_leave() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
@@ -330,7 +330,7 @@ async fn f26_only_the_holder_of_the_session_may_leave() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s75_endpoints_are_made_for_the_caller_only() {
+async fn endpoints_are_made_for_the_caller_only() {
     let host = Host::first().await;
     let (one, two) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     host.create_network("web").await.unwrap();

@@ -61,7 +61,7 @@ fn restored(golden: &Golden) -> State {
 }
 
 #[test]
-fn f36_earlier_logs_give_the_same_results() {
+fn earlier_logs_give_the_same_results() {
     for (level, golden) in levels() {
         let state = replayed(level, &golden);
         assert!(keeps(&value(&pack(&state.snapshot())), &value(&golden.snapshot)), "level {level}");
@@ -102,7 +102,7 @@ fn services_of_level_9_give_the_same_state_and_migrate_without_a_new_task() {
 }
 
 #[test]
-fn f36_earlier_snapshots_are_restored() {
+fn earlier_snapshots_are_restored() {
     for (level, golden) in levels() {
         let state = restored(&golden);
         assert_eq!(state.cluster().unwrap().feature_level, level);
@@ -138,7 +138,7 @@ fn read_message(name: &str, bytes: &[u8]) {
 }
 
 #[test]
-fn f36_earlier_messages_and_unknown_fields_are_accepted() {
+fn earlier_messages_and_unknown_fields_are_accepted() {
     for (_, golden) in levels() {
         assert!(golden.messages.len() >= 7);
         golden.messages.iter().for_each(|(name, bytes)| read_message(name, bytes));
@@ -148,7 +148,7 @@ fn f36_earlier_messages_and_unknown_fields_are_accepted() {
 /// A manager of an older release has dropped fields that it did not know. After its upgrade, its copy of the state
 /// differs from the others until the level is raised. Until then, no decision may depend on these fields.
 #[test]
-fn f36_upgraded_and_newer_managers_agree_from_the_new_level_on() {
+fn upgraded_and_newer_managers_agree_from_the_new_level_on() {
     let (old_level, new_level) = (FIRST_RELEASED_LEVEL, FIRST_RELEASED_LEVEL + 1);
     let golden = golden::read(old_level);
     let (mut newer, mut upgraded) = (replayed(old_level, &golden), restored(&golden));

@@ -7,7 +7,7 @@ use net::{World, eventually, must};
 use swarm_netns::NetNs;
 
 #[test]
-fn f28_a_foreign_vxlan_with_our_vni_is_reported_and_kept() {
+fn a_foreign_vxlan_with_our_vni_is_reported_and_kept() {
     let mut world = World::new(2, 1500);
     let network = world.network(1, &["10.0.1.0/24"], |_| {});
     let a = world.sandbox(0, 1);

@@ -119,7 +119,7 @@ async fn failed_write_is_an_error_and_the_next_one_may_work() {
 }
 
 #[test]
-fn f33_file_of_the_first_releases_is_imported_once() {
+fn file_of_the_first_releases_is_imported_once() {
     let dir = tempfile::tempdir().unwrap();
     let (path, former) = (dir.path().join("sandboxes"), dir.path().join("sandboxes.json"));
     let contents = Contents { releasing: [id(7)].into(), ..Contents::default() };

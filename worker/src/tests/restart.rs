@@ -8,7 +8,7 @@ use swarm_netns::NetNs;
 use swarm_proto::v1;
 
 #[test]
-fn f33_running_sandboxes_are_kept_untouched_without_a_manager() {
+fn running_sandboxes_are_kept_untouched_without_a_manager() {
     on_a_host(|host| async move {
         let Attached { manager, worker, ns, .. } = host.attach_one().await;
         let before = worker.get("a", Purpose::Show).unwrap();
@@ -59,7 +59,7 @@ fn unfinished_sandbox_is_removed_at_the_next_start() {
 }
 
 #[test]
-fn f33_attach_interrupted_in_the_kernel_is_finished() {
+fn attach_interrupted_in_the_kernel_is_finished() {
     on_a_host(|host| async move {
         let Attached { manager, worker, ns, .. } = host.attach_one().await;
         worker.shutdown().await;
@@ -92,7 +92,7 @@ fn reboot(host: &Host, path: &Path) -> NetNs {
 }
 
 #[test]
-fn f34_host_restart_ends_commands_and_rebuilds_attached() {
+fn host_restart_ends_commands_and_rebuilds_attached() {
     on_a_host(|host| async move {
         let Attached { manager, worker, path, ns } = host.attach_one().await;
         let pending = worker.run(create("web", &["net"])).await.unwrap();

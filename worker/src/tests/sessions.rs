@@ -27,7 +27,7 @@ fn session_brings_complete_assignment_then_changes() {
 }
 
 #[test]
-fn s76_gap_restarts_the_session_with_a_complete_assignment() {
+fn gap_restarts_the_session_with_a_complete_assignment() {
     on_a_host(|host| async move {
         let manager = MockManager::start().await;
         let worker = host.worker(&[&manager]).await;
@@ -148,7 +148,7 @@ fn older_complete_assignment_is_refused_at_first() {
 }
 
 #[test]
-fn s73_worker_registers_again_after_its_session_ends() {
+fn worker_registers_again_after_its_session_ends() {
     on_a_host(|host| async move {
         let manager = MockManager::start().await;
         let worker = host.worker(&[&manager]).await;
@@ -169,7 +169,7 @@ fn s73_worker_registers_again_after_its_session_ends() {
 }
 
 #[test]
-fn s74_refused_worker_retries_more_slowly_and_gets_in_later() {
+fn refused_worker_retries_more_slowly_and_gets_in_later() {
     on_a_host(|host| async move {
         let manager = MockManager::start().await;
         manager.table.lock().refuse_sessions = Some(Status::unavailable("too many sessions"));

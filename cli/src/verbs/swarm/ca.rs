@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn s67_invalid_tokens_and_users_are_counted() {
+    fn invalid_tokens_and_users_are_counted() {
         assert!(
             invalidated_message(0, 0).contains("join-token") && !invalidated_message(0, 0).contains("Users")
         );

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn f24_missing_nodes_are_named() {
+    fn missing_nodes_are_named() {
         assert_eq!(rotation_progress(&rotation(&["h2"], &[])), "in progress: 4 of 5 nodes, missing: h2");
         let both = rotation(&["h2"], &["h4", "h5"]);
         assert_eq!(
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn f24_wait_for_absent_nodes_ends_without_a_terminal() {
+    fn wait_for_absent_nodes_ends_without_a_terminal() {
         let long_ago = Instant::now().checked_sub(MAX_STALL_ALL_AWAY + Duration::from_secs(1)).unwrap();
         let waits = |terminal, rotation: &RootRotation| {
             let renewed = Some(rotation.renewed);

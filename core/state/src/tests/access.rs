@@ -32,7 +32,7 @@ fn only_token(log: &Log) -> &IssuedToken {
 }
 
 #[test]
-fn b6_a_token_admits_only_as_many_nodes_as_it_has_uses() {
+fn a_token_admits_only_as_many_nodes_as_it_has_uses() {
     let mut log = Log::new();
     log.ask(token(1, Some(2), None));
     assert!(matches!(log.ask(join(10, 1)), Reply::Node(node) if node.labels["rack"] == "r1"));
@@ -46,7 +46,7 @@ fn b6_a_token_admits_only_as_many_nodes_as_it_has_uses() {
 }
 
 #[test]
-fn b6_expired_revoked_and_unknown_tokens_are_rejected() {
+fn expired_revoked_and_unknown_tokens_are_rejected() {
     let mut log = Log::new();
     let end = log.now_ms + HOUR;
     log.ask(token(1, None, Some(end)));
@@ -127,7 +127,7 @@ fn the_token_that_ended_first_is_replaced_by_a_new_one() {
 
 /// A manager that is not upgraded yet applies the same entry and must come to the same state.
 #[test]
-fn f36_below_level_7_ended_tokens_are_not_replaced() {
+fn below_level_7_ended_tokens_are_not_replaced() {
     let (mut log, end) = full_of_tokens();
     log.now_ms = end + HOUR;
     set_level(&mut log, EVICTION_LEVEL - 1);

@@ -97,7 +97,7 @@ fn settings_of_dockers_clients_need_their_level() {
 }
 
 #[test]
-fn s67_the_old_root_is_valid_until_every_node_has_renewed() {
+fn the_old_root_is_valid_until_every_node_has_renewed() {
     let mut log = Log::new();
     assert_eq!(log.ask(rotate(0, 1)), Reply::Done);
     let cluster = log.state.cluster().unwrap().clone();
@@ -149,7 +149,7 @@ fn a_key_proposed_with_a_certificate_is_not_sent_to_nodes() {
 }
 
 #[test]
-fn s68_a_second_rotation_replaces_the_first() {
+fn a_second_rotation_replaces_the_first() {
     let mut log = Log::new();
     log.ask(rotate(0, 1));
     let first = number(&log).unwrap();
@@ -178,7 +178,7 @@ fn s68_a_second_rotation_replaces_the_first() {
 
 /// Outdated tokens and users are still listed, marked as such.
 #[test]
-fn s67_tokens_and_users_of_a_removed_root_are_outdated() {
+fn tokens_and_users_of_a_removed_root_are_outdated() {
     use super::access::{join, token, user};
     let mut log = Log::new();
     log.ask(token(1, None, None));
@@ -210,7 +210,7 @@ fn s67_tokens_and_users_of_a_removed_root_are_outdated() {
 
 /// Managers below `OUTDATED_LEVEL` would drop the mark, and their state would differ from that of other managers.
 #[test]
-fn f36_tokens_are_not_marked_as_outdated_below_that_level() {
+fn tokens_are_not_marked_as_outdated_below_that_level() {
     let mut log = Log::new();
     let cluster = log.state.tables.cluster.as_mut().unwrap();
     alloc::sync::Arc::make_mut(cluster).feature_level = OUTDATED_LEVEL - 1;
@@ -223,7 +223,7 @@ fn f36_tokens_are_not_marked_as_outdated_below_that_level() {
 }
 
 #[test]
-fn f24_a_rotation_waits_for_new_nodes_but_not_for_removed_ones() {
+fn a_rotation_waits_for_new_nodes_but_not_for_removed_ones() {
     let mut log = Log::new();
     log.ask(rotate(0, 1));
     log.ask(Command::RemoveNode { node: id(3), force: true });

@@ -34,7 +34,7 @@ fn addresses_and_their_macs_are_allocated_in_order() {
 }
 
 #[test]
-fn f46_a_resting_address_is_only_given_out_on_request() {
+fn a_resting_address_is_only_given_out_on_request() {
     let mut log = with_network("172.30.0.0/29");
     for n in 2..7 {
         log.attach(1, endpoint(n, 1, &format!("e{n}")));
@@ -239,7 +239,7 @@ fn an_existing_endpoint_is_returned_unchanged() {
 }
 
 #[test]
-fn f46_release_ignores_missing_and_rejects_foreign_endpoints() {
+fn release_ignores_missing_and_rejects_foreign_endpoints() {
     let mut log = with_network("172.30.0.0/24");
     log.attach(1, endpoint(1, 1, "one"));
     log.attach(2, endpoint(2, 1, "two"));

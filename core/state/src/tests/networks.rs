@@ -79,7 +79,7 @@ fn subnets_avoid_the_hosts_routes() {
 }
 
 #[test]
-fn f46_a_subnet_is_reused_when_the_pool_is_exhausted() {
+fn a_subnet_is_reused_when_the_pool_is_exhausted() {
     let mut log = Log::with(settings("10.9.0.0/26", 28));
     for n in 1..4 {
         log.network(n, spec(&format!("n{n}")));
@@ -115,7 +115,7 @@ fn gateways_and_ipam_are_used_as_requested() {
 }
 
 #[test]
-fn f28_network_names_ids_and_vnis_are_unique() {
+fn network_names_ids_and_vnis_are_unique() {
     let mut log = Log::new();
     let vni = Vni::new(5000);
     log.network(1, NetworkSpec { vni, ..spec("Web") });

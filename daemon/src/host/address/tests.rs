@@ -84,7 +84,7 @@ fn data_path_address_must_belong_to_this_host() {
 }
 
 #[test]
-fn s3_advertised_port_is_listened_on() {
+fn advertised_port_is_listened_on() {
     let addresses = host(&[("eth0", "10.1.0.1")]);
     let chosen = |advertise, listen| {
         let chosen =

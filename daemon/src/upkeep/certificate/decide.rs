@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn s71_certificate_is_renewed_when_due() {
+    fn certificate_is_renewed_when_due() {
         assert_eq!(next_step(&at(10)), Step::Wait { for_ms: 50 });
         assert_eq!(next_step(&at(60)), Step::Renew { due: Due::Age });
         assert_eq!(next_step(&at(100)), Step::Renew { due: Due::OutOfTime });
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn s67_new_root_is_trusted_before_the_renewal() {
+    fn new_root_is_trusted_before_the_renewal() {
         let rotating = |trusted: &str, issuing| CertificateStatus {
             named: "old+new",
             named_issuing: NEW,

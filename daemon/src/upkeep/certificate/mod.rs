@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s67_renewal_by_the_wrong_root_counts_as_failed() {
+    fn renewal_by_the_wrong_root_counts_as_failed() {
         let (one, other) = (CaDigest::from_bytes([1; 32]), CaDigest::from_bytes([2; 32]));
         assert!(check_new_root(Due::Root, Some(one), Some(one)).is_ok());
         assert!(check_new_root(Due::Age, Some(one), Some(other)).is_ok());

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn b9_clock_off_by_more_than_half_an_hour_is_reported() {
+    fn clock_off_by_more_than_half_an_hour_is_reported() {
         let half = i64::try_from(HARMLESS_MS).unwrap();
         assert_eq!((clock_warning(half), clock_warning(-half)), (None, None));
         let said = clock_warning(2 * 3_600_000 + 5 * 60_000).unwrap();
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn s70_root_that_expires_soon_gives_a_warning() {
+    fn root_that_expires_soon_gives_a_warning() {
         assert_eq!(root_warning(ROOT_WARNING_MS, 0), None);
         let said = root_warning(ROOT_WARNING_MS - MINUTE_MS, 0).unwrap();
         assert!(said.contains("expires in 29 d 23 h") && said.contains("ca --rotate"), "{said}");
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn f20_failing_renewal_says_how_long_the_certificate_is_valid() {
+    fn failing_renewal_says_how_long_the_certificate_is_valid() {
         assert_eq!(renewal_warning("", 100, 0), None);
         let said = renewal_warning("nobody answers", 3 * 86_400_000, 0).unwrap();
         assert!(said.contains("valid for another 3 d 0 h") && said.ends_with("nobody answers"), "{said}");

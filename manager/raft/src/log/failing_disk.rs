@@ -107,7 +107,7 @@ async fn append(log: &mut LogStore, index: u64) -> io::Result<Answer> {
 }
 
 #[tokio::test]
-async fn f06_nothing_is_acknowledged_after_a_failed_flush() {
+async fn nothing_is_acknowledged_after_a_failed_flush() {
     let disk = Arc::new(FakeDisk::default());
     let mut log = open(&disk);
     append(&mut log, 0).await.unwrap().await.unwrap().unwrap();

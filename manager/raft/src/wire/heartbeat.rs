@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn f09_slow_disk_delays_entries_and_votes_but_no_heartbeat() {
+    async fn slow_disk_delays_entries_and_votes_but_no_heartbeat() {
         let (disk, dir) = (Arc::new(FakeDisk::default()), tempfile::tempdir().unwrap());
         let (raft, log) = follower(&disk, dir.path()).await;
         let members = [1, 2, 3].map(|id| (id, Member::default()));

@@ -5,7 +5,7 @@ use swarm_raft::{ProposeError, Role};
 use crate::rig::Rig;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f08_leader_with_full_disk_hands_over_and_catches_up_later() {
+async fn leader_with_full_disk_hands_over_and_catches_up_later() {
     let rig = Rig::group(3).await;
     rig.propose(&[1], b"before").await;
     rig.full.lock().insert(1);
@@ -23,7 +23,7 @@ async fn f08_leader_with_full_disk_hands_over_and_catches_up_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f08_group_with_full_disks_is_readable_and_recovers() {
+async fn group_with_full_disks_is_readable_and_recovers() {
     let rig = Rig::group(3).await;
     rig.propose(&[1], b"before").await;
     rig.full.lock().extend([1, 2, 3]);

@@ -50,7 +50,7 @@ async fn restarted_group_keeps_all_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f12_returning_voter_does_not_disturb_the_leader() {
+async fn returning_voter_does_not_disturb_the_leader() {
     let rig = Rig::group(3).await;
     until("all to follow", || {
         rig.nodes.values().all(|n| n.raft.status().leader.is_some_and(|(id, _)| id == 1))
@@ -72,7 +72,7 @@ async fn f12_returning_voter_does_not_disturb_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f11_leader_without_majority_neither_writes_nor_reads() {
+async fn leader_without_majority_neither_writes_nor_reads() {
     let rig = Rig::group(3).await;
     rig.propose(&[1], b"first").await;
     rig.network.cut_off(1, &[2, 3]);

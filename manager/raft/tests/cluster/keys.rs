@@ -20,7 +20,7 @@ async fn load(rig: &Rig, stop: &AtomicBool) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s65_key_change_under_load_reseals_everything() {
+async fn key_change_under_load_reseals_everything() {
     let mut rig = Rig::group(3).await;
     // Enough for several snapshots and several ranges of the log.
     for n in 0..600u32 {

@@ -13,7 +13,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f26_member_restored_from_a_disk_snapshot_neither_votes_nor_takes_entries() {
+async fn member_restored_from_a_disk_snapshot_neither_votes_nor_takes_entries() {
     let mut rig = Rig::group(3).await;
     rig.propose(&[1, 2, 3], b"before").await;
     rig.wait_until_equal().await;
@@ -56,7 +56,7 @@ async fn f26_member_restored_from_a_disk_snapshot_neither_votes_nor_takes_entrie
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f26_unchecked_member_votes_only_once_it_is_checked() {
+async fn unchecked_member_votes_only_once_it_is_checked() {
     let mut rig = Rig::group(3).await;
     rig.propose(&[1, 2, 3], b"before").await;
     rig.wait_until_equal().await;

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn b10_expired_certificate_renews_only_within_the_grace_period() {
+    fn expired_certificate_renews_only_within_the_grace_period() {
         assert_eq!(verdict(ours(), 0), Ok(()));
         assert_eq!(verdict(ours(), 30 * DAY_MS), Ok(()));
         let late = verdict(ours(), 31 * DAY_MS).unwrap_err();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn s20_a_certificate_of_another_cluster_is_rejected() {
+    fn a_certificate_of_another_cluster_is_rejected() {
         let given = ClusterId::from_random([2; 16]);
         assert_eq!(verdict(given, 0), Err(GraceError::OtherCluster { given, ours: ours() }));
     }

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn s74_fourth_session_within_eight_seconds_has_to_wait() {
+    fn fourth_session_within_eight_seconds_has_to_wait() {
         let (mut session_limiter, start) = (SessionLimiter::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         for second in 0..3 {
