@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use swarm_model::escape_json;
 
 /// A configuration has a few hundred bytes, or a few thousand with the results of many plugins.
-const MOST_INPUT_BYTES: u64 = 1 << 20;
+const MAX_INPUT_BYTES: u64 = 1 << 20;
 
 const USAGE: &str = "\
 swarm-cni is called by container runtimes, not by hand.
@@ -61,9 +61,9 @@ enum Invocation {
 /// Reads all of standard input.
 fn input() -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    io::stdin().lock().take(MOST_INPUT_BYTES + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MOST_INPUT_BYTES {
-        return Err(io::Error::other(format!("more than {MOST_INPUT_BYTES} bytes")));
+    io::stdin().lock().take(MAX_INPUT_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_INPUT_BYTES {
+        return Err(io::Error::other(format!("more than {MAX_INPUT_BYTES} bytes")));
     }
     Ok(bytes)
 }

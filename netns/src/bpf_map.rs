@@ -12,7 +12,7 @@ const UPDATE_BATCH: libc::c_int = 26;
 /// `BPF_MAP_TYPE_HASH`.
 const HASH: u64 = 1;
 /// Entries that are read with one system call. The kernel returns whole buckets, and a bucket has only a few.
-const MOST_READ: usize = 4096;
+const MAX_READ: usize = 4096;
 
 /// The part of `union bpf_attr` for these commands.
 #[repr(C)]
@@ -54,7 +54,7 @@ pub fn read_entries<const K: usize, const V: usize>(
     map: BorrowedFd<'_>,
 ) -> io::Result<Vec<([u8; K], [u8; V])>> {
     check_sizes::<K, V>(map)?;
-    let (mut keys, mut values) = (vec![[0; K]; MOST_READ], vec![[0; V]; MOST_READ]);
+    let (mut keys, mut values) = (vec![[0; K]; MAX_READ], vec![[0; V]; MAX_READ]);
     let mut found = Vec::new();
     // The kernel writes four bytes here, the number of a bucket.
     let (mut from, mut next) = (0u64, 0u64);
@@ -64,7 +64,7 @@ pub fn read_entries<const K: usize, const V: usize>(
             next: (&raw mut next).expose_provenance() as u64,
             keys: keys.as_mut_ptr().expose_provenance() as u64,
             values: values.as_mut_ptr().expose_provenance() as u64,
-            count: MOST_READ as u32,
+            count: MAX_READ as u32,
             ..Batch::default()
         };
         // SAFETY: both buffers have room for `count` items of the map's sizes, and `next` for more than a bucket's number.

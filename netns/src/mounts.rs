@@ -32,8 +32,8 @@ pub fn remove(path: &Path) -> Result<(), NsError> {
 }
 
 fn remove_here(path: &Path) -> Result<(), NsError> {
-    const MOST_LAYERS: usize = 16;
-    for _ in 0..MOST_LAYERS {
+    const MAX_LAYERS: usize = 16;
+    for _ in 0..MAX_LAYERS {
         match umount2(path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
             Ok(()) => {}
             Err(Errno::EINVAL | Errno::ENOENT) => break,

@@ -13,7 +13,7 @@ const ROUNDS: usize = 11;
 /// This many sandboxes are attached at a time, to get to the next size.
 const AT_ONCE: usize = 50;
 /// `run` and `rm` may take this many times longer on the fullest host than on the emptiest.
-const MOST_GROWTH: f64 = 1.5;
+const MAX_GROWTH: f64 = 1.5;
 
 struct Measured {
     sandboxes: usize,
@@ -60,7 +60,7 @@ fn row(command: &str, all: &[Measured], of: fn(&Measured) -> &Sample) -> Vec<Row
         let row = Row::new(&what, of(one).range("ms"));
         let growth = of(one).median() / fewest;
         if one.sandboxes == SIZES[SIZES.len() - 1] {
-            row.goal(&format!("≤ {MOST_GROWTH} times the result with {}", SIZES[0]), growth <= MOST_GROWTH)
+            row.goal(&format!("≤ {MAX_GROWTH} times the result with {}", SIZES[0]), growth <= MAX_GROWTH)
         } else {
             row
         }

@@ -23,7 +23,7 @@ const UNCOUNTED: usize = 100;
 const GOAL_MS: f64 = 0.5;
 const DAY_MS: u64 = 24 * 3_600_000;
 /// A handshake takes two round trips; after this many, something is wrong.
-const MOST_TURNS: usize = 10;
+const MAX_TURNS: usize = 10;
 
 pub fn rows(_: &Rig) -> Result<Vec<Row>> {
     let [manager, worker] = members()?;
@@ -61,7 +61,7 @@ fn handshake(server: &Arc<ServerConfig>, client: &Arc<ClientConfig>) -> Result<D
     let begun = own_time()?;
     let mut manager = ServerConnection::new(server.clone())?;
     took += own_time()?.saturating_sub(begun);
-    for _ in 0..MOST_TURNS {
+    for _ in 0..MAX_TURNS {
         let mut asked = Vec::new();
         while caller.wants_write() {
             caller.write_tls(&mut asked)?;
@@ -85,7 +85,7 @@ fn handshake(server: &Arc<ServerConfig>, client: &Arc<ClientConfig>) -> Result<D
         }
         answer.clear();
     }
-    anyhow::bail!("the handshake is not complete after {MOST_TURNS} turns")
+    anyhow::bail!("the handshake is not complete after {MAX_TURNS} turns")
 }
 
 /// The server reads the caller's messages and answers.

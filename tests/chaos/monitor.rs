@@ -16,8 +16,8 @@ use tokio::time::sleep;
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const LIMIT: Duration = Duration::from_secs(2);
 /// Much more than a daemon needs for these few objects, even in a debug build.
-const MOST_MEMORY_KB: u64 = 300 * 1024;
-const MOST_DESCRIPTORS: usize = 600;
+const MAX_MEMORY_KB: u64 = 300 * 1024;
+const MAX_DESCRIPTORS: usize = 600;
 
 /// The terms, leaders and applied entries that managers have reported.
 #[derive(Default)]
@@ -129,10 +129,10 @@ impl ResourceUse {
 
     pub fn problem(&self) -> Option<String> {
         let Self { memory_kb, descriptors } = *self;
-        (memory_kb > MOST_MEMORY_KB || descriptors > MOST_DESCRIPTORS).then(|| {
+        (memory_kb > MAX_MEMORY_KB || descriptors > MAX_DESCRIPTORS).then(|| {
             format!(
                 "a daemon took {memory_kb} kB and {descriptors} descriptors; \
-                 the bounds are {MOST_MEMORY_KB} and {MOST_DESCRIPTORS} (I18)"
+                 the bounds are {MAX_MEMORY_KB} and {MAX_DESCRIPTORS} (I18)"
             )
         })
     }

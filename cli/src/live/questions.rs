@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use swarm_proto::v1;
 
 /// Above this number of changed nodes, it is cheaper to fetch all endpoints at once.
-const MOST_SINGLE_NODES: usize = 16;
+const MAX_SINGLE_NODES: usize = 16;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Questions {
@@ -55,7 +55,7 @@ impl Questions {
         let Endpoints::Of(known) = &mut self.endpoints else { return };
         let is_unknown = nodes.is_empty();
         known.extend(nodes);
-        if is_unknown || known.len() > MOST_SINGLE_NODES {
+        if is_unknown || known.len() > MAX_SINGLE_NODES {
             self.endpoints = Endpoints::All;
         }
     }
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn all_endpoints_are_refetched_if_many_nodes_or_an_unknown_one_changed() {
         assert_eq!(after(&[("endpoint", "unknown"), ("endpoint", "h1")]).endpoints, Endpoints::All);
-        let hosts: Vec<String> = (0..=MOST_SINGLE_NODES).map(|number| format!("h{number}")).collect();
+        let hosts: Vec<String> = (0..=MAX_SINGLE_NODES).map(|number| format!("h{number}")).collect();
         let events: Vec<(&str, &str)> = hosts.iter().map(|host| ("endpoint", host.as_str())).collect();
         assert_eq!(after(&events).endpoints, Endpoints::All);
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{broadcast, watch};
 
 /// How many patches are queued for one slow page.
-const MOST_WAITING: usize = 64;
+const MAX_WAITING: usize = 64;
 
 pub struct SharedModel {
     model: Mutex<Model>,
@@ -20,7 +20,7 @@ impl SharedModel {
     pub fn new(model: Model) -> Self {
         Self {
             model: Mutex::new(model),
-            patches: broadcast::Sender::new(MOST_WAITING),
+            patches: broadcast::Sender::new(MAX_WAITING),
             changes: watch::Sender::default(),
             client: Mutex::default(),
         }

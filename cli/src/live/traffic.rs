@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 /// The limit of requests per second. If there are more nodes, the least recently polled go first.
-const MOST_PER_SECOND: usize = 64;
+const MAX_PER_SECOND: usize = 64;
 /// The time between polling rounds, and so the minimum time between requests to one node.
 pub const INTERVAL: Duration = Duration::from_secs(1);
 const NODE_DEADLINE_MS: u64 = 1_000;
@@ -31,7 +31,7 @@ impl Turns {
         self.round += 1;
         let mut free: Vec<String> = wanted.into_iter().filter(|node| !self.waiting.contains(node)).collect();
         free.sort_by_key(|node| self.asked.get(node).copied());
-        free.truncate(MOST_PER_SECOND);
+        free.truncate(MAX_PER_SECOND);
         self.asked.extend(free.iter().map(|node| (node.clone(), self.round)));
         self.waiting.extend(free.iter().cloned());
         free
@@ -74,7 +74,7 @@ impl TrafficReader {
     }
 
     async fn read_all(&mut self, client: &Client, nodes: &BTreeSet<String>) {
-        for some in nodes.iter().collect::<Vec<_>>().chunks(MOST_PER_SECOND) {
+        for some in nodes.iter().collect::<Vec<_>>().chunks(MAX_PER_SECOND) {
             self.ask(client, some.iter().map(|node| (*node).clone()).collect());
             while self.next().await.is_some() {}
         }
@@ -112,7 +112,7 @@ mod tests {
         let mut asked = Vec::new();
         for _ in 0..5 {
             let next = turns.next(nodes.clone());
-            assert!(next.len() <= MOST_PER_SECOND);
+            assert!(next.len() <= MAX_PER_SECOND);
             next.iter().for_each(|node| turns.answered(node));
             asked.extend(next);
         }

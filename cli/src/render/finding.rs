@@ -8,7 +8,7 @@ use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// `info` and `node inspect` list at most this many findings. `doctor` lists all.
-const MOST_LISTED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -102,10 +102,10 @@ impl Object for FindingObject {
 
 /// Adds a line for each of the first findings, and says how to see more.
 pub fn add_findings(lines: &mut Lines, depth: usize, findings: &[FindingObject]) {
-    for finding in findings.iter().take(MOST_LISTED) {
+    for finding in findings.iter().take(MAX_LISTED) {
         lines.indented(depth, &capital(&finding.severity), &finding.what);
     }
-    let cure = match findings.len().saturating_sub(MOST_LISTED) {
+    let cure = match findings.len().saturating_sub(MAX_LISTED) {
         _ if findings.is_empty() => String::new(),
         0 => "see `swarmctl doctor`".to_owned(),
         more => format!("see `swarmctl doctor`, which also shows {more} more"),

@@ -7,7 +7,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::BTreeSet;
 
 /// The length limit of a filter.
-const MOST_CHARACTERS: usize = 200;
+const MAX_CHARACTERS: usize = 200;
 
 #[derive(Default)]
 pub struct App {
@@ -127,7 +127,7 @@ impl App {
     fn edit_filter(&mut self, code: KeyCode) {
         let filter = &mut self.page_mut().query.filter;
         match code {
-            KeyCode::Char(character) if filter.chars().count() < MOST_CHARACTERS => filter.push(character),
+            KeyCode::Char(character) if filter.chars().count() < MAX_CHARACTERS => filter.push(character),
             KeyCode::Backspace => {
                 filter.pop();
             }

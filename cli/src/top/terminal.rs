@@ -9,7 +9,7 @@ use std::io::{Error, stdout};
 use tokio::sync::mpsc;
 
 /// How many keys are queued while the screen is drawn.
-const MOST_WAITING: usize = 64;
+const MAX_WAITING: usize = 64;
 
 /// The whole terminal, until this is dropped.
 pub struct Screen(DefaultTerminal);
@@ -58,7 +58,7 @@ fn broken(error: &Error) -> CliError {
 
 /// Starts to read keys and changes of the terminal's size. The stream ends if the terminal does.
 pub fn read_events() -> mpsc::Receiver<Event> {
-    let (send, events) = mpsc::channel(MOST_WAITING);
+    let (send, events) = mpsc::channel(MAX_WAITING);
     // Ends with the program, because reading cannot be interrupted.
     std::thread::spawn(move || {
         while let Ok(event) = read() {

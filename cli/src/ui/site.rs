@@ -26,13 +26,13 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::BroadcastStream;
 
 /// A browser opens up to six connections. Above the limit, a new connection replaces the oldest that has sent no valid request.
-const MOST_CONNECTIONS: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 /// Silent connections are closed after this time.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 /// Pause after a failed `accept`, for example without free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The smallest buffer size that hyper accepts. Requests of browsers are far smaller.
-const MOST_REQUEST_BYTES: usize = 8192;
+const MAX_REQUEST_BYTES: usize = 8192;
 
 const HTML: &str = "text/html; charset=utf-8";
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
@@ -97,7 +97,7 @@ impl Site {
     pub async fn serve(self) -> Infallible {
         // All callers are programs on this host, with the same address.
         let connections =
-            PendingConnections::new(Cap { total: MOST_CONNECTIONS, per_address: MOST_CONNECTIONS });
+            PendingConnections::new(Cap { total: MAX_CONNECTIONS, per_address: MAX_CONNECTIONS });
         loop {
             let Ok((stream, _)) = self.listener.accept().await else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -118,7 +118,7 @@ async fn serve_connection(stream: TcpStream, shared: Arc<Shared>, slot: PendingC
         async move { Ok::<_, Infallible>(answer) }
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_DEADLINE).max_buf_size(MOST_REQUEST_BYTES);
+    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_DEADLINE).max_buf_size(MAX_REQUEST_BYTES);
     // Fails if the browser closes the connection, which is not an error.
     let serving = http.serve_connection(TokioIo::new(stream), service);
     let _ = slot.ended.run_until_cancelled(serving).await;

@@ -7,7 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 /// The maximum number of findings kept for each check, so that a host with a thousand broken sandboxes does not flood the managers.
-const MOST_OF_ONE_AREA: usize = 32;
+const MAX_OF_ONE_AREA: usize = 32;
 
 #[derive(Debug, Clone, Default)]
 pub struct Board {
@@ -19,7 +19,7 @@ impl Board {
     /// changed.
     pub fn set(&mut self, area: Area, mut found: Vec<Finding>) -> bool {
         found.sort_by(|a, b| (a.severity, &a.code, &a.object).cmp(&(b.severity, &b.code, &b.object)));
-        found.truncate(MOST_OF_ONE_AREA);
+        found.truncate(MAX_OF_ONE_AREA);
         let before = self.areas.entry(area).or_default();
         for finding in &mut found {
             if let Some(earlier) = before.iter().find(|earlier| earlier.is_same_as(finding)) {
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn worst_findings_come_first_and_are_kept() {
         let mut board = Board::default();
-        let mut many: Vec<Finding> = (0..MOST_OF_ONE_AREA as u64)
+        let mut many: Vec<Finding> = (0..MAX_OF_ONE_AREA as u64)
             .map(|number| Finding {
                 object: alloc::format!("s{number}"),
                 ..finding("a", Severity::Risk, number)
@@ -72,7 +72,7 @@ mod tests {
         board.set(Area::Sandboxes, many);
         board.set(Area::Host, [finding("c", Severity::Broken, 100)].into());
         let all = board.findings();
-        assert_eq!(all.len(), MOST_OF_ONE_AREA + 1);
+        assert_eq!(all.len(), MAX_OF_ONE_AREA + 1);
         assert_eq!((all[0].code.as_str(), all[1].code.as_str()), ("b", "c"));
     }
 }

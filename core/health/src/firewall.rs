@@ -18,7 +18,7 @@ use ipnet::IpNet;
 /// A text names at most this many nodes. Its commands have the addresses of all.
 const NAMED: usize = 4;
 /// The maximum number of addresses in a command. Once these are let through, the next examination names the others.
-const MOST_ADDRESSES: usize = 32;
+const MAX_ADDRESSES: usize = 32;
 
 /// Another node, by its name and address.
 type Peer = (String, IpAddr);
@@ -82,7 +82,7 @@ fn cure(openings: &[Opening]) -> String {
             let names = name_some(names.iter().map(String::as_str), NAMED);
             let addresses = exact_subnets(peers.iter().map(|(_, addr)| *addr));
             let commands =
-                commands(*direction, *traffic, addresses.get(..MOST_ADDRESSES).unwrap_or(&addresses));
+                commands(*direction, *traffic, addresses.get(..MAX_ADDRESSES).unwrap_or(&addresses));
             match direction {
                 Direction::In => format!("Accept {traffic} on {on} from {names}: {commands}"),
                 Direction::Out => format!("Let {traffic} out on {on} to {names}: {commands}"),

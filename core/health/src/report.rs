@@ -5,15 +5,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 /// The maximum number of findings kept for each node.
-const MOST_OF_ONE_NODE: usize = 160;
+const MAX_OF_ONE_NODE: usize = 160;
 /// Enough for the commands of three firewalls.
-const MOST_CHARACTERS: usize = 1_000;
+const MAX_CHARACTERS: usize = 1_000;
 const LONGEST_CODE: usize = 40;
 
 /// Returns the findings of a node in a form that is safe to show: they are about this node only, their codes can be
 /// used as labels of metrics, and their number and length are limited.
 pub fn accept_report(reporter: &NodeRef, findings: Vec<Finding>) -> Vec<Finding> {
-    let known = findings.into_iter().filter(|finding| is_code(&finding.code)).take(MOST_OF_ONE_NODE);
+    let known = findings.into_iter().filter(|finding| is_code(&finding.code)).take(MAX_OF_ONE_NODE);
     let accept = |mut finding: Finding| {
         finding.node = Some(reporter.clone());
         for text in [&mut finding.object, &mut finding.what, &mut finding.breaks, &mut finding.cure] {
@@ -31,7 +31,7 @@ fn is_code(text: &str) -> bool {
 }
 
 fn shorten(text: &mut String) {
-    if let Some((end, _)) = text.char_indices().nth(MOST_CHARACTERS) {
+    if let Some((end, _)) = text.char_indices().nth(MAX_CHARACTERS) {
         text.truncate(end);
         text.push('…');
     }
@@ -65,9 +65,9 @@ mod tests {
     fn odd_codes_are_dropped_and_long_reports_cut() {
         let bad = ["", "Clock", "a\"b", &"x".repeat(LONGEST_CODE + 1)].map(finding);
         assert_eq!(accept_report(&node(1), bad.into()), []);
-        let long = Finding { what: "é".repeat(MOST_CHARACTERS + 1), ..finding("clock") };
-        let accepted = accept_report(&node(1), vec![long; MOST_OF_ONE_NODE + 1]);
-        assert_eq!(accepted.len(), MOST_OF_ONE_NODE);
-        assert_eq!(accepted[0].what, "é".repeat(MOST_CHARACTERS) + &'…'.to_string());
+        let long = Finding { what: "é".repeat(MAX_CHARACTERS + 1), ..finding("clock") };
+        let accepted = accept_report(&node(1), vec![long; MAX_OF_ONE_NODE + 1]);
+        assert_eq!(accepted.len(), MAX_OF_ONE_NODE);
+        assert_eq!(accepted[0].what, "é".repeat(MAX_CHARACTERS) + &'…'.to_string());
     }
 }

@@ -145,8 +145,8 @@ impl ClusterSettings {
     /// The time between two heartbeats of each of `nodes` nodes. In a large cluster it is longer than the setting, so that the
     /// managers' work for heartbeats does not grow anymore.
     pub fn heartbeat_of_each_ms(&self, nodes: usize) -> u64 {
-        const MOST_IN_A_SECOND: u64 = 2_000;
-        self.heartbeat_ms.max(nodes as u64 * 1_000 / MOST_IN_A_SECOND)
+        const MAX_IN_A_SECOND: u64 = 2_000;
+        self.heartbeat_ms.max(nodes as u64 * 1_000 / MAX_IN_A_SECOND)
     }
 
     /// Checks settings that an operator asks for. Stricter than `check`, which `apply` uses because existing clusters may have values

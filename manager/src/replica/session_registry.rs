@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 
 /// Changes of gossip members wake all sessions, if there are no more than this. Otherwise each node that joins would cause a
 /// message to every other one. Sessions also look for such changes with each heartbeat.
-const MOST_WOKEN: usize = 100;
+const MAX_WOKEN: usize = 100;
 /// After all sessions were woken, the next wake-up waits this long per open session. That limits these messages to a
 /// thousand a second.
 const MEMBERS_PAUSE: Duration = Duration::from_millis(1);
@@ -285,7 +285,7 @@ impl SessionRegistry {
 
 impl Sessions {
     fn wake_for_members(&mut self, now: Instant) {
-        if self.open.len() > MOST_WOKEN {
+        if self.open.len() > MAX_WOKEN {
             return;
         }
         let pause = MEMBERS_PAUSE.saturating_mul(u32::try_from(self.open.len()).unwrap_or(u32::MAX));

@@ -22,7 +22,7 @@ use swarm_overlay::{Desired, IndexedAssignment, PortMemo};
 
 const NETWORKS: u32 = 2;
 /// Endpoints on each network.
-const MOST: u32 = 50_000;
+const MAX_ENTRIES: u32 = 50_000;
 const FEW: u32 = 500;
 
 struct Tables {
@@ -61,7 +61,7 @@ impl Tables {
 
     fn act(&mut self, word: &str) -> String {
         match word {
-            "fill" => self.fill(MOST),
+            "fill" => self.fill(MAX_ENTRIES),
             "few" => self.fill(FEW),
             "empty" => {
                 self.world.assigned.endpoints.retain(|_, e| e.node == self.world.hosts[0].node);
@@ -79,7 +79,7 @@ impl Tables {
                 let id = self.extra.take().unwrap();
                 self.change(Change::DropEndpoint(id))
             }
-            "raw" => raw::fill(NETWORKS, MOST),
+            "raw" => raw::fill(NETWORKS, MAX_ENTRIES),
             other => format!("{{\"error\":\"unknown word {other}\"}}"),
         }
     }

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use swarm_proto::v1;
 
 /// The maximum number of characters of a file, so that the answer does not keep the session busy for long.
-const MOST_CHARACTERS: usize = 96 * 1024;
+const MAX_CHARACTERS: usize = 96 * 1024;
 
 pub(crate) async fn describe(worker: &WorkerContext) -> v1::Description {
     let files = [
@@ -25,9 +25,9 @@ pub(crate) async fn describe(worker: &WorkerContext) -> v1::Description {
 }
 
 fn shortened(text: String) -> String {
-    match text.char_indices().nth(MOST_CHARACTERS) {
+    match text.char_indices().nth(MAX_CHARACTERS) {
         None => text,
-        Some(_) => text.chars().take(MOST_CHARACTERS).chain("\n(truncated)\n".chars()).collect(),
+        Some(_) => text.chars().take(MAX_CHARACTERS).chain("\n(truncated)\n".chars()).collect(),
     }
 }
 

@@ -6,14 +6,14 @@ use std::net::IpAddr;
 use swarm_overlay::dns::{Answer, Kind};
 
 /// The maximum number of bytes that are sent over UDP.
-const MOST_ANSWER: usize = 4096;
+const MAX_ANSWER: usize = 4096;
 
 /// Panics if an answer is malformed, belongs to another query, or is too long for UDP.
 pub fn dns_query(bytes: &[u8]) {
     for transport in [Transport::Udp, Transport::Tcp] {
         if let QueryAction::Reply(reply) = answer_query(bytes, transport, ask) {
             assert!(
-                transport == Transport::Tcp || reply.len() <= MOST_ANSWER,
+                transport == Transport::Tcp || reply.len() <= MAX_ANSWER,
                 "{} bytes over UDP",
                 reply.len()
             );

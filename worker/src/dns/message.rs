@@ -8,7 +8,7 @@ use swarm_overlay::dns::{Answer, Kind, MAX_NAME, TTL_S};
 /// The limit for an answer over UDP without EDNS (RFC 1035 §2.3.4).
 const PLAIN_UDP: u16 = 512;
 /// The limit for an answer over UDP, whatever size a client accepts. It is also the size that we advertise.
-const MOST_UDP: u16 = 4096;
+const MAX_UDP: u16 = 4096;
 /// The size of an AAAA record whose name is a compression pointer. An A record is smaller.
 const RECORD_BYTES: usize = 28;
 const HEADER_BYTES: usize = 12;
@@ -126,7 +126,7 @@ fn response_to(query: &Message, code: ResponseCode) -> Message {
     response.queries.clone_from(&query.queries);
     response.edns = query.edns.as_ref().map(|asked| {
         let mut edns = Edns::new();
-        edns.set_max_payload(MOST_UDP).set_version(0).set_dnssec_ok(asked.flags().dnssec_ok);
+        edns.set_max_payload(MAX_UDP).set_version(0).set_dnssec_ok(asked.flags().dnssec_ok);
         edns
     });
     response
@@ -144,7 +144,7 @@ fn records_reply(query: &Message, records: Vec<Record>, transport: Transport) ->
 }
 
 fn limit(query: &Message, transport: Transport) -> usize {
-    let udp = query.edns.as_ref().map_or(PLAIN_UDP, |edns| edns.max_payload().clamp(PLAIN_UDP, MOST_UDP));
+    let udp = query.edns.as_ref().map_or(PLAIN_UDP, |edns| edns.max_payload().clamp(PLAIN_UDP, MAX_UDP));
     match transport {
         Transport::Udp => udp.into(),
         Transport::Tcp => u16::MAX.into(),

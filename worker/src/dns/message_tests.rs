@@ -140,7 +140,7 @@ proptest! {
         let answer = if known { addresses(3) } else { Answer::Unknown };
         if let QueryAction::Reply(reply) = answer_query(&bytes, Transport::Udp, |_, _| (answer, false)) {
             prop_assert!(Message::from_vec(&reply).is_ok());
-            prop_assert!(reply.len() <= usize::from(MOST_UDP));
+            prop_assert!(reply.len() <= usize::from(MAX_UDP));
         }
         let _ = failure(&bytes);
     }

@@ -21,7 +21,7 @@ use tokio::net::UnixListener;
 
 /// The media type of the protocol. The engine itself may send none, or another one.
 const MEDIA: &str = "application/vnd.docker.plugins.v1.2+json";
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 const MISSING_BODY: &str = "the engine repeated a request without its body, which happens when swarmd restarts during \
                             the request; start the container again";
 
@@ -35,7 +35,7 @@ pub(super) async fn serve(host: &Arc<WorkerContext>, restarts: &Arc<Restarts>) -
     }
     let listener = UnixListener::bind(&path)?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
-    let routes = Router::new().fallback(answer).layer(DefaultBodyLimit::max(MOST_BYTES));
+    let routes = Router::new().fallback(answer).layer(DefaultBodyLimit::max(MAX_BYTES));
     let handler = PluginHandler::new(host.clone(), restarts.clone());
     let serving = axum::serve(listener, routes.with_state(handler)).into_future();
     let stop = host.tasks.stop.clone();

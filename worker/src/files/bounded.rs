@@ -7,11 +7,11 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-const MOST_BYTES: u64 = 64 << 10;
+const MAX_BYTES: u64 = 64 << 10;
 
 /// Reads at most 64 KB from the beginning of the file, and never waits for a pipe.
 pub(crate) fn read_beginning(path: &Path) -> io::Result<Vec<u8>> {
-    read_at_most(path, MOST_BYTES)
+    read_at_most(path, MAX_BYTES)
 }
 
 /// Like [`read_beginning`], with another limit.
@@ -28,7 +28,7 @@ fn endless_files_and_silent_pipes_are_not_waited_for() {
     let dir = tempfile::tempdir().unwrap();
     let (endless, pipe) = (dir.path().join("endless"), dir.path().join("pipe"));
     std::os::unix::fs::symlink("/dev/zero", &endless).unwrap();
-    assert_eq!(read_beginning(&endless).unwrap().len() as u64, MOST_BYTES);
+    assert_eq!(read_beginning(&endless).unwrap().len() as u64, MAX_BYTES);
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     assert_eq!(read_beginning(&pipe).unwrap(), b"");
     let writer = OpenOptions::new().read(true).write(true).open(&pipe).unwrap();

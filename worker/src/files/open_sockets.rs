@@ -8,7 +8,7 @@ use swarm_kernel::OpenSocket;
 use swarm_model::{HostPort, Protocol};
 
 /// The maximum read from one table, about 7,000 sockets. Programs in a sandbox can open any number.
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 pub struct OpenSockets {
     pub listeners: Vec<Listener>,
@@ -45,7 +45,7 @@ fn in_tables() -> Vec<Listener> {
         [("tcp", Protocol::Tcp), ("tcp6", Protocol::Tcp), ("udp", Protocol::Udp), ("udp6", Protocol::Udp)];
     let read = |(name, protocol)| {
         let file = Path::new("/proc/thread-self/net").join(name);
-        let table = read_at_most(&file, MOST_BYTES).unwrap_or_default();
+        let table = read_at_most(&file, MAX_BYTES).unwrap_or_default();
         Listener::parse_table(&String::from_utf8_lossy(&table), protocol)
     };
     files.into_iter().flat_map(read).collect()

@@ -18,7 +18,7 @@ use swarm_proto::v1;
 /// A process that is still there after this time is stuck in the kernel.
 const KILL_WAIT: Duration = Duration::from_secs(5);
 /// When many sandboxes end together, this many are worked on at a time.
-const MOST_AT_ONCE: usize = 16;
+const MAX_AT_ONCE: usize = 16;
 /// How long to wait for processes that a command left running to exit.
 const LEFT_PROCESSES_WAIT: Duration = Duration::from_secs(2);
 
@@ -62,9 +62,9 @@ pub(crate) async fn end_together(host: &Arc<WorkerContext>, ids: BTreeSet<Sandbo
     endpoints
 }
 
-/// Runs `act` for all sandboxes, [`MOST_AT_ONCE`] at a time.
+/// Runs `act` for all sandboxes, [`MAX_AT_ONCE`] at a time.
 async fn for_each_limited<F: Future<Output = ()>>(ids: &BTreeSet<SandboxId>, act: impl Fn(SandboxId) -> F) {
-    futures::stream::iter(ids.iter().copied()).for_each_concurrent(MOST_AT_ONCE, act).await;
+    futures::stream::iter(ids.iter().copied()).for_each_concurrent(MAX_AT_ONCE, act).await;
 }
 
 /// Removes the name of the sandbox's namespace, and the files that its command saw.
@@ -241,7 +241,7 @@ pub(crate) async fn end_all(host: &Arc<WorkerContext>) -> Vec<String> {
     names.sort();
     let ids = all.iter().map(|sandbox| sandbox.id).collect();
     let killing = |sandbox: Sandbox| async move { kill(host, &sandbox).await };
-    futures::stream::iter(all).for_each_concurrent(MOST_AT_ONCE, killing).await;
+    futures::stream::iter(all).for_each_concurrent(MAX_AT_ONCE, killing).await;
     end_together(host, ids).await;
     names
 }

@@ -20,7 +20,7 @@ pub(super) const RELEASE_WAIT: Duration = Duration::from_secs(3);
 /// The maximum number of endpoints that managers create in one request.
 const ENDPOINTS_PER_REQUEST: usize = 32;
 /// How many numbers are tried for `ethN`.
-const MOST_NUMBERS: usize = 1_000;
+const MAX_NUMBERS: usize = 1_000;
 
 impl Link {
     pub(crate) fn new(wanted: WantedEndpoint, ifname: String) -> Self {
@@ -69,7 +69,7 @@ pub(crate) fn pick_ifnames(
             }
             Some(name) => name.clone(),
             None => {
-                let mut names = (0..MOST_NUMBERS).map(|number| format!("eth{number}"));
+                let mut names = (0..MAX_NUMBERS).map(|number| format!("eth{number}"));
                 let free = names.find(|name| !is_taken(&taken, name) && !asked.contains(name));
                 free.ok_or_else(|| WorkerError::Exists("the sandbox has no free interface name".into()))?
             }
@@ -199,8 +199,8 @@ pub(super) fn endpoint_request(sandbox: &Sandbox, link: &Link) -> v1::NewEndpoin
 /// there gets a name that contains the sandbox's id, and the sandbox's own name as an alias.
 fn ingress_name(sandbox: &Sandbox) -> String {
     /// Leaves room for the id within the 63 characters of a DNS label.
-    const MOST_NAME_CHARACTERS: usize = 50;
-    let name: String = sandbox.name.as_str().chars().take(MOST_NAME_CHARACTERS).collect();
+    const MAX_NAME_CHARACTERS: usize = 50;
+    let name: String = sandbox.name.as_str().chars().take(MAX_NAME_CHARACTERS).collect();
     format!("{name}-{}", sandbox.id.short())
 }
 

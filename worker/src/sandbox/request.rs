@@ -9,11 +9,11 @@ use swarm_proto::v1;
 /// The host's own network.
 const HOST: &str = "host";
 /// The maximum number of networks that one sandbox may be on.
-const MOST_NETWORKS: usize = 64;
-const MOST_ALIASES: usize = 64;
+const MAX_NETWORKS: usize = 64;
+const MAX_ALIASES: usize = 64;
 const IP: &str = "an IP address such as 10.0.1.5";
 /// The maximum number of bytes of a runtime's name for a namespace or for its configuration.
-const MOST_OWNER_BYTES: usize = 512;
+const MAX_OWNER_BYTES: usize = 512;
 
 /// A network that a sandbox is to be on, and what its endpoint should have there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,8 +40,8 @@ impl TryFrom<v1::Attachment> for WantedEndpoint {
         if given.network.is_empty() {
             return Err(WorkerError::Invalid("no network specified; use `--network`".into()));
         }
-        if given.aliases.len() > MOST_ALIASES {
-            return Err(WorkerError::Invalid(format!("more than {MOST_ALIASES} aliases")));
+        if given.aliases.len() > MAX_ALIASES {
+            return Err(WorkerError::Invalid(format!("more than {MAX_ALIASES} aliases")));
         }
         let ip: Option<IpAddr> = swarm_proto::optional("ip", &given.ip, IP)?;
         let second_ip: Option<IpAddr> = swarm_proto::optional("second ip", &given.second_ip, IP)?;
@@ -94,8 +94,8 @@ pub(crate) fn wanted(given: Vec<v1::Attachment>) -> Result<Vec<WantedEndpoint>, 
 /// Refuses too many networks for one sandbox. `ingress` does not count.
 pub(crate) fn check_network_count(count: usize) -> Result<(), WorkerError> {
     match count {
-        ..=MOST_NETWORKS => Ok(()),
-        _ => Err(WorkerError::Invalid(format!("more than {MOST_NETWORKS} networks for one sandbox"))),
+        ..=MAX_NETWORKS => Ok(()),
+        _ => Err(WorkerError::Invalid(format!("more than {MAX_NETWORKS} networks for one sandbox"))),
     }
 }
 
@@ -140,8 +140,8 @@ fn alias(given: &str) -> Result<DnsName, WorkerError> {
 
 /// Checks a runtime's name for a namespace or for its configuration.
 pub(crate) fn owner(given: String) -> Result<String, WorkerError> {
-    if given.len() > MOST_OWNER_BYTES {
-        return Err(WorkerError::Invalid(format!("the owner's name has more than {MOST_OWNER_BYTES} bytes")));
+    if given.len() > MAX_OWNER_BYTES {
+        return Err(WorkerError::Invalid(format!("the owner's name has more than {MAX_OWNER_BYTES} bytes")));
     }
     swarm_model::check_text("owner", &given).map_err(|e| WorkerError::Invalid(e.to_string()))?;
     Ok(given)

@@ -16,7 +16,7 @@ use swarm_model::{ROUTER_PREFIX, SandboxId};
 /// How long a router is kept after it was last needed, because published services are often restarted.
 const LINGER: Duration = Duration::from_secs(10);
 const RETRY_FIRST: Duration = Duration::from_millis(500);
-const RETRY_MOST: Duration = Duration::from_secs(30);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Runs until the worker stops or the node leaves.
 pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
@@ -36,7 +36,7 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
                         "this node cannot forward connections to published ports on other nodes: {e}"
                     ));
                     let wait = pause;
-                    pause = (pause * 2).min(RETRY_MOST);
+                    pause = (pause * 2).min(MAX_RETRY_PAUSE);
                     Some(wait)
                 }
             },

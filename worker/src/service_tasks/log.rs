@@ -9,9 +9,9 @@ use tokio::time::timeout;
 use tonic::Status;
 
 /// Reading stops once an answer has this many bytes.
-const MOST_BYTES: usize = 512 * 1024;
+const MAX_BYTES: usize = 512 * 1024;
 
-/// Returns the container's output. It is cut off at [`MOST_BYTES`], or when reading takes longer than `within`.
+/// Returns the container's output. It is cut off at [`MAX_BYTES`], or when reading takes longer than `within`.
 pub(crate) async fn read_log(
     host: &WorkerContext,
     asked: &v1::ReadLog,
@@ -33,7 +33,7 @@ pub(crate) async fn read_log(
         let mut answer = docker.read_log(&asked.container, &asked.query).await?;
         while let Some(more) = answer.next().await? {
             piece.data.extend_from_slice(&more);
-            if piece.data.len() >= MOST_BYTES {
+            if piece.data.len() >= MAX_BYTES {
                 piece.is_cut = true;
                 break;
             }

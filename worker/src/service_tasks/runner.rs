@@ -33,7 +33,7 @@ const LONGEST_TURN: Duration = Duration::from_secs(5);
 /// The suffix of the name of a task's previous container, which is kept for its output.
 const PREVIOUS: &str = ".previous";
 /// After a container has failed, reading its output stops at this many bytes.
-const MOST_OUTPUT: usize = 64 * 1024;
+const MAX_OUTPUT: usize = 64 * 1024;
 
 pub(super) struct Runner {
     pub(super) host: Arc<WorkerContext>,
@@ -238,7 +238,7 @@ async fn read_output_tail(
 ) -> Result<String, DockerError> {
     let mut log = Vec::new();
     let mut pieces = docker.read_log(container, "stdout=1&stderr=1&tail=3").await?;
-    while log.len() < MOST_OUTPUT
+    while log.len() < MAX_OUTPUT
         && let Some(piece) = pieces.next().await?
     {
         log.extend_from_slice(&piece);

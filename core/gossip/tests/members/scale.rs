@@ -9,7 +9,7 @@ use crate::world::World;
 use swarm_gossip::{Gossip, Settings};
 
 /// The time and traffic allowed, relative to memberlist's.
-const AT_MOST: f64 = 1.1;
+const MAX_RATIO: f64 = 1.1;
 
 /// The cluster sizes in `GOSSIP_MEMBERS` (as in `1000,10000`). By default `small` in a debug build, and `large` in a
 /// release build.
@@ -93,13 +93,13 @@ fn deaths_spread_as_fast_as_with_memberlist() {
             ours.ms, ours.packets, ours.bytes, theirs.ms, theirs.packets
         );
         assert!(
-            ours.ms as f64 <= theirs.ms as f64 * AT_MOST,
+            ours.ms as f64 <= theirs.ms as f64 * MAX_RATIO,
             "{members} members: all know of the deaths after {} ms, by memberlist's rules after {} ms",
             ours.ms,
             theirs.ms
         );
         assert!(
-            ours.packets as f64 <= theirs.packets as f64 * AT_MOST,
+            ours.packets as f64 <= theirs.packets as f64 * MAX_RATIO,
             "{members} members: {} packets until all know of the deaths, by memberlist's rules {}",
             ours.packets,
             theirs.packets

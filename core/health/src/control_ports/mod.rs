@@ -30,21 +30,21 @@ const TURN_MS: u64 = 200;
 /// This many missed probes make a finding.
 const MISSES: u8 = 8;
 /// A series of probes ([`Trial`]) ends after this many if the node has given no sign of life in the meantime.
-const MOST_SILENT: u8 = 15;
+const MAX_SILENT: u8 = 15;
 /// The same limit during an examination, if gossip also suspects the node.
-const MOST_SILENT_IF_DOUBTED: u8 = 5;
+const MAX_SILENT_IF_DOUBTED: u8 = 5;
 /// The pause before a node is tried again while something is wrong. For nodes without a sign of life it doubles each
 /// time.
 const AGAIN_MS: u64 = 5_000;
-const MOST_AGAIN_MS: u64 = 300_000;
+const MAX_AGAIN_MS: u64 = 300_000;
 /// The maximum number of nodes that are probed concurrently.
-const MOST_TRIALS: usize = 8;
+const MAX_TRIALS: usize = 8;
 /// How often this node connects to one of the managers.
 const CONNECT_MS: u64 = 60_000;
 /// How old a sign of life may be when an attempt to connect has failed.
 const SIGN_MS: u64 = 2_000;
 /// The maximum number of nodes that an examination probes.
-const MOST_EXAMINED: usize = 64;
+const MAX_EXAMINED: usize = 64;
 /// After its start, a node may need this long until all its ports are open.
 const GRACE_MS: u64 = 10_000;
 
@@ -174,7 +174,7 @@ impl ControlPorts {
             }
             let signs = signs(id);
             node.round_trips.add(signs.round_trip);
-            let may_begin = trials < MOST_TRIALS;
+            let may_begin = trials < MAX_TRIALS;
             let asks = node.gossip.step(now, &signs, may_begin);
             trials += usize::from(may_begin && asks);
             let is_connecting = checks_all && node.manager.step(now, &signs);
@@ -221,7 +221,7 @@ impl ControlPorts {
 
     /// Tries all nodes at once; in a large cluster only some. Earlier trials do not count.
     pub fn examine(&mut self, now: u64) {
-        for node in self.nodes.values_mut().take(MOST_EXAMINED) {
+        for node in self.nodes.values_mut().take(MAX_EXAMINED) {
             node.gossip.trial = Some(Trial { is_examination: true, ..Trial::new(now) });
             (node.manager.is_due, node.manager.is_examined) = (true, true);
         }
@@ -318,7 +318,7 @@ impl GossipWay {
             trial.misses += u8::from(can_judge && signs.other_ms.is_some_and(|at| at >= trial.sent_ms));
             let is_answered = signs.answered_ms.is_some_and(|at| at >= trial.began_ms);
             let ends_early = trial.is_examination && signs.is_doubted;
-            let most_silent = if ends_early { MOST_SILENT_IF_DOUBTED } else { MOST_SILENT };
+            let most_silent = if ends_early { MAX_SILENT_IF_DOUBTED } else { MAX_SILENT };
             let is_silent = trial.misses == 0 && trial.probes >= most_silent;
             if is_answered || is_silent || trial.misses >= MISSES || trial.probes == u8::MAX {
                 self.conclude(now, signs, is_answered);
@@ -345,7 +345,7 @@ impl GossipWay {
         }
         self.lost = is_lost.then_some(if is_heard { Lost::Ours } else { Lost::Theirs });
         let is_dead = !is_answered && !is_lost;
-        self.pause_ms = if is_dead { (2 * self.pause_ms).clamp(AGAIN_MS, MOST_AGAIN_MS) } else { AGAIN_MS };
+        self.pause_ms = if is_dead { (2 * self.pause_ms).clamp(AGAIN_MS, MAX_AGAIN_MS) } else { AGAIN_MS };
         (self.tried_ms, self.next_ms) = (now, now + self.pause_ms);
     }
 }

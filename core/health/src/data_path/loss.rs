@@ -19,7 +19,7 @@ const HELLO_MS: u64 = 5;
 /// How long the last answers of a series are awaited.
 const WAIT_MS: u64 = 100;
 /// A test ends after this many hellos, even if it is still unclear whether the loss is considerable.
-const MOST_HELLOS: u32 = 400;
+const MAX_HELLOS: u32 = 400;
 /// Less loss than this needs no further series, and ends a finding.
 const FEW_PERCENT: u32 = 18;
 /// Each repeated hello of a greeting counts twice, and each answer takes one off. At this number a test begins.
@@ -156,7 +156,7 @@ impl LossTest {
         there.add(series.answered, series.arrived);
         back.add(series.arrived, series.answers);
         let is_unclear = |(count, known): (&Count, &Option<u32>)| {
-            known.is_none() && !count.is_certain() && !count.is_low() && count.sent < MOST_HELLOS
+            known.is_none() && !count.is_certain() && !count.is_low() && count.sent < MAX_HELLOS
         };
         if series.answers > 0 && self.counts.iter().zip(&self.known).any(is_unclear) {
             let number = series.number.wrapping_add(1);

@@ -38,13 +38,13 @@ pub(crate) use loss::LOSS;
 pub use path::{AddressTest, Life};
 
 /// The maximum number of nodes that are greeted regularly at a time.
-const MOST_GREETED: usize = 16;
+const MAX_GREETED: usize = 16;
 /// How many of them stay the same.
 const STAYING: usize = 8;
 /// How often the others are chosen again.
 const CHOICE_MS: u64 = 60_000;
 /// The maximum number of nodes that are greeted for an examination.
-const MOST_EXAMINED: usize = 64;
+const MAX_EXAMINED: usize = 64;
 /// The pause between two contacts with a node is this long, times the number of greeted nodes.
 const PAUSE_EACH_MS: u64 = 3_700;
 const MIN_PAUSE_MS: u64 = 4_000;
@@ -53,7 +53,7 @@ const JITTER_MS: u64 = 500;
 /// How long a node may be silent after its start, or after the first shared network was created.
 const GRACE_MS: u64 = 10_000;
 /// The maximum number of hellos that are answered at once, and in a second.
-const MOST_ANSWERS: u64 = 512;
+const MAX_ANSWERS: u64 = 512;
 
 /// This node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,7 +156,7 @@ impl DataPath {
         if let Some(largest) = self.nodes.values().map(|known| known.peer.full_size).max() {
             let bytes = self.here.bytes_on_wire(largest);
             // In a large cluster this node also answers nodes that it does not greet.
-            let answers = if self.nodes.len() > MOST_GREETED { bytes / 10 } else { 0 };
+            let answers = if self.nodes.len() > MAX_GREETED { bytes / 10 } else { 0 };
             self.rounds.follow(now, unix_ms, bytes + answers);
         }
         self.fill(now);
@@ -166,7 +166,7 @@ impl DataPath {
     pub fn next_ms(&self) -> Option<u64> {
         let is_resting = self.paths.values().any(Path::is_resting);
         let size = is_resting.then_some(self.rounds.due_ms);
-        let choice = (self.nodes.len() > MOST_GREETED).then_some(self.choice_ms);
+        let choice = (self.nodes.len() > MAX_GREETED).then_some(self.choice_ms);
         self.paths.values().map(Path::next_ms).chain(size).chain(choice).min()
     }
 
@@ -310,7 +310,7 @@ impl DataPath {
     /// broken.
     pub fn hurry(&mut self, now: u64, node: NodeId) {
         let is_known = self.nodes.get(&node).is_some_and(|known| self.here.can_send_to(&known.peer));
-        if is_known && (self.paths.len() < MOST_EXAMINED || self.paths.contains_key(&node)) {
+        if is_known && (self.paths.len() < MAX_EXAMINED || self.paths.contains_key(&node)) {
             self.paths.entry(node).or_default().hurry(now);
         }
     }
@@ -340,7 +340,7 @@ impl DataPath {
     /// Greets all nodes at once, and in both sizes; in a large cluster only some, but more than usual. Greetings that began
     /// before do not count.
     pub fn examine(&mut self, now: u64) {
-        let more = MOST_EXAMINED.saturating_sub(self.paths.len());
+        let more = MAX_EXAMINED.saturating_sub(self.paths.len());
         self.add_random(now, more);
         let staying = self.staying();
         for (id, path) in &mut self.paths {
@@ -375,7 +375,7 @@ impl DataPath {
 
     /// How many nodes are greeted regularly.
     fn greeted(&self) -> u64 {
-        self.paths.len().min(MOST_GREETED) as u64
+        self.paths.len().min(MAX_GREETED) as u64
     }
 
     /// The pause between two contacts with a node.
@@ -386,7 +386,7 @@ impl DataPath {
     /// Replaces half of the greeted nodes.
     fn choose(&mut self, now: u64) {
         self.choice_ms = now + CHOICE_MS;
-        if self.nodes.len() > MOST_GREETED {
+        if self.nodes.len() > MAX_GREETED {
             let staying = self.staying();
             self.paths.retain(|id, path| staying.contains(id) || !path.is_well() || path.is_greeting());
             self.fill(now);
@@ -398,7 +398,7 @@ impl DataPath {
         for id in self.staying() {
             self.add(now, id);
         }
-        self.add_random(now, MOST_GREETED.saturating_sub(self.paths.len()));
+        self.add_random(now, MAX_GREETED.saturating_sub(self.paths.len()));
     }
 
     fn add(&mut self, now: u64, id: NodeId) {
@@ -448,7 +448,7 @@ impl Here {
     }
 }
 
-/// A token bucket that limits answers to [`MOST_ANSWERS`] a second.
+/// A token bucket that limits answers to [`MAX_ANSWERS`] a second.
 struct AnswerLimit {
     left: u64,
     at_ms: u64,
@@ -456,15 +456,15 @@ struct AnswerLimit {
 
 impl Default for AnswerLimit {
     fn default() -> Self {
-        Self { left: MOST_ANSWERS, at_ms: 0 }
+        Self { left: MAX_ANSWERS, at_ms: 0 }
     }
 }
 
 impl AnswerLimit {
     fn take(&mut self, now: u64) -> bool {
-        let more = now.saturating_sub(self.at_ms) * MOST_ANSWERS / 1000;
+        let more = now.saturating_sub(self.at_ms) * MAX_ANSWERS / 1000;
         if more > 0 {
-            (self.left, self.at_ms) = ((self.left + more).min(MOST_ANSWERS), now);
+            (self.left, self.at_ms) = ((self.left + more).min(MAX_ANSWERS), now);
         }
         let may_answer = self.left > 0;
         self.left = self.left.saturating_sub(1);

@@ -28,11 +28,11 @@ const WORRYING_MISSES: u8 = 3;
 /// data-path address answers. So the results are known when a fault is reported.
 const MISSES_OF_TESTS: u8 = 2;
 /// A greeting ends after this many hellos in a row without an answer or a miss, because the node shows no sign of life.
-const MOST_QUIET: u8 = 40;
+const MAX_QUIET: u8 = 40;
 /// The same limit during an examination, and the most turns of such a greeting altogether: a node that is cut
 /// off may show a sign of life now and then. An examination takes six seconds at most.
-const MOST_QUIET_EXAMINED: u8 = 20;
-const MOST_TURNS_EXAMINED: u16 = 30;
+const MAX_QUIET_EXAMINED: u8 = 20;
+const MAX_TURNS_EXAMINED: u16 = 30;
 /// Two nodes greet each other about equally often. If hellos of the other node have arrived in this time, its packets
 /// get through.
 const HEARD_MS: u64 = 60_000;
@@ -263,13 +263,13 @@ impl Path {
     /// `None` while the greeting continues.
     fn result(&self, greeting: &Greeting, life: &Life) -> Option<Missing> {
         let enough = |is_known: bool, misses: u8| if is_known { MISSES_OF_KNOWN } else { misses };
-        let most_quiet = if greeting.is_examination { MOST_QUIET_EXAMINED } else { MOST_QUIET };
+        let most_quiet = if greeting.is_examination { MAX_QUIET_EXAMINED } else { MAX_QUIET };
         let seems_dead = life.is_doubted && greeting.misses == 0 && !greeting.is_answered;
         if greeting.misses >= enough(self.fault.is_some(), MISSES) {
             Some(Missing::All)
         } else if greeting.partly >= enough(self.largest.is_some(), MISSES_OF_LARGE) {
             Some(Missing::Large)
-        } else if greeting.is_examination && greeting.turns >= MOST_TURNS_EXAMINED && greeting.misses > 0 {
+        } else if greeting.is_examination && greeting.turns >= MAX_TURNS_EXAMINED && greeting.misses > 0 {
             Some(Missing::Undecided)
         } else if greeting.quiet >= most_quiet || seems_dead {
             Some(Missing::Unknown)

@@ -10,7 +10,7 @@
 const BYTES_PER_S: u64 = 172;
 /// After many large hellos at once, a node waits for at most this many rounds. So the tests never stop for
 /// long.
-const MOST_OWED: u64 = 3;
+const MAX_OWED: u64 = 3;
 /// A hello may be sent this much too early, because rounds do not begin to the millisecond.
 const TOLERANCE_MS: u64 = 1_000;
 
@@ -50,7 +50,7 @@ impl Rounds {
 
     /// Counts a large hello, also one outside the rounds.
     pub fn record_sent(&mut self, now: u64, bytes: u64) {
-        let latest = now + MOST_OWED * self.period_ms;
+        let latest = now + MAX_OWED * self.period_ms;
         self.allowed_ms = (self.allowed_ms.max(now) + pause(bytes)).min(latest);
     }
 

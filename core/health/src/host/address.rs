@@ -17,7 +17,7 @@ use core::net::IpAddr;
 use ipnet::IpNet;
 
 /// The maximum number of remembered addresses.
-const MOST_SEEN: usize = 16;
+const MAX_SEEN: usize = 16;
 
 /// This node's addresses. Often both are the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl AddressCheck {
         interfaces: &[Interface],
     ) -> Vec<Finding> {
         let NodeAddresses { control, data_path } = addresses;
-        if self.seen.len() > MOST_SEEN {
+        if self.seen.len() > MAX_SEEN {
             self.seen.retain(|ip, _| [control, data_path].contains(ip));
         }
         let mut found = Vec::new();

@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 /// The maximum number of cures that a joined one has.
-const MOST: usize = 4;
+const MAX_FIXES: usize = 4;
 
 /// Cures such as `Lower the MTU on h1: COMMAND` and the same on h2 become `Lower the MTU on h1 and h2: COMMAND`. Others are concatenated.
 pub(crate) fn join_cures(cures: &[&str]) -> String {
@@ -29,7 +29,7 @@ pub(crate) fn join_cures(cures: &[&str]) -> String {
         }
         _ => {
             let sentences: Vec<&str> =
-                cures.iter().take(MOST).map(|cure| cure.trim_end_matches('.')).collect();
+                cures.iter().take(MAX_FIXES).map(|cure| cure.trim_end_matches('.')).collect();
             sentences.join(". ")
         }
     }
@@ -44,7 +44,7 @@ fn join_beginnings(begins: &[Vec<&str>]) -> String {
     let rest = |begin: &Vec<&str>| begin.get(common..).unwrap_or_default().join(" ");
     let rests: Vec<String> = begins.iter().map(rest).collect();
     let words = first.get(..common).unwrap_or_default().join(" ");
-    let list = name_some(rests.iter().map(String::as_str), MOST);
+    let list = name_some(rests.iter().map(String::as_str), MAX_FIXES);
     format!("{words} {list}").trim_start().into()
 }
 

@@ -25,7 +25,7 @@ const ROUNDS: usize = 4;
 const LEAST_IPV4: u32 = 576;
 const LEAST_IPV6: u32 = 1280;
 /// A path may lose one packet in this many, because busy networks do.
-const MOST_LOST: usize = 10;
+const MAX_LOST: usize = 10;
 
 /// The path on which packets of several sizes were sent.
 #[derive(Debug, Clone, Copy)]
@@ -127,7 +127,7 @@ impl SizeSearch {
 
     /// True if packets of every size are lost so often that connections suffer.
     pub fn is_lossy(&self) -> bool {
-        self.lost * MOST_LOST > self.sent
+        self.lost * MAX_LOST > self.sent
     }
 
     /// The result. `dropped_by`: the rule that drops some of the packets, and the end on whose host it is.

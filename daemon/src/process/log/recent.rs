@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 
 /// Enough for a few hundred lines.
-const MOST_BYTES: usize = 96 * 1024;
+const MAX_BYTES: usize = 96 * 1024;
 
 static RECENT: Mutex<RecentLines> = Mutex::new(RecentLines { lines: VecDeque::new(), bytes: 0 });
 
@@ -17,7 +17,7 @@ impl RecentLines {
     fn keep(&mut self, line: Vec<u8>) {
         self.bytes += line.len();
         self.lines.push_back(line);
-        while self.bytes > MOST_BYTES {
+        while self.bytes > MAX_BYTES {
             self.bytes -= self.lines.pop_front().map_or(self.bytes, |oldest| oldest.len());
         }
     }
@@ -48,8 +48,8 @@ mod tests {
             recent.keep(format!("{number}\n").into_bytes());
         }
         let text = recent.text();
-        assert!(text.ends_with("\n99999\n") && text.len() <= MOST_BYTES && text.len() > MOST_BYTES - 10);
-        recent.keep(vec![b'x'; MOST_BYTES + 1]);
+        assert!(text.ends_with("\n99999\n") && text.len() <= MAX_BYTES && text.len() > MAX_BYTES - 10);
+        recent.keep(vec![b'x'; MAX_BYTES + 1]);
         assert_eq!(recent.text(), "");
         recent.keep(b"after\n".to_vec());
         assert_eq!(recent.text(), "after\n");

@@ -22,7 +22,7 @@ const IPV6_ONLY: u16 = 11;
 const PROTOCOLS: [(Protocol, u8, u32); 2] = [(Protocol::Tcp, 6, 10), (Protocol::Udp, 17, 7)];
 
 /// The maximum number of sockets that are listed. Programs in a sandbox can open any number of them.
-const MOST: usize = 10_000;
+const MAX_SOCKETS: usize = 10_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenSocket {
@@ -32,7 +32,7 @@ pub struct OpenSocket {
     pub is_ipv6_only: bool,
 }
 
-/// Reads the calling thread's namespace, at most [`MOST`] sockets. Fails if the kernel does not list the sockets of both protocols
+/// Reads the calling thread's namespace, at most [`MAX_SOCKETS`] sockets. Fails if the kernel does not list the sockets of both protocols
 /// (`INET_TCP_DIAG`, `INET_UDP_DIAG`).
 pub fn open_sockets() -> Result<Vec<OpenSocket>, KernelError> {
     let mut netlink = NetlinkSocket::sockets()?;
@@ -46,7 +46,7 @@ pub fn open_sockets() -> Result<Vec<OpenSocket>, KernelError> {
                 messages.raw(&states.to_ne_bytes()).raw(&[0; SOCKET_ID]);
             };
             let keep = |body: &[u8]| {
-                if found.len() < MOST {
+                if found.len() < MAX_SOCKETS {
                     found.extend(read(body, protocol));
                 }
             };

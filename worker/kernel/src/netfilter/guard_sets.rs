@@ -12,7 +12,7 @@ use swarm_model::Vni;
 use swarm_overlay::esp::{GUARD_TABLE, GuardElement, GuardSet};
 
 /// A transaction must fit into the socket's send buffer. This many changes take about 84 KB.
-const MOST_CHANGES: usize = 1000;
+const MAX_CHANGES: usize = 1000;
 
 /// The VNI, and for a member also the address. Each part of a key with several parts is padded to four bytes.
 fn key(element: GuardElement) -> Vec<u8> {
@@ -80,11 +80,11 @@ pub fn change(
     };
     let gone = held.difference(wanted).map(change(NFT_DEL_SETELEM));
     let new = wanted.difference(held).map(change(NFT_NEW_SETELEM));
-    let changes: Vec<_> = gone.chain(new).take(MOST_CHANGES + 1).collect();
+    let changes: Vec<_> = gone.chain(new).take(MAX_CHANGES + 1).collect();
     if changes.is_empty() {
         return Ok(true);
     }
-    if changes.len() > MOST_CHANGES {
+    if changes.len() > MAX_CHANGES {
         return Ok(false);
     }
     let (batch, answers_to) = filter::transaction(&changes);

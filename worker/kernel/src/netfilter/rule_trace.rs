@@ -6,7 +6,7 @@ use std::io::Read;
 use std::process::Child;
 
 /// Reports beyond this are not read, because those about the first packet already show which rule drops it.
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// Runs `nft monitor trace`. Call [`RuleTrace::begin`] and [`RuleTrace::end`] in the same namespace.
 pub struct RuleTrace {
@@ -29,7 +29,7 @@ impl RuleTrace {
         let mut reports = Vec::new();
         if let Some(stdout) = self.monitor.stdout.take() {
             stdout
-                .take(MOST_BYTES)
+                .take(MAX_BYTES)
                 .read_to_end(&mut reports)
                 .map_err(|e| KernelError::io("read the output of nft", e))?;
         }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 const RETRY_FIRST: Duration = Duration::from_millis(250);
-const RETRY_MOST: Duration = Duration::from_secs(30);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// A pass with this many operations can cause more notifications than the socket's buffer holds. So, for a while after such a pass, lost
 /// notifications and changed rules count as effects of the pass, and large tables are not read again because of them. If another program
 /// made a change in that time, the next periodic audit finds it.
@@ -254,7 +254,7 @@ impl Actor {
     }
 
     fn plan_retry(&mut self, failed: bool) {
-        let next = |last: Duration| (last * 2).min(RETRY_MOST);
+        let next = |last: Duration| (last * 2).min(MAX_RETRY_PAUSE);
         self.retry = failed.then(|| {
             let wait = self.retry.map_or(RETRY_FIRST, |(_, last)| next(last));
             (Instant::now() + wait, wait)

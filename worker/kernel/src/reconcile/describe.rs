@@ -10,7 +10,7 @@ use std::sync::Arc;
 use swarm_overlay::{Op, Scope, Segment, diff_segment};
 
 /// The maximum number of operations in one list. A large network has one for each endpoint of other hosts.
-const MOST_LISTED: usize = 300;
+const MAX_LISTED: usize = 300;
 
 impl ReconcilerHandle {
     /// Reads all scopes again, and writes each object as the command that would make it. Encryption is not included, because its objects
@@ -47,10 +47,10 @@ fn describe_scope(scope: Scope, target: &Target, folder: &Path, shared: &SharedB
 
 fn list(ops: &[Op]) -> String {
     let mut text = String::new();
-    for op in ops.iter().take(MOST_LISTED) {
+    for op in ops.iter().take(MAX_LISTED) {
         let _ = writeln!(text, "{op}");
     }
-    match ops.len().saturating_sub(MOST_LISTED) {
+    match ops.len().saturating_sub(MAX_LISTED) {
         0 => text,
         more => format!("{text}and {more} more\n"),
     }

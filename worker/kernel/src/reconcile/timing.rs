@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// How long to wait after a notification before the check. One change causes several notifications within a short time.
 const SETTLE: Duration = Duration::from_millis(20);
 /// Notifications wait at most this long, however many changes follow each other.
-const SETTLE_MOST: Duration = Duration::from_secs(1);
+const MAX_SETTLE_TIME: Duration = Duration::from_secs(1);
 /// Reading because of events may take at most 1/`SHARE` of the time, so that continuous damage does not cause continuous reading.
 const SHARE: u32 = 4;
 /// This much reading is allowed before rate limiting starts, so that damage done by hand is repaired at once, also several times in a row.
@@ -27,7 +27,7 @@ struct Waiting {
 
 impl Debounce {
     pub fn notified(&mut self, now: Instant) {
-        self.waiting.get_or_insert(Waiting { until: now + SETTLE, at_the_latest: now + SETTLE_MOST });
+        self.waiting.get_or_insert(Waiting { until: now + SETTLE, at_the_latest: now + MAX_SETTLE_TIME });
     }
 
     /// Call this after operations were executed. Delays the check until their notifications have arrived too.
@@ -147,9 +147,9 @@ mod tests {
         assert_eq!(debounce.due(), Some(begun + 15 * MS + SETTLE));
         assert!(!debounce.is_overdue(begun + 999 * MS));
         debounce.postpone(begun + 999 * MS);
-        assert_eq!(debounce.due(), Some(begun + SETTLE_MOST));
-        assert!(debounce.is_overdue(begun + SETTLE_MOST));
+        assert_eq!(debounce.due(), Some(begun + MAX_SETTLE_TIME));
+        assert!(debounce.is_overdue(begun + MAX_SETTLE_TIME));
         debounce.clear();
-        assert_eq!((debounce.due(), debounce.is_overdue(begun + SETTLE_MOST)), (None, false));
+        assert_eq!((debounce.due(), debounce.is_overdue(begun + MAX_SETTLE_TIME)), (None, false));
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// The maximum number of announcements that wait to be read. Further ones are ignored: the nodes are asked regularly
 /// anyway.
-const MOST_ANNOUNCED: usize = 1024;
+const MAX_ANNOUNCED: usize = 1024;
 
 /// The last time of each kind of contact with another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Contacts {
     }
 
     pub(super) fn note_announced(&self, caller: IpAddr, payload: u32) {
-        if self.announced.borrow().len() < MOST_ANNOUNCED {
+        if self.announced.borrow().len() < MAX_ANNOUNCED {
             add(&self.announced, [(caller, payload)]);
         }
     }

@@ -11,9 +11,9 @@ use swarm_gossip::{Aead, Header, Number};
 use zeroize::Zeroizing;
 
 /// The newest key, the one before it, and the one that a node may still use if it was away.
-const MOST_KEYS: usize = 3;
+const MAX_KEYS: usize = 3;
 /// The maximum number of derived keys that are kept (600 bytes each). Others are derived again when needed.
-const MOST_DERIVED: usize = 1024;
+const MAX_DERIVED: usize = 1024;
 
 /// One of the cluster's gossip keys. Secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl KeyRing {
     /// Takes the three newest keys, in any order.
     pub fn new(mut keys: Vec<GossipKey>) -> Self {
         keys.sort_by_key(|key| std::cmp::Reverse(key.generation));
-        keys.truncate(MOST_KEYS);
+        keys.truncate(MAX_KEYS);
         let root = |key: &GossipKey| {
             let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, b"swarmd gossip");
             (key.generation.to_be_bytes()[7], salt.extract(key.secret.as_slice()))
@@ -59,7 +59,7 @@ impl KeyRing {
     }
 
     fn keep(&mut self, header: &Header, key: LessSafeKey) {
-        if self.derived.len() >= MOST_DERIVED {
+        if self.derived.len() >= MAX_DERIVED {
             self.derived.clear();
         }
         self.derived.insert((header.key, header.sender, header.boot), key);

@@ -17,13 +17,13 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of streams that others may have open here.
-const MOST_ACCEPTED: usize = 32;
+const MAX_ACCEPTED: usize = 32;
 /// The maximum number of connections, also of strangers. Above the limit, a new one replaces the oldest that has not
 /// sent a valid frame yet. So strangers can displace each other, but not members.
-const MOST_CONNECTIONS: Cap = Cap { total: 256, per_address: 4 };
+const MAX_CONNECTIONS: Cap = Cap { total: 256, per_address: 4 };
 /// The maximum number of streams that are opened from here at a time. Further ones are left out, until gossip asks for
 /// a stream again.
-const MOST_OPENED: usize = 4;
+const MAX_OPENED: usize = 4;
 /// The pause between two accepted connections, so that nobody can keep this host busy by connecting.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(1);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
@@ -32,7 +32,7 @@ const FRAME_DEADLINE: Duration = Duration::from_secs(3);
 /// The longest time that a stream may stay open.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// The maximum number of frames that may wait for the member.
-pub(super) const MOST_WAITING: usize = 16;
+pub(super) const MAX_WAITING: usize = 16;
 
 /// A request of a stream to the member. If the answer is `None`, the stream is closed.
 pub(super) enum StreamRequest {
@@ -64,10 +64,10 @@ pub(super) struct Streams {
 
 impl Streams {
     pub(super) fn new(requests: mpsc::Sender<StreamRequest>, stop: CancellationToken) -> Self {
-        Self { requests, opened: Arc::new(Semaphore::new(MOST_OPENED)), stop }
+        Self { requests, opened: Arc::new(Semaphore::new(MAX_OPENED)), stop }
     }
 
-    /// Opens a stream, unless `MOST_OPENED` are open.
+    /// Opens a stream, unless `MAX_OPENED` are open.
     pub(super) fn open(&self, with: Number, to: SocketAddr) {
         let Ok(place) = self.opened.clone().try_acquire_owned() else { return };
         let streams = self.clone();
@@ -84,8 +84,8 @@ impl Streams {
 
     /// Accepts streams until the worker stops.
     pub(super) async fn accept(self, listener: TcpListener, liveness: Arc<Liveness>) {
-        let connections = PendingConnections::new(MOST_CONNECTIONS);
-        let taken = Arc::new(Semaphore::new(MOST_ACCEPTED));
+        let connections = PendingConnections::new(MAX_CONNECTIONS);
+        let taken = Arc::new(Semaphore::new(MAX_ACCEPTED));
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,

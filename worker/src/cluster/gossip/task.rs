@@ -5,7 +5,7 @@ use super::Liveness;
 use super::assigned::{GossipAssignment, follow};
 use super::member::{LocalMember, MemberIdentity, Outgoing};
 use super::runs::{ClockAhead, Runs};
-use super::streams::{MOST_WAITING, StreamRequest, Streams};
+use super::streams::{MAX_WAITING, StreamRequest, Streams};
 use crate::WorkerConfig;
 use crate::cluster::assignment::Assignments;
 use crate::concurrency::background::BackgroundTasks;
@@ -27,7 +27,7 @@ const PORT_PAUSE: Duration = Duration::from_secs(10);
 const AT_ONCE: usize = 64;
 /// The maximum number of units of work in a second. A frame costs one unit, and so does each notification in it (see
 /// `member.rs`). This many take 10 to 20 % of a CPU. Only an attack causes more; further input then has to wait.
-const MOST_WORK_PER_SECOND: u32 = 100_000;
+const MAX_WORK_PER_SECOND: u32 = 100_000;
 
 /// Runs until the worker stops. If the host cannot gossip, the worker runs without gossip.
 pub(crate) async fn run(
@@ -100,7 +100,7 @@ pub(super) async fn gossip(
     given: watch::Receiver<GossipAssignment>,
     stop: CancellationToken,
 ) {
-    let (request_sender, requests) = mpsc::channel(MOST_WAITING);
+    let (request_sender, requests) = mpsc::channel(MAX_WAITING);
     let streams = Streams::new(request_sender, stop.clone());
     tokio::spawn(streams.clone().accept(sockets.listener, member.liveness()));
     let latest = runs.latest();
@@ -137,12 +137,12 @@ impl GossipTask {
                     let outgoing = self.member.set_assignment(&given);
                     self.send(outgoing);
                 }
-                Ok(()) = self.datagrams.readable(), if work < MOST_WORK_PER_SECOND => self.drain(&mut buffer),
+                Ok(()) = self.datagrams.readable(), if work < MAX_WORK_PER_SECOND => self.drain(&mut buffer),
                 nodes = liveness.contacts.to_ask() => {
                     let outgoing = nodes.iter().flat_map(|node| self.member.ask(node)).collect();
                     self.send(outgoing);
                 }
-                Some(request) = requests.recv(), if work < MOST_WORK_PER_SECOND => {
+                Some(request) = requests.recv(), if work < MAX_WORK_PER_SECOND => {
                     let outgoing = self.member.answer_stream(request);
                     self.send(outgoing);
                 }

@@ -27,7 +27,7 @@ pub(crate) struct SessionFailure {
 /// How long a reason is remembered. In this time each known address is tried again.
 const KEPT: Duration = Duration::from_secs(30);
 /// The maximum number of addresses that are remembered.
-const MOST: usize = 64;
+const MAX_FAILURES: usize = 64;
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionFailures {
@@ -42,7 +42,7 @@ impl SessionFailures {
             if before.severity <= failure.severity {
                 (*before, *at) = (failure, now);
             }
-        } else if self.last.len() < MOST {
+        } else if self.last.len() < MAX_FAILURES {
             self.last.push((addr.to_owned(), failure, now));
         }
     }
@@ -124,6 +124,6 @@ mod tests {
         for n in 0..1_000 {
             failures.note(&format!("h{n}"), failure(Severity::Unreachable, "no"), now);
         }
-        assert_eq!(failures.last.len(), MOST);
+        assert_eq!(failures.last.len(), MAX_FAILURES);
     }
 }

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tonic::Streaming;
 
 /// The maximum number of requests in progress. The manager does not exceed it.
-const MOST_QUESTIONS: usize = 16;
+const MAX_QUESTIONS: usize = 16;
 
 pub struct OpenSession {
     pub outgoing: mpsc::Sender<v1::WorkerMessage>,
@@ -43,9 +43,9 @@ pub struct OpenQuestions {
 impl OpenQuestions {
     pub fn answer(&mut self, question: v1::Question, answer: &AnswerQuestion) {
         while self.tasks.try_join_next().is_some() {}
-        if self.tasks.len() >= MOST_QUESTIONS {
+        if self.tasks.len() >= MAX_QUESTIONS {
             return tracing::warn!(
-                "ignoring a request from the manager because {MOST_QUESTIONS} others are in progress"
+                "ignoring a request from the manager because {MAX_QUESTIONS} others are in progress"
             );
         }
         let (answering, answers) = (answer(question), self.answers.clone());

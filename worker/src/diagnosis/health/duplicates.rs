@@ -10,7 +10,7 @@ use swarm_health::{Interface, NodeRef};
 use swarm_kernel::{AddressHolders, address_holders};
 
 /// The maximum number of nodes that are probed together with this one: those that seem dead, and some to compare with.
-const MOST_DOUBTED: usize = 8;
+const MAX_DOUBTED: usize = 8;
 const COMPARED: usize = 2;
 
 /// Probes IPv4 addresses on the networks that this node's own addresses belong to.
@@ -38,7 +38,7 @@ async fn probe_one(host: &WorkerContext, own: IpAddr, interfaces: &[Interface]) 
     };
     let (doubted, well): (Vec<_>, Vec<_>) = nodes.into_iter().map(probed).partition(|other| other.is_doubted);
     let others: Vec<ProbedNode> =
-        doubted.into_iter().take(MOST_DOUBTED).chain(well.into_iter().take(COMPARED)).collect();
+        doubted.into_iter().take(MAX_DOUBTED).chain(well.into_iter().take(COMPARED)).collect();
     let wanted: Vec<Ipv4Addr> = others.iter().map(|other| other.address).chain([own]).collect();
     let found = tokio::task::spawn_blocking(move || address_holders(own, &wanted)).await.ok();
     let found = found.and_then(|found| {

@@ -2,7 +2,7 @@
 //!
 //! A reading enters the sandbox's namespace on a short-lived thread, and takes about 0.3 ms. At most [`AT_ONCE`] sandboxes are read every
 //! ten seconds (every five while a new finding has to be confirmed), which is less than 0.05 % of a core, however many there are. An
-//! examination reads up to [`MOST_EXAMINED`].
+//! examination reads up to [`MAX_EXAMINED`].
 
 use super::{CONFIRM, CONFIRM_NOW, INTERVAL};
 use crate::context::WorkerContext;
@@ -27,14 +27,14 @@ use swarm_overlay::resolv_conf::ResolvConf;
 
 const AT_ONCE: usize = 8;
 /// Bounds the time of an examination.
-const MOST_EXAMINED: usize = 1000;
+const MAX_EXAMINED: usize = 1000;
 
 /// Runs until the worker stops.
 pub(crate) async fn check_sandboxes(host: Arc<WorkerContext>) {
     let mut check = host.health.check(Area::Sandboxes);
     let (mut checks, begun, mut wait) = (SandboxChecks::default(), Instant::now(), INTERVAL);
     while let Some(due) = host.tasks.stop.run_until_cancelled(check.due(wait)).await {
-        let count = if due == Due::Examination { MOST_EXAMINED } else { AT_ONCE };
+        let count = if due == Due::Examination { MAX_EXAMINED } else { AT_ONCE };
         read_some(&host, &mut checks, count, begun).await;
         if due == Due::Examination && checks.pending() > 0 {
             tokio::time::sleep(CONFIRM_NOW).await;

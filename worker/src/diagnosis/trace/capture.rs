@@ -15,7 +15,7 @@ use swarm_netns::{NetNs, network_packet_socket};
 /// The maximum number of bytes that are read of a packet. All headers fit.
 const PACKET_BYTES: usize = 256;
 /// The maximum number of packets that are read from a socket at a time.
-const MOST_PACKETS: usize = 256;
+const MAX_PACKETS: usize = 256;
 /// `PACKET_OTHERHOST` and `PACKET_OUTGOING` of linux/if_packet.h.
 const TO_ANOTHER_MAC: u8 = 3;
 const OUTGOING: u8 = 4;
@@ -68,7 +68,7 @@ impl Capture {
     pub(super) fn read(&mut self) -> &[CapturedPacket] {
         let mut buffer = [0; PACKET_BYTES];
         for (point, encapsulation, socket) in &self.sockets {
-            for _ in 0..MOST_PACKETS {
+            for _ in 0..MAX_PACKETS {
                 let (got, from) = match recvfrom::<LinkAddr>(socket.as_raw_fd(), &mut buffer) {
                     Ok(received) => received,
                     Err(Errno::EINTR) => continue,

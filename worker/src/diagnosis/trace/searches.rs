@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Each search keeps a few sockets open, so their number is limited.
-const MOST: usize = 8;
+const MAX_SEARCHES: usize = 8;
 /// Longer than a trace waits for its packets.
 const ENDS_AFTER: Duration = Duration::from_secs(15);
 
@@ -28,7 +28,7 @@ impl TraceSearches {
     pub(super) fn put(self: &Arc<Self>, tasks: &BackgroundTasks, id: u64, search: Search) -> bool {
         {
             let mut held = self.0.lock();
-            if held.len() >= MOST && !held.contains_key(&id) {
+            if held.len() >= MAX_SEARCHES && !held.contains_key(&id) {
                 return false;
             }
             held.insert(id, search);

@@ -27,7 +27,7 @@ use waiting::wait_until_operational;
 /// The group of interfaces that are about to be deleted. No other program is likely to use this number.
 const DELETED_GROUP: u32 = 0x7377_6d64;
 /// The kernel's lock on network devices is held while a group is deleted: about 1 ms for each interface.
-const MOST_DELETED_TOGETHER: usize = 64;
+const MAX_DELETED_TOGETHER: usize = 64;
 
 pub fn add(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Result<(), KernelError> {
     if let Some(parent) = &link.parent {
@@ -126,7 +126,7 @@ pub fn delete(netlink: &mut NetlinkScope, ops: &[Op]) -> Failures {
         let delete = |(index, port): (usize, PortName)| Some((index, macvlan::delete(netlink, port).err()?));
         return ports.into_iter().filter_map(delete).collect();
     }
-    ports.chunks(MOST_DELETED_TOGETHER).flat_map(|some| delete_together(netlink, some)).collect()
+    ports.chunks(MAX_DELETED_TOGETHER).flat_map(|some| delete_together(netlink, some)).collect()
 }
 
 fn delete_together(netlink: &mut NetlinkScope, ports: &[(usize, PortName)]) -> Failures {
