@@ -50,7 +50,7 @@ quick: $(DENY)
 	scripts/routes.py
 	scripts/claims.sh
 	scripts/metrics.py
-	scripts/cures.py
+	scripts/fixes.py
 	scripts/planted.sh --check
 	scripts/proto.sh
 	scripts/bpf.sh

@@ -56,7 +56,7 @@ impl From<&Finding> for v1::Finding {
             object: finding.object.clone(),
             what: finding.what.clone(),
             breaks: finding.breaks.clone(),
-            cure: finding.cure.clone(),
+            cure: finding.fix.clone(),
             since_ms: finding.since_ms,
             details: String::new(),
             also: Vec::new(),
@@ -85,7 +85,7 @@ impl TryFrom<v1::Finding> for Finding {
             object: finding.object,
             what: finding.what,
             breaks: finding.breaks,
-            cure: finding.cure,
+            fix: finding.cure,
             since_ms: finding.since_ms,
         })
     }

@@ -139,8 +139,8 @@ prop_compose! {
 prop_compose! {
     fn finding()(texts in vec(text(), 5), severity in pick(&[Severity::Broken, Severity::Risk]),
         node in option::of(node_ref()), other in option::of(node_ref()), since_ms: u64) -> Finding {
-        let [code, object, what, breaks, cure] = texts.try_into().unwrap();
-        Finding { code, severity, node, other, object, what, breaks, cure, since_ms }
+        let [code, object, what, breaks, fix] = texts.try_into().unwrap();
+        Finding { code, severity, node, other, object, what, breaks, fix, since_ms }
     }
 }
 prop_compose! {

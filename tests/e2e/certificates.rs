@@ -6,7 +6,7 @@ use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use swarm_health::commands;
 use swarm_identity::{RootCa, random};
-use swarm_tests::cure::Cure;
+use swarm_tests::fix::Fix;
 use swarm_tests::stream::Stream;
 use swarm_tests::{Host, Setup, World, eventually, poll::within, scenario, shim, view};
 
@@ -302,13 +302,13 @@ fn worker_is_told_to_join_again_after_the_grace_period() {
         let (h1, h2) = (w.host(1), w.host(2));
         let old =
             h1.nodes()?.into_iter().find(|node| node.hostname == h2.name).context("h2 is not listed")?;
-        let leave = Cure::new("certificate-too-old", commands::leave_cluster());
+        let leave = Fix::new("certificate-too-old", commands::leave_cluster());
         // The manager learns of it when the worker asks again, and the pauses between its requests grow to a minute.
         within(2 * RENEWED_WITHIN, "the manager knows why h2 is missing", || leave.find(h1))?;
-        let found = swarm_tests::cure::findings(h1)?;
+        let found = swarm_tests::fix::findings(h1)?;
         ensure!(found.iter().all(|one| one["Code"] != "node-down"), "{found:#?}");
         leave.run(h1, h2)?;
         h2.ctl(&format!("join --token {} 10.88.0.1:2377", h1.token("worker")?))?.ok()?;
-        Cure::new("certificate-too-old", commands::remove_node(&old.id)).mends(h1, h1)
+        Fix::new("certificate-too-old", commands::remove_node(&old.id)).mends(h1, h1)
     });
 }

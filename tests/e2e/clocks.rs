@@ -4,7 +4,7 @@ use crate::code;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_tests::cure::{ensure_healthy, finding};
+use swarm_tests::fix::{ensure_healthy, finding};
 use swarm_tests::poll::{pause, within};
 use swarm_tests::shim;
 use swarm_tests::{Host, Setup, World, create_network, eventually, scenario, view, wait_until_writable};

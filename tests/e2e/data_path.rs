@@ -1,4 +1,4 @@
-//! Tests that nodes notice by themselves what is wrong between them: each fault is named with its direction and its cure while it lasts.
+//! Tests that nodes notice by themselves what is wrong between them: each fault is named with its direction and its fix while it lasts.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -83,16 +83,16 @@ fn check_fault(
 /// Like [`check_fault`], for a setting on one host that one command mends. `trace` and `doctor` must both name this command.
 fn check_setting(
     w: &World,
-    (host, damage, cure): (usize, &str, &str),
+    (host, damage, fix): (usize, &str, &str),
     (code, fact): (&str, &str),
 ) -> Result<()> {
     run_scripts(w, &[(host, damage)])?;
-    eventually(&format!("`trace` names `{cure}`"), || {
+    eventually(&format!("`trace` names `{fix}`"), || {
         let traced = w.host(1).ctl("trace on-h1 on-h2")?;
-        ensure!(traced.stdout.contains(&format!("on h{host}: {cure}")), "{traced}");
+        ensure!(traced.stdout.contains(&format!("on h{host}: {fix}")), "{traced}");
         Ok(())
     })?;
-    check_fault(w, &[], &[(host, cure)], (code, &[fact, &format!("on h{host}: `{cure}`")]))?;
+    check_fault(w, &[], &[(host, fix)], (code, &[fact, &format!("on h{host}: `{fix}`")]))?;
     w.host(1).ctl("trace on-h1 on-h2")?.ok().map(drop)
 }
 
@@ -163,9 +163,9 @@ fn host_that_drops_its_own_packets_is_named() {
         let facts = ["h2 itself drops", "h1", "h3", "out on h2"];
         check_fault(w, &[(2, drop)], &[(2, LET_IN)], ("data-path-dropped", &facts))?;
         // This routing rule blocks gossip between h2 and h3 as well. That must not cause a second finding about a firewall.
-        let (rule, cure) =
+        let (rule, fix) =
             ("ip rule add pref 100 to 10.88.0.3 prohibit", "ip rule del pref 100 to 10.88.0.3/32 prohibit");
-        check_fault(w, &[(2, rule)], &[(2, cure)], ("data-path-dropped", &["h2 itself drops", cure]))
+        check_fault(w, &[(2, rule)], &[(2, fix)], ("data-path-dropped", &["h2 itself drops", fix]))
     });
 }
 

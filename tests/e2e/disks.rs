@@ -244,7 +244,7 @@ fn doctor_names_the_failed_disk_of_a_worker() {
             h2.sh(&format!("test -e {dir}/worker/assignment"))?.ok()
         })?;
         h2.sh(&format!("mount -o remount,abort {dir}"))?.ok()?;
-        let found = swarm_tests::cure::finding(h1, "disk-read-only")?;
+        let found = swarm_tests::fix::finding(h1, "disk-read-only")?;
         ensure!(found.to_string().contains("on h2"), "{found}");
         unmount_tiny_disk(h2)
     });

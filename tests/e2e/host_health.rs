@@ -1,12 +1,12 @@
 //! Tests what `swarmctl doctor` finds on a host and in its sandboxes. Each test causes a fault, and checks that the finding
-//! names its cause. `cures` runs the commands of findings.
+//! names its cause. `fixes` runs the commands of findings.
 
 use anyhow::{Context, Result, ensure};
 use std::net::Ipv6Addr;
 use swarm_health::commands::{self, Place};
-use swarm_tests::cure::{Cure, ensure_healthy, findings, only_finding, run_as_operator, text};
 use swarm_tests::dns::{DnsAnswer, Upstream};
 use swarm_tests::docker::Engine;
+use swarm_tests::fix::{Fix, ensure_healthy, findings, only_finding, run_as_operator, text};
 use swarm_tests::service::Service;
 use swarm_tests::space::Space;
 use swarm_tests::world::OUTSIDE;
@@ -67,8 +67,8 @@ fn address_that_two_machines_use_is_named_at_both_ends() {
                 let first = all.first().with_context(|| format!("{} finds nothing", host.name))?;
                 ensure!(text(first, "Code") == "duplicate-address", "on {}: {all:#?}", host.name);
                 ensure!(macs.iter().all(|mac| text(first, "What").contains(mac)), "{macs:?} in {first:#}");
-                let cures: String = all.iter().map(|finding| text(finding, "Cure")).collect();
-                ensure!(!cures.contains("node rm") && !cures.contains("force-new-cluster"), "{all:#?}");
+                let fixes: String = all.iter().map(|finding| text(finding, "Cure")).collect();
+                ensure!(!fixes.contains("node rm") && !fixes.contains("force-new-cluster"), "{all:#?}");
                 Ok(())
             })?;
         }
@@ -182,6 +182,6 @@ fn healthy_host_with_docker_firewalld_and_ipv6_is_silent() {
         let overwrite = "echo nameserver 192.0.2.53 > /etc/resolv.conf";
         engine.docker_args(&["exec", "db", "sh", "-c", overwrite])?.ok()?;
         let db = Place::Container("db");
-        Cure::new("resolv-conf", commands::restore_resolv_conf(db, [127, 0, 0, 11].into())).mends(h1, h1)
+        Fix::new("resolv-conf", commands::restore_resolv_conf(db, [127, 0, 0, 11].into())).mends(h1, h1)
     });
 }

@@ -4,7 +4,7 @@ use crate::code;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 use swarm_health::commands;
-use swarm_tests::cure::Cure;
+use swarm_tests::fix::Fix;
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::{Host, Setup, create_network, scenario, view, within};
 
@@ -44,18 +44,18 @@ fn containers_are_reached_through_a_nat_gateway() {
         h2.start()?;
         let token = h1.token("worker")?;
         let joined = h2.ctl(&format!("join --token {token} 10.88.0.1"))?;
-        let cure = format!("--data-path-advertise-addr {OUTER}");
-        ensure!(joined.code == 0 && joined.stderr.contains(&cure), "join does not name the cure: {joined}");
+        let fix = format!("--data-path-advertise-addr {OUTER}");
+        ensure!(joined.code == 0 && joined.stderr.contains(&fix), "join does not name the cure: {joined}");
         w.wait_until_ready(2)?;
         create_network(h1, "my_net")?;
         let (a, b) = (h1.run("a", "--network my_net")?, h2.run("b", "--network my_net")?);
         within(Duration::from_secs(60), "doctor blames the gateway alone", || {
             let said = h1.ctl("doctor")?.stdout;
-            ensure!(said.contains(&cure) && !said.contains("Accept UDP"), "{said}");
+            ensure!(said.contains(&fix) && !said.contains("Accept UDP"), "{said}");
             Ok(())
         })?;
         let command = commands::rejoin_behind_nat(OUTER.parse()?);
-        Cure { words: &[("MANAGER", "10.88.0.1")], ..Cure::new("data-path-translated", command) }
+        Fix { words: &[("MANAGER", "10.88.0.1")], ..Fix::new("data-path-translated", command) }
             .run(h1, h2)?;
         within(Duration::from_secs(40), "the containers reach each other", || all_ping(&[&a, &b]))?;
         let info = h2.info()?;

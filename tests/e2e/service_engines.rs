@@ -3,8 +3,8 @@
 use crate::services::{form, swarm};
 use anyhow::{Result, ensure};
 use std::time::Duration;
-use swarm_tests::cure::{ensure_healthy, finding};
 use swarm_tests::docker::IMAGE;
+use swarm_tests::fix::{ensure_healthy, finding};
 use swarm_tests::{Host, Setup, eventually, scenario, within};
 
 /// An engine counts as lost half a minute after it has stopped.

@@ -2,8 +2,8 @@
 
 use crate::services::{all_run, form, swarm};
 use anyhow::{Result, ensure};
-use swarm_tests::cure::ensure_healthy;
 use swarm_tests::docker::IMAGE;
+use swarm_tests::fix::ensure_healthy;
 use swarm_tests::{Host, Setup, World, eventually, scenario};
 
 /// Deploys with `docker` or `swarmctl`. `$COMMON` stands for the keys that all services have.

@@ -1,4 +1,4 @@
-//! Tests `swarmctl trace`: each fault is put into a running cluster, and the first step that fails names its cause and its cure.
+//! Tests `swarmctl trace`: each fault is put into a running cluster, and the first step that fails names its cause and its fix.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};
@@ -36,7 +36,7 @@ fn wait_until_passed(host: &Host, words: &str) -> Result<Value> {
     })
 }
 
-/// Traces until this step is the first one that fails. Its result, cause and cure must contain `facts`.
+/// Traces until this step is the first one that fails. Its result, cause and fix must contain `facts`.
 fn wait_until_failed_at(host: &Host, words: &str, step: &str, facts: &[&str]) -> Result<()> {
     wait_until_failed_at_one_of(host, words, &[step], facts)
 }
@@ -55,15 +55,15 @@ fn wait_until_failed_at_one_of(host: &Host, words: &str, steps: &[&str], facts: 
     })
 }
 
-/// Like [`wait_until_failed_at`]. Then types the cure on its host, and waits until every step passes.
-fn wait_until_cured(
+/// Like [`wait_until_failed_at`]. Then types the fix on its host, and waits until every step passes.
+fn wait_until_fixed(
     from: &Host,
     words: &str,
     (step, facts): (&str, &[&str]),
-    (host, cure): (&Host, &str),
+    (host, fix): (&Host, &str),
 ) -> Result<()> {
-    wait_until_failed_at(from, words, step, &[facts, &[cure]].concat())?;
-    let (_, command) = cure.split_once(": ").context("the cure names no host")?;
+    wait_until_failed_at(from, words, step, &[facts, &[fix]].concat())?;
+    let (_, command) = fix.split_once(": ").context("the cure names no host")?;
     host.sh(command)?.ok()?;
     wait_until_passed(from, words).map(drop)
 }
@@ -184,19 +184,19 @@ fn trace_names_what_is_lost_between_hosts() {
         h2.sh("iptables -A INPUT -p udp --dport 4789 -j DROP")?.ok()?;
         let hosts = "{ 10.88.0.1, 10.88.0.2 }";
         let accept = format!("ip saddr {hosts} ip daddr {hosts} udp dport 4789 accept");
-        let cure = &format!("on h2: nft insert rule ip filter INPUT {accept}");
-        wait_until_cured(h1, "a b", ("guard", &["firewall of h2", "chain INPUT"]), (h2, cure))?;
+        let fix = &format!("on h2: nft insert rule ip filter INPUT {accept}");
+        wait_until_fixed(h1, "a b", ("guard", &["firewall of h2", "chain INPUT"]), (h2, fix))?;
         // Chains of the family netdev drop packets before all others.
         let early = "type filter hook ingress device eth0 priority 0;";
         h2.sh(&format!("nft 'add table netdev own; add chain netdev own early {{ {early} }}; add rule netdev own early udp dport 4789 drop'"))?.ok()?;
-        let cure = &format!("on h2: nft insert rule netdev own early {accept}");
-        wait_until_cured(h1, "a b", ("guard", &["firewall of h2", "table netdev own"]), (h2, cure))?;
+        let fix = &format!("on h2: nft insert rule netdev own early {accept}");
+        wait_until_fixed(h1, "a b", ("guard", &["firewall of h2", "table netdev own"]), (h2, fix))?;
         // Every size is lost now and then, so the MTU must not be blamed.
         let half = "type filter hook input priority 0;";
         h2.sh(&format!("nft 'add table inet half; add chain inet half drops {{ {half} }}; add rule inet half drops udp dport 4789 numgen random mod 2 == 0 drop'"))?.ok()?;
-        let cure = &format!("on h2: nft insert rule inet half drops {accept}");
+        let fix = &format!("on h2: nft insert rule inet half drops {accept}");
         let lost = ["packets were lost between h1 and h2, regardless of size", "numgen random mod 2"];
-        wait_until_cured(h1, "a b", ("size", &lost), (h2, cure))?;
+        wait_until_fixed(h1, "a b", ("size", &lost), (h2, fix))?;
 
         h1.ctl("node update --availability drain h2")?.ok()?;
         wait_until_passed(h1, "a b")?;
@@ -218,10 +218,10 @@ fn trace_names_what_is_wrong_in_the_other_sandbox() {
         let h1 = w.host(1);
         let target = b.ip()?;
         a.sh(&format!("ip neigh replace {target} lladdr 02:00:00:00:00:77 dev eth0 nud permanent"))?.ok()?;
-        let cure = format!("ip neigh del {target} dev eth0");
-        let facts = ["inside a", "02:00:00:00:00:77", "on h1: nsenter", &cure];
+        let fix = format!("ip neigh del {target} dev eth0");
+        let facts = ["inside a", "02:00:00:00:00:77", "on h1: nsenter", &fix];
         wait_until_failed_at(h1, "a b", "forwarding", &facts)?;
-        a.sh(&cure)?.ok()?;
+        a.sh(&fix)?.ok()?;
         wait_until_passed(h1, "a b")?;
         wait_until_failed_at(
             h1,
@@ -292,15 +292,15 @@ fn trace_to_the_outside_compares_with_the_host() {
         let own = wait_until_passed(h1, "a localhost")?;
         ensure!(steps(&own) == ["name", "route"], "{own:#}");
         h1.sh("sysctl -w net.ipv4.conf.eth0.forwarding=0")?.ok()?;
-        let cure = "on h1: sysctl -w net.ipv4.conf.eth0.forwarding=1";
-        wait_until_failed_at(h1, &format!("a {OUTSIDE}"), "answered", &["Forwarding is off", cure])?;
-        h1.sh(cure.trim_start_matches("on h1: "))?.ok()?;
+        let fix = "on h1: sysctl -w net.ipv4.conf.eth0.forwarding=1";
+        wait_until_failed_at(h1, &format!("a {OUTSIDE}"), "answered", &["Forwarding is off", fix])?;
+        h1.sh(fix.trim_start_matches("on h1: "))?.ok()?;
         let policy = "type filter hook forward priority 5; policy drop;";
         h1.sh(&format!("nft 'add table ip own; add chain ip own forward {{ {policy} }}'"))?.ok()?;
-        let cure = "nft insert rule ip own forward iifname swarm_gwbridge accept && nft insert rule ip own forward \
+        let fix = "nft insert rule ip own forward iifname swarm_gwbridge accept && nft insert rule ip own forward \
                     oifname swarm_gwbridge accept";
-        wait_until_failed_at(h1, &format!("a {OUTSIDE}"), "leaves", &["policy of chain forward", cure])?;
-        h1.sh(cure)?.ok()?;
+        wait_until_failed_at(h1, &format!("a {OUTSIDE}"), "leaves", &["policy of chain forward", fix])?;
+        h1.sh(fix)?.ok()?;
         wait_until_passed(h1, &format!("a {OUTSIDE}"))?;
         let rules =
             "nft 'add table inet mine; add chain inet mine onward { type filter hook forward priority 5; }'";

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::process::Command;
 use swarm_health::commands;
-use swarm_tests::cure::Cure;
+use swarm_tests::fix::Fix;
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::service::Service;
 use swarm_tests::{Host, Setup, World, eventually, scenario};
@@ -107,7 +107,7 @@ fn doctor_says_if_the_service_does_not_see_new_mounts() {
         let doctor = || h1.ctl("doctor --format json");
         eventually("the host is healthy", || doctor()?.ok().map(drop))?;
         h1.sh("mount --make-rprivate / && systemctl restart swarmd")?.ok()?;
-        Cure::new("mounts-hidden", commands::share_mounts()).mends(h1, h1)
+        Fix::new("mounts-hidden", commands::share_mounts()).mends(h1, h1)
     });
 }
 

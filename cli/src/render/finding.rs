@@ -31,7 +31,8 @@ pub struct FindingObject {
     object: String,
     pub what: String,
     breaks: String,
-    cure: String,
+    #[serde(rename = "Cure")]
+    fix: String,
     since: String,
     /// The last log lines of a failed container, or the error of its start. Only `doctor` shows them, to users who may read logs.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -53,7 +54,7 @@ impl FindingObject {
             object: finding.object,
             what: finding.what,
             breaks: finding.breaks,
-            cure: finding.cure,
+            fix: finding.cure,
             since: rfc3339(finding.since_ms),
             details: finding.details,
         }
@@ -65,17 +66,17 @@ impl FindingObject {
 }
 
 impl FindingObject {
-    /// The cure, prefixed with the host to apply it on unless it already names one.
-    fn cure_with_host(&self) -> String {
+    /// The fix, prefixed with the host to apply it on unless it already names one.
+    fn fix_with_host(&self) -> String {
         let is_name_character = |c: char| c.is_alphanumeric() || "-_.".contains(c);
-        let words = || self.cure.split(|c| !is_name_character(c)).map(|word| word.trim_matches('.'));
-        let is_named_in_cure = |host: &String| words().any(|word| word == host);
+        let words = || self.fix.split(|c| !is_name_character(c)).map(|word| word.trim_matches('.'));
+        let is_named_in_fix = |host: &String| words().any(|word| word == host);
         let hosts =
             || [&self.node, &self.other].into_iter().chain(&self.also).filter(|host| !host.is_empty());
-        match hosts().any(is_named_in_cure) || self.node.is_empty() {
-            true => self.cure.clone(),
-            false if self.also.is_empty() => format!("On {}: {}", self.node, self.cure),
-            false => format!("On each of these hosts: {}", self.cure),
+        match hosts().any(is_named_in_fix) || self.node.is_empty() {
+            true => self.fix.clone(),
+            false if self.also.is_empty() => format!("On {}: {}", self.node, self.fix),
+            false => format!("On each of these hosts: {}", self.fix),
         }
     }
 }
@@ -95,7 +96,7 @@ impl Object for FindingObject {
         let mut lines = Lines::default();
         lines.put(&capital(&self.severity), &self.what);
         lines.indented(1, "Details", &self.details);
-        lines.indented(1, "Impact", &self.breaks).indented(1, "Fix", self.cure_with_host());
+        lines.indented(1, "Impact", &self.breaks).indented(1, "Fix", self.fix_with_host());
         lines.indented(1, "Since", &self.since).finish()
     }
 }
@@ -105,12 +106,12 @@ pub fn add_findings(lines: &mut Lines, depth: usize, findings: &[FindingObject])
     for finding in findings.iter().take(MAX_LISTED) {
         lines.indented(depth, &capital(&finding.severity), &finding.what);
     }
-    let cure = match findings.len().saturating_sub(MAX_LISTED) {
+    let fix = match findings.len().saturating_sub(MAX_LISTED) {
         _ if findings.is_empty() => String::new(),
         0 => "see `swarmctl doctor`".to_owned(),
         more => format!("see `swarmctl doctor`, which also shows {more} more"),
     };
-    lines.indented(depth, "Fix", cure);
+    lines.indented(depth, "Fix", fix);
 }
 
 #[cfg(test)]
@@ -118,17 +119,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn printed_cure_says_on_which_host_to_run_it() {
-        let cure = |cure: &str, also: &[&str]| {
+    fn printed_fix_says_on_which_host_to_run_it() {
+        let fix = |fix: &str, also: &[&str]| {
             let also = also.iter().map(|host| (*host).to_owned()).collect();
-            FindingObject { node: "h1".into(), cure: cure.into(), also, ..FindingObject::default() }
-                .cure_with_host()
+            FindingObject { node: "h1".into(), fix: fix.into(), also, ..FindingObject::default() }
+                .fix_with_host()
         };
-        assert_eq!(cure("Let it out: `nft`", &[]), "On h1: Let it out: `nft`");
-        assert_eq!(cure("sysctl -w a=1", &["h2"]), "On each of these hosts: sysctl -w a=1");
-        assert_eq!(cure("Start the name server on h1.", &[]), "Start the name server on h1.");
+        assert_eq!(fix("Let it out: `nft`", &[]), "On h1: Let it out: `nft`");
+        assert_eq!(fix("sysctl -w a=1", &["h2"]), "On each of these hosts: sysctl -w a=1");
+        assert_eq!(fix("Start the name server on h1.", &[]), "Start the name server on h1.");
         assert_eq!(
-            FindingObject { cure: "swarmctl ca".into(), ..FindingObject::default() }.cure_with_host(),
+            FindingObject { fix: "swarmctl ca".into(), ..FindingObject::default() }.fix_with_host(),
             "swarmctl ca"
         );
     }

@@ -1,4 +1,4 @@
-//! The printed form of a trace: a line for each step, then the cause and the cure of a step that failed.
+//! The printed form of a trace: a line for each step, then the cause and the fix of a step that failed.
 
 use super::{Object, View, plain};
 use serde::Serialize;
@@ -21,9 +21,10 @@ pub struct StepView {
     name: String,
     passed: bool,
     result: String,
-    /// Empty unless the step failed, like `cure`.
+    /// Empty unless the step failed, like `fix`.
     cause: String,
-    cure: String,
+    #[serde(rename = "Cure")]
+    fix: String,
 }
 
 impl TraceObject {
@@ -33,7 +34,7 @@ impl TraceObject {
             passed: !step.failed,
             result: step.result,
             cause: step.cause,
-            cure: step.cure,
+            fix: step.cure,
         };
         let steps: Vec<StepView> = steps.into_iter().map(view).collect();
         Self { from, to, passed: steps.iter().all(|step| step.passed), steps }
@@ -59,7 +60,7 @@ impl Object for TraceObject {
         };
         let mut text: String = self.steps.iter().map(line).collect();
         for step in self.steps.iter().filter(|step| !step.passed) {
-            text += &format!("\nCause:  {}\nFix:    {}\n", plain::line(&step.cause), plain::line(&step.cure));
+            text += &format!("\nCause:  {}\nFix:    {}\n", plain::line(&step.cause), plain::line(&step.fix));
         }
         text
     }

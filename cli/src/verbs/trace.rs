@@ -178,10 +178,10 @@ fn sandboxes(endpoints: &[v1::Endpoint], is_meant: impl Fn(&v1::Endpoint) -> boo
     meant.map(|endpoint| (endpoint.node.as_str(), endpoint.sandbox.as_str())).collect()
 }
 
-/// The cause and the cure if the destination is on this network, and the sandbox is not.
+/// The cause and the fix if the destination is on this network, and the sandbox is not.
 fn explain_missing_network(from: &str, to: &str, network: &v1::Network) -> (String, String) {
     let spec = network.spec.clone().unwrap_or_default();
-    let cure = match (spec.attachable, network.predefined) {
+    let fix = match (spec.attachable, network.predefined) {
         (true, _) => format!("on the host of {from}: swarmctl network connect {} {from}", spec.name),
         (false, true) => {
             "trace a published port instead: swarmctl trace --from-outside NODE:PORT (only swarmd uses this network)".into()
@@ -191,7 +191,7 @@ fn explain_missing_network(from: &str, to: &str, network: &v1::Network) -> (Stri
             spec.name
         ),
     };
-    (format!("{to} is on the network {}, and {from} is not", spec.name), cure)
+    (format!("{to} is on the network {}, and {from} is not", spec.name), fix)
 }
 
 /// A network that has the destination and not the sandbox. `None` if they share a network, or if no manager can be asked.
@@ -353,13 +353,13 @@ mod tests {
     /// The suggested command must be one that the daemon accepts.
     #[test]
     fn network_connect_is_suggested_only_for_attachable_networks() {
-        let cure = |attachable, predefined| {
+        let fix = |attachable, predefined| {
             let spec = v1::NetworkSpec { name: "x".into(), attachable, ..Default::default() };
             let network = v1::Network { spec: Some(spec), predefined, ..Default::default() };
             explain_missing_network("a", "b", &network).1
         };
-        assert!(cure(true, false).ends_with("network connect x a"));
-        assert!(cure(false, true).contains("--from-outside"));
-        assert!(cure(false, false).contains("--attachable=false"));
+        assert!(fix(true, false).ends_with("network connect x a"));
+        assert!(fix(false, true).contains("--from-outside"));
+        assert!(fix(false, false).contains("--attachable=false"));
     }
 }

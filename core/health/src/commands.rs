@@ -1,7 +1,7 @@
-//! The commands that cures name, each in a function of its own.
+//! The commands that fixes name, each in a function of its own.
 //!
-//! `scripts/cures.py` checks that an end-to-end test runs each of them, as `doctor` prints it, on the fault that it is for. So no other
-//! file of the checks writes a command into a cure. A word in capitals, such as MANAGER, is for the operator to replace.
+//! `scripts/fixes.py` checks that an end-to-end test runs each of them, as `doctor` prints it, on the fault that it is for. So no other
+//! file of the checks writes a command into a fix. A word in capitals, such as MANAGER, is for the operator to replace.
 
 use alloc::format;
 use alloc::string::{String, ToString};

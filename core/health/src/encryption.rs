@@ -14,7 +14,7 @@ pub fn encrypted_lost(node: &NodeRef, addr: IpAddr, other: NodeRef, other_addr: 
     Finding {
         what: format!("Encrypted packets (ESP) between {host} and {there} are lost."),
         breaks: format!("Containers on {host} and {there} cannot reach each other on encrypted networks."),
-        cure: accept_esp((host, addr), (there, other_addr)),
+        fix: accept_esp((host, addr), (there, other_addr)),
         other: Some(other.clone()),
         ..Finding::on(node, ESP_LOST, Severity::Broken)
     }

@@ -61,7 +61,7 @@ impl EngineTrouble {
                 breaks: format!(
                     "No containers can start or stop on {host}. Service tasks are rescheduled if another node can run them."
                 ),
-                cure: "Start the engine, or restart it if it hangs.".into(),
+                fix: "Start the engine, or restart it if it hangs.".into(),
                 ..finding("docker-no-answer", "")
             },
             Self::InSwarmMode { is_manager } => Finding {
@@ -69,7 +69,7 @@ impl EngineTrouble {
                     "The Docker engine on {host} is in its own swarm mode, which uses the same ports as swarmd."
                 ),
                 breaks: format!("Docker containers on {host} cannot join cluster networks."),
-                cure: match (leave_docker_swarm(*is_manager), is_manager) {
+                fix: match (leave_docker_swarm(*is_manager), is_manager) {
                     (command, false) => command,
                     (command, true) => format!(
                         "The services, secrets and configs of Docker's own swarm are lost when its last manager leaves. If you no longer need \
@@ -81,13 +81,13 @@ impl EngineTrouble {
             Self::NoPlugin { reason } => Finding {
                 what: format!("The Docker engine on {host} cannot use swarmd's plugin: {reason}."),
                 breaks: format!("Docker containers on {host} cannot join cluster networks."),
-                cure: "Fix the reported error. swarmd retries automatically.".into(),
+                fix: "Fix the reported error. swarmd retries automatically.".into(),
                 ..finding("docker-plugin", "")
             },
             Self::NameTaken { network } => Finding {
                 what: format!("The Docker engine on {host} already has a local network named \"{network}\"."),
                 breaks: cannot_join(network),
-                cure: format!(
+                fix: format!(
                     "If no running or stopped container needs the local network, run `{}`. Otherwise create a cluster network with a different \
                      name",
                     remove_docker_network(network)
@@ -99,14 +99,14 @@ impl EngineTrouble {
                     "The Docker engine on {host} cannot use encrypted network \"{network}\": {lacks}."
                 ),
                 breaks: cannot_join(network),
-                cure: NEEDS_MODULES.into(),
+                fix: NEEDS_MODULES.into(),
                 severity: Severity::Risk,
                 ..finding("no-encryption", network)
             },
             Self::NetworkRefused { network, reason } => Finding {
                 what: format!("The Docker engine on {host} rejected network \"{network}\": {reason}."),
                 breaks: cannot_join(network),
-                cure: "Fix the reported error. swarmd retries automatically.".into(),
+                fix: "Fix the reported error. swarmd retries automatically.".into(),
                 ..finding("docker-network-refused", network)
             },
             Self::LabelIgnored { label, container, reason } => Finding {
@@ -114,7 +114,7 @@ impl EngineTrouble {
                     "The label {label} of container \"{container}\" on {host} has no effect: {reason}."
                 ),
                 breaks: format!("The ports of \"{container}\" are not published on every node."),
-                cure: format!("Recreate container \"{container}\" with a valid label."),
+                fix: format!("Recreate container \"{container}\" with a valid label."),
                 ..finding("docker-label", container)
             },
         }
@@ -166,13 +166,13 @@ mod tests {
     fn each_network_of_an_engine_has_a_finding_of_its_own() {
         let taken = |network: &str| EngineTrouble::NameTaken { network: network.into() }.finding(&node());
         assert!(!taken("a").is_same_as(&taken("b")));
-        assert!(taken("a").cure.contains("docker.sock network rm a`"));
+        assert!(taken("a").fix.contains("docker.sock network rm a`"));
     }
 
     #[test]
     fn only_a_manager_of_dockers_swarm_has_to_leave_by_force() {
-        let cure = |is_manager| EngineTrouble::InSwarmMode { is_manager }.finding(&node()).cure;
-        assert!(cure(false).ends_with("docker.sock swarm leave"));
-        assert!(cure(true).contains("services") && cure(true).ends_with("docker.sock swarm leave --force`"));
+        let fix = |is_manager| EngineTrouble::InSwarmMode { is_manager }.finding(&node()).fix;
+        assert!(fix(false).ends_with("docker.sock swarm leave"));
+        assert!(fix(true).contains("services") && fix(true).ends_with("docker.sock swarm leave --force`"));
     }
 }

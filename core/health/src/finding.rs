@@ -44,7 +44,7 @@ pub struct Finding {
     /// The consequence of the problem, as a sentence.
     pub breaks: String,
     /// The command that fixes it, or a sentence if no command can.
-    pub cure: String,
+    pub fix: String,
     /// When the problem was first seen, in milliseconds since the Unix epoch.
     pub since_ms: u64,
 }
@@ -65,7 +65,7 @@ impl Finding {
             object: String::new(),
             what: String::new(),
             breaks: String::new(),
-            cure: String::new(),
+            fix: String::new(),
             since_ms: 0,
         }
     }

@@ -1,7 +1,7 @@
 //! Says how to let packets between nodes pass a host's firewall, whichever one it has.
 //!
 //! VXLAN and gossip do not authenticate their senders, so a rule names the nodes' addresses and never opens a port to
-//! everybody. A manager parses the words before the colon of such a cure, and writes the commands again. That lets it
+//! everybody. A manager parses the words before the colon of such a fix, and writes the commands again. That lets it
 //! join the findings of several nodes, and replace commands of older releases, which open the port to everybody.
 
 use crate::commands::{
@@ -32,19 +32,19 @@ struct Opening {
     peer: Peer,
 }
 
-/// The cure if packets from another node do not reach this port of the host `on`. The receiver cannot tell whether they were sent at
-/// all, so the cure names both ends.
+/// The fix if packets from another node do not reach this port of the host `on`. The receiver cannot tell whether they were sent at
+/// all, so the fix names both ends.
 pub(crate) fn accept(on: &str, traffic: Traffic, (from, addr): (&str, IpAddr)) -> String {
-    cure(&[Opening { direction: Direction::In, traffic, on: on.into(), peer: (from.into(), addr) }])
+    fix(&[Opening { direction: Direction::In, traffic, on: on.into(), peer: (from.into(), addr) }])
 }
 
-/// The cure if the host `on` drops its own packets to another node.
+/// The fix if the host `on` drops its own packets to another node.
 pub(crate) fn let_out(on: &str, port: u16, (to, addr): (&str, IpAddr)) -> String {
     let traffic = Traffic::Udp(port);
-    cure(&[Opening { direction: Direction::Out, traffic, on: on.into(), peer: (to.into(), addr) }])
+    fix(&[Opening { direction: Direction::Out, traffic, on: on.into(), peer: (to.into(), addr) }])
 }
 
-/// The cure if a firewall drops encrypted packets between two hosts, or the pings in them that test the keys.
+/// The fix if a firewall drops encrypted packets between two hosts, or the pings in them that test the keys.
 pub(crate) fn accept_esp(one: (&str, IpAddr), two: (&str, IpAddr)) -> String {
     let accept = |(on, _): (&str, IpAddr), (from, from_addr): (&str, IpAddr)| Opening {
         direction: Direction::In,
@@ -52,19 +52,19 @@ pub(crate) fn accept_esp(one: (&str, IpAddr), two: (&str, IpAddr)) -> String {
         on: on.into(),
         peer: (from.into(), from_addr),
     };
-    cure(&[accept(one, two), accept(two, one)])
+    fix(&[accept(one, two), accept(two, one)])
 }
 
-/// Joins these cures into one that lets the same packets through. `None` if one of them is not about a firewall.
-pub(crate) fn join(cures: &[&str]) -> Option<String> {
+/// Joins these fixes into one that lets the same packets through. `None` if one of them is not about a firewall.
+pub(crate) fn join(fixes: &[&str]) -> Option<String> {
     let mut all = Vec::new();
-    for cure in cures {
-        all.extend(Opening::parse_all(cure)?);
+    for fix in fixes {
+        all.extend(Opening::parse_all(fix)?);
     }
-    (!all.is_empty()).then(|| cure(&all))
+    (!all.is_empty()).then(|| fix(&all))
 }
 
-fn cure(openings: &[Opening]) -> String {
+fn fix(openings: &[Opening]) -> String {
     // First collect the packets that each host has to let through. Then group the hosts that need the same
     // rule.
     let mut peers: BTreeMap<(Direction, Traffic, &str), BTreeSet<&Peer>> = BTreeMap::new();
@@ -133,14 +133,14 @@ fn exact_subnets(addresses: impl Iterator<Item = IpAddr>) -> Vec<IpNet> {
 }
 
 impl Opening {
-    /// Reads what a cure lets through. `None` if the cure is about something else, or names some hosts by their number only.
-    fn parse_all(cure: &str) -> Option<Vec<Self>> {
+    /// Reads what a fix lets through. `None` if the fix is about something else, or names some hosts by their number only.
+    fn parse_all(fix: &str) -> Option<Vec<Self>> {
         let begins =
             [("Accept ", Direction::In, " on ", " from "), ("Let ", Direction::Out, " out on ", " to ")];
-        let begun = begins.iter().find(|(begin, ..)| cure.starts_with(begin))?;
+        let begun = begins.iter().find(|(begin, ..)| fix.starts_with(begin))?;
         let (begin, direction, on, peers) = *begun;
         let mut all = Vec::new();
-        for sentence in cure.split(begin).skip(1) {
+        for sentence in fix.split(begin).skip(1) {
             let (head, _) = sentence.split_once(": ")?;
             let (traffic, rest) = Traffic::parse(head)?;
             let (hosts, others) = rest.strip_prefix(on)?.split_once(peers)?;
@@ -183,19 +183,19 @@ mod tests {
     }
 
     #[test]
-    fn cure_opens_the_port_to_the_named_node_only() {
-        let cure = accept_from("h2", 1);
-        assert!(cure.starts_with("Accept UDP 4789 on h2 from h1 (10.0.0.1): `ufw prepend"), "{cure}");
-        let commands: Vec<&str> = cure.split('`').skip(1).step_by(2).collect();
-        assert_eq!(commands.len(), 4, "{cure}");
-        assert!(commands.iter().all(|command| command.contains("10.0.0.1")), "{cure}");
-        assert!(cure.ends_with("the sending host or something between the hosts drops them"), "{cure}");
+    fn fix_opens_the_port_to_the_named_node_only() {
+        let fix = accept_from("h2", 1);
+        assert!(fix.starts_with("Accept UDP 4789 on h2 from h1 (10.0.0.1): `ufw prepend"), "{fix}");
+        let commands: Vec<&str> = fix.split('`').skip(1).step_by(2).collect();
+        assert_eq!(commands.len(), 4, "{fix}");
+        assert!(commands.iter().all(|command| command.contains("10.0.0.1")), "{fix}");
+        assert!(fix.ends_with("the sending host or something between the hosts drops them"), "{fix}");
         let unnamed = accept("h2", Traffic::Tcp(2377), ("10.0.0.1", IpAddr::from([10, 0, 0, 1])));
         assert!(unnamed.starts_with("Accept TCP 2377 on h2 from 10.0.0.1: "), "{unnamed}");
     }
 
     #[test]
-    fn cures_for_several_nodes_become_one() {
+    fn fixes_for_several_nodes_become_one() {
         let joined = join(&[&accept_from("h9", 1), &accept_from("h9", 2), &accept_from("h9", 1)]).unwrap();
         assert!(
             joined.starts_with("Accept UDP 4789 on h9 from h1 (10.0.0.1) and h2 (10.0.0.2): "),
@@ -204,7 +204,7 @@ mod tests {
         assert!(joined.contains("ip saddr { 10.0.0.1, 10.0.0.2 } udp dport 4789 accept"), "{joined}");
         let joined = join(&[&accept_from("h8", 1), &accept_from("h9", 1)]).unwrap();
         assert!(joined.starts_with("Accept UDP 4789 on h8 and h9 from h1 (10.0.0.1): "), "{joined}");
-        // The cure for both directions between two nodes can be joined with further ones.
+        // The fix for both directions between two nodes can be joined with further ones.
         let both = join(&[&accept_from("h1", 9), &accept_from("h9", 1)]).unwrap();
         let joined = join(&[&both, &accept_from("h9", 2)]).unwrap();
         assert!(joined.contains("on h1 from h9 (10.0.0.9): "), "{joined}");
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn harmful_cure_of_an_older_release_is_rewritten() {
+    fn harmful_fix_of_an_older_release_is_rewritten() {
         let old = "Accept UDP 4789 on h2 from h1 (10.0.0.1): `firewall-cmd --add-port=4789/udp`, `ufw allow 4789/udp`, or in \
                    nftables `udp dport 4789 accept`. If that does not help, the sending host or something between the hosts drops them";
         assert_eq!(join(&[old]), Some(accept_from("h2", 1)));
@@ -223,8 +223,8 @@ mod tests {
 
     #[test]
     fn command_for_many_nodes_is_short_and_has_no_other_address() {
-        let cures: Vec<String> = (1..=100).map(|number| accept_from("h200", number)).collect();
-        let joined = join(&cures.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+        let fixes: Vec<String> = (1..=100).map(|number| accept_from("h200", number)).collect();
+        let joined = join(&fixes.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
         assert!(
             joined.contains("h2 (10.0.0.2), h3 (10.0.0.3) and 96 more") || joined.contains("and 96 more"),
             "{joined}"
@@ -239,11 +239,11 @@ mod tests {
 
     #[test]
     fn both_hosts_have_to_accept_esp() {
-        let cure = accept_esp(("h1", host(1).1), ("h2", host(2).1));
+        let fix = accept_esp(("h1", host(1).1), ("h2", host(2).1));
         assert!(
-            cure.contains("on h1 from h2 (10.0.0.2)") && cure.contains("on h2 from h1 (10.0.0.1)"),
-            "{cure}"
+            fix.contains("on h1 from h2 (10.0.0.2)") && fix.contains("on h2 from h1 (10.0.0.1)"),
+            "{fix}"
         );
-        assert_eq!(join(&[&cure]), Some(cure.clone()));
+        assert_eq!(join(&[&fix]), Some(fix.clone()));
     }
 }

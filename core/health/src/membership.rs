@@ -45,7 +45,7 @@ fn without_session(node: &NodeRef, missing: &NoSession<'_>) -> Finding {
         breaks: format!(
             "No new containers on {host} can attach to cluster networks. Running containers are not affected."
         ),
-        cure: match missing.is_refused {
+        fix: match missing.is_refused {
             true => "Follow the instructions in the manager's error message.".into(),
             false => format!(
                 "Start the managers, and allow TCP port 2377 on them from {host}. If their addresses have changed, run on {host}, with the \
@@ -63,7 +63,7 @@ pub(crate) fn node_trouble(node: &NodeRef, sentence: &str) -> Option<Finding> {
     (!sentence.is_empty()).then(|| Finding {
         what: format!("{host} reports: {}.", sentence.trim_end_matches('.')),
         breaks: format!("When its certificate expires, {host} loses its session with the managers."),
-        cure: format!("Fix the error that {host} reports. It then renews its certificate automatically."),
+        fix: format!("Fix the error that {host} reports. It then renews its certificate automatically."),
         ..Finding::on(node, "certificate", Severity::Risk)
     })
 }
@@ -76,8 +76,8 @@ pub fn certificate_too_old(node: &NodeRef) -> Finding {
         breaks: format!(
             "The managers reject {host}, so no new containers there can attach to cluster networks."
         ),
-        // The cure names the node by its ID, because the host's new node will have the same name.
-        cure: format!(
+        // The fix names the node by its ID, because the host's new node will have the same name.
+        fix: format!(
             "Run `{}` on {host}, which stops its sandboxes, and join it to the cluster again. Then remove the old node on a manager: `{}`",
             leave_cluster(),
             remove_node(&node.id.to_string())

@@ -16,7 +16,7 @@ pub fn accept_report(reporter: &NodeRef, findings: Vec<Finding>) -> Vec<Finding>
     let known = findings.into_iter().filter(|finding| is_code(&finding.code)).take(MAX_OF_ONE_NODE);
     let accept = |mut finding: Finding| {
         finding.node = Some(reporter.clone());
-        for text in [&mut finding.object, &mut finding.what, &mut finding.breaks, &mut finding.cure] {
+        for text in [&mut finding.object, &mut finding.what, &mut finding.breaks, &mut finding.fix] {
             shorten(text);
         }
         finding.other.iter_mut().for_each(|other| shorten(&mut other.hostname));

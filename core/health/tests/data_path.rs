@@ -349,7 +349,7 @@ fn lost_large_packets_are_found_with_the_size_that_passes() {
         let finding = cluster.findings().remove(0);
         assert_eq!(finding.code, "data-path-size");
         assert!(
-            finding.what.contains("larger than 1350 bytes") && finding.cure.contains("mtu 1400"),
+            finding.what.contains("larger than 1350 bytes") && finding.fix.contains("mtu 1400"),
             "{finding:?}"
         );
         cluster.passes = |_, _, _| true;

@@ -66,10 +66,10 @@ fn refusing_rule_and_route_are_found() {
         }
         must(ns, fault);
         assert_eq!(route(last), RouteTo::Refuses, "{fault}");
-        let cure = command(last).unwrap();
-        assert_eq!(cure, fault.replace(" add ", " del "));
-        must(ns, &cure);
-        assert!(matches!(route(last), RouteTo::Leads(_)), "{cure}");
+        let fix = command(last).unwrap();
+        assert_eq!(fix, fault.replace(" add ", " del "));
+        must(ns, &fix);
+        assert!(matches!(route(last), RouteTo::Leads(_)), "{fix}");
     }
 }
 

@@ -175,7 +175,7 @@ fn describe_lost(sandbox: &Sandbox, endpoint: EndpointId, why: &WorkerError) -> 
     let mended = format!(
         "Fix the reported error; if the network was lost, recreate it with the same name. swarmd then reconnects {name} automatically."
     );
-    let cure = match &sandbox.origin {
+    let fix = match &sandbox.origin {
         Origin::Router => return None,
         // The engine has stored the address.
         Origin::Engine(_) => {
@@ -188,6 +188,6 @@ fn describe_lost(sandbox: &Sandbox, endpoint: EndpointId, why: &WorkerError) -> 
         interface: link.ifname.clone(),
         network: network.clone(),
         reason: why.to_string(),
-        cure,
+        fix,
     })
 }

@@ -85,7 +85,7 @@ fn host_faults_are_found_and_their_commands_fix_them() {
             shell(fault);
             let found = finds(&worker, code).await;
             assert!(found.what.contains("mock") && found.what.contains("u0"), "{found:?}");
-            shell(&found.cure);
+            shell(&found.fix);
             finds_nothing(&worker).await;
         }
         shell("ip link set u1 down");
@@ -109,11 +109,11 @@ fn examination_right_after_a_change_is_up_to_date() {
             ("sysctl -qw net.ipv4.conf.u0.forwarding=0", "sysctl -qw net.ipv4.conf.u0.forwarding=1");
         let drop_all = "nft 'add table ip own; add chain ip own passing { type filter hook forward priority 0; policy drop; }'";
         let accept = "nft 'add rule ip own passing iifname swarm_gwbridge accept; add rule ip own passing oifname swarm_gwbridge accept'";
-        for (fault, code, cure) in [(off, "forwarding-off", on), (drop_all, "firewall-drops", accept)] {
+        for (fault, code, fix) in [(off, "forwarding-off", on), (drop_all, "firewall-drops", accept)] {
             shell(fault);
             let found = examine(&worker).await;
             assert_eq!(found.iter().map(|one| one.code.as_str()).collect::<Vec<_>>(), [code], "{found:?}");
-            shell(cure);
+            shell(fix);
             assert_eq!(examine(&worker).await, [], "{code} is mended");
         }
         worker.leave().await.unwrap();
@@ -130,7 +130,7 @@ fn full_connection_table_is_found() {
         let _tracked = UdpSocket::bind("192.0.2.1:0").unwrap().send_to(b"x", "192.0.2.9:9");
         shell(&format!("mount --bind {} {setting}", limit.display()));
         let found = finds(&worker, "conntrack-full").await;
-        assert!(found.cure.starts_with("sysctl -w net.netfilter.nf_conntrack_max=2 >"), "{found:?}");
+        assert!(found.fix.starts_with("sysctl -w net.netfilter.nf_conntrack_max=2 >"), "{found:?}");
         shell(&format!("umount {setting}"));
         finds_nothing(&worker).await;
         worker.leave().await.unwrap();
@@ -173,7 +173,7 @@ fn faults_in_a_sandbox_are_found() {
         let conf = std::fs::read(&sandbox.resolv_conf).unwrap();
         std::fs::write(&sandbox.resolv_conf, "nameserver 192.0.2.53\n").unwrap();
         let found = finds(&worker, "resolv-conf").await;
-        assert!(found.what.contains("192.0.2.53") && found.cure.contains("web -- sh"), "{found:?}");
+        assert!(found.what.contains("192.0.2.53") && found.fix.contains("web -- sh"), "{found:?}");
         std::fs::write(&sandbox.resolv_conf, conf).unwrap();
         finds_nothing(&worker).await;
 
@@ -199,7 +199,7 @@ fn faults_in_a_sandbox_are_found() {
         ns.run(|| shell(&format!("ip address add {address} dev lo"))).unwrap();
         let found = finds(&worker, "foreign-address").await;
         assert!(found.what.contains("belongs to \"db\""), "{found:?}");
-        let command = found.cure.strip_prefix("swarmctl exec web -- ").unwrap();
+        let command = found.fix.strip_prefix("swarmctl exec web -- ").unwrap();
         ns.run(|| shell(command)).unwrap();
         finds_nothing(&worker).await;
         worker.leave().await.unwrap();

@@ -219,11 +219,11 @@ export function problem(cluster, finding) {
     h('p', { class: 'where' }, hosts, Since && ['since ', when(Since)]),
     h('p', {}, h('strong', {}, Severity === 'broken' ? 'Broken' : 'At risk'), ' ', What),
     Breaks && h('p', { class: 'breaks' }, 'Impact: ', Breaks),
-    Cure && cure(Cure));
+    Cure && fix(Cure));
 }
 
 // A command, or sentences with commands in backticks.
-function cure(text) {
+function fix(text) {
   if (!text.includes('`') && !text.endsWith('.')) return [h('p', {}, 'Fix:'), command(text)];
   const parts = text.split('`').map((part, index) => index % 2 ? [h('code', {}, part), ' ', copier(part)] : part);
   return h('p', {}, 'Fix: ', parts);

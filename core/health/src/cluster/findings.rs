@@ -60,7 +60,7 @@ impl ClusterFacts {
         Finding {
             what: format!("{host} is not responding."),
             breaks,
-            cure: format!(
+            fix: format!(
                 "Start the host, or run `{}` there.{moved} If it is permanently lost, run on a manager: `{remove}`",
                 restart_daemon()
             ),
@@ -79,7 +79,7 @@ impl ClusterFacts {
                 "The manager on {host} is not responding to the other managers, although the host is up."
             ),
             breaks: self.tolerated_losses(),
-            cure: format!(
+            fix: format!(
                 "Allow TCP port 2377 on {host} from the other managers. If its address has changed, run there, with its new address and the \
                  address of another manager: `{}`",
                 rejoin_with_address()
@@ -142,30 +142,30 @@ impl ClusterFacts {
         if !outdated.is_empty() {
             why.push(format!("{} cannot vote after being restored to an earlier state", named(outdated)));
         }
-        let cure = match (away.is_empty(), full.is_empty(), hanging.is_empty()) {
+        let fix = match (away.is_empty(), full.is_empty(), hanging.is_empty()) {
             (true, false, _) => FREE_SPACE.to_string(),
             (true, true, false) => KERNEL_LOG.to_string(),
             _ => start_managers(),
         };
-        Some(quorum_lost(&why.join(", and "), &cure))
+        Some(quorum_lost(&why.join(", and "), &fix))
     }
 
     /// The manager responds, but does not count toward the quorum.
     pub(super) fn unable_manager(&self, node: &NodeFacts) -> Option<Finding> {
         let (id, host) = (&node.node.id, self.name(&node.node));
-        let (what, cure, code, severity) = if self.managers.outdated.contains(id) {
+        let (what, fix, code, severity) = if self.managers.outdated.contains(id) {
             let what = format!("The disk of manager {host} was restored to an earlier state.");
-            let cure = "No action is needed. The manager rejoins as soon as the other managers have quorum without it.";
-            (what, cure.to_string(), "manager-outdated", Severity::Risk)
+            let fix = "No action is needed. The manager rejoins as soon as the other managers have quorum without it.";
+            (what, fix.to_string(), "manager-outdated", Severity::Risk)
         } else if self.managers.hanging.contains(id) {
             let what = format!("The disk of manager {host} is not responding.");
-            let cure = format!("Check the kernel log on {host} for disk errors.");
-            (what, cure, "manager-disk-hangs", Severity::Broken)
+            let fix = format!("Check the kernel log on {host} for disk errors.");
+            (what, fix, "manager-disk-hangs", Severity::Broken)
         } else {
             return None;
         };
         let breaks = format!("The manager cannot store changes. {}", self.tolerated_losses());
-        Some(Finding { what, breaks, cure, ..Finding::on(&node.node, code, severity) })
+        Some(Finding { what, breaks, fix, ..Finding::on(&node.node, code, severity) })
     }
 
     pub(super) fn pending(&self, node: &NodeFacts) -> Option<Finding> {
@@ -174,7 +174,7 @@ impl ClusterFacts {
         (node.state == NodeState::Pending && waits).then(|| Finding {
             what: format!("{host} has joined the cluster, but never connected to a manager."),
             breaks: "No containers on this node can use cluster networks.".into(),
-            cure: format!(
+            fix: format!(
                 "Run `{}` on {host} to see why. If it is permanently lost, run on a manager: `{}`",
                 show_node(),
                 remove_pending_node(&reference)
@@ -193,7 +193,7 @@ impl ClusterFacts {
         (!waiting.is_empty()).then(|| Finding {
             what: format!("The root CA rotation is still waiting for {waiting}."),
             breaks: "Certificates from the old root CA are accepted until the rotation completes.".into(),
-            cure: format!(
+            fix: format!(
                 "Run `{}` on these hosts to see why they have not renewed their certificates.",
                 show_node()
             ),
@@ -217,7 +217,7 @@ impl ClusterFacts {
             },
             breaks: "All certificates expire with it, and nodes without a valid certificate cannot connect."
                 .into(),
-            cure: replace_root_ca(),
+            fix: replace_root_ca(),
             ..Finding::new("root-ca-expires", if left_ms == 0 { Severity::Broken } else { Severity::Risk })
         })
     }
@@ -228,11 +228,11 @@ pub(super) fn no_leader() -> Finding {
     quorum_lost("no leader is elected", FIND_MANAGERS)
 }
 
-fn quorum_lost(why: &str, cure: &str) -> Finding {
+fn quorum_lost(why: &str, fix: &str) -> Finding {
     Finding {
         what: format!("The managers have no quorum: {why}."),
         breaks: "Nothing can be created, updated or removed. Running containers are not affected.".into(),
-        cure: cure.into(),
+        fix: fix.into(),
         ..Finding::new(QUORUM_LOST, Severity::Broken)
     }
 }
@@ -245,7 +245,7 @@ pub(super) fn without_session(node: &NodeFacts) -> Finding {
         breaks: format!(
             "No new containers on {host} can attach to cluster networks. Running containers are not affected."
         ),
-        cure: format!(
+        fix: format!(
             "Allow TCP port 2377 on the managers from {host}. Run `{}` on {host} for details.",
             examine()
         ),
@@ -264,7 +264,7 @@ pub(super) fn full_network((name, subnets): &(String, String)) -> Finding {
         object: name.clone(),
         what: format!("Network \"{name}\" has no free address in {subnets}."),
         breaks: "No more containers can attach to it.".into(),
-        cure: "Remove unused containers from the network, or move some to a larger network.".into(),
+        fix: "Remove unused containers from the network, or move some to a larger network.".into(),
         ..Finding::new("network-full", Severity::Risk)
     }
 }
@@ -282,7 +282,7 @@ pub(super) fn shared_name(shared: &SharedName) -> Option<Finding> {
             name_some(ids.iter().map(String::as_str), NAMED)
         ),
         breaks: format!("Commands that refer to {hostname} by name are rejected. Use the node ID instead."),
-        cure: format!(
+        fix: format!(
             "Give each host a unique name. On all but one of them, run with a new NAME: `{}`. `{}` shows the node ID of a host",
             rename_host(),
             show_node()

@@ -38,7 +38,7 @@ pub enum ServiceTrouble {
 
 pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
     let ServiceFacts { name, wanted, running, trouble } = facts;
-    let (code, what, cure) = match trouble {
+    let (code, what, fix) = match trouble {
         ServiceTrouble::Unplaced(reason) => (
             "service-unplaced",
             format!("No node can run more tasks of service \"{name}\": {reason}."),
@@ -99,17 +99,14 @@ pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
         }
         _ => (format!("The service is running only {running} of {wanted} tasks."), Severity::Risk),
     };
-    Finding { object: name.clone(), what, breaks, cure, ..Finding::new(code, severity) }
+    Finding { object: name.clone(), what, breaks, fix, ..Finding::new(code, severity) }
 }
 
 pub(super) fn scheduling_paused() -> Finding {
     Finding {
         what: "Scheduling is paused.".to_string(),
         breaks: "No tasks are started or replaced, even if a node fails.".to_string(),
-        cure: format!(
-            "If no other cluster runs these services, resume scheduling: `{}`",
-            resume_scheduling()
-        ),
+        fix: format!("If no other cluster runs these services, resume scheduling: `{}`", resume_scheduling()),
         ..Finding::new("scheduling-paused", Severity::Risk)
     }
 }

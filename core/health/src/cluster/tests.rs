@@ -86,7 +86,7 @@ fn dead_manager_is_one_finding_that_names_the_risk() {
         finding.breaks.contains("2 endpoints") && finding.breaks.contains("one more manager"),
         "{finding:?}"
     );
-    assert!(finding.cure.contains("node demote h3"), "{}", finding.cure);
+    assert!(finding.fix.contains("node demote h3"), "{}", finding.fix);
     facts.nodes[2].state = NodeState::Ready;
     let report = lasting(facts.clone());
     assert_eq!((codes(&report), report.dead.len()), (vec!["manager-silent"], 0));
@@ -100,7 +100,7 @@ fn node_that_gossips_without_a_session_is_not_dead() {
     (facts.nodes[4].state, facts.nodes[4].is_alive) = (NodeState::Unknown, true);
     let report = lasting(facts);
     assert_eq!((codes(&report), report.dead.len()), (vec!["no-session"], 0));
-    assert!(report.findings[0].cure.contains("2377"), "{:?}", report.findings);
+    assert!(report.findings[0].fix.contains("2377"), "{:?}", report.findings);
 }
 
 #[test]
@@ -244,12 +244,12 @@ fn nodes_with_one_name_are_named_by_their_ids() {
     facts.shared_names = SharedName::find(records);
     let report = lasting(facts.clone());
     assert_eq!(codes(&report), ["node-down", "node-down"], "one of the three is running");
-    let cures: Vec<&str> = report.findings.iter().map(|finding| finding.cure.as_str()).collect();
+    let fixes: Vec<&str> = report.findings.iter().map(|finding| finding.fix.as_str()).collect();
     assert!(
-        cures[0].contains(&format!("swarmctl node demote {0} && sleep 5 && swarmctl node rm {0}`", id(3))),
-        "{cures:?}"
+        fixes[0].contains(&format!("swarmctl node demote {0} && sleep 5 && swarmctl node rm {0}`", id(3))),
+        "{fixes:?}"
     );
-    assert!(cures[1].ends_with(&format!("`swarmctl node rm {}`", id(5))), "{cures:?}");
+    assert!(fixes[1].ends_with(&format!("`swarmctl node rm {}`", id(5))), "{fixes:?}");
     facts.shared_names[0].running.push(id(1));
     let report = lasting(facts);
     let shared = report.findings.iter().find(|finding| finding.code == "duplicate-hostname").unwrap();
@@ -278,7 +278,7 @@ fn service_that_does_not_run_is_worse_than_one_with_missing_tasks() {
         "A task of service \"web\" has failed 4 times on h2: non-zero exit (3): no license."
     );
     assert_eq!(failing.breaks, "The service is running only 2 of 3 tasks.");
-    assert!(failing.cure.ends_with("`swarmctl service rollback web`"), "{}", failing.cure);
+    assert!(failing.fix.ends_with("`swarmctl service rollback web`"), "{}", failing.fix);
 }
 
 #[test]

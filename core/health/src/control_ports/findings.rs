@@ -24,7 +24,7 @@ pub(super) fn gossip_lost(here: (&NodeRef, IpAddr), other: &NodeRef, member: &Me
             "{node} and {there} may be slow to detect each other's failure, or wrongly mark each other as down. Published ports and service \
              discovery then skip that node."
         ),
-        cure: accept(to, Traffic::UdpAndTcp(GOSSIP_PORT), (from, addr)),
+        fix: accept(to, Traffic::UdpAndTcp(GOSSIP_PORT), (from, addr)),
         ..Finding::on(own_node, code, Severity::Risk)
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn manager_blocked(
                 format!("If {node} loses its current manager, it cannot fail over to the one on {there}.")
             }
         },
-        cure: accept(there, Traffic::Tcp(port), (node, own_addr)),
+        fix: accept(there, Traffic::Tcp(port), (node, own_addr)),
         ..Finding::on(own_node, MANAGER_PORT, severity)
     }
 }
@@ -63,7 +63,7 @@ pub(super) fn long_way(node: &NodeRef, other: &NodeRef, now_ms: u64, usual_ms: u
             "The round-trip time between {here} and {there} is {now_ms} ms, compared to {usual_ms} ms for other nodes."
         ),
         breaks: format!("All traffic between containers on {here} and {there} is slow."),
-        cure: "Look for an overloaded link or an indirect route between these hosts.".into(),
+        fix: "Look for an overloaded link or an indirect route between these hosts.".into(),
         ..Finding::on(node, "round-trip", Severity::Risk)
     }
 }

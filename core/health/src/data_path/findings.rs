@@ -49,7 +49,7 @@ pub(super) fn all_lost(
     Finding {
         object,
         what: format!("{what}: {}.", setting.text),
-        cure: format!("Run on {node}: `{}`", setting.command),
+        fix: format!("Run on {node}: `{}`", setting.command),
         ..finding
     }
 }
@@ -60,7 +60,7 @@ fn dropped(here: &Here, other: NodeRef, peer: &Peer, fault: Fault) -> Finding {
     let allow = |on, from| accept(on, Traffic::Udp(port), from);
     let (own, theirs) = ((node.as_str(), addr), (there.as_str(), there_addr));
     let port_name = format!("UDP {port}");
-    let (code, object, what, cure) = match fault {
+    let (code, object, what, fix) = match fault {
         Fault::Silent => (
             SILENT,
             port_name,
@@ -99,7 +99,7 @@ fn dropped(here: &Here, other: NodeRef, peer: &Peer, fault: Fault) -> Finding {
         object,
         what,
         breaks: format!("Containers on {node} and {there} cannot reach each other."),
-        cure,
+        fix,
         ..Finding::on(&here.node, code, Severity::Broken)
     }
 }
@@ -118,7 +118,7 @@ pub(super) fn large_lost(here: &Here, other: NodeRef, peer: &Peer, largest: u16)
             "Packets larger than {largest} bytes are lost from {node} to {there}, although the MTU is {full}."
         ),
         breaks: format!("Connections from containers on {node} to {there} hang on large transfers."),
-        cure: format!(
+        fix: format!(
             "Raise the MTU of the network between these hosts to {} bytes. Or {lower}, and make the change persistent in its network \
              configuration. Cluster networks adjust automatically.",
             outer(full)
@@ -154,33 +154,33 @@ mod tests {
     }
 
     #[test]
-    fn cure_of_a_small_path_names_the_interface_of_this_host() {
+    fn fix_of_a_small_path_names_the_interface_of_this_host() {
         let found = large_lost(&here(1), node(2), &peer(2), 1350);
-        assert!(found.cure.contains("`ip link set dev ens3 mtu 1400` on h1"), "{}", found.cure);
+        assert!(found.fix.contains("`ip link set dev ens3 mtu 1400` on h1"), "{}", found.fix);
     }
 
     #[test]
-    fn cure_names_the_host_whose_firewall_to_open() {
-        let cure = |fault| found(2, 1, fault).cure;
+    fn fix_names_the_host_whose_firewall_to_open() {
+        let fix = |fault| found(2, 1, fault).fix;
         assert!(
-            cure(Fault::Silent).starts_with("Accept UDP 4789 on h2 from h1 (10.0.0.1): "),
+            fix(Fault::Silent).starts_with("Accept UDP 4789 on h2 from h1 (10.0.0.1): "),
             "{}",
-            cure(Fault::Silent)
+            fix(Fault::Silent)
         );
-        assert!(cure(Fault::AnswersLost).starts_with("Accept UDP 4789 on h1 from h2 (10.0.0.2): "));
-        assert!(cure(Fault::DroppedHere).starts_with("Let UDP 4789 out on h2 to h1 (10.0.0.1): "));
+        assert!(fix(Fault::AnswersLost).starts_with("Accept UDP 4789 on h1 from h2 (10.0.0.2): "));
+        assert!(fix(Fault::DroppedHere).starts_with("Let UDP 4789 out on h2 to h1 (10.0.0.1): "));
     }
     #[test]
     fn setting_that_loses_packets_is_named_instead_of_a_firewall() {
         let found = |fault, setting: &Misconfiguration| {
             let found = all_lost(&here(1), node(2), &peer(2), (fault, Some(setting)));
-            (found.code, found.what, found.cure)
+            (found.code, found.what, found.fix)
         };
         let rule = "the routing rule `pref 100 prohibit`";
         let refusal = Misconfiguration::refusal(rule, "ip rule del pref 100 prohibit".into());
-        let (code, what, cure) = found(Fault::DroppedHere, &refusal);
+        let (code, what, fix) = found(Fault::DroppedHere, &refusal);
         assert_eq!(
-            (code.as_str(), cure.as_str()),
+            (code.as_str(), fix.as_str()),
             (DROPPED_HERE, "Run on h1: `ip rule del pref 100 prohibit`")
         );
         assert!(
@@ -189,10 +189,9 @@ mod tests {
         );
         assert_eq!(found(Fault::NoRoute, &refusal).0, ADDRESS);
         let macs = (MacAddr([2, 0, 0, 0, 0, 0x99]), MacAddr([2, 0, 0, 0, 0, 2]));
-        let (code, what, cure) =
-            found(Fault::AnswersLost, &Misconfiguration::next_hop(addr(2), "eth0", macs));
+        let (code, what, fix) = found(Fault::AnswersLost, &Misconfiguration::next_hop(addr(2), "eth0", macs));
         assert_eq!(
-            (code.as_str(), cure.as_str()),
+            (code.as_str(), fix.as_str()),
             (DROPPED_HERE, "Run on h1: `ip neigh del 10.0.0.2 dev eth0`")
         );
         assert!(what.starts_with("h1 itself sends its VXLAN packets (UDP 4789) for h2 to another"), "{what}");

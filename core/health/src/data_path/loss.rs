@@ -185,7 +185,7 @@ impl LossTest {
             other: Some(other),
             what: format!("About {percent}% of the packets {way} are lost."),
             breaks: format!("Connections between containers on {node} and {there} are slow or fail."),
-            cure: format!(
+            fix: format!(
                 "Look for a faulty or overloaded link between these hosts, and on {receiver} for a firewall rule that drops \
                  some packets (UDP {port})."
             ),

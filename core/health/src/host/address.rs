@@ -108,7 +108,7 @@ impl AddressCheck {
                 "Sandboxes on {host} cannot reach those on hosts that have only {}.",
                 version(ip)
             ),
-            cure: add_address(lost.address, &lost.interface, lost.gateway),
+            fix: add_address(lost.address, &lost.interface, lost.gateway),
             ..Finding::on(node, "address-gone", Severity::Broken)
         })
     }
@@ -129,7 +129,7 @@ impl AddressCheck {
         }
         let (host, moved) = (&node.hostname, rejoin_with_address());
         let moved = format!("If the address of {host} has changed permanently, run `{moved}`");
-        let (what, cure) = match self.seen.get(&ip) {
+        let (what, fix) = match self.seen.get(&ip) {
             None if used_for == Use::Control => return None,
             None => (
                 format!("{host} does not have its address {ip}."),
@@ -157,7 +157,7 @@ impl AddressCheck {
             object: ip.to_string(),
             what,
             breaks,
-            cure,
+            fix,
             ..Finding::on(node, "address-gone", Severity::Broken)
         })
     }
@@ -185,7 +185,7 @@ impl Use {
 /// `None` if the interface can be used.
 fn unusable(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) -> Option<Finding> {
     let (host, name) = (&node.hostname, &interface.name);
-    let (code, what, cure) = match (interface.is_up, interface.has_carrier) {
+    let (code, what, fix) = match (interface.is_up, interface.has_carrier) {
         (true, true) => {
             let address = interface.address(ip).filter(|_| interface.refused.contains(&ip))?;
             (
@@ -210,7 +210,7 @@ fn unusable(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) 
             set_up(name, Some(seen.address).filter(|_| interface.address(ip).is_none()), seen.gateway),
         ),
     };
-    Some(Finding { object: ip.to_string(), what, cure, ..Finding::on(node, code, Severity::Broken) })
+    Some(Finding { object: ip.to_string(), what, fix, ..Finding::on(node, code, Severity::Broken) })
 }
 
 #[cfg(test)]
@@ -235,7 +235,7 @@ mod tests {
         let gone = Interface { addresses: vec![], ..eth0("10.88.0.1/24") };
         let found = check.check(&node(), one, &[gone]);
         assert_eq!(
-            (codes(&found), found[0].cure.as_str()),
+            (codes(&found), found[0].fix.as_str()),
             (vec!["address-gone"], "ip address add 10.88.0.1/24 dev eth0")
         );
         // The kernel removes the default route with the address, so the command brings it back too.
@@ -243,7 +243,7 @@ mod tests {
         assert!(check.check(&node(), one, &[routed]).is_empty());
         let gone = Interface { addresses: vec![], ..eth0("10.88.0.1/24") };
         assert_eq!(
-            check.check(&node(), one, &[gone])[0].cure,
+            check.check(&node(), one, &[gone])[0].fix,
             "ip address add 10.88.0.1/24 dev eth0 && ip route replace default via 10.88.0.9 dev eth0"
         );
         let found = check.check(&node(), one, &[]);
@@ -258,7 +258,7 @@ mod tests {
         let down = Interface { is_up: false, has_carrier: false, addresses: vec![], ..eth0("fd00::1/64") };
         let found = check.check(&node(), one, &[down]);
         assert_eq!(
-            (codes(&found), found[0].cure.as_str()),
+            (codes(&found), found[0].fix.as_str()),
             (vec!["interface-down"], "ip link set eth0 up && ip address replace fd00::1/64 dev eth0")
         );
         let unplugged = Interface { has_carrier: false, ..eth0("fd00::1/64") };
@@ -270,7 +270,7 @@ mod tests {
         let refused = Interface { refused: vec!["fd00::1".parse().unwrap()], ..eth0("fd00::1/64") };
         let found = AddressCheck::default().check(&node(), addresses("fd00::1", "fd00::1"), &[refused]);
         assert_eq!(codes(&found), [DUPLICATE_ADDRESS]);
-        assert!(found[0].cure.ends_with("; ip address add fd00::1/64 dev eth0`"), "{found:?}");
+        assert!(found[0].fix.ends_with("; ip address add fd00::1/64 dev eth0`"), "{found:?}");
     }
 
     #[test]
@@ -297,7 +297,7 @@ mod tests {
         let found =
             check.check_replaced(&node(), addresses(six, six), &left, core::slice::from_ref(&peer)).unwrap();
         assert_eq!(
-            found.cure,
+            found.fix,
             "ip address add 10.88.0.1/24 dev eth0 && ip route replace default via 10.88.0.9 dev eth0"
         );
         assert!(check.check_replaced(&node(), addresses(six, six), &[both], &[peer]).is_none());

@@ -53,7 +53,7 @@ impl ClockCheck {
             other: clock.manager.clone(),
             what: format!("The clock of {host} is {} {way} that of {manager}.", approximate_ms(off_ms)),
             breaks: breaks.into(),
-            cure: format!("Synchronize the clocks of {other} with NTP, for example with chrony."),
+            fix: format!("Synchronize the clocks of {other} with NTP, for example with chrony."),
             ..Finding::on(node, "clock", severity)
         })
     }

@@ -51,7 +51,7 @@ impl ConntrackCheck {
                 "The connection-tracking table of {host} is {percent}% full ({entries} of {limit} entries)."
             ),
             breaks,
-            cure: track_more_connections(limit.saturating_mul(2)),
+            fix: track_more_connections(limit.saturating_mul(2)),
             ..Finding::on(node, "conntrack-full", severity)
         })
     }

@@ -54,7 +54,7 @@ impl DiskCheck {
             return Some(Finding {
                 what: format!("The file system under {folder} on {host} is read-only."),
                 breaks: disk.breaks(host),
-                cure: format!(
+                fix: format!(
                     "Check the kernel log on {host}. If it shows disk errors, check the file system before anything writes to it, or replace the \
                      disk. If it was mounted read-only by hand, run `{}`",
                     remount_writable(folder)
@@ -66,7 +66,7 @@ impl DiskCheck {
             return Some(Finding {
                 what: format!("The file system under {folder} on {host} is read-only after an error."),
                 breaks: disk.breaks(host),
-                cure: format!(
+                fix: format!(
                     "Check the kernel log on {host} for the error. Unmount and check the file system, or replace the disk. It cannot be made \
                      writable while it is mounted."
                 ),
@@ -97,7 +97,7 @@ impl DiskCheck {
         Some(Finding {
             what: format!("The disk under {folder} on {host} is {state}: {left}."),
             breaks: if is_full { breaks } else { format!("When the disk is full: {breaks}") },
-            cure: format!("Free up space on that disk, or enlarge it. Do not delete anything in {folder}."),
+            fix: format!("Free up space on that disk, or enlarge it. Do not delete anything in {folder}."),
             ..finding(code, severity)
         })
     }
@@ -161,7 +161,7 @@ mod tests {
         let found = check.check(&node(), Some(&Disk { is_read_only: true, ..disk(9000, 10_000) }));
         assert_eq!(found.unwrap().code, "disk-read-only");
         let found = check.check(&node(), Some(&Disk { refuses_writes: true, ..disk(9000, 10_000) })).unwrap();
-        assert!(found.code == "disk-read-only" && !found.cure.contains("remount"), "{found:?}");
+        assert!(found.code == "disk-read-only" && !found.fix.contains("remount"), "{found:?}");
         assert_eq!(check.check(&node(), None), None, "the file system does not answer");
     }
 }

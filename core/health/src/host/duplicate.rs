@@ -82,7 +82,7 @@ impl AddressProbe {
                 "Another machine, with the MAC {other}, also uses {own}, the address of {host} ({interface}, MAC {mac})."
             ),
             breaks: breaks(host),
-            cure: format!(
+            fix: format!(
                 "Give the machine with the MAC {other} another address. To find it, check the switch that {interface} is connected to, or your \
                  list of virtual machines."
             ),
@@ -101,7 +101,7 @@ impl ProbedNode {
                 "{host} is not responding, and two network interfaces, with the MACs {one} and {two}, use its address {address}."
             ),
             breaks: breaks(host),
-            cure: format!(
+            fix: format!(
                 "Give the machine whose MAC does not belong to {host} another address. If both belong to {host}, swarmd is not responding there. \
                  Run on that host: `{}`",
                 restart_daemon()
@@ -157,7 +157,7 @@ mod tests {
         for fact in ["02:00:00:00:00:09", "02:00:00:00:00:01", "eth0", "10.88.0.1"] {
             assert!(all[0].what.contains(fact), "{all:?}");
         }
-        assert!(all[0].cure.contains("MAC 02:00:00:00:00:09 another address"), "{all:?}");
+        assert!(all[0].fix.contains("MAC 02:00:00:00:00:09 another address"), "{all:?}");
     }
 
     #[test]

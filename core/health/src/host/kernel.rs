@@ -11,7 +11,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The cure if a kernel cannot encrypt.
+/// The fix if a kernel cannot encrypt.
 pub(crate) const NEEDS_MODULES: &str = "Load the kernel modules xfrm_user, esp4, esp6 and gcm, now and at boot. If they are missing, install a \
     kernel that has them.";
 
@@ -54,7 +54,7 @@ impl RepairCheck {
                 repairs.last
             ),
             breaks: "Packets are lost after each change until swarmd repairs it.".into(),
-            cure: "Find the program, such as a network manager or a firewall script, and exclude swarmd's \
+            fix: "Find the program, such as a network manager or a firewall script, and exclude swarmd's \
                    interfaces from it."
                 .into(),
             ..Finding::on(node, "repeated-repairs", Severity::Risk)
@@ -68,7 +68,7 @@ pub(super) fn check_difference(node: &NodeRef, error: &str) -> Option<Finding> {
     (!error.is_empty()).then(|| Finding {
         what: format!("swarmd cannot configure networking on {host}: {error}."),
         breaks: format!("Some sandboxes on {host} may be unable to reach other sandboxes."),
-        cure: "Fix the reported error. swarmd retries at least every 30 seconds.".into(),
+        fix: "Fix the reported error. swarmd retries at least every 30 seconds.".into(),
         ..Finding::on(node, "kernel-differs", Severity::Broken)
     })
 }
@@ -87,7 +87,7 @@ pub(super) fn check_encryption(node: &NodeRef, kernel: &KernelReading) -> Option
                 )
             }
         },
-        cure: match is_translated {
+        fix: match is_translated {
             true => "Run these sandboxes on a host that is not behind a NAT gateway.".into(),
             false => NEEDS_MODULES.into(),
         },

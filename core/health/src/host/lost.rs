@@ -21,12 +21,12 @@ pub struct LostInterface {
     /// Why the managers do not create it again.
     pub reason: String,
     /// How to give the sandbox another interface, as a sentence.
-    pub cure: String,
+    pub fix: String,
 }
 
 impl LostInterface {
     pub(super) fn finding(&self, node: &NodeRef) -> Finding {
-        let Self { sandbox, interface, network, reason, cure } = self;
+        let Self { sandbox, interface, network, reason, fix } = self;
         Finding {
             object: format!("{sandbox}/{network}"),
             what: format!(
@@ -34,7 +34,7 @@ impl LostInterface {
                 node.hostname
             ),
             breaks: format!("Sandbox \"{sandbox}\" is disconnected from network \"{network}\"."),
-            cure: cure.clone(),
+            fix: fix.clone(),
             ..Finding::on(node, "interface-lost", Severity::Broken)
         }
     }
@@ -43,11 +43,11 @@ impl LostInterface {
 /// The sentence that `info` shows.
 impl fmt::Display for LostInterface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { sandbox, interface, network, reason, cure } = self;
+        let Self { sandbox, interface, network, reason, fix } = self;
         write!(
             f,
             "sandbox \"{sandbox}\" has no interface {interface} on network \"{network}\": the managers lost its endpoint, for example in a \
-             restore, and cannot recreate it ({reason}). {cure}"
+             restore, and cannot recreate it ({reason}). {fix}"
         )
     }
 }
@@ -79,7 +79,7 @@ impl ShadowedPort {
             breaks: format!(
                 "IPv4 connections to port {port} on {host} go to an endpoint that publishes it instead of that program."
             ),
-            cure: format!("Move the program to another port, or publish a different port. {publishers}"),
+            fix: format!("Move the program to another port, or publish a different port. {publishers}"),
             ..Finding::on(node, "port-shadowed", Severity::Broken)
         }
     }
@@ -126,7 +126,7 @@ impl UnusablePeer {
             other: Some(other.clone()),
             what: format!("{host} cannot use the data-path address of {}: {why}.", other.hostname),
             breaks: format!("Sandboxes on {host} and on {} cannot reach each other.", other.hostname),
-            cure: match odd.filter(|_| own.is_ipv4() != address.is_ipv4()) {
+            fix: match odd.filter(|_| own.is_ipv4() != address.is_ipv4()) {
                 Some((odd, as_others)) => {
                     format!(
                         "Give {odd} an {} address for its data path, as most nodes have.",
@@ -176,14 +176,14 @@ mod tests {
     fn node_that_differs_from_most_others_has_to_change() {
         let (four, six) = (IpAddr::from([10, 0, 0, 2]), "fd00::1".parse().unwrap());
         let other = NodeRef { id: NodeId::from_random([2; 16]), hostname: "h2".into() };
-        let cure = |own, address, ipv4, ipv6| {
+        let fix = |own, address, ipv4, ipv6| {
             let peer = UnusablePeer { node: other.clone(), address };
-            peer.finding(&node(), own, IpVersions { ipv4, ipv6 }).cure
+            peer.finding(&node(), own, IpVersions { ipv4, ipv6 }).fix
         };
-        assert_eq!(cure(six, four, 4, 1), "Give h1 an IPv4 address for its data path, as most nodes have.");
-        assert_eq!(cure(four, six, 4, 1), "Give h2 an IPv4 address for its data path, as most nodes have.");
-        assert_eq!(cure(four, six, 1, 4), "Give h1 an IPv6 address for its data path, as most nodes have.");
-        assert_eq!(cure(four, six, 1, 1), "Give h1 and h2 data-path addresses of the same IP version.");
-        assert_eq!(cure(four, [0; 4].into(), 5, 0), "Give h2 a data-path address of its own.");
+        assert_eq!(fix(six, four, 4, 1), "Give h1 an IPv4 address for its data path, as most nodes have.");
+        assert_eq!(fix(four, six, 4, 1), "Give h2 an IPv4 address for its data path, as most nodes have.");
+        assert_eq!(fix(four, six, 1, 4), "Give h1 an IPv6 address for its data path, as most nodes have.");
+        assert_eq!(fix(four, six, 1, 1), "Give h1 and h2 data-path addresses of the same IP version.");
+        assert_eq!(fix(four, [0; 4].into(), 5, 0), "Give h2 a data-path address of its own.");
     }
 }

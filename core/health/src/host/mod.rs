@@ -158,7 +158,7 @@ impl WayOut {
             found.push(Finding {
                 what: format!("{host} does not forward IPv4 packets."),
                 breaks: breaks(),
-                cure: "Find what disables IP forwarding, such as a script or a read-only /proc/sys. swarmd re-enables it automatically.".into(),
+                fix: "Find what disables IP forwarding, such as a script or a read-only /proc/sys. swarmd re-enables it automatically.".into(),
                 ..Finding::on(node, "forwarding-off", Severity::Broken)
             });
         }
@@ -168,7 +168,7 @@ impl WayOut {
                     "No subnet from 172.18.0.0/16 to 172.31.0.0/16 is free for swarm_gwbridge on {host}."
                 ),
                 breaks: breaks(),
-                cure: format!(
+                fix: format!(
                     "Free one of these subnets on {host}: remove a route to it, or a Docker network that no running or stopped container needs."
                 ),
                 ..Finding::on(node, "no-gateway-subnet", Severity::Broken)

@@ -27,7 +27,7 @@ pub(super) fn check(node: &NodeRef, mounts: Option<&Mounts>) -> Option<Finding> 
             "swarmd on {name} does not see new mounts of the host, because / is not a shared mount."
         ),
         breaks: format!("New containers on {name} get no interface on cluster networks."),
-        cure: share_mounts(),
+        fix: share_mounts(),
         ..Finding::on(node, "mounts-hidden", Severity::Broken)
     })
 }

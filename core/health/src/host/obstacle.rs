@@ -48,7 +48,7 @@ impl Obstacle {
                 what: format!(
                     "The chain {chain} of the nftables table \"{table}\" on {host} drops sandbox traffic."
                 ),
-                cure: format!(
+                fix: format!(
                     "Allow sandbox traffic and its replies in that chain: `{}`. Also add the rules to the file that loads the table",
                     let_sandboxes_pass(table, chain)
                 ),
@@ -60,7 +60,7 @@ impl Obstacle {
                 breaks: format!(
                     "Sandboxes on {host} get no replies through {interface}, and published ports cannot be reached there."
                 ),
-                cure: forward_from(interface),
+                fix: forward_from(interface),
                 ..Finding::on(node, "forwarding-off", Severity::Broken)
             },
             Self::UnusableName { table, interface } => Finding {
@@ -68,14 +68,14 @@ impl Obstacle {
                     "The firewall rules of {table} on {host} drop sandbox traffic through the interface {interface:?}, and no rule can be written \
                      for that name."
                 ),
-                cure: format!("Rename the interface {interface:?}."),
+                fix: format!("Rename the interface {interface:?}."),
                 ..dropping(table, interface)
             },
             Self::RuleRefused { table, error } => Finding {
                 what: format!(
                     "The firewall rules of {table} on {host} drop sandbox traffic, and swarmd could not add a rule: {error}."
                 ),
-                cure: format!("On {host}, {}.", Self::remedy(table)),
+                fix: format!("On {host}, {}.", Self::remedy(table)),
                 // The chain with swarmd's rules in this table.
                 ..dropping(table, "SWARMD")
             },
@@ -84,7 +84,7 @@ impl Obstacle {
                 breaks: format!(
                     "Other programs' firewall rules may block outbound traffic from sandboxes on {host}."
                 ),
-                cure: "Fix the reported error. swarmd retries automatically.".into(),
+                fix: "Fix the reported error. swarmd retries automatically.".into(),
                 ..Finding::on(node, "firewall-unreadable", Severity::Risk)
             },
         }
@@ -136,16 +136,16 @@ mod tests {
 
     #[test]
     fn interface_that_does_not_forward_is_named_with_its_setting() {
-        let cure =
-            |interface: &str| Obstacle::NotForwarding { interface: interface.into() }.finding(&node()).cure;
-        assert_eq!(cure("eth0"), "sysctl -w net.ipv4.conf.eth0.forwarding=1");
-        assert_eq!(cure("eth0.5"), "sysctl -w net/ipv4/conf/eth0.5/forwarding=1");
+        let fix =
+            |interface: &str| Obstacle::NotForwarding { interface: interface.into() }.finding(&node()).fix;
+        assert_eq!(fix("eth0"), "sysctl -w net.ipv4.conf.eth0.forwarding=1");
+        assert_eq!(fix("eth0.5"), "sysctl -w net/ipv4/conf/eth0.5/forwarding=1");
     }
 
     #[test]
     fn refused_rule_comes_with_what_lets_the_packets_pass() {
         let refused = |table: &str| Obstacle::RuleRefused { table: table.into(), error: "no".into() };
-        assert!(refused("inet firewalld").finding(&node()).cure.contains("trusted zone"));
+        assert!(refused("inet firewalld").finding(&node()).fix.contains("trusted zone"));
         assert!(refused("ip filter").to_string().contains("(no); let ip filter accept"));
     }
 }

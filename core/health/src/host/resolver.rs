@@ -23,9 +23,9 @@ pub(super) fn check(node: &NodeRef, resolvers: &[Resolver]) -> Option<Finding> {
     let silent: Vec<&str> =
         resolvers.iter().filter(|one| !one.answers).map(|one| one.address.as_str()).collect();
     let first = silent.first()?;
-    let cure =
+    let fix =
         format!("Start the DNS server at {first}, or configure another one in /etc/resolv.conf on {host}.");
-    let finding = |severity| Finding { cure, ..Finding::on(node, "resolver-silent", severity) };
+    let finding = |severity| Finding { fix, ..Finding::on(node, "resolver-silent", severity) };
     let servers = silent.join(" and ");
     Some(match (silent.len() == resolvers.len(), silent.len()) {
         (true, 1) => Finding {
@@ -66,7 +66,7 @@ mod tests {
         assert!(found.what.ends_with("192.0.2.1 and 192.0.2.2."), "{}", found.what);
         let found = check(&node(), &resolvers(&[("192.0.2.1", true), ("192.0.2.2", false)])).unwrap();
         assert_eq!(found.severity, Severity::Risk, "names are still found");
-        assert!(found.cure.contains("192.0.2.2"), "{}", found.cure);
+        assert!(found.fix.contains("192.0.2.2"), "{}", found.fix);
     }
 
     #[test]

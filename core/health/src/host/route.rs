@@ -41,7 +41,7 @@ pub(super) fn check(node: &NodeRef, networks: &[UsedNetwork], interfaces: &[Inte
             breaks: format!(
                 "Sandboxes on network \"{name}\" cannot reach machines behind {interface} that have an address in {overlap}."
             ),
-            cure: match is_own {
+            fix: match is_own {
                 true => format!("Instead of \"{name}\", {elsewhere}."),
                 false => format!(
                     "If nothing on {host} needs the route, run `{}`. Otherwise {elsewhere} instead of \"{name}\"",
@@ -87,7 +87,7 @@ mod tests {
     /// Regression: the command would have cut the host off.
     #[test]
     fn route_to_the_own_subnet_of_the_host_is_not_to_be_removed() {
-        assert!(found(&["10.0.1.0/24"], false)[0].cure.contains("ip route del"));
+        assert!(found(&["10.0.1.0/24"], false)[0].fix.contains("ip route del"));
         let network = UsedNetwork { name: "my_net".into(), subnets: vec!["10.0.1.0/24".parse().unwrap()] };
         let eth0 = Interface {
             addresses: vec!["10.0.1.7/24".parse().unwrap()],
@@ -95,7 +95,7 @@ mod tests {
             ..Interface::default()
         };
         let found = check(&node(), &[network], &[eth0]);
-        assert!(!found[0].cure.contains("ip route del"), "{found:?}");
+        assert!(!found[0].fix.contains("ip route del"), "{found:?}");
     }
 
     #[test]

@@ -71,7 +71,7 @@ fn every_finding_names_the_host_and_says_what_to_do() {
         interface: "eth0".into(),
         network: "my_net".into(),
         reason: "its address is taken".into(),
-        cure: "Start it again.".into(),
+        fix: "Start it again.".into(),
     }];
     read.shadowed = vec![ShadowedPort(HostPort { protocol: Protocol::Tcp, port: 80 }, None)];
     read.unusable_peers = vec![UnusablePeer { node: node(), address: "fd00::2".parse().unwrap() }];
@@ -79,7 +79,7 @@ fn every_finding_names_the_host_and_says_what_to_do() {
     assert_eq!(all.len(), 14, "{:?}", codes(&all));
     for finding in &all {
         assert!(finding.what.contains("h1") && finding.what.ends_with('.'), "{finding:?}");
-        assert!(finding.breaks.ends_with('.') && !finding.cure.is_empty(), "{finding:?}");
+        assert!(finding.breaks.ends_with('.') && !finding.fix.is_empty(), "{finding:?}");
     }
 }
 

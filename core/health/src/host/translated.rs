@@ -28,7 +28,7 @@ pub(super) fn check(
             "{host} is behind a NAT gateway: other nodes see it at {outer}, but send VXLAN packets to {own}."
         ),
         breaks: format!("Containers on {host} cannot reach containers on hosts beyond that gateway."),
-        cure: format!(
+        fix: format!(
             "On {host}: `{}`. If all hosts can reach {own} directly, use that address instead.",
             rejoin_behind_nat(*outer)
         ),
@@ -48,10 +48,10 @@ mod tests {
             let own = data_path.parse().unwrap();
             let seen_at: alloc::vec::Vec<IpAddr> = seen_at.iter().map(|ip| ip.parse().unwrap()).collect();
             let addresses = NodeAddresses { control: own, data_path: own };
-            check(&node(), addresses, core::slice::from_ref(&eth0), &seen_at).map(|finding| finding.cure)
+            check(&node(), addresses, core::slice::from_ref(&eth0), &seen_at).map(|finding| finding.fix)
         };
-        let cure = found("10.0.0.2", &["10.0.0.2", "203.0.113.2"]).unwrap();
-        assert!(cure.contains("--data-path-advertise-addr 203.0.113.2 "), "{cure}");
+        let fix = found("10.0.0.2", &["10.0.0.2", "203.0.113.2"]).unwrap();
+        assert!(fix.contains("--data-path-advertise-addr 203.0.113.2 "), "{fix}");
         assert_eq!(found("10.0.0.2", &["10.0.0.2", "127.0.0.1"]), None);
         assert_eq!(found("10.0.0.2", &[]), None, "the operator has said where the node is reached");
         assert_eq!(found("10.0.0.3", &["203.0.113.2"]), None, "the address itself is lost");

@@ -4,7 +4,7 @@
 //! packets are lost in both directions, both nodes report that nothing arrives. If A has no route to B, only A can
 //! report that; B only notices that A does not answer. The same holds if a rule or a setting on A loses the packets.
 
-use super::cures::join_cures;
+use super::fixes::join_fixes;
 use crate::control_ports::{GOSSIP_LOST, GOSSIP_SILENT};
 use crate::data_path::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, LOSS, ROUTE, SILENT};
 use crate::encryption::ESP_LOST;
@@ -77,7 +77,7 @@ fn add_direction(earlier: &mut Finding, reverse: &Finding) {
         ADDRESS => format!("The data-path addresses of {one} and {two} cannot reach each other."),
         _ => format!("{} between {one} and {two} is lost in both directions.", earlier.object),
     };
-    earlier.cure = join_cures(&[&earlier.cure, &reverse.cure]);
+    earlier.fix = join_fixes(&[&earlier.fix, &reverse.fix]);
     earlier.since_ms = earlier.since_ms.min(reverse.since_ms);
 }
 

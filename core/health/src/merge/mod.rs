@@ -3,7 +3,7 @@
 pub mod both_ends;
 pub mod cluster_finding;
 pub mod consequences;
-pub mod cures;
+pub mod fixes;
 pub mod pairs;
 pub mod unknown;
 
@@ -17,7 +17,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use cluster_finding::{ClusterFinding, add_nodes, order};
 use consequences::{cut_off_node, without_consequences};
-use cures::join_cures;
+use fixes::join_fixes;
 use pairs::merge_pairs;
 use swarm_model::NodeId;
 use unknown::waited_for_others;
@@ -114,8 +114,8 @@ fn with_known_names(mut findings: Vec<Finding>) -> Vec<Finding> {
 fn merge_nodes(mut findings: Vec<Finding>) -> Option<ClusterFinding> {
     findings.sort_by(|a, b| order(a).cmp(&order(b)));
     let mut nodes: Vec<NodeRef> = findings.iter().filter_map(|finding| finding.node.clone()).collect();
-    let cure = cure_on_all(&findings);
-    let mut finding = Finding { cure, ..findings.into_iter().next()? };
+    let fix = fix_on_all(&findings);
+    let mut finding = Finding { fix, ..findings.into_iter().next()? };
     nodes.retain(|node| Some(node) != finding.node.as_ref());
     nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     nodes.dedup();
@@ -123,15 +123,15 @@ fn merge_nodes(mut findings: Vec<Finding>) -> Option<ClusterFinding> {
     Some(ClusterFinding { finding, also: nodes })
 }
 
-/// The cure of the same problem on several nodes. If it is not the same everywhere, the hosts are named.
-fn cure_on_all(findings: &[Finding]) -> String {
-    let is_same = findings.windows(2).all(|pair| matches!(pair, [one, two] if one.cure == two.cure));
+/// The fix of the same problem on several nodes. If it is not the same everywhere, the hosts are named.
+fn fix_on_all(findings: &[Finding]) -> String {
+    let is_same = findings.windows(2).all(|pair| matches!(pair, [one, two] if one.fix == two.fix));
     let on_host = |finding: &Finding| match &finding.node {
-        Some(node) if !is_same => format!("On {}: {}", node.hostname, finding.cure),
-        _ => finding.cure.clone(),
+        Some(node) if !is_same => format!("On {}: {}", node.hostname, finding.fix),
+        _ => finding.fix.clone(),
     };
-    let cures: Vec<String> = findings.iter().map(on_host).collect();
-    join_cures(&cures.iter().map(String::as_str).collect::<Vec<_>>())
+    let fixes: Vec<String> = findings.iter().map(on_host).collect();
+    join_fixes(&fixes.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -209,24 +209,24 @@ mod tests {
     }
 
     #[test]
-    fn merged_finding_has_the_cures_of_all_hosts() {
-        let cure = |findings: Vec<Finding>| {
+    fn merged_finding_has_the_fixes_of_all_hosts() {
+        let fix = |findings: Vec<Finding>| {
             let merged = merge(Vec::new(), findings, &BTreeSet::new());
             assert_eq!(merged.len(), 1);
-            merged[0].finding.cure.clone()
+            merged[0].finding.fix.clone()
         };
         let blocked = |from: u8| Finding {
-            cure: format!("Accept UDP 4789 on h9 from h{from} (10.0.0.{from}): `ufw`"),
+            fix: format!("Accept UDP 4789 on h9 from h{from} (10.0.0.{from}): `ufw`"),
             ..between(9, from)
         };
-        let joined = cure(vec![blocked(1), blocked(2)]);
+        let joined = fix(vec![blocked(1), blocked(2)]);
         assert!(
             joined.starts_with("Accept UDP 4789 on h9 from h1 (10.0.0.1) and h2 (10.0.0.2): "),
             "{joined}"
         );
-        let limit = |host: u8, limit: u8| Finding { cure: format!("sysctl -w max={limit}"), ..on(host) };
-        assert_eq!(cure(vec![limit(1, 5), limit(2, 5)]), "sysctl -w max=5");
-        assert_eq!(cure(vec![limit(1, 5), limit(2, 6)]), "On h1: sysctl -w max=5. On h2: sysctl -w max=6");
+        let limit = |host: u8, limit: u8| Finding { fix: format!("sysctl -w max={limit}"), ..on(host) };
+        assert_eq!(fix(vec![limit(1, 5), limit(2, 5)]), "sysctl -w max=5");
+        assert_eq!(fix(vec![limit(1, 5), limit(2, 6)]), "On h1: sysctl -w max=5. On h2: sysctl -w max=6");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Merges findings about pairs of nodes into findings about single nodes, so that a broken host is one finding.
 
 use super::cluster_finding::{ClusterFinding, add_nodes, order};
-use super::cures::join_cures;
+use super::fixes::join_fixes;
 use crate::{Finding, NodeRef};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -83,9 +83,9 @@ fn partner<'a>(pair: &'a Finding, node: &NodeRef) -> Option<&'a NodeRef> {
 
 fn merge_around(shared: &NodeRef, pairs: Vec<Finding>) -> Option<ClusterFinding> {
     let mut partners: Vec<NodeRef> = pairs.iter().filter_map(|pair| partner(pair, shared).cloned()).collect();
-    let cures: Vec<&str> = pairs.iter().map(|pair| pair.cure.as_str()).collect();
-    let cure = join_cures(&cures);
-    let mut finding = Finding { cure, ..pairs.into_iter().next()? };
+    let fixes: Vec<&str> = pairs.iter().map(|pair| pair.fix.as_str()).collect();
+    let fix = join_fixes(&fixes);
+    let mut finding = Finding { fix, ..pairs.into_iter().next()? };
     let first = partner(&finding, shared).cloned()?;
     partners.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     partners.dedup();

@@ -34,7 +34,7 @@ pub fn unfinished(node: &NodeRef, area: Area) -> Finding {
         object: check.into(),
         what: format!("The check of {check} on {host} did not finish in time."),
         breaks: "This report may be incomplete.".into(),
-        cure: format!("Run `{}` again. If that does not help, {host} may be overloaded", examine()),
+        fix: format!("Run `{}` again. If that does not help, {host} may be overloaded", examine()),
         ..Finding::on(node, UNFINISHED, Severity::Risk)
     }
 }
@@ -59,7 +59,7 @@ impl NotExamined {
         let finding = Finding {
             what: format!("{}.", self.sentence(&nodes)),
             breaks: "This report may be incomplete.".into(),
-            cure: match self {
+            fix: match self {
                 Self::OldRelease => "Upgrade swarmd there.".into(),
                 Self::NoQuorum | Self::Failed(_) => {
                     format!("Run `{}` again, or run it on {}", examine(), first.hostname)
@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(found(NotExamined::NoQuorum, &lost), None);
         assert!(found(NotExamined::NoQuorum, &[]).is_some());
         let old = found(NotExamined::OldRelease, &lost).unwrap();
-        assert!(old.finding.what.contains("h1") && old.finding.cure.contains("Upgrade"), "{old:?}");
+        assert!(old.finding.what.contains("h1") && old.finding.fix.contains("Upgrade"), "{old:?}");
         assert_eq!(NotExamined::OldRelease.finding(Vec::new(), &[]), None);
     }
 }

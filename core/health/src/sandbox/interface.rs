@@ -41,7 +41,7 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
             address.addr()
         ),
         breaks: format!("\"{sandbox}\" cannot reach \"{owner}\" because it delivers packets for that address to itself."),
-        cure: remove_foreign_address(read.place(), *address, interface),
+        fix: remove_foreign_address(read.place(), *address, interface),
         ..Finding::on(node, "foreign-address", Severity::Broken)
     }));
     let has_default = |route: &IpNet| route.prefix_len() == 0 && route.addr().is_ipv4();
@@ -51,7 +51,7 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
             object: sandbox.clone(),
             what: format!("Sandbox \"{sandbox}\" on {host} has no default route, although swarmd added one."),
             breaks: format!("\"{sandbox}\" cannot reach external networks."),
-            cure: restored(sandbox),
+            fix: restored(sandbox),
             ..Finding::on(node, "no-default-route", Severity::Broken)
         });
     }
@@ -76,7 +76,7 @@ fn check_given(node: &NodeRef, read: &SandboxReading, given: &GivenInterface) ->
             "The interface {name} of sandbox \"{sandbox}\" on {host} {state}, although swarmd configured it."
         ),
         breaks: format!("\"{sandbox}\" is disconnected from network \"{network}\"."),
-        cure: restored(sandbox),
+        fix: restored(sandbox),
         ..Finding::on(node, "sandbox-interface", Severity::Broken)
     })
 }
@@ -113,7 +113,7 @@ mod tests {
         let foreign = [ForeignAddress { address, interface: "lo".into(), owner: "db".into() }].into();
         let found = check(&node(), &SandboxReading { foreign, ..healthy() });
         assert_eq!(codes(&found), ["foreign-address"]);
-        assert_eq!(found[0].cure, "swarmctl exec web -- ip address del 10.0.1.7/32 dev lo");
+        assert_eq!(found[0].fix, "swarmctl exec web -- ip address del 10.0.1.7/32 dev lo");
     }
 
     #[test]

@@ -59,7 +59,7 @@ impl PacketCheck {
         let wrong = self.checksums.is_rising(read.damaged.wrong_checksums, read.now_ms);
         let malformed = self.malformed.is_rising(read.damaged.malformed, read.now_ms);
         let (host, name) = (&node.hostname, &read.name);
-        let (code, how, cure) = match (wrong, malformed) {
+        let (code, how, fix) = match (wrong, malformed) {
             (true, _) => (
                 "wrong-checksums",
                 "with wrong checksums",
@@ -76,7 +76,7 @@ impl PacketCheck {
             object: name.clone(),
             what: format!("Packets {how} are arriving in \"{name}\" on {host}."),
             breaks: format!("The kernel drops them, so connections to \"{name}\" are slow or hang."),
-            cure: cure.into(),
+            fix: fix.into(),
             ..Finding::on(node, code, Severity::Broken)
         })
     }

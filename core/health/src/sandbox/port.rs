@@ -56,7 +56,7 @@ impl PortCheck {
                     "The program behind port {published} in \"{name}\" on {host} listens only {only}, port {}.",
                     port.target
                 ),
-                cure: format!("Configure the program in \"{name}\" to listen on 0.0.0.0 {instead}."),
+                fix: format!("Configure the program in \"{name}\" to listen on 0.0.0.0 {instead}."),
                 ..finding("listens-elsewhere")
             });
         }
@@ -68,7 +68,7 @@ impl PortCheck {
             what: format!(
                 "Nothing in \"{name}\" on {host} listens on port {inside}, which is published as {published}."
             ),
-            cure: format!(
+            fix: format!(
                 "Start the program that serves port {inside} in \"{name}\", or publish the port that it uses."
             ),
             ..finding("nothing-listens")
@@ -127,7 +127,7 @@ mod tests {
         let all = found(&["[::]:80"], &[80]);
         assert_eq!(codes(&all), ["listens-elsewhere"]);
         assert!(all[0].what.ends_with("listens only for IPv6, port 80."), "{all:?}");
-        assert!(all[0].cure.contains("listen on 0.0.0.0 too"), "{all:?}");
+        assert!(all[0].fix.contains("listen on 0.0.0.0 too"), "{all:?}");
         assert!(found(&["[::]:80"], &[81]).is_empty(), "it takes IPv4 and IPv6");
         assert!(found(&["0.0.0.0:80", "[::]:80"], &[80]).is_empty());
     }

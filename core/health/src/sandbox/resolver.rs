@@ -30,7 +30,7 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Option<Finding> {
             "\"{name}\" on {host} uses the DNS server {first} because its /etc/resolv.conf was changed."
         ),
         breaks: format!("Service and container names do not resolve in \"{name}\"."),
-        cure: restore_resolv_conf(read.place(), OURS),
+        fix: restore_resolv_conf(read.place(), OURS),
         ..Finding::on(node, "resolv-conf", Severity::Broken)
     })
 }
@@ -51,7 +51,7 @@ mod tests {
     fn foreign_name_server_is_named_if_it_is_asked_first() {
         let found = check(&node(), &servers(&["192.0.2.1", "127.0.0.11"])).unwrap();
         assert!(found.what.contains("192.0.2.1"), "{}", found.what);
-        assert!(found.cure.starts_with("swarmctl exec web -- sh"), "{}", found.cure);
+        assert!(found.fix.starts_with("swarmctl exec web -- sh"), "{}", found.fix);
         assert_eq!(check(&node(), &servers(&["127.0.0.11", "192.0.2.1"])), None);
     }
 

@@ -137,7 +137,7 @@ pub fn balanced(
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{cause, cure, end};
+    use super::super::tests::{cause, end, fix};
     use super::*;
     use core::net::Ipv4Addr;
     use swarm_model::{Driver, Id, MacAddr, Network, VirtualAddress, Vni};
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn address_without_an_endpoint_fails_at_once() {
         let step = nobody_has(IpAddr::from([10, 0, 1, 77]), "my_net");
-        assert!(cause(&step).contains("has exited") && cure(&step).contains("my_net"), "{step:?}");
+        assert!(cause(&step).contains("has exited") && fix(&step).contains("my_net"), "{step:?}");
     }
 
     #[test]

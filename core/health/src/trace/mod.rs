@@ -43,7 +43,7 @@ mod tests {
         step.failure.as_ref().map(|failure| failure.cause.as_str()).unwrap()
     }
 
-    pub fn cure(step: &Step) -> &str {
-        step.failure.as_ref().map(|failure| failure.cure.as_str()).unwrap()
+    pub fn fix(step: &Step) -> &str {
+        step.failure.as_ref().map(|failure| failure.fix.as_str()).unwrap()
     }
 }

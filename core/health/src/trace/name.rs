@@ -50,8 +50,8 @@ impl Lookup<'_> {
 
     pub fn step(&self) -> Step {
         let (from, name, server) = (self.from, self.name, self.server);
-        let failed = |result: &str, cause: String, cure: String| {
-            Step::failed(StepName::Name, format!("{name}: {result}"), cause, cure)
+        let failed = |result: &str, cause: String, fix: String| {
+            Step::failed(StepName::Name, format!("{name}: {result}"), cause, fix)
         };
         match &self.answer {
             NameAnswer::Addresses { all, network } => {
@@ -149,7 +149,7 @@ impl Lookup<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{cause, cure, end};
+    use super::super::tests::{cause, end, fix};
     use super::*;
 
     fn lookup<'a>(from: &'a End, networks: &'a [String], answer: NameAnswer) -> Lookup<'a> {
@@ -174,7 +174,7 @@ mod tests {
         let mut lookup = lookup(&from, &networks, NameAnswer::NoSuchName);
         let step = lookup.step();
         assert!(cause(&step).contains("my_net") && cause(&step).contains("resolvers of h1"), "{step:?}");
-        assert!(cure(&step).contains("network inspect"), "{step:?}");
+        assert!(fix(&step).contains("network inspect"), "{step:?}");
         lookup.leads_outside = false;
         assert!(cause(&lookup.step()).contains("not looked up"));
     }
@@ -182,9 +182,9 @@ mod tests {
     #[test]
     fn silent_resolvers_and_servers_have_their_own_causes() {
         let (from, networks) = (end("a", "h1"), ["my_net".to_string()]);
-        assert!(cure(&lookup(&from, &networks, NameAnswer::Failed).step()).contains("/etc/resolv.conf"));
+        assert!(fix(&lookup(&from, &networks, NameAnswer::Failed).step()).contains("/etc/resolv.conf"));
         assert!(cause(&lookup(&from, &networks, NameAnswer::Silent).step()).contains("127.0.0.11"));
-        assert!(cure(&lookup(&from, &networks, NameAnswer::NoAddress).step()).contains("address"));
+        assert!(fix(&lookup(&from, &networks, NameAnswer::NoAddress).step()).contains("address"));
     }
 
     #[test]
@@ -193,7 +193,7 @@ mod tests {
         let (server, is_known_here) = (IpAddr::from([192, 0, 2, 53]), true);
         for answer in [NameAnswer::NoSuchName, NameAnswer::Silent] {
             let step = Lookup { server, is_known_here, ..lookup(&from, &networks, answer) }.step();
-            assert!(cause(&step).contains("192.0.2.53") && cure(&step).contains("127.0.0.11"), "{step:?}");
+            assert!(cause(&step).contains("192.0.2.53") && fix(&step).contains("127.0.0.11"), "{step:?}");
         }
     }
 }

@@ -79,15 +79,15 @@ impl OutsidePath<'_> {
 
     fn not_leaving(&self) -> Step {
         let from = self.from;
-        let failed = |cause, cure| {
-            Step::failed(StepName::Leaves, format!("no packet leaves {}", from.host), cause, cure)
+        let failed = |cause, fix| {
+            Step::failed(StepName::Leaves, format!("no packet leaves {}", from.host), cause, fix)
         };
         match (&self.sender.rule, self.blocked) {
             (Some(rule), _) => failed(
                 format!("the firewall of {} drops them: {}", from.host, rule.describe()),
                 from.on_host(&rule.accept_both_ways(self.target, self.has_gateway)),
             ),
-            (None, [found, ..]) => failed(String::from(found.cause()), from.on_host(&found.cure)),
+            (None, [found, ..]) => failed(String::from(found.cause()), from.on_host(&found.fix)),
             (None, []) => failed(
                 format!("{} does not forward them: a firewall drops them, or there is no route", from.host),
                 from.on_host(&format!("ip route get {}; nft list ruleset", self.target)),
@@ -120,12 +120,12 @@ impl OutsidePath<'_> {
             let cause = format!("the firewall of {} drops traffic from its sandboxes to the host", from.host);
             return match &self.sender.rule {
                 Some(rule) => {
-                    let cure = from.on_host(&rule.accept(&format!("ip daddr {target}")));
-                    Step::failed(name, result, format!("{cause}: {}", rule.describe()), cure)
+                    let fix = from.on_host(&rule.accept(&format!("ip daddr {target}")));
+                    Step::failed(name, result, format!("{cause}: {}", rule.describe()), fix)
                 }
                 None => {
-                    let cure = from.on_host("nft list ruleset (check the input chains)");
-                    Step::failed(name, result, cause, cure)
+                    let fix = from.on_host("nft list ruleset (check the input chains)");
+                    Step::failed(name, result, cause, fix)
                 }
             };
         }
@@ -141,7 +141,7 @@ impl OutsidePath<'_> {
                 from.on_host(&rule.accept_both_ways(target, self.has_gateway)),
             ),
             (Some(true), None, [found, ..]) => {
-                Step::failed(name, result, found.cause(), from.on_host(&found.cure))
+                Step::failed(name, result, found.cause(), from.on_host(&found.fix))
             }
             (Some(true), None, []) => Step::failed(
                 name,
@@ -174,7 +174,7 @@ impl OutsidePath<'_> {
 #[cfg(test)]
 mod tests {
     use super::super::step::Rule;
-    use super::super::tests::{cause, cure, end};
+    use super::super::tests::{cause, end, fix};
     use super::*;
     use crate::NodeRef;
     use crate::host::{Obstacle, WayOut};
@@ -216,10 +216,10 @@ mod tests {
         let held = OutsidePath { left_by: None, ..path(&from) };
         let step = last(&held);
         assert_eq!(step.name, StepName::Leaves);
-        assert!(cure(&step).contains("on h1: ip route get 192.0.2.9"), "{step:?}");
+        assert!(fix(&step).contains("on h1: ip route get 192.0.2.9"), "{step:?}");
         let blocked = blocked(false, Obstacle::Unreadable { error: "no".into() });
         let step = last(&OutsidePath { blocked: &blocked, ..held });
-        assert!(cure(&step).starts_with("on h1: Find what disables IP forwarding"), "{step:?}");
+        assert!(fix(&step).starts_with("on h1: Find what disables IP forwarding"), "{step:?}");
     }
 
     /// What the host knows about the way of packets that leave by eth0.
@@ -237,13 +237,13 @@ mod tests {
         let silent = OutsidePath { is_host_answered: Some(true), ..path(&from) };
         let step = last(&OutsidePath { blocked: &off("eth0"), ..silent.clone() });
         assert_eq!(cause(&step), "Forwarding is off for the interface eth0 of h1");
-        assert_eq!(cure(&step), "on h1: sysctl -w net.ipv4.conf.eth0.forwarding=1");
+        assert_eq!(fix(&step), "on h1: sysctl -w net.ipv4.conf.eth0.forwarding=1");
         assert_eq!(off("eth1"), [], "the packets do not leave by it");
     }
 
-    /// Regression: the cure let only the requests through.
+    /// Regression: the fix let only the requests through.
     #[test]
-    fn cure_of_a_firewall_lets_requests_and_answers_pass() {
+    fn fix_of_a_firewall_lets_requests_and_answers_pass() {
         let from = end("a", "h1");
         let dropped = |text: &str| HostView {
             rule: Some(Rule {
@@ -260,14 +260,14 @@ mod tests {
             let step = last(lost);
             assert!(cause(&step).contains("the policy of chain forward in table ip own"), "{step:?}");
             assert_eq!(
-                cure(&step),
+                fix(&step),
                 "on h1: nft insert rule ip own forward iifname swarm_gwbridge accept && nft insert rule ip own \
                  forward oifname swarm_gwbridge accept"
             );
         }
         let step = last(&OutsidePath { sender: dropped("ip daddr 192.0.2.9 drop"), ..requests });
         for direction in ["ip daddr 192.0.2.9 accept", "ip saddr 192.0.2.9 accept"] {
-            assert!(cure(&step).contains(direction), "{step:?}");
+            assert!(fix(&step).contains(direction), "{step:?}");
         }
     }
 

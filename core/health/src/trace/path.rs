@@ -296,8 +296,8 @@ impl Path<'_> {
     fn not_leaving(&self, way: &Direction<'_>) -> Step {
         let (from, to, packets) = (way.from, way.to, self.packets());
         let there = way.hosts.map(|(_, to)| to.to_string()).unwrap_or_default();
-        let failed = |cause, cure| {
-            Step::failed(StepName::Leaves, format!("no packet leaves {}", from.host), cause, cure)
+        let failed = |cause, fix| {
+            Step::failed(StepName::Leaves, format!("no packet leaves {}", from.host), cause, fix)
         };
         if way.sender_has(PathProblem::NoRoute) {
             let cause =
@@ -350,9 +350,8 @@ impl Path<'_> {
 
     fn not_admitted(&self, way: &Direction<'_>) -> Step {
         let (from, to, packets) = (way.from, way.to, self.packets());
-        let failed = |cause, cure| {
-            Step::failed(StepName::Guard, format!("{} drops the packets", to.host), cause, cure)
-        };
+        let failed =
+            |cause, fix| Step::failed(StepName::Guard, format!("{} drops the packets", to.host), cause, fix);
         if way.receiver_has(PathProblem::NotMember) {
             return failed(
                 format!("{} does not know that {} is on network \"{}\"", to.host, from.host, self.network),
@@ -373,13 +372,8 @@ impl Path<'_> {
 
     fn not_delivered(&self, way: &Direction<'_>) -> Step {
         let to = way.to;
-        let failed = |cause, cure| {
-            Step::failed(
-                StepName::Delivered,
-                format!("{} does not receive the packets", to.name),
-                cause,
-                cure,
-            )
+        let failed = |cause, fix| {
+            Step::failed(StepName::Delivered, format!("{} does not receive the packets", to.name), cause, fix)
         };
         if way.receiver_has(PathProblem::InterfaceDown) {
             let cause = format!("the interface of {} on {} is down or missing", to.name, self.network);

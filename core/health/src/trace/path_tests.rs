@@ -1,6 +1,6 @@
 //! Each way to lose a packet, and the step that names it.
 
-use super::super::tests::{cause, cure, end};
+use super::super::tests::{cause, end, fix};
 use super::*;
 use alloc::vec;
 use swarm_model::MacAddr;
@@ -84,7 +84,7 @@ fn trace_on_one_host_has_no_steps_between_hosts() {
 fn packets_lost_in_the_sandbox_fail_the_step_sent() {
     let (_, step) = silent(HostView::default(), Ok(HostView::default()));
     assert_eq!(step.name, StepName::Sent);
-    assert!(cause(&step).contains("inside a") && cure(&step).contains("nft -a list ruleset"), "{step:?}");
+    assert!(cause(&step).contains("inside a") && fix(&step).contains("nft -a list ruleset"), "{step:?}");
     let (_, step) = silent(HostView { rule: rule(), ..HostView::default() }, Ok(HostView::default()));
     assert!(cause(&step).contains("udp dport 4789 drop"), "{step:?}");
     let (_, step) = silent(with(HostView::default(), PathProblem::NoNeighbour), Ok(HostView::default()));
@@ -108,19 +108,19 @@ fn packets_lost_on_their_host_fail_the_step_leaves() {
     let (_, step) = silent(with(sender(), PathProblem::NoRoute), Ok(HostView::default()));
     assert_eq!(step.name, StepName::Leaves);
     assert!(
-        cause(&step).contains("no route to 10.88.0.2") && cure(&step).contains("on h1: ip route"),
+        cause(&step).contains("no route to 10.88.0.2") && fix(&step).contains("on h1: ip route"),
         "{step:?}"
     );
     let (_, step) = silent(with(sender(), PathProblem::SilentNextHop), Err("h2 has no session".into()));
     assert!(
-        cause(&step).contains("the host is down") && cure(&step).ends_with("on h2: swarmctl doctor"),
+        cause(&step).contains("the host is down") && fix(&step).ends_with("on h2: swarmctl doctor"),
         "{step:?}"
     );
     let (_, step) = silent(sender(), Ok(HostView::default()));
     assert!(cause(&step).contains("firewall on h1"), "{step:?}");
     let (_, step) = silent(HostView { rule: rule(), ..sender() }, Ok(HostView::default()));
     let accept = "nft insert rule ip filter INPUT ip saddr { 10.88.0.1, 10.88.0.2 } ip daddr { 10.88.0.1, 10.88.0.2 } udp dport 4789 accept";
-    assert_eq!(cure(&step), format!("on h1: {accept}"));
+    assert_eq!(fix(&step), format!("on h1: {accept}"));
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn setting_that_loses_packets_is_named_where_they_are_lost() {
         ),
     ] {
         let (_, step) = silent(sender, Ok(receiver));
-        assert_eq!((step.name, cure(&step)), (name, expected));
+        assert_eq!((step.name, fix(&step)), (name, expected));
     }
     // The same settings are not named for packets that are lost at another place.
     let everything = |view: HostView| HostView { misconfigurations: all[..3].to_vec(), ..view };
@@ -172,7 +172,7 @@ fn setting_that_loses_packets_is_named_where_they_are_lost() {
     assert!(cause(&step).contains("ignores pings"), "{step:?}");
     let back = everything(seen(&[CapturePoint::Port, CapturePoint::Vxlan, CapturePoint::Wire], &on_way));
     let (_, step) = silent(seen(&ALL, &[]), Ok(back));
-    assert_eq!((step.name, cure(&step)), (StepName::Answered, "on h2: ip route del blackhole 10.88.0.2/32"));
+    assert_eq!((step.name, fix(&step)), (StepName::Answered, "on h2: ip route del blackhole 10.88.0.2/32"));
 }
 
 #[test]
@@ -180,12 +180,9 @@ fn packets_lost_between_the_hosts_fail_the_step_arrives() {
     let (_, step) = silent(seen(&ALL, &[]), Ok(HostView::default()));
     assert_eq!(step.name, StepName::Arrives);
     assert!(cause(&step).contains("UDP 4789 from 10.88.0.1 to 10.88.0.2"), "{step:?}");
-    assert!(cure(&step).contains("allow UDP 4789"), "{step:?}");
+    assert!(fix(&step).contains("allow UDP 4789"), "{step:?}");
     let (_, step) = silent(seen(&ALL, &[]), Err("h2 has no session with a manager".into()));
-    assert!(
-        cause(&step).contains("h2 has no session") && cure(&step).contains("swarmctl doctor"),
-        "{step:?}"
-    );
+    assert!(cause(&step).contains("h2 has no session") && fix(&step).contains("swarmctl doctor"), "{step:?}");
 }
 
 #[test]
@@ -194,13 +191,13 @@ fn packets_dropped_by_the_other_host_fail_the_step_guard() {
     assert_eq!(step.name, StepName::Guard);
     assert!(
         cause(&step).contains("firewall of h2")
-            && cure(&step)
+            && fix(&step)
                 .ends_with("-s 10.88.0.1,10.88.0.2 -d 10.88.0.1,10.88.0.2 -p udp --dport 4789 -j ACCEPT")
     );
     let named = HostView { rule: rule(), ..seen(&[CapturePoint::Wire], &[]) };
     let (_, step) = silent(seen(&ALL, &[]), Ok(named));
     assert!(
-        cause(&step).contains("chain INPUT") && cure(&step).contains("on h2: nft insert rule"),
+        cause(&step).contains("chain INPUT") && fix(&step).contains("on h2: nft insert rule"),
         "{step:?}"
     );
     let (_, step) =
@@ -216,7 +213,7 @@ fn packets_without_an_answer_fail_the_last_steps() {
     assert_eq!((step.name, before.len()), (StepName::Answered, 6));
     assert!(cause(&step).contains("ignores pings"), "{step:?}");
     let (_, step) = silent(seen(&ALL, &[]), Ok(HostView { rule: rule(), ..seen(&ALL, &[]) }));
-    assert!(cause(&step).contains("inside b") && cure(&step).starts_with("on h2: nsenter"), "{step:?}");
+    assert!(cause(&step).contains("inside b") && fix(&step).starts_with("on h2: nsenter"), "{step:?}");
 }
 
 #[test]

@@ -63,7 +63,7 @@ impl PortTest<'_> {
 
     fn refused(&self) -> Step {
         let (to, port, ip) = (self.to, self.port, self.ip);
-        let failed = |cause, cure| Step::failed(StepName::Port, format!("{port} is refused"), cause, cure);
+        let failed = |cause, fix| Step::failed(StepName::Port, format!("{port} is refused"), cause, fix);
         match &self.listening {
             Some(Listening::Nowhere) => failed(
                 format!("no program in {} listens on port {port}", to.name),
@@ -116,7 +116,7 @@ fn list(addresses: &[IpAddr]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{cause, cure, end};
+    use super::super::tests::{cause, end, fix};
     use super::*;
     use swarm_model::Protocol;
 
@@ -138,12 +138,12 @@ mod tests {
         assert!(cause(&closed).contains("no program in b listens on port 80/tcp"), "{closed:?}");
         let loopback = Listening::Elsewhere([IpAddr::from([127, 0, 0, 1])].into());
         let inner = test(Reply::Refused, Some(loopback), Protocol::Tcp);
-        assert!(cause(&inner).contains("127.0.0.1 only") && cure(&inner).contains("0.0.0.0"), "{inner:?}");
+        assert!(cause(&inner).contains("127.0.0.1 only") && fix(&inner).contains("0.0.0.0"), "{inner:?}");
         let other = Listening::Elsewhere([IpAddr::from([10, 0, 2, 3])].into());
         assert!(cause(&test(Reply::Refused, Some(other), Protocol::Tcp)).contains("not on 10.0.1.3"));
         let six = Listening::Elsewhere([IpAddr::from([0; 16])].into());
         let six = test(Reply::Refused, Some(six), Protocol::Tcp);
-        assert!(cause(&six).contains("IPv6 only") && cure(&six).contains("0.0.0.0 too"), "{six:?}");
+        assert!(cause(&six).contains("IPv6 only") && fix(&six).contains("0.0.0.0 too"), "{six:?}");
         let rejected = test(Reply::Refused, Some(Listening::Here), Protocol::Tcp);
         assert!(cause(&rejected).contains("firewall rule inside b"), "{rejected:?}");
         assert!(cause(&test(Reply::Refused, None, Protocol::Tcp)).contains("or a firewall"));
@@ -154,7 +154,7 @@ mod tests {
         for (listening, protocol) in [(Listening::Here, Protocol::Tcp), (Listening::Nowhere, Protocol::Udp)] {
             let step = test(Reply::Silent, Some(listening), protocol);
             assert!(
-                step.result.contains("filtered") && cure(&step).contains("nft -a list ruleset"),
+                step.result.contains("filtered") && fix(&step).contains("nft -a list ruleset"),
                 "{step:?}"
             );
         }

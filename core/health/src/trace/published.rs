@@ -92,14 +92,14 @@ impl PublishedConnection<'_> {
 
     fn not_passed_on(&self) -> Step {
         let host = self.host;
-        let (cause, cure) = match self.blocked {
-            [found, ..] => (found.cause().to_string(), format!("on {host}: {}", found.cure)),
+        let (cause, fix) = match self.blocked {
+            [found, ..] => (found.cause().to_string(), format!("on {host}: {}", found.fix)),
             [] => (
                 format!("a firewall on {host} drops it, or the rules of the published port are missing"),
                 format!("on {host}: swarmctl info (shows what is missing); nft list ruleset"),
             ),
         };
-        Step::failed(StepName::PassedOn, format!("{host} does not forward the connection"), cause, cure)
+        Step::failed(StepName::PassedOn, format!("{host} does not forward the connection"), cause, fix)
     }
 
     fn not_published(&self) -> Step {
@@ -129,7 +129,7 @@ fn passed_on(result: String) -> Step {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{cause, cure, end};
+    use super::super::tests::{cause, end, fix};
     use super::*;
     use crate::{NodeRef, Severity};
     use swarm_model::NodeId;
@@ -163,11 +163,11 @@ mod tests {
         let node = NodeRef { id: NodeId::from_random([1; 16]), hostname: "h1".into() };
         let found = Finding {
             what: "Forwarding is off.".into(),
-            cure: "turn it on".into(),
+            fix: "turn it on".into(),
             ..Finding::on(&node, "forwarding-off", Severity::Broken)
         };
         let step = PublishedConnection { blocked: &[found], ..silent.clone() }.steps().pop().unwrap();
-        assert_eq!((cause(&step), cure(&step)), ("Forwarding is off", "on h1: turn it on"));
+        assert_eq!((cause(&step), fix(&step)), ("Forwarding is off", "on h1: turn it on"));
         let step = PublishedConnection { caller: None, ..silent }.steps().pop().unwrap();
         assert_eq!(step.name, StepName::Reached);
         assert!(cause(&step).contains("drops 8080/tcp"), "{step:?}");
@@ -186,10 +186,10 @@ mod tests {
     fn unpublished_port_fails_unless_a_program_answers() {
         let closed = PublishedConnection { reply: Reply::Refused, ..connection(&[]) };
         assert!(cause(&closed.steps()[0]).contains("--publish"));
-        assert!(cure(&closed.steps()[0]).contains("--publish 8080:PORT …"));
+        assert!(fix(&closed.steps()[0]).contains("--publish 8080:PORT …"));
         let port = HostPort { protocol: Protocol::Udp, port: 8080 };
         let closed = PublishedConnection { port, ..closed };
-        assert!(cure(&closed.steps()[0]).contains("--publish 8080:PORT/udp …"));
+        assert!(fix(&closed.steps()[0]).contains("--publish 8080:PORT/udp …"));
         assert!(connection(&[]).steps()[0].result.contains("a program on h1 itself"));
     }
 }

@@ -40,7 +40,7 @@ impl RouteLookup<'_> {
         let (from, to) = (self.from, self.to);
         let family = if to.is_ipv4() { "ip" } else { "ip -6" };
         let failed =
-            |result: String, cause: String, cure: String| Step::failed(StepName::Route, result, cause, cure);
+            |result: String, cause: String, fix: String| Step::failed(StepName::Route, result, cause, fix);
         match (&self.answer, self.expected) {
             (RouteAnswer::Leads(way), Some(expected))
                 if way.interface != expected && way.interface != "lo" =>
@@ -103,7 +103,7 @@ impl Way {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{cause, cure, end};
+    use super::super::tests::{cause, end, fix};
     use super::*;
 
     const TO: IpAddr = IpAddr::V4(core::net::Ipv4Addr::new(10, 0, 1, 3));
@@ -132,9 +132,9 @@ mod tests {
     fn route_to_another_interface_fails() {
         let from = end("a", "h1");
         let step = lookup(&from, Some("eth0"), by("tun0"));
-        assert!(cause(&step).contains("precedence") && cure(&step).contains("ip route delete"), "{step:?}");
+        assert!(cause(&step).contains("precedence") && fix(&step).contains("ip route delete"), "{step:?}");
         let step = lookup(&from, Some("eth0"), RouteAnswer::Forbidden);
-        assert!(cure(&step).contains("ip route list match 10.0.1.3"), "{step:?}");
+        assert!(fix(&step).contains("ip route list match 10.0.1.3"), "{step:?}");
     }
 
     #[test]
@@ -149,7 +149,7 @@ mod tests {
             leads_outside: false,
             answer: RouteAnswer::Missing,
         };
-        assert!(cause(&inner.step()).contains("internal") && cure(&inner.step()).contains("network connect"));
+        assert!(cause(&inner.step()).contains("internal") && fix(&inner.step()).contains("network connect"));
         let six = RouteLookup { to: "2001:db8::1".parse().unwrap(), leads_outside: true, ..inner };
         assert!(cause(&six.step()).contains("IPv4 only"));
     }

@@ -148,7 +148,7 @@ impl SizeSearch {
         }
         let result = format!("packets over {passes} bytes are lost, but the interface's MTU is {promised}");
         let from = path.from;
-        let (cause, cure): (String, String) = match (path.to, path.accepted, path.underlay) {
+        let (cause, fix): (String, String) = match (path.to, path.accepted, path.underlay) {
             (Some(to), Some(accepted), _) if accepted < promised => (
                 format!(
                     "the interface of {} accepts {accepted} bytes, and {} has not applied this MTU yet",
@@ -182,15 +182,15 @@ impl SizeSearch {
                 ),
             ),
         };
-        Step::failed(StepName::Size, result, cause, cure)
+        Step::failed(StepName::Size, result, cause, fix)
     }
 
     /// Packets of every size are lost now and then.
     fn lossy(&self, path: &SizedPath<'_>, dropped_by: Option<(&End, &Rule)>) -> Step {
         let (from, lost, sent) = (path.from, self.lost, self.sent);
-        let failed = |between: &str, cause: String, cure: String| {
+        let failed = |between: &str, cause: String, fix: String| {
             let result = format!("{lost} of {sent} packets were lost {between}, regardless of size");
-            Step::failed(StepName::Size, result, cause, cure)
+            Step::failed(StepName::Size, result, cause, fix)
         };
         let Some(to) = path.to else {
             return failed(
@@ -209,8 +209,8 @@ impl SizeSearch {
         match (dropped_by, path.underlay) {
             (Some((end, rule)), _) if rule.is_inside => {
                 let dropped = dropped_inside(StepName::Size, String::new(), end, Some(rule));
-                let Failure { cause, cure } = dropped.failure.unwrap_or_default();
-                failed(&between, cause, cure)
+                let Failure { cause, fix } = dropped.failure.unwrap_or_default();
+                failed(&between, cause, fix)
             }
             (Some((end, rule)), Some((underlay, _))) => failed(
                 &between,
@@ -249,7 +249,7 @@ pub fn round_trip(time: Duration) -> Step {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{cause, cure, end};
+    use super::super::tests::{cause, end, fix};
     use super::*;
 
     /// Searches on a path that carries packets of up to `limit` bytes, and loses some of these. Returns the search and the
@@ -314,7 +314,7 @@ mod tests {
                 step.result.contains("packets were lost between h1 and h3, regardless"),
                 "{seed}: {step:?}"
             );
-            assert!(cure(&step).starts_with("on h1 and h3: ip -s link "), "{step:?}");
+            assert!(fix(&step).starts_with("on h1 and h3: ip -s link "), "{step:?}");
         }
         let (found, _) = search(1450, 9000, losing(50, 1));
         let mut rule = Rule {
@@ -326,7 +326,7 @@ mod tests {
         let step = found.step(&way, Some((&to, &rule)));
         assert!(cause(&step).starts_with("on h3, the rule `numgen random mod 2 0 drop`"), "{step:?}");
         assert_eq!(
-            cure(&step),
+            fix(&step),
             format!("on h3: nft insert rule inet own drops {} accept", underlay.as_matched())
         );
         rule.is_inside = true;
@@ -358,7 +358,7 @@ mod tests {
             cause(&step).contains("between h1 and h2 silently drops packets over 1400 bytes"),
             "{step:?}"
         );
-        assert!(cure(&step).starts_with("on h1: ip link set dev ens3 mtu 1400 "), "{step:?}");
+        assert!(fix(&step).starts_with("on h1: ip link set dev ens3 mtu 1400 "), "{step:?}");
         let step = found.step(&SizedPath { underlay: None, ..way }, None);
         assert!(cause(&step).starts_with("h1 drops larger packets"), "there is no other host: {step:?}");
         let step = found.step(&SizedPath { to: None, accepted: None, underlay: None, ..way }, None);
@@ -374,9 +374,6 @@ mod tests {
         let way =
             SizedPath { from: &from, to: Some(&to), accepted: Some(1370), underlay: Some((&underlay, 50)) };
         let step = found.step(&way, None);
-        assert!(
-            cause(&step).contains("b accepts 1370 bytes") && !cure(&step).contains("ip link"),
-            "{step:?}"
-        );
+        assert!(cause(&step).contains("b accepts 1370 bytes") && !fix(&step).contains("ip link"), "{step:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! One step of a trace: its result, and if it failed, the cause and the cure.
+//! One step of a trace: its result, and if it failed, the cause and the fix.
 
 use alloc::format;
 use alloc::string::String;
@@ -67,7 +67,7 @@ pub struct Failure {
     /// Why it failed, as a sentence without a period.
     pub cause: String,
     /// The command that fixes it, with the host to run it on, or a sentence if no command can.
-    pub cure: String,
+    pub fix: String,
 }
 
 impl Step {
@@ -79,9 +79,9 @@ impl Step {
         name: StepName,
         result: impl Into<String>,
         cause: impl Into<String>,
-        cure: impl Into<String>,
+        fix: impl Into<String>,
     ) -> Self {
-        let failure = Failure { cause: cause.into(), cure: cure.into() };
+        let failure = Failure { cause: cause.into(), fix: fix.into() };
         Self { name, result: result.into(), failure: Some(failure) }
     }
 }
@@ -132,7 +132,7 @@ impl End {
         }
     }
 
-    /// The cure if the host cannot be reached from others.
+    /// The fix if the host cannot be reached from others.
     pub(super) fn examine(&self) -> String {
         format!("start {0} if it is down; otherwise, on {0}: swarmctl doctor", self.host)
     }

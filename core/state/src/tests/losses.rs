@@ -272,8 +272,8 @@ fn an_unreachable_address_gets_the_advice_to_rejoin() {
     for (script, count) in [("v- m- m-", 2), ("l- m- m-", 1)] {
         let warnings = warnings_for(script);
         assert_eq!(warnings.len(), count, "{warnings:?}");
-        let (all, cure) = (warnings.join("\n"), "h1 runs, but the other managers get no response");
-        assert!(all.contains(cure) && all.contains("`swarmctl rejoin --advertise-addr"), "{all}");
+        let (all, fix) = (warnings.join("\n"), "h1 runs, but the other managers get no response");
+        assert!(all.contains(fix) && all.contains("`swarmctl rejoin --advertise-addr"), "{all}");
         assert!(!all.contains("start them again"), "{all}");
     }
 }

@@ -14,7 +14,7 @@ fn finding(board: &HealthBoard, code: &str) -> Finding {
     Finding {
         what: "h1 is ill".into(),
         breaks: "Everything.".into(),
-        cure: "Rest.".into(),
+        fix: "Rest.".into(),
         ..Finding::on(&board.node, code, Severity::Broken)
     }
 }

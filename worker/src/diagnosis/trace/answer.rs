@@ -157,8 +157,8 @@ fn port(number: u32, is_udp: bool) -> Result<Option<HostPort>, WorkerError> {
 fn steps_to_wire(steps: Vec<Step>) -> answer::Kind {
     let step = |step: Step| {
         let failed = step.failure.is_some();
-        let (cause, cure) = step.failure.map(|failure| (failure.cause, failure.cure)).unwrap_or_default();
-        v1::TraceStep { name: step.name.as_str().into(), result: step.result, failed, cause, cure }
+        let (cause, fix) = step.failure.map(|failure| (failure.cause, failure.fix)).unwrap_or_default();
+        v1::TraceStep { name: step.name.as_str().into(), result: step.result, failed, cause, cure: fix }
     };
     answer::Kind::TraceSteps(v1::TraceSteps { steps: steps.into_iter().map(step).collect() })
 }

@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use std::net::IpAddr;
 use swarm_health::commands::{self, FirewallRule};
 use swarm_health::commands::{Direction, Traffic};
-use swarm_tests::cure::{Cure, ensure_healthy, run_as_operator};
+use swarm_tests::fix::{Fix, ensure_healthy, run_as_operator};
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::{Host, Setup, World, eventually, scenario};
 
@@ -48,7 +48,7 @@ fn nftables_rules_let_the_named_nodes_through_only() {
             commands::nft_accept(&FirewallRule { direction, traffic, addresses: &addresses(numbers) })
         };
         load_filter(h2, "udp dport 4789 counter drop;", "")?;
-        Cure::new("data-path-silent", accept(Direction::In, VXLAN, &[1, 3])).mends(h1, h2)?;
+        Fix::new("data-path-silent", accept(Direction::In, VXLAN, &[1, 3])).mends(h1, h2)?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())?;
         ensure_closed_to_others(
             w,
@@ -57,18 +57,18 @@ fn nftables_rules_let_the_named_nodes_through_only() {
         )?;
 
         load_filter(h2, "", "udp dport 4789 drop;")?;
-        Cure::new("data-path-dropped", accept(Direction::Out, VXLAN, &[1, 3])).mends(h1, h2)?;
+        Fix::new("data-path-dropped", accept(Direction::Out, VXLAN, &[1, 3])).mends(h1, h2)?;
 
         load_filter(h2, "th dport 7946 drop;", "")?;
-        Cure::new("gossip-silent", accept(Direction::In, GOSSIP, &[1, 3])).mends(h1, h2)?;
+        Fix::new("gossip-silent", accept(Direction::In, GOSSIP, &[1, 3])).mends(h1, h2)?;
         load_filter(h2, "", "")?;
 
         load_filter(h1, "ip saddr 10.88.0.3 tcp dport 2377 drop;", "")?;
         // The manager cannot know why h3 has no session. h3 can.
-        Cure::new("no-session", commands::examine()).find(h1)?;
+        Fix::new("no-session", commands::examine()).find(h1)?;
         let told = run_as_operator(h3, &commands::examine())?;
         ensure!(told.stdout.contains("Accept TCP 2377 on h1 from h3"), "{told}");
-        Cure::new("manager-port", accept(Direction::In, Traffic::Tcp(2377), &[3])).mends(h3, h1)?;
+        Fix::new("manager-port", accept(Direction::In, Traffic::Tcp(2377), &[3])).mends(h3, h1)?;
         eventually("everything is healthy", || ensure_healthy(h1))
     });
 }
@@ -83,16 +83,16 @@ fn iptables_rules_let_the_named_nodes_through_only() {
             commands::iptables_accept(&FirewallRule { direction, traffic, addresses: &addresses(&[1, 3]) })
         };
         h2.sh("iptables -A INPUT -p udp --dport 4789 -j DROP")?.ok()?;
-        Cure::new("data-path-silent", accept(Direction::In, VXLAN)).mends(h1, h2)?;
+        Fix::new("data-path-silent", accept(Direction::In, VXLAN)).mends(h1, h2)?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())?;
         let dropped = "iptables -xnvL INPUT | awk '/DROP.*dpt:4789/ {print $1}'";
         ensure_closed_to_others(w, h2, dropped)?;
         h2.sh("iptables -A OUTPUT -p udp --dport 4789 -j DROP")?.ok()?;
-        Cure::new("data-path-dropped", accept(Direction::Out, VXLAN)).mends(h1, h2)?;
+        Fix::new("data-path-dropped", accept(Direction::Out, VXLAN)).mends(h1, h2)?;
         for port in ["udp --dport", "tcp --dport"] {
             h2.sh(&format!("iptables -A INPUT -p {port} 7946 -j DROP"))?.ok()?;
         }
-        Cure::new("gossip-silent", accept(Direction::In, GOSSIP)).mends(h1, h2)
+        Fix::new("gossip-silent", accept(Direction::In, GOSSIP)).mends(h1, h2)
     });
 }
 
@@ -112,9 +112,9 @@ fn ufw_lets_the_named_nodes_through_only() {
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
         own_folder(h2, "ufw")?;
-        // The second rule may be what keeps the packets out, so the cure's rule has to come before it.
+        // The second rule may be what keeps the packets out, so the fix's rule has to come before it.
         h2.sh("ufw --force enable && ufw allow 7946 && ufw deny 4789/udp")?.ok()?;
-        Cure::new("data-path-silent", commands::ufw_allow(Direction::In, VXLAN, &addresses(&[1, 3])))
+        Fix::new("data-path-silent", commands::ufw_allow(Direction::In, VXLAN, &addresses(&[1, 3])))
             .mends(h1, h2)?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())?;
         let dropped = "iptables -xnvL ufw-user-input | awk '/DROP.*dpt:4789/ {print $1}'";
@@ -123,7 +123,7 @@ fn ufw_lets_the_named_nodes_through_only() {
         eventually("the rule outlasts a reload", || ensure_healthy(h1))?;
 
         h2.sh("ufw deny out 4789/udp")?.ok()?;
-        Cure::new("data-path-dropped", commands::ufw_allow(Direction::Out, VXLAN, &addresses(&[1, 3])))
+        Fix::new("data-path-dropped", commands::ufw_allow(Direction::Out, VXLAN, &addresses(&[1, 3])))
             .mends(h1, h2)?;
         // No finding can be caused for these two, so their commands are only run. ufw lets gossip pass, because both sides send it.
         // ESP is tested only in virtual machines, whose kernel supports it.
@@ -149,8 +149,7 @@ fn firewalld_lets_the_named_nodes_through_only() {
         h2.sh(start)?.ok()?;
         eventually("firewalld runs", || h2.sh("firewall-cmd --state")?.ok())?;
         h2.sh("firewall-cmd --add-port=7946/udp --add-port=7946/tcp")?.ok()?;
-        Cure::new("data-path-silent", commands::firewalld_accept(VXLAN, &addresses(&[1, 3])))
-            .mends(h1, h2)?;
+        Fix::new("data-path-silent", commands::firewalld_accept(VXLAN, &addresses(&[1, 3]))).mends(h1, h2)?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())?;
 
         // No finding can be caused for these two, so their commands are only run. firewalld lets gossip pass, because both sides send

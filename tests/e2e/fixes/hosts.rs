@@ -4,7 +4,7 @@ use super::with_sandboxes;
 use anyhow::{Result, ensure};
 use std::net::IpAddr;
 use swarm_health::commands;
-use swarm_tests::cure::{Cure, ensure_healthy};
+use swarm_tests::fix::{Fix, ensure_healthy};
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::world::OUTSIDE;
 use swarm_tests::{Host, Setup, eventually, scenario};
@@ -22,9 +22,9 @@ fn lost_address_and_interface_come_back_with_the_default_route() {
         let (h1, h2) = (w.host(1), w.host(2));
         let (eth0, gateway) = ("10.88.0.2/24".parse()?, Some(OUTSIDE.parse::<IpAddr>()?));
         h2.sh("ip address del 10.88.0.2/24 dev eth0")?.ok()?;
-        Cure::new("address-gone", commands::add_address(eth0, "eth0", gateway)).mends(h2, h2)?;
+        Fix::new("address-gone", commands::add_address(eth0, "eth0", gateway)).mends(h2, h2)?;
         h2.sh("ip link set eth0 down")?.ok()?;
-        Cure::new("interface-down", commands::set_up("eth0", None, gateway)).mends(h2, h2)?;
+        Fix::new("interface-down", commands::set_up("eth0", None, gateway)).mends(h2, h2)?;
         ensure!(h2.sh("ip route show default")?.ok()?.contains(OUTSIDE));
         eventually("the cluster is healthy", || ensure_healthy(h1))?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())
@@ -43,13 +43,13 @@ fn ipv6_address_that_another_machine_had_is_used_again() {
         stranger.sh("ip address add fd88::2/64 dev eth0 nodad")?.ok()?;
         h2.sh("ip address del fd88::2/64 dev eth0; ip address add fd88::2/64 dev eth0")?.ok()?;
         let found = eventually("the refused address is named", || {
-            let all = swarm_tests::cure::findings(h2)?;
+            let all = swarm_tests::fix::findings(h2)?;
             ensure!(all.iter().any(|one| one["Code"] == "duplicate-address"), "{all:#?}");
             Ok(all)
         })?;
         ensure!(!found.is_empty());
         stranger.sh("ip address del fd88::2/64 dev eth0")?.ok()?;
-        Cure::new("duplicate-address", commands::add_address_again("fd88::2/64".parse()?, "eth0"))
+        Fix::new("duplicate-address", commands::add_address_again("fd88::2/64".parse()?, "eth0"))
             .mends(h2, h2)?;
         eventually("the cluster is healthy", || ensure_healthy(h1))
     });
@@ -62,18 +62,18 @@ fn settings_and_routes_of_a_host_are_mended() {
         let (h1, (_outside, sandboxes)) = (w.host(1), with_sandboxes(w)?);
         own_settings(h1)?;
         h1.sh("sysctl -qw net.ipv4.conf.eth0.forwarding=0")?.ok()?;
-        Cure::new("forwarding-off", commands::forward_from("eth0")).mends(h1, h1)?;
+        Fix::new("forwarding-off", commands::forward_from("eth0")).mends(h1, h1)?;
         sandboxes[0].pings(OUTSIDE)?;
 
         h1.sh("ip route add 10.0.1.0/24 via 10.88.0.253")?.ok()?;
-        Cure::new("subnet-overlap", commands::remove_route("10.0.1.0/24".parse()?, "eth0")).mends(h1, h1)?;
+        Fix::new("subnet-overlap", commands::remove_route("10.0.1.0/24".parse()?, "eth0")).mends(h1, h1)?;
 
         // A test cannot change the limit, which belongs to the whole machine. So this host sees another file in its place.
         let limit = "/proc/sys/net/netfilter/nf_conntrack_max";
         h1.sh(&format!("echo 100 >/run/limit; mount --bind /run/limit {limit}"))?.ok()?;
         let fill = "for port in $(seq 2000 2110); do echo x >/dev/udp/10.88.0.253/$port; done";
         h1.sh(&format!("bash -c '{fill}' 2>/dev/null; true"))?.ok()?;
-        Cure::new("conntrack-full", commands::track_more_connections(200)).mends(h1, h1)?;
+        Fix::new("conntrack-full", commands::track_more_connections(200)).mends(h1, h1)?;
         let kept = h1.sh("cat /etc/sysctl.d/*")?.ok()?;
         ensure!(kept == "net.netfilter.nf_conntrack_max = 200", "after a reboot: {kept:?}");
         h1.sh(&format!("umount {limit}"))?.ok()?;
@@ -81,12 +81,12 @@ fn settings_and_routes_of_a_host_are_mended() {
         let dir = h1.state_dir();
         h1.sh(&format!("mount --bind {0} {0} && mount -o remount,bind,ro {0}", dir.display()))?.ok()?;
         let found = eventually("the read-only file system is named", || {
-            let all = swarm_tests::cure::findings(h1)?;
+            let all = swarm_tests::fix::findings(h1)?;
             ensure!(all.iter().any(|one| one["Code"] == "disk-read-only"), "{all:#?}");
             Ok(all)
         })?;
         ensure!(!found.is_empty());
-        Cure::new("disk-read-only", commands::remount_writable(&dir.display().to_string())).mends(h1, h1)
+        Fix::new("disk-read-only", commands::remount_writable(&dir.display().to_string())).mends(h1, h1)
     });
 }
 
@@ -98,8 +98,8 @@ fn smaller_mtu_lets_large_packets_pass() {
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
         w.wire.sh("ip link set p2 mtu 1400")?.ok()?;
-        Cure::new("data-path-size", commands::set_mtu("eth0", 1400)).run(h1, h1)?;
-        Cure::new("data-path-size", commands::set_mtu("eth0", 1400)).mends(h1, h2)?;
+        Fix::new("data-path-size", commands::set_mtu("eth0", 1400)).run(h1, h1)?;
+        Fix::new("data-path-size", commands::set_mtu("eth0", 1400)).mends(h1, h2)?;
         let address = sandboxes[1].ip()?;
         // VXLAN takes 50 bytes, and the IPv4 and ICMP headers 28.
         let ping = format!("ping -n -M do -c 1 -W 2 -s {} {address}", 1400 - 50 - 28);
@@ -114,7 +114,7 @@ fn chain_that_drops_packets_of_sandboxes_lets_them_pass() {
         let (h1, (_outside, sandboxes)) = (w.host(1), with_sandboxes(w)?);
         h1.sh("nft 'table inet own { chain pass { type filter hook forward priority 5; policy drop; }; }'")?
             .ok()?;
-        Cure::new("firewall-drops", commands::let_sandboxes_pass("inet own", "pass")).mends(h1, h1)?;
+        Fix::new("firewall-drops", commands::let_sandboxes_pass("inet own", "pass")).mends(h1, h1)?;
         sandboxes[0].pings(OUTSIDE)?;
         // Machines outside still cannot begin connections to sandboxes.
         let address = sandboxes[0].ip_on("gw0")?;

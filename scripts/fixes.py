@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that an end-to-end test runs every command that `doctor` can name as a cure."""
+"""Checks that an end-to-end test runs every command that `doctor` can name as a fix."""
 import re
 import sys
 from pathlib import Path
@@ -27,11 +27,11 @@ def main():
         if file == COMMANDS or "trace" in file.parts or file.name.endswith("tests.rs"):
             continue
         written = [text for text in re.findall(r"`([^`]*)`", code(file)) if not text.startswith("{")]
-        written += re.findall(r'cure: (?:format!\()?"([a-z][^"]*)"', code(file))
+        written += re.findall(r'fix: (?:format!\()?"([a-z][^"]*)"', code(file))
         wrong += [f"{file} writes the command `{text}` itself: put it into {COMMANDS.name}" for text in written]
     if wrong:
         sys.exit("\n".join(wrong))
-    print(f"cures: {len(commands)} commands, all run by tests")
+    print(f"fixes: {len(commands)} commands, all run by tests")
 
 
 main()

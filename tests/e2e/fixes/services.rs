@@ -3,8 +3,8 @@
 use crate::services::{all_run, form, swarm};
 use anyhow::ensure;
 use swarm_health::commands;
-use swarm_tests::cure::{Cure, ensure_healthy, finding, text};
 use swarm_tests::docker::IMAGE;
+use swarm_tests::fix::{Fix, ensure_healthy, finding, text};
 use swarm_tests::{Setup, eventually, scenario};
 
 #[test]
@@ -20,15 +20,15 @@ fn services_that_do_not_run_are_named_and_mended() {
         let broken =
             "--update-failure-action continue --args 'sh -c \"echo no licence; sleep 0.1; exit 3\"' app";
         swarm(h1, &format!("docker service update -d {broken}"))?.ok()?;
-        let found = Cure::new("service-fails", commands::show_service_logs("app")).run(h1, h1)?;
+        let found = Fix::new("service-fails", commands::show_service_logs("app")).run(h1, h1)?;
         ensure!(text(&found, "What").ends_with("on h1: non-zero exit (3)."), "{found:#}");
         ensure!(text(&found, "Details") == "no licence", "{found:#}");
         ensure!(h1.ctl("service logs app")?.ok()?.contains("app.1@h1 | no licence"));
-        Cure::new("service-fails", commands::roll_service_back("app")).mends(h1, h1)?;
+        Fix::new("service-fails", commands::roll_service_back("app")).mends(h1, h1)?;
 
         h1.ctl("node update --availability drain h1")?.ok()?;
-        let activate = Cure::new("service-unplaced", commands::activate_node());
-        Cure { words: &[("NODE", "h1")], ..activate }.mends(h1, h1)?;
+        let activate = Fix::new("service-unplaced", commands::activate_node());
+        Fix { words: &[("NODE", "h1")], ..activate }.mends(h1, h1)?;
 
         swarm(h1, &format!("{create} --name lost no-such-image:1"))?.ok()?;
         let found = finding(h1, "service-image")?;
@@ -40,10 +40,10 @@ fn services_that_do_not_run_are_named_and_mended() {
 
         h1.ctl("update --scheduling pause")?.ok()?;
         swarm(h1, &format!("{create} --name db --mount src=data,dst=/data {IMAGE} sleep 1000"))?.ok()?;
-        Cure::new("scheduling-paused", commands::resume_scheduling()).mends(h1, h1)?;
+        Fix::new("scheduling-paused", commands::resume_scheduling()).mends(h1, h1)?;
         all_run(h1, "db", 1)?;
         h1.ctl("node update --availability drain h1")?.ok()?;
-        Cure::new("service-unplaced", commands::list_volumes()).run(h1, h1)?;
+        Fix::new("service-unplaced", commands::list_volumes()).run(h1, h1)?;
         h1.ctl("service rm db")?.ok()?;
         eventually("everything is healthy", || ensure_healthy(h1))
     });

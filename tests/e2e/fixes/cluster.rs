@@ -6,7 +6,7 @@ use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_health::commands;
 use swarm_identity::{RootCa, random};
-use swarm_tests::cure::{Cure, ensure_healthy, findings, run_as_operator, text};
+use swarm_tests::fix::{Fix, ensure_healthy, findings, run_as_operator, text};
 use swarm_tests::{Host, Setup, eventually, scenario, view};
 
 #[test]
@@ -21,9 +21,9 @@ fn nodes_that_are_gone_are_removed() {
             ensure!(nodes.iter().any(|node| node.hostname == "h4" && node.status == "Down"), "{nodes:?}");
             Ok(())
         })?;
-        Cure::new("node-down", commands::remove_node("h4")).mends(h1, h1)?;
+        Fix::new("node-down", commands::remove_node("h4")).mends(h1, h1)?;
         h3.kill()?;
-        Cure::new("node-down", commands::remove_manager("h3")).mends(h1, h1)?;
+        Fix::new("node-down", commands::remove_manager("h3")).mends(h1, h1)?;
         ensure!(h1.nodes()?.len() == 2, "{:?}", h1.nodes()?);
         h1.ctl("network create still_decides")?.ok().map(drop)
     });
@@ -52,7 +52,7 @@ fn nodes_with_one_name_are_removed_by_their_ids() {
         let refused = h1.ctl(&format!("node rm {id}"))?;
         ensure!(refused.stderr.contains(&format!("`swarmctl node demote {id}`")), "{refused}");
         w.host(3).kill()?;
-        Cure::new("node-down", commands::remove_manager(&id)).run(h1, h1)?;
+        Fix::new("node-down", commands::remove_manager(&id)).run(h1, h1)?;
         eventually("the node is gone", || {
             ensure!(h1.nodes()?.len() == 2);
             Ok(())
@@ -66,10 +66,10 @@ fn stopped_service_and_shared_name_are_mended_on_the_host() {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h2.stop()?;
-        Cure::new("node-down", commands::restart_daemon()).mends(h1, h2)?;
+        Fix::new("node-down", commands::restart_daemon()).mends(h1, h2)?;
         h2.sh("hostname h1 && systemctl restart swarmd")?.ok()?;
         let renamed =
-            Cure { words: &[("NAME", "h2")], ..Cure::new("duplicate-hostname", commands::rename_host()) };
+            Fix { words: &[("NAME", "h2")], ..Fix::new("duplicate-hostname", commands::rename_host()) };
         renamed.mends(h1, h2)?;
         ensure!(h1.nodes()?.iter().any(|node| node.hostname == "h2"));
         ensure!(h2.sh("cat /etc/hostname")?.ok()? == "h2");
@@ -105,7 +105,7 @@ fn node_that_never_connected_is_removed() {
             ensure!(findings(h1)?.iter().any(|one| text(one, "Code") == "node-pending"));
             Ok(())
         })?;
-        Cure::new("node-pending", commands::remove_pending_node("h2")).mends(h1, h1)
+        Fix::new("node-pending", commands::remove_pending_node("h2")).mends(h1, h1)
     });
 }
 
@@ -116,9 +116,9 @@ fn cluster_goes_on_with_the_manager_that_is_left() {
         let h1 = w.host(1);
         h1.ctl("network create my_net")?.ok()?;
         [2, 3].into_iter().try_for_each(|number| w.host(number).kill())?;
-        Cure::new("quorum-lost", commands::force_new_cluster()).run(h1, h1)?;
+        Fix::new("quorum-lost", commands::force_new_cluster()).run(h1, h1)?;
         for lost in ["h2", "h3"] {
-            Cure::new("node-down", commands::remove_node(lost)).run(h1, h1)?;
+            Fix::new("node-down", commands::remove_node(lost)).run(h1, h1)?;
         }
         eventually("the cluster is healthy", || ensure_healthy(h1))?;
         h1.ctl("network inspect my_net")?.ok().map(drop)
@@ -145,7 +145,7 @@ fn nodes_find_a_manager_at_its_new_address() {
             Ok(())
         })?;
         h2.start()?;
-        Cure { words: &[("MANAGER", ip.as_str())], ..Cure::new("no-session", commands::rejoin()) }
+        Fix { words: &[("MANAGER", ip.as_str())], ..Fix::new("no-session", commands::rejoin()) }
             .mends(h2, h2)?;
         eventually("the cluster is healthy", || ensure_healthy(h1))
     });
@@ -167,9 +167,9 @@ fn manager_with_a_new_address_is_found_there() {
         let ip = change_address(h2, 102)?;
         let words = [("ADDRESS", ip.as_str()), ("MANAGER", "10.88.0.1")];
         // The node can call the others, but they cannot call it. So it counts as up at times, and as down at others.
-        let cure = Cure::new("manager-silent", commands::rejoin_with_address());
-        let cure = Cure { words: &words, other_code: Some("node-down"), ..cure };
-        cure.mends(h1, h2)
+        let fix = Fix::new("manager-silent", commands::rejoin_with_address());
+        let fix = Fix { words: &words, other_code: Some("node-down"), ..fix };
+        fix.mends(h1, h2)
     });
 }
 
@@ -187,6 +187,6 @@ fn expiring_root_ca_is_replaced() {
         // No root CA may end before the certificates that it issues.
         h1.ctl("update --cert-expiry 24h")?.ok()?;
         h1.ctl(&format!("ca --rotate --ca-cert {0} --ca-key {0}", file.display()))?.ok()?;
-        Cure::new("root-ca-expires", commands::replace_root_ca()).mends(h1, h1)
+        Fix::new("root-ca-expires", commands::replace_root_ca()).mends(h1, h1)
     });
 }

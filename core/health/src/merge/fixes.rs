@@ -1,4 +1,4 @@
-//! Joins the cures of findings that are listed as one.
+//! Joins the fixes of findings that are listed as one.
 
 use crate::firewall;
 use crate::listing::name_some;
@@ -7,20 +7,20 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The maximum number of cures that a joined one has.
+/// The maximum number of fixes that a joined one has.
 const MAX_FIXES: usize = 4;
 
-/// Cures such as `Lower the MTU on h1: COMMAND` and the same on h2 become `Lower the MTU on h1 and h2: COMMAND`. Others are concatenated.
-pub(crate) fn join_cures(cures: &[&str]) -> String {
-    if let Some(joined) = firewall::join(cures) {
+/// Fixes such as `Lower the MTU on h1: COMMAND` and the same on h2 become `Lower the MTU on h1 and h2: COMMAND`. Others are concatenated.
+pub(crate) fn join_fixes(fixes: &[&str]) -> String {
+    if let Some(joined) = firewall::join(fixes) {
         return joined;
     }
     let mut seen = BTreeSet::new();
-    let cures: Vec<&str> = cures.iter().copied().filter(|cure| seen.insert(*cure)).collect();
-    if let [only] = cures.as_slice() {
+    let fixes: Vec<&str> = fixes.iter().copied().filter(|fix| seen.insert(*fix)).collect();
+    if let [only] = fixes.as_slice() {
         return (*only).into();
     }
-    let parts: Option<Vec<(&str, &str)>> = cures.iter().map(|cure| cure.split_once(": ")).collect();
+    let parts: Option<Vec<(&str, &str)>> = fixes.iter().map(|fix| fix.split_once(": ")).collect();
     let parts = parts.unwrap_or_default();
     match parts.first() {
         Some((_, commands)) if parts.iter().all(|(_, others)| others == commands) => {
@@ -29,13 +29,13 @@ pub(crate) fn join_cures(cures: &[&str]) -> String {
         }
         _ => {
             let sentences: Vec<&str> =
-                cures.iter().take(MAX_FIXES).map(|cure| cure.trim_end_matches('.')).collect();
+                fixes.iter().take(MAX_FIXES).map(|fix| fix.trim_end_matches('.')).collect();
             sentences.join(". ")
         }
     }
 }
 
-/// Joins the beginnings of cures. Their common first words appear only once.
+/// Joins the beginnings of fixes. Their common first words appear only once.
 fn join_beginnings(begins: &[Vec<&str>]) -> String {
     let first = begins.first().map(Vec::as_slice).unwrap_or_default();
     let is_common =
@@ -53,16 +53,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cure_for_several_hosts_names_all_of_them() {
+    fn fix_for_several_hosts_names_all_of_them() {
         let on = |host: &str| format!("Lower the MTU on {host}: `ip link`");
-        assert_eq!(join_cures(&[&on("h1"), &on("h1")]), on("h1"));
-        assert_eq!(join_cures(&[&on("h1"), &on("h2")]), "Lower the MTU on h1 and h2: `ip link`");
+        assert_eq!(join_fixes(&[&on("h1"), &on("h1")]), on("h1"));
+        assert_eq!(join_fixes(&[&on("h1"), &on("h2")]), "Lower the MTU on h1 and h2: `ip link`");
     }
 
     #[test]
-    fn cures_without_common_commands_follow_each_other() {
-        assert_eq!(join_cures(&["Do this: `a`.", "Do that: `b`."]), "Do this: `a`. Do that: `b`");
-        assert_eq!(join_cures(&["Do this.", "Do that."]), "Do this. Do that");
-        assert_eq!(join_cures(&[]), "");
+    fn fixes_without_common_commands_follow_each_other() {
+        assert_eq!(join_fixes(&["Do this: `a`.", "Do that: `b`."]), "Do this: `a`. Do that: `b`");
+        assert_eq!(join_fixes(&["Do this.", "Do that."]), "Do this. Do that");
+        assert_eq!(join_fixes(&[]), "");
     }
 }

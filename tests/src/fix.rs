@@ -42,18 +42,18 @@ pub fn only_finding(host: &Host, code: &str) -> Result<Value> {
 }
 
 /// A command that an operator copies from a finding. In the methods, `asked` is the host on which `doctor` runs.
-pub struct Cure<'a> {
+pub struct Fix<'a> {
     /// The code of the finding.
     pub code: &'a str,
-    /// The code of another finding with the same cure, if timing decides which of the two `doctor` shows.
+    /// The code of another finding with the same fix, if timing decides which of the two `doctor` shows.
     pub other_code: Option<&'a str>,
-    /// Made by one of the functions in `swarm_health::commands`. `scripts/cures.py` checks that each of them is used like this.
+    /// Made by one of the functions in `swarm_health::commands`. `scripts/fixes.py` checks that each of them is used like this.
     pub command: String,
     /// The command's placeholders, which are written in capitals, each with the text that the operator puts in its place.
     pub words: &'a [(&'a str, &'a str)],
 }
 
-impl<'a> Cure<'a> {
+impl<'a> Fix<'a> {
     pub fn new(code: &'a str, command: String) -> Self {
         Self { code, other_code: None, command, words: &[] }
     }
@@ -64,7 +64,7 @@ impl<'a> Cure<'a> {
         eventually(&format!("{} is gone", self.code), || ensure_healthy(asked))
     }
 
-    /// Like [`Cure::mends`], if something else is still wrong afterwards. Returns the finding.
+    /// Like [`Fix::mends`], if something else is still wrong afterwards. Returns the finding.
     pub fn run(&self, asked: &Host, host: &Host) -> Result<Value> {
         let found = self.find(asked)?;
         let mut command = self.command.clone();
@@ -87,10 +87,10 @@ impl<'a> Cure<'a> {
     }
 }
 
-/// True if the cure is this command, or has it in backticks.
+/// True if the fix is this command, or has it in backticks.
 fn names(finding: &Value, command: &str) -> bool {
-    let cure = text(finding, "Cure");
-    cure == command || cure.split('`').skip(1).step_by(2).any(|one| one == command)
+    let fix = text(finding, "Cure");
+    fix == command || fix.split('`').skip(1).step_by(2).any(|one| one == command)
 }
 
 /// Runs a line in a shell that finds `swarmctl` and the engine's client.

@@ -1,5 +1,5 @@
 //! Causes faults, and runs the commands that `doctor` recommends for them. Afterwards `doctor` must find nothing, and nothing else may
-//! be lost. `scripts/cures.py` lists the commands that no test runs.
+//! be lost. `scripts/fixes.py` lists the commands that no test runs.
 
 mod cluster;
 mod containers;
@@ -8,8 +8,8 @@ mod hosts;
 mod services;
 
 use anyhow::Result;
-use swarm_tests::cure::ensure_healthy;
 use swarm_tests::dns::{DnsAnswer, Upstream};
+use swarm_tests::fix::ensure_healthy;
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::world::OUTSIDE;
 use swarm_tests::{Sandbox, World, eventually};
