@@ -41,8 +41,8 @@ pub use key::{KeyError, NodeKey, new_key_and_csr};
 pub use listen::{
     Cap, Conn, ConnectedPeer, ConnectionDeadline, Connections, Limits, ListenError, Listener,
     MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, OpenCounts, PendingConnection,
-    PendingConnections, ReceiveRate, STRANGER_BYTES, STRANGER_STREAMS, ServeError, Served, bind_port,
-    bind_port_when_possible, counted_address, local_server, pause_after, serve,
+    PendingConnections, ReceiveRate, ServeError, Served, UNAUTHENTICATED_BYTES, UNAUTHENTICATED_STREAMS,
+    bind_port, bind_port_when_possible, counted_address, local_server, pause_after, serve,
 };
 pub use lock::{UnlockKey, UnlockKeyError};
 pub use names::{MANAGER_NAME, node_name};

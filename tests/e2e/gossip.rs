@@ -88,7 +88,7 @@ fn nodes_notice_failures_without_a_manager() {
 }
 
 #[test]
-fn strangers_get_no_answer_and_old_keys_expire() {
+fn unauthenticated_clients_get_no_answer_and_old_keys_expire() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -100,10 +100,10 @@ fn strangers_get_no_answer_and_old_keys_expire() {
         eventually("the nodes gossip", gossips)?;
         let before = dropped_frames(h2)?;
         Space::in_net(&w.wire.net(), || {
-            let stranger = UdpSocket::bind("10.88.0.253:0")?;
-            stranger.set_nonblocking(true)?;
+            let unauthenticated = UdpSocket::bind("10.88.0.253:0")?;
+            unauthenticated.set_nonblocking(true)?;
             for length in [0, 1, 40, 60, 300, 1400] {
-                stranger.send_to(&vec![7; length], (h2.ip.as_str(), 7946))?;
+                unauthenticated.send_to(&vec![7; length], (h2.ip.as_str(), 7946))?;
             }
             let counted = || {
                 ensure!(
@@ -113,7 +113,7 @@ fn strangers_get_no_answer_and_old_keys_expire() {
                 Ok(())
             };
             eventually("the frames are counted", counted)?;
-            ensure!(stranger.recv(&mut [0; 2000]).is_err(), "a stranger was answered");
+            ensure!(unauthenticated.recv(&mut [0; 2000]).is_err(), "a stranger was answered");
             let mut stream = TcpStream::connect((h2.ip.as_str(), 7946))?;
             stream.set_read_timeout(Some(Duration::from_secs(20)))?;
             stream.write_all(&[&60_u32.to_be_bytes()[..], &[7; 60]].concat())?;

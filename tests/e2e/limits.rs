@@ -41,7 +41,7 @@ fn manager_without_free_descriptors_keeps_working() {
         let (ticks_before, term_before) = (cpu_ticks(h1)?, view::number(&h2.info()?, "raft_term"));
         // Opens idle connections until the manager has no descriptor left to accept another one.
         let address = "10.88.0.1:2377".parse()?;
-        let strangers: Vec<TcpStream> = Space::in_net(&w.wire.net(), || {
+        let unauthenticated: Vec<TcpStream> = Space::in_net(&w.wire.net(), || {
             (0..20).map(|_| Ok(TcpStream::connect_timeout(&address, Duration::from_secs(5))?)).collect()
         })?;
         eventually("h1 logs that it cannot accept connections", || {
@@ -57,7 +57,7 @@ fn manager_without_free_descriptors_keeps_working() {
         let tries = h1.log().lines().filter(|line| line.contains("could not accept")).count();
         println!("{} ticks, {tries} tries to accept", cpu_ticks(h1)? - ticks_before);
         ensure!(tries < 200, "the accept loop does not rest: {tries} tries");
-        drop(strangers);
+        drop(unauthenticated);
         wait_until_writable("h1 accepts connections again", h1, "after")?;
         w.wait_until_ready(3)
     });

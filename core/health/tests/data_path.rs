@@ -530,7 +530,7 @@ fn answers(path: &mut DataPath, now: u64, frame: &[u8]) -> bool {
 }
 
 #[test]
-fn strangers_and_floods_get_few_answers() {
+fn unauthenticated_clients_and_floods_get_few_answers() {
     let mut cluster = Cluster::new(3, 1, 0);
     let mut hello = cluster.run_until_hello();
     let to = cluster.by_mac[&MacAddr(hello[..6].try_into().unwrap())];

@@ -238,7 +238,7 @@ fn of_port(counts: OpenCounts) -> Vec<Metric> {
             "of",
             [
                 ("members", counts.members as u64),
-                ("strangers", counts.strangers as u64),
+                ("strangers", counts.unauthenticated as u64),
                 ("handshakes", counts.handshakes as u64),
             ],
         ),

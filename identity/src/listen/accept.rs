@@ -26,8 +26,8 @@ use tokio_rustls::server::TlsStream;
 pub(super) struct Handshaker {
     credentials: Credentials,
     pub(super) deadline: Duration,
-    stranger_lifetime: Duration,
-    stranger_rate: ReceiveRate,
+    unauthenticated_lifetime: Duration,
+    unauthenticated_rate: ReceiveRate,
     turns: Turns,
     pub(super) connections: Connections,
 }
@@ -37,7 +37,7 @@ pub(super) struct Handshaker {
 #[derive(Clone)]
 pub(super) struct Queues {
     pub(super) members: mpsc::Sender<Conn>,
-    pub(super) strangers: mpsc::Sender<Conn>,
+    pub(super) unauthenticated: mpsc::Sender<Conn>,
 }
 
 /// Why a connection is closed without being served.
@@ -65,8 +65,16 @@ enum AcceptError {
 impl Handshaker {
     pub(super) fn new(credentials: Credentials, limits: Limits) -> Self {
         let connections = Connections::new(&limits);
-        let Limits { handshake_deadline: deadline, stranger_lifetime, stranger_rate, .. } = limits;
-        Self { credentials, deadline, stranger_lifetime, stranger_rate, turns: Turns::new(), connections }
+        let Limits { handshake_deadline: deadline, unauthenticated_lifetime, unauthenticated_rate, .. } =
+            limits;
+        Self {
+            credentials,
+            deadline,
+            unauthenticated_lifetime,
+            unauthenticated_rate,
+            turns: Turns::new(),
+            connections,
+        }
     }
 
     async fn handshake(
@@ -85,11 +93,12 @@ impl Handshaker {
         };
         let io = timeout(self.deadline, handshake).await.map_err(|_| AcceptError::Slow)??;
         let holder = self.certificate_holder(&io)?;
-        let limiter = if holder.is_some() { &self.connections.members } else { &self.connections.strangers };
+        let limiter =
+            if holder.is_some() { &self.connections.members } else { &self.connections.unauthenticated };
         let permit = limiter.enter(addr.ip()).ok_or(AcceptError::Full)?;
         let remaining_lifetime = self.remaining_lifetime(holder.as_ref());
         let receive_limiter =
-            holder.is_none().then(|| ReceiveLimiter::new(self.stranger_rate, Instant::now()));
+            holder.is_none().then(|| ReceiveLimiter::new(self.unauthenticated_rate, Instant::now()));
         let (peer, user) = match holder {
             None => (None, None),
             Some(CertificateHolder::Node(peer)) => (Some(peer), None),
@@ -106,7 +115,7 @@ impl Handshaker {
     }
 
     fn remaining_lifetime(&self, holder: Option<&CertificateHolder>) -> Duration {
-        let Some(holder) = holder else { return self.stranger_lifetime };
+        let Some(holder) = holder else { return self.unauthenticated_lifetime };
         let until = UNIX_EPOCH + Duration::from_millis(holder.expires_ms());
         until.duration_since(SystemTime::now()).unwrap_or(Duration::ZERO)
     }
@@ -134,7 +143,8 @@ impl Handshaker {
         queues: &Queues,
     ) -> Result<(), AcceptError> {
         let conn = self.handshake(accepted, waits_for_turn).await?;
-        let queue = if conn.caller().is_stranger() { &queues.strangers } else { &queues.members };
+        let queue =
+            if conn.caller().is_unauthenticated() { &queues.unauthenticated } else { &queues.members };
         match timeout(self.deadline, queue.send(conn)).await {
             Err(_) => Err(AcceptError::Full),
             Ok(Err(_)) => Err(AcceptError::Closed),

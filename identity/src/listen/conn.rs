@@ -20,7 +20,7 @@ use tonic::transport::server::Connected;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConnectedPeer {
     pub addr: SocketAddr,
-    /// The calling node. `None` for users and strangers.
+    /// The calling node. `None` for users and unauthenticated clients.
     pub peer: Option<Peer>,
     /// The calling user.
     pub user: Option<UserPeer>,
@@ -28,14 +28,14 @@ pub struct ConnectedPeer {
 
 impl ConnectedPeer {
     /// Returns whether the caller showed no certificate.
-    pub fn is_stranger(&self) -> bool {
+    pub fn is_unauthenticated(&self) -> bool {
         self.peer.is_none() && self.user.is_none()
     }
 }
 
 /// A connection after its handshake. Reading fails after this side has closed the connection, or when its
 /// deadline has passed. The deadline is the expiry of a member's certificate, and the end of
-/// `Limits::stranger_lifetime` for strangers. A caller that does not begin to speak HTTP/2 has a shorter
+/// `Limits::unauthenticated_lifetime` for unauthenticated clients. A caller that does not begin to speak HTTP/2 has a shorter
 /// deadline.
 pub struct Conn {
     io: TlsStream<TcpStream>,

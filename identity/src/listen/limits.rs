@@ -21,19 +21,19 @@ pub struct Cap {
 pub struct Limits {
     /// Unfinished handshakes. Above the limit a new one replaces an old one, see `PendingConnections`.
     pub handshakes: Cap,
-    /// Connections of strangers: callers without a certificate.
-    pub strangers: Cap,
+    /// Connections of unauthenticated clients: callers without a certificate.
+    pub unauthenticated: Cap,
     /// Connections of members. Many nodes may share one address.
     pub members: Cap,
     /// Connections of one node, so that a stolen key cannot use up the limit of all members.
     pub per_node: usize,
     /// The longest time that each of these may take: a handshake, the wait for the first bytes of HTTP/2
-    /// after it, and the arrival of a stranger's whole request.
+    /// after it, and the arrival of an unauthenticated client's whole request.
     pub handshake_deadline: Duration,
-    /// Longest duration of a stranger's connection. Asking to be admitted takes only a moment.
-    pub stranger_lifetime: Duration,
-    /// How many bytes a stranger can send over one connection.
-    pub stranger_rate: ReceiveRate,
+    /// Longest duration of an unauthenticated client's connection. Asking to be admitted takes only a moment.
+    pub unauthenticated_lifetime: Duration,
+    /// How many bytes an unauthenticated client can send over one connection.
+    pub unauthenticated_rate: ReceiveRate,
 }
 
 impl Default for Limits {
@@ -42,12 +42,12 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             handshakes: Cap { total: 512, per_address: 64 },
-            strangers: Cap { total: 512, per_address: 64 },
+            unauthenticated: Cap { total: 512, per_address: 64 },
             members: Cap { total: 32_768, per_address: 4_096 },
             per_node: 64,
             handshake_deadline: Duration::from_secs(5),
-            stranger_lifetime: Duration::from_secs(60),
-            stranger_rate: ReceiveRate { burst: 64 * 1_024, per_second: 4 * 1_024 },
+            unauthenticated_lifetime: Duration::from_secs(60),
+            unauthenticated_rate: ReceiveRate { burst: 64 * 1_024, per_second: 4 * 1_024 },
         }
     }
 }

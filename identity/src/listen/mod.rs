@@ -16,8 +16,8 @@ mod receive_limiter;
 mod registry;
 mod serve;
 mod server;
-mod stranger_service;
 mod turns;
+mod unauthenticated_service;
 
 pub use accept::pause_after;
 pub use conn::{Conn, ConnectedPeer};
@@ -29,8 +29,8 @@ pub use receive_limiter::ReceiveRate;
 pub use registry::{Connections, OpenCounts};
 pub use serve::{ServeError, Served, serve};
 pub use server::{
-    MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, STRANGER_BYTES, STRANGER_STREAMS,
-    local_server,
+    MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, UNAUTHENTICATED_BYTES,
+    UNAUTHENTICATED_STREAMS, local_server,
 };
 
 use crate::credentials::Credentials;
@@ -45,7 +45,7 @@ use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The maximum number of accepted connections that wait to be served. Members and strangers have separate queues.
+/// The maximum number of accepted connections that wait to be served. Members and unauthenticated clients have separate queues.
 const WAITING_CONNECTIONS: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
@@ -116,8 +116,8 @@ impl Listener {
     /// speak only HTTP/2 (tonic's default), because dialing nodes wait for the server's HTTP/2 settings.
     pub(super) fn incoming(self) -> Incoming {
         let (to_members, members) = mpsc::channel(WAITING_CONNECTIONS);
-        let (to_strangers, strangers) = mpsc::channel(WAITING_CONNECTIONS);
-        let queues = Queues { members: to_members, strangers: to_strangers };
+        let (to_unauthenticated, unauthenticated) = mpsc::channel(WAITING_CONNECTIONS);
+        let queues = Queues { members: to_members, unauthenticated: to_unauthenticated };
         let (bound, addr) = (self.tcp, self.local);
         let accepting = async move {
             let tcp = match bound {
@@ -129,7 +129,7 @@ impl Listener {
         let task = AbortOnDropHandle::new(tokio::spawn(accepting));
         Incoming {
             members: ConnectionQueue { received: members, _accepting: Some(task) },
-            strangers: ConnectionQueue { received: strangers, _accepting: None },
+            unauthenticated: ConnectionQueue { received: unauthenticated, _accepting: None },
         }
     }
 }
@@ -137,10 +137,10 @@ impl Listener {
 /// Connections that finished their handshake.
 pub(super) struct Incoming {
     pub(super) members: ConnectionQueue,
-    pub(super) strangers: ConnectionQueue,
+    pub(super) unauthenticated: ConnectionQueue,
 }
 
-/// Connections of members or of strangers. Never yields an error.
+/// Connections of members or of unauthenticated clients. Never yields an error.
 pub(super) struct ConnectionQueue {
     received: mpsc::Receiver<Conn>,
     _accepting: Option<AbortOnDropHandle<()>>,

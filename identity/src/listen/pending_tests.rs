@@ -38,7 +38,7 @@ fn flood_from_other_addresses_does_not_end_a_lone_handshake() {
     assert_eq!(slots.count(), 0);
 }
 
-/// Otherwise strangers could end the connections of callers who are being served.
+/// Otherwise unauthenticated clients could end the connections of callers who are being served.
 #[test]
 fn spared_connections_are_not_ended_for_a_newer_one() {
     let slots = PendingConnections::new(Cap { total: 4, per_address: 2 });

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 #[derive(Clone)]
 pub struct Connections {
     pub(super) handshakes: Arc<PendingConnections<IpAddr>>,
-    pub(super) strangers: Arc<ConnectionLimiter>,
+    pub(super) unauthenticated: Arc<ConnectionLimiter>,
     pub(super) members: Arc<ConnectionLimiter>,
     nodes: Arc<Mutex<HashMap<NodeId, NodeConnections>>>,
     all: CancellationToken,
@@ -38,7 +38,7 @@ struct NodeConnections {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenCounts {
     pub handshakes: usize,
-    pub strangers: usize,
+    pub unauthenticated: usize,
     pub members: usize,
     /// Successful handshakes since the port was bound. `refused` counts the failed ones.
     pub accepted: u64,
@@ -49,7 +49,7 @@ impl Connections {
     pub(super) fn new(limits: &Limits) -> Self {
         Self {
             handshakes: PendingConnections::new(limits.handshakes),
-            strangers: ConnectionLimiter::new(limits.strangers),
+            unauthenticated: ConnectionLimiter::new(limits.unauthenticated),
             members: ConnectionLimiter::new(limits.members),
             nodes: Arc::default(),
             all: CancellationToken::new(),
@@ -61,7 +61,7 @@ impl Connections {
     pub fn counts(&self) -> OpenCounts {
         OpenCounts {
             handshakes: self.handshakes.count(),
-            strangers: self.strangers.count(),
+            unauthenticated: self.unauthenticated.count(),
             members: self.members.count(),
             accepted: self.handshake_counters.accepted.load(Ordering::Relaxed),
             refused: self.handshake_counters.refused.load(Ordering::Relaxed),

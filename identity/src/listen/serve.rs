@@ -1,10 +1,10 @@
-//! Serves members and strangers on one port, with separate limits.
+//! Serves members and unauthenticated clients on one port, with separate limits.
 //!
-//! Strangers can send any number of HTTP/2 frames, and reading them takes time. Their connections are
+//! Unauthenticated clients can send any number of HTTP/2 frames, and reading them takes time. Their connections are
 //! therefore served by a separate thread, so that members' sessions and Raft never wait for them.
 
-use super::server::{STRANGER_BYTES, server, stranger_server};
-use super::stranger_service::{RequestBounds, StrangerService};
+use super::server::{UNAUTHENTICATED_BYTES, server, unauthenticated_server};
+use super::unauthenticated_service::{RequestBounds, UnauthenticatedService};
 use super::{ConnectionQueue, Listener};
 use std::io;
 use tokio::runtime::{Builder, Handle};
@@ -14,9 +14,9 @@ use tonic::service::Routes;
 /// The services for each kind of caller.
 pub struct Served {
     pub members: Routes,
-    /// The same methods as for members. Their limit for the size of messages can be [`STRANGER_BYTES`],
+    /// The same methods as for members. Their limit for the size of messages can be [`UNAUTHENTICATED_BYTES`],
     /// because larger requests are rejected anyway.
-    pub strangers: Routes,
+    pub unauthenticated: Routes,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -34,25 +34,26 @@ pub enum ServeError {
 pub async fn serve(listener: Listener, served: Served, stop: CancellationToken) -> Result<(), ServeError> {
     let ended = stop.child_token();
     let guard = ended.clone().drop_guard();
-    let bounds = RequestBounds { max_bytes: STRANGER_BYTES, complete_within: listener.handshaker.deadline };
+    let bounds =
+        RequestBounds { max_bytes: UNAUTHENTICATED_BYTES, complete_within: listener.handshaker.deadline };
     let incoming = listener.incoming();
-    let service = StrangerService::new(served.strangers.prepare(), Handle::current(), bounds);
-    serve_strangers(service, incoming.strangers, ended)?;
+    let service = UnauthenticatedService::new(served.unauthenticated.prepare(), Handle::current(), bounds);
+    serve_unauthenticated(service, incoming.unauthenticated, ended)?;
     let members = server().add_routes(served.members);
     members.serve_with_incoming_shutdown(incoming.members, stop.cancelled()).await?;
     drop(guard);
     Ok(())
 }
 
-/// Starts the thread for strangers. Canceling `ended` closes their connections without waiting for requests.
-fn serve_strangers(
-    service: StrangerService,
-    strangers: ConnectionQueue,
+/// Starts the thread for unauthenticated clients. Canceling `ended` closes their connections without waiting for requests.
+fn serve_unauthenticated(
+    service: UnauthenticatedService,
+    unauthenticated: ConnectionQueue,
     ended: CancellationToken,
 ) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let work = move || {
-        let served = stranger_server().serve_with_incoming(service, strangers);
+        let served = unauthenticated_server().serve_with_incoming(service, unauthenticated);
         if let Some(Err(error)) = runtime.block_on(ended.run_until_cancelled(served)) {
             tracing::error!(%error, "stopped serving unauthenticated clients");
         }

@@ -13,14 +13,14 @@ pub const MAX_RESETS: usize = MAX_STREAMS as usize;
 pub const MAX_BROKEN_STREAMS: usize = 128;
 /// Size of a request's headers: the method's path and some metadata.
 pub const MAX_HEADER_BYTES: u32 = 16 * 1_024;
-/// Open streams of a stranger, which needs only a few requests to get a certificate.
-pub const STRANGER_STREAMS: u32 = 4;
-/// Size of a stranger's request: a token, a signing request, an expired certificate, labels.
-pub const STRANGER_BYTES: usize = 32 * 1_024;
-/// Bytes a stranger can send before they are read. HTTP/2 allows no smaller window for a connection.
-const STRANGER_WINDOW: u32 = 65_535;
-const STRANGER_RESETS: usize = 16;
-const STRANGER_HEADER_BYTES: u32 = 8 * 1_024;
+/// Open streams of an unauthenticated client, which needs only a few requests to get a certificate.
+pub const UNAUTHENTICATED_STREAMS: u32 = 4;
+/// Size of an unauthenticated client's request: a token, a signing request, an expired certificate, labels.
+pub const UNAUTHENTICATED_BYTES: usize = 32 * 1_024;
+/// Bytes an unauthenticated client can send before they are read. HTTP/2 allows no smaller window for a connection.
+const UNAUTHENTICATED_WINDOW: u32 = 65_535;
+const UNAUTHENTICATED_RESETS: usize = 16;
+const UNAUTHENTICATED_HEADER_BYTES: u32 = 8 * 1_024;
 /// A lost or unresponsive peer is noticed after the sum of these two times.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_ANSWER: Duration = Duration::from_secs(5);
@@ -42,13 +42,13 @@ pub fn server() -> Server {
         .http2_keepalive_timeout(Some(KEEP_ALIVE_ANSWER))
 }
 
-/// A server for strangers.
-pub fn stranger_server() -> Server {
+/// A server for unauthenticated clients.
+pub fn unauthenticated_server() -> Server {
     server()
-        .max_concurrent_streams(STRANGER_STREAMS)
-        .initial_stream_window_size(STRANGER_WINDOW)
-        .initial_connection_window_size(STRANGER_WINDOW)
-        .http2_max_pending_accept_reset_streams(Some(STRANGER_RESETS))
-        .http2_max_local_error_reset_streams(Some(STRANGER_RESETS))
-        .http2_max_header_list_size(STRANGER_HEADER_BYTES)
+        .max_concurrent_streams(UNAUTHENTICATED_STREAMS)
+        .initial_stream_window_size(UNAUTHENTICATED_WINDOW)
+        .initial_connection_window_size(UNAUTHENTICATED_WINDOW)
+        .http2_max_pending_accept_reset_streams(Some(UNAUTHENTICATED_RESETS))
+        .http2_max_local_error_reset_streams(Some(UNAUTHENTICATED_RESETS))
+        .http2_max_header_list_size(UNAUTHENTICATED_HEADER_BYTES)
 }

@@ -40,11 +40,11 @@ async fn counts_return_to_zero_when_connections_end() {
     let cluster = Cluster::new();
     let manager = Manager::of(&cluster).await;
     let member = cluster.dialler(Role::Worker).to_manager(&manager.at()).await.expect("connected");
-    let stranger = admission::channel(&manager.at(), &cluster.ca.digest()).await.expect("connected");
+    let unauthenticated = admission::channel(&manager.at(), &cluster.ca.digest()).await.expect("connected");
     eventually("all handshakes are finished", || manager.connections.counts().handshakes == 0).await;
-    let open = |counts: OpenCounts| (counts.handshakes, counts.strangers, counts.members);
+    let open = |counts: OpenCounts| (counts.handshakes, counts.unauthenticated, counts.members);
     assert_eq!(open(manager.connections.counts()), (0, 1, 1));
-    drop((member, stranger));
+    drop((member, unauthenticated));
     eventually("all connections are closed", || open(manager.connections.counts()) == (0, 0, 0)).await;
     let counts = manager.connections.counts();
     assert_eq!((counts.accepted, counts.refused), (2, 0), "the totals must include closed connections");
@@ -61,9 +61,9 @@ async fn counts_return_to_zero_when_connections_end() {
 }
 
 #[tokio::test]
-async fn full_stranger_cap_does_not_block_members() {
+async fn full_unauthenticated_client_cap_does_not_block_members() {
     let cluster = Cluster::new();
-    let limits = Limits { strangers: Cap { total: 9, per_address: 1 }, ..Limits::default() };
+    let limits = Limits { unauthenticated: Cap { total: 9, per_address: 1 }, ..Limits::default() };
     let manager = Manager::start(cluster.credentials(Role::Manager), limits).await;
     let digest = cluster.ca.digest();
     let first = admission::channel(&manager.at(), &digest).await.expect("connected");
@@ -72,18 +72,20 @@ async fn full_stranger_cap_does_not_block_members() {
     let member = cluster.dialler(Role::Worker).to_manager(&manager.at()).await.expect("connected");
     who_am_i(&member).await.expect("answered");
     drop(first);
-    eventually("the first stranger is no longer counted", || manager.connections.counts().strangers == 0)
-        .await;
+    eventually("the first stranger is no longer counted", || {
+        manager.connections.counts().unauthenticated == 0
+    })
+    .await;
     admission::channel(&manager.at(), &digest).await.expect("connected");
 }
 
 #[tokio::test]
-async fn stranger_is_disconnected_after_its_lifetime() {
+async fn unauthenticated_client_is_disconnected_after_its_lifetime() {
     let cluster = Cluster::new();
-    let limits = Limits { stranger_lifetime: Duration::from_millis(50), ..Limits::default() };
+    let limits = Limits { unauthenticated_lifetime: Duration::from_millis(50), ..Limits::default() };
     let manager = Manager::start(cluster.credentials(Role::Manager), limits).await;
     let _kept = admission::channel(&manager.at(), &cluster.ca.digest()).await.expect("connected");
-    eventually("the stranger is disconnected", || manager.connections.counts().strangers == 0).await;
+    eventually("the stranger is disconnected", || manager.connections.counts().unauthenticated == 0).await;
 }
 
 #[tokio::test]
@@ -122,7 +124,7 @@ async fn port_is_closed_when_serving_ends() {
     let credentials = cluster.credentials(Role::Manager);
     let listener = Listener::bind(any, credentials.clone(), Limits::default()).await.expect("a port");
     let addr = listener.local_addr();
-    let served = Served { members: Routes::default(), strangers: Routes::default() };
+    let served = Served { members: Routes::default(), unauthenticated: Routes::default() };
     let serving = tokio::spawn(serve(listener, served, CancellationToken::new()));
     drop(tokio::net::TcpStream::connect(addr).await.expect("listening"));
     serving.abort();

@@ -127,11 +127,11 @@ async fn deeply_nested_protobuf_is_refused() {
 async fn random_messages_do_not_end_the_connection() {
     let cluster = Cluster::new();
     let manager = Manager::of(&cluster).await;
-    let mut raw = RawClient::stranger(&manager).await;
+    let mut raw = RawClient::unauthenticated(&manager).await;
     for round in 0..300 {
-        // The number of bytes from a stranger's connection is limited.
+        // The number of bytes from an unauthenticated client's connection is limited.
         if round % 50 == 49 {
-            raw = RawClient::stranger(&manager).await;
+            raw = RawClient::unauthenticated(&manager).await;
         }
         let noise: Vec<u8> = (0..16).flat_map(|_| swarm_identity::random::bytes::<16>()).collect();
         let noise = noise[..round % 256].to_vec();

@@ -42,7 +42,7 @@ async fn joiner_with_another_digest_sends_nothing() {
     };
     assert_eq!(error, expected);
     assert_eq!(error.kind(), DialErrorKind::Untrusted);
-    assert_eq!(manager.connections.counts().strangers, 0);
+    assert_eq!(manager.connections.counts().unauthenticated, 0);
 }
 
 /// The manager of another cluster appends our public root certificate to its chain.

@@ -74,7 +74,7 @@ fn client(alpn: &[u8]) -> Arc<ClientConfig> {
 }
 
 /// A client without a certificate, which speaks HTTP/2.
-pub fn stranger() -> Arc<ClientConfig> {
+pub fn unauthenticated() -> Arc<ClientConfig> {
     client(b"h2")
 }
 

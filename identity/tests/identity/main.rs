@@ -11,6 +11,6 @@ mod hostile;
 mod raw_http2;
 mod reload;
 mod rotation;
-mod strangers;
 mod support;
 mod token;
+mod unauthenticated;

@@ -1,6 +1,6 @@
 //! An HTTP/2 client that can send any headers and bodies.
 
-use crate::hostile::{client_as, connect, stranger};
+use crate::hostile::{client_as, connect, unauthenticated};
 use crate::support::{Cluster, Manager};
 use bytes::Bytes;
 use h2::client::{ResponseFuture, SendRequest};
@@ -31,8 +31,8 @@ impl RawClient {
         .await
     }
 
-    pub async fn stranger(manager: &Manager) -> Self {
-        Self::over(connect(manager, &stranger()).await.expect("connected")).await
+    pub async fn unauthenticated(manager: &Manager) -> Self {
+        Self::over(connect(manager, &unauthenticated()).await.expect("connected")).await
     }
 
     async fn over(io: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static) -> Self {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use swarm_identity::{
-    ConnectedPeer, Connections, Credentials, Dialler, Limits, Listener, NodeIdentity, RootCa, STRANGER_BYTES,
-    Served, Subject, Validity, new_key_and_csr, random, serve,
+    ConnectedPeer, Connections, Credentials, Dialler, Limits, Listener, NodeIdentity, RootCa, Served,
+    Subject, UNAUTHENTICATED_BYTES, Validity, new_key_and_csr, random, serve,
 };
 use swarm_model::{ClusterId, NodeId, Role};
 use swarm_proto::MAX_MESSAGE_BYTES;
@@ -81,7 +81,8 @@ impl Manager {
         let calls = Arc::new(Calls::default());
         let routes =
             |bytes| Routes::new(CaServer::new(IdentityEcho(calls.clone())).max_decoding_message_size(bytes));
-        let served = Served { members: routes(MAX_MESSAGE_BYTES), strangers: routes(STRANGER_BYTES) };
+        let served =
+            Served { members: routes(MAX_MESSAGE_BYTES), unauthenticated: routes(UNAUTHENTICATED_BYTES) };
         let task = tokio::spawn(serve(listener, served, CancellationToken::new())).abort_handle();
         Self { addr, node: credentials.peer().node, connections, credentials, calls, task }
     }
@@ -134,7 +135,7 @@ struct IdentityEcho(Arc<Calls>);
 
 #[tonic::async_trait]
 impl Ca for IdentityEcho {
-    /// Returns the caller's role and node ID, or `stranger`.
+    /// Returns the caller's role and node ID, or `unauthenticated`.
     async fn get_root_ca(
         &self,
         request: Request<GetRootCaRequest>,

@@ -121,10 +121,10 @@ fn rejections_describe_the_request_in_words() {
 }
 
 #[test]
-fn strangers_removed_nodes_and_other_clusters_are_refused() {
+fn unauthenticated_clients_removed_nodes_and_other_clusters_are_refused() {
     let record = on_record(Role::Manager, NodeState::Ready);
-    let stranger = ask(Caller::Anonymous, Method::ListNodes, &record);
-    assert!(matches!(stranger, Err(Denied::NoCertificate { .. })));
+    let unauthenticated = ask(Caller::Anonymous, Method::ListNodes, &record);
+    assert!(matches!(unauthenticated, Err(Denied::NoCertificate { .. })));
     let removed = ask(holder(2, Role::Manager, 1), Method::ListNodes, &record);
     assert!(matches!(removed, Err(Denied::NotMember { .. })));
     let foreign = ask(holder(1, Role::Manager, 2), Method::ListNodes, &record);

@@ -38,12 +38,12 @@ const MAX_QUEUED: usize = 8_192;
 const FLUSH_DEADLINE: Duration = Duration::from_secs(1);
 
 /// `audit.log` has what operators do, and every admission of a node. `others.log` has the requests of nodes, and
-/// rejected requests of users and strangers. An attacker can cause any number of these, and they must not push the
+/// rejected requests of users and unauthenticated clients. An attacker can cause any number of these, and they must not push the
 /// records of operators out of the log.
 const OPERATORS: &str = "audit.log";
 const OTHERS: &str = "others.log";
 /// How many rejections are written for all callers without a certificate together.
-const STRANGERS: RefusalRate = RefusalRate { burst: 200.0, per_second: 5.0 };
+const UNAUTHENTICATED: RefusalRate = RefusalRate { burst: 200.0, per_second: 5.0 };
 /// How many rejections are written for one node or user.
 const MEMBER: RefusalRate = RefusalRate { burst: 200.0, per_second: 1.0 };
 
@@ -133,7 +133,7 @@ impl Audit {
 impl LineCounters {
     fn may_write(&self, record: &Record) -> bool {
         let (who, rate) = match record.who.kind {
-            CallerKind::Stranger => ("strangers", STRANGERS),
+            CallerKind::Unauthenticated => ("strangers", UNAUTHENTICATED),
             CallerKind::Local | CallerKind::User | CallerKind::Node => (record.who.who.as_str(), MEMBER),
         };
         self.refusals.lock().allows(who, rate, Instant::now())

@@ -27,7 +27,7 @@ pub enum CallerKind {
     Local,
     User,
     Node,
-    Stranger,
+    Unauthenticated,
 }
 
 impl CallerInfo {
@@ -66,7 +66,7 @@ fn kind(caller: &Caller) -> CallerKind {
         Caller::LocalOperator => CallerKind::Local,
         Caller::User(_) => CallerKind::User,
         Caller::Node(_) => CallerKind::Node,
-        Caller::Anonymous => CallerKind::Stranger,
+        Caller::Anonymous => CallerKind::Unauthenticated,
     }
 }
 
@@ -147,7 +147,7 @@ impl Record {
         match self.who.kind {
             CallerKind::Local => false,
             CallerKind::User | CallerKind::Node => self.outcome == Outcome::Refused,
-            CallerKind::Stranger => self.outcome != Outcome::Done,
+            CallerKind::Unauthenticated => self.outcome != Outcome::Done,
         }
     }
 

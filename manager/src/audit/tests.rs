@@ -100,14 +100,14 @@ async fn lost_lines_are_counted_in_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let audit = Audit::start(dir.path().join("audit"), Arc::default());
     audit.counters.lost.store(7, Ordering::Relaxed);
-    (0..1_000).for_each(|_| audit.note(record(Outcome::Refused, CallerKind::Stranger)));
+    (0..1_000).for_each(|_| audit.note(record(Outcome::Refused, CallerKind::Unauthenticated)));
     audit.note(record(Outcome::Done, CallerKind::User));
     audit.flush().await;
     audit.flush().await;
     let place = dir.path().join("audit");
     let (own, others) = (read(&place), lines(&place, OTHERS));
     let unwritten: u64 = own.iter().chain(&others).filter_map(|line| line["count"].as_u64()).sum();
-    // The lost lines, and the rejections beyond the burst of `STRANGERS`.
+    // The lost lines, and the rejections beyond the burst of `UNAUTHENTICATED`.
     assert_eq!(unwritten, 7 + 1_000 - 200);
     assert!(others.len() < 220 && own.iter().any(|line| line["result"] == "done"));
     assert_eq!(own.len(), 2);

@@ -36,7 +36,7 @@ use figures::figures;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_identity::{Credentials, Dialler, STRANGER_BYTES, Served};
+use swarm_identity::{Credentials, Dialler, Served, UNAUTHENTICATED_BYTES};
 use swarm_model::{Lineage, ManagerPeer, Role, UnlockSecret};
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::attachments_server::AttachmentsServer;
@@ -170,7 +170,10 @@ impl Manager {
 
     /// The services on TCP 2377, for members and for callers without a certificate.
     pub fn tls_routes(&self) -> Served {
-        Served { members: self.routes(MAX_MESSAGE_BYTES), strangers: self.routes(STRANGER_BYTES) }
+        Served {
+            members: self.routes(MAX_MESSAGE_BYTES),
+            unauthenticated: self.routes(UNAUTHENTICATED_BYTES),
+        }
     }
 
     /// All services, with a limit on the size of received messages.

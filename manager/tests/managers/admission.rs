@@ -181,8 +181,8 @@ async fn member_renews_its_certificate_and_keeps_its_role() {
     assert_eq!(renewed.peer().role, Role::Worker);
     let channel = admission::channel(&host.addr.to_string(), &host.credentials.ca_digest()).await.unwrap();
     let (_, csr_der) = new_key_and_csr().unwrap();
-    let stranger = CaClient::new(channel).renew(v1::RenewRequest { csr_der }).await.unwrap_err();
-    assert_eq!(stranger.code(), Code::Unauthenticated);
+    let unauthenticated = CaClient::new(channel).renew(v1::RenewRequest { csr_der }).await.unwrap_err();
+    assert_eq!(unauthenticated.code(), Code::Unauthenticated);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

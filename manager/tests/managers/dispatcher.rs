@@ -1,4 +1,4 @@
-//! Sessions of strangers, of nodes that do not register first or register too often, and of nodes that pose as others:
+//! Sessions of unauthenticated clients, of nodes that do not register first or register too often, and of nodes that pose as others:
 //! S73 to S77.
 
 use crate::harness::{Host, WorkerHost, control_of};
@@ -42,7 +42,7 @@ async fn node_that_registers_too_often_has_to_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_control_api_is_closed_to_workers_and_strangers() {
+async fn the_control_api_is_closed_to_workers_and_unauthenticated_clients() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let mut control = control_of(&worker.credentials, host.addr).await;
@@ -51,10 +51,11 @@ async fn the_control_api_is_closed_to_workers_and_strangers() {
     let made = control.create_network(v1::CreateNetworkRequest::default()).await.unwrap_err();
     assert_eq!(made.code(), Code::PermissionDenied);
     let (addr, digest) = (host.addr.to_string(), host.credentials.ca_digest());
-    let stranger = || admission::channel(&addr, &digest);
-    let asked = ControlClient::new(stranger().await.unwrap()).list_nodes(v1::ListNodesRequest {}).await;
+    let unauthenticated = || admission::channel(&addr, &digest);
+    let asked =
+        ControlClient::new(unauthenticated().await.unwrap()).list_nodes(v1::ListNodesRequest {}).await;
     assert_eq!(asked.unwrap_err().code(), Code::Unauthenticated);
-    let opened = DispatcherClient::new(stranger().await.unwrap()).session(iter([heartbeat()])).await;
+    let opened = DispatcherClient::new(unauthenticated().await.unwrap()).session(iter([heartbeat()])).await;
     assert_eq!(opened.unwrap_err().code(), Code::Unauthenticated);
     assert_eq!(host.networks().await, ["ingress"]);
 }

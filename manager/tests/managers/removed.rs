@@ -146,7 +146,7 @@ async fn serve_false_answers(answers: FalseAnswers, credentials: &Credentials) -
     let listener = Listener::bind(anywhere, credentials.clone(), Limits::default()).await.unwrap();
     let addr = listener.local_addr();
     let routes = Routes::new(RecoveryServer::new(answers));
-    let served = Served { members: routes.clone(), strangers: routes };
+    let served = Served { members: routes.clone(), unauthenticated: routes };
     tokio::spawn(swarm_identity::serve(listener, served, CancellationToken::new()));
     addr
 }

@@ -43,7 +43,7 @@ pub async fn issue(
     let permit = permit.map(|()| admission_command(token, admit));
     let (here, throttle) = (ctx.clone(), throttle.clone());
     // From here on the call continues even if the caller disconnects. Until the token was checked, a disconnect ended
-    // the call, so that a stranger cannot leave work behind.
+    // the call, so that an unauthenticated client cannot leave work behind.
     ctx.run_to_completion(async move {
         let proposed = here.proposer.propose(permit, request).await;
         let done = proposed.map_err(Status::from).inspect_err(|status| {

@@ -100,10 +100,10 @@ fn an_endpoint_that_moves_to_another_host_is_reached_there() {
 fn a_network_stays_separate_from_one_with_the_same_addresses() {
     let mut three = three();
     let other = three.world.network(2, &["10.0.1.0/24"], |spec| spec.internal = true);
-    let stranger = three.world.sandbox(0, 20);
-    three.world.attach(0, other, stranger, &["10.0.1.9/24"]);
+    let unauthenticated = three.world.sandbox(0, 20);
+    three.world.attach(0, other, unauthenticated, &["10.0.1.9/24"]);
     three.world.apply_all();
-    let inside = three.world.in_sandbox(0, stranger);
+    let inside = three.world.in_sandbox(0, unauthenticated);
     // It knows the MAC of an endpoint on the first network.
     must(&inside, "ip neigh replace 10.0.1.4 lladdr 02:42:0a:00:01:04 dev eth0");
     assert!(run(&inside, "ping -c 1 -W 0.3 10.0.1.4").is_err());

@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 /// The maximum number of streams that others may have open here.
 const MAX_ACCEPTED: usize = 32;
-/// The maximum number of connections, also of strangers. Above the limit, a new one replaces the oldest that has not
-/// sent a valid frame yet. So strangers can displace each other, but not members.
+/// The maximum number of connections, also of unauthenticated clients. Above the limit, a new one replaces the oldest that has not
+/// sent a valid frame yet. So unauthenticated clients can displace each other, but not members.
 const MAX_CONNECTIONS: Cap = Cap { total: 256, per_address: 4 };
 /// The maximum number of streams that are opened from here at a time. Further ones are left out, until gossip asks for
 /// a stream again.

@@ -177,7 +177,7 @@ fn with_length(frame: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn stream_of_a_stranger_gets_no_byte() {
+async fn stream_of_an_unauthenticated_client_gets_no_byte() {
     let members = members(2, 0).await;
     let to = members[1].addr;
     let all_met = || members.iter().all(|member| member.liveness.node_liveness().len() == 1);
@@ -202,7 +202,7 @@ async fn stream_of_a_stranger_gets_no_byte() {
     assert!(!gets_answer(to, &long).await, "a first frame that is too long was answered");
 }
 
-/// Otherwise strangers at many addresses could use up all connections and keep members out.
+/// Otherwise unauthenticated clients at many addresses could use up all connections and keep members out.
 #[tokio::test]
 async fn silent_connections_are_closed_for_newer_ones() {
     let members = members(2, 0).await;

@@ -1,4 +1,4 @@
-//! Limits the requests of strangers in size and time, and passes them to the members' runtime.
+//! Limits the requests of unauthenticated clients in size and time, and passes them to the members' runtime.
 
 use http_body::{Frame, SizeHint};
 use std::convert::Infallible;
@@ -13,10 +13,10 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{Service, ServiceExt};
 
-/// The service for strangers. Their frames are read on a separate thread. Requests are handled on `runtime`,
+/// The service for unauthenticated clients. Their frames are read on a separate thread. Requests are handled on `runtime`,
 /// because they may start tasks that members' requests use too, such as the connection to the leader.
 #[derive(Clone)]
-pub(super) struct StrangerService {
+pub(super) struct UnauthenticatedService {
     routes: Routes,
     runtime: Handle,
     bounds: RequestBounds,
@@ -30,13 +30,13 @@ pub(super) struct RequestBounds {
     pub(super) complete_within: Duration,
 }
 
-impl StrangerService {
+impl UnauthenticatedService {
     pub(super) fn new(routes: Routes, runtime: Handle, bounds: RequestBounds) -> Self {
         Self { routes, runtime, bounds }
     }
 }
 
-impl Service<http::Request<Body>> for StrangerService {
+impl Service<http::Request<Body>> for UnauthenticatedService {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
