@@ -33,6 +33,8 @@ pub use pages::{Paged, all_pages};
 pub use pair::incarnation;
 /// What the cluster knows about a node that left.
 pub use v1::Farewell as LeaveNotice;
+/// The address of a manager, and how often it has changed.
+pub use v1::Whereabouts as ManagerAddress;
 
 /// Name of request metadata on the local socket. With it, a manager without a quorum may answer from its own
 /// state, which may be out of date.

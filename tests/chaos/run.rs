@@ -169,7 +169,7 @@ fn clients(runtime: &Runtime, world: &World, workload: &Arc<Workload>, seed: u64
             let names = (0..NAMESPACES).map(|n| format!("c{number}n{n}"));
             let namespaces =
                 names.map(|name| world.host(worker.host).add_netns(&name)).collect::<Result<Vec<_>>>()?;
-            let place = addresses::Place { worker: worker.clone(), namespaces };
+            let place = addresses::Site { worker: worker.clone(), namespaces };
             tasks.spawn_on(
                 addresses::run(Arc::clone(workload), Client::new(number, seed), place),
                 runtime.handle(),

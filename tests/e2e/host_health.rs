@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use std::net::Ipv6Addr;
-use swarm_health::commands::{self, Place};
+use swarm_health::commands::{self, Workload};
 use swarm_tests::dns::{DnsAnswer, Upstream};
 use swarm_tests::docker::Engine;
 use swarm_tests::fix::{Fix, ensure_healthy, findings, only_finding, run_as_operator, text};
@@ -181,7 +181,7 @@ fn healthy_host_with_docker_firewalld_and_ipv6_is_silent() {
         // The container's resolv.conf is the engine's, and names 127.0.0.11 as ours do.
         let overwrite = "echo nameserver 192.0.2.53 > /etc/resolv.conf";
         engine.docker_args(&["exec", "db", "sh", "-c", overwrite])?.ok()?;
-        let db = Place::Container("db");
+        let db = Workload::Container("db");
         Fix::new("resolv-conf", commands::restore_resolv_conf(db, [127, 0, 0, 11].into())).mends(h1, h1)
     });
 }

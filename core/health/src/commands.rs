@@ -306,27 +306,27 @@ pub fn roll_service_back(service: &str) -> String {
 
 /// A sandbox of swarmd, or a container of the Docker engine.
 #[derive(Debug, Clone, Copy)]
-pub enum Place<'a> {
+pub enum Workload<'a> {
     Sandbox(&'a str),
     Container(&'a str),
 }
 
 /// A container image may lack `ip`, so the command uses the host's binary.
-pub fn remove_foreign_address(place: Place<'_>, address: IpNet, interface: &str) -> String {
+pub fn remove_foreign_address(workload: Workload<'_>, address: IpNet, interface: &str) -> String {
     let command = format!("ip address del {address} dev {}", quote(interface));
-    match place {
-        Place::Sandbox(name) => format!("swarmctl exec {name} -- {command}"),
-        Place::Container(name) => {
+    match workload {
+        Workload::Sandbox(name) => format!("swarmctl exec {name} -- {command}"),
+        Workload::Container(name) => {
             let namespace = format!("$(docker inspect -f '{{{{.NetworkSettings.SandboxKey}}}}' {name})");
             format!("nsenter --net=\"{namespace}\" {command}")
         }
     }
 }
 
-pub fn restore_resolv_conf(place: Place<'_>, server: IpAddr) -> String {
-    let exec = match place {
-        Place::Sandbox(name) => format!("swarmctl exec {name} --"),
-        Place::Container(name) => format!("docker exec -u 0 {name}"),
+pub fn restore_resolv_conf(workload: Workload<'_>, server: IpAddr) -> String {
+    let exec = match workload {
+        Workload::Sandbox(name) => format!("swarmctl exec {name} --"),
+        Workload::Container(name) => format!("docker exec -u 0 {name}"),
     };
     format!("{exec} sh -c 'echo nameserver {server} > /etc/resolv.conf'")
 }

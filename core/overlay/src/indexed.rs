@@ -62,7 +62,7 @@ pub(crate) struct RemoteEntries {
 }
 
 /// Where an endpoint is.
-enum Place {
+enum Location {
     Here,
     /// On another host, with the address that VXLAN packets can be sent to.
     Elsewhere(Option<IpAddr>),
@@ -149,26 +149,26 @@ impl IndexedAssignment {
 
     fn add(&mut self, id: &EndpointId) {
         let Some(endpoint) = self.assigned.endpoints.get(id) else { return };
-        let place = self.place_of(endpoint);
-        self.by_network.entry(endpoint.network).or_default().add(endpoint, place);
+        let location = self.location_of(endpoint);
+        self.by_network.entry(endpoint.network).or_default().add(endpoint, location);
     }
 
     fn remove(&mut self, id: &EndpointId) {
         let Some(endpoint) = self.assigned.endpoints.get(id) else { return };
-        let place = self.place_of(endpoint);
+        let location = self.location_of(endpoint);
         let Some(network) = self.by_network.get_mut(&endpoint.network) else { return };
-        network.remove(endpoint, place);
+        network.remove(endpoint, location);
         if network.own.is_empty() && network.others.is_empty() {
             self.by_network.remove(&endpoint.network);
         }
     }
 
-    fn place_of(&self, endpoint: &Endpoint) -> Place {
+    fn location_of(&self, endpoint: &Endpoint) -> Location {
         if endpoint.node == self.node {
-            return Place::Here;
+            return Location::Here;
         }
         let peer = self.assigned.peers.get(&endpoint.node);
-        Place::Elsewhere(peer.map(|peer| peer.data_path_addr).filter(is_host))
+        Location::Elsewhere(peer.map(|peer| peer.data_path_addr).filter(is_host))
     }
 
     /// Each address and MAC belongs to one endpoint. If an assignment says otherwise, the last endpoint
@@ -185,9 +185,9 @@ impl IndexedAssignment {
 
     /// Makes the index of these networks from all endpoints.
     fn index(&self, is_wanted: impl Fn(&NetworkId) -> bool) -> BTreeMap<NetworkId, NetworkIndex> {
-        let mut endpoints: BTreeMap<NetworkId, Vec<(&Endpoint, Place)>> = BTreeMap::new();
+        let mut endpoints: BTreeMap<NetworkId, Vec<(&Endpoint, Location)>> = BTreeMap::new();
         for endpoint in self.assigned.endpoints.values().filter(|endpoint| is_wanted(&endpoint.network)) {
-            endpoints.entry(endpoint.network).or_default().push((endpoint, self.place_of(endpoint)));
+            endpoints.entry(endpoint.network).or_default().push((endpoint, self.location_of(endpoint)));
         }
         endpoints.into_iter().map(|(network, all)| (network, NetworkIndex::of(&all))).collect()
     }
@@ -233,12 +233,12 @@ impl IndexedAssignment {
 }
 
 impl NetworkIndex {
-    fn of(endpoints: &[(&Endpoint, Place)]) -> Self {
+    fn of(endpoints: &[(&Endpoint, Location)]) -> Self {
         let mut index = Self::default();
         let mut reachable = Vec::new();
-        for (endpoint, place) in endpoints {
-            index.note(endpoint, place);
-            if let Place::Elsewhere(Some(vtep)) = place {
+        for (endpoint, location) in endpoints {
+            index.note(endpoint, location);
+            if let Location::Elsewhere(Some(vtep)) = location {
                 reachable.push((*endpoint, *vtep));
             }
         }
@@ -247,31 +247,31 @@ impl NetworkIndex {
         index
     }
 
-    fn note(&mut self, endpoint: &Endpoint, place: &Place) {
+    fn note(&mut self, endpoint: &Endpoint, location: &Location) {
         if !(endpoint.ports.is_empty() && endpoint.virtuals.is_empty()) {
             self.balanced.insert(endpoint.id);
         }
-        match place {
-            Place::Here => drop(self.own.insert(endpoint.id)),
-            Place::Elsewhere(_) => {
+        match location {
+            Location::Here => drop(self.own.insert(endpoint.id)),
+            Location::Elsewhere(_) => {
                 *self.others.entry(endpoint.node).or_default() += 1;
                 self.routers.extend(endpoint.is_router().then_some(endpoint.id));
             }
         }
     }
 
-    fn add(&mut self, endpoint: &Endpoint, place: Place) {
-        self.note(endpoint, &place);
-        if let Place::Elsewhere(Some(vtep)) = place {
+    fn add(&mut self, endpoint: &Endpoint, location: Location) {
+        self.note(endpoint, &location);
+        if let Location::Elsewhere(Some(vtep)) = location {
             self.entries_mut(vtep).add(endpoint, vtep);
         }
     }
 
-    fn remove(&mut self, endpoint: &Endpoint, place: Place) {
+    fn remove(&mut self, endpoint: &Endpoint, location: Location) {
         self.balanced.remove(&endpoint.id);
         self.own.remove(&endpoint.id);
         self.routers.remove(&endpoint.id);
-        let Place::Elsewhere(vtep) = place else { return };
+        let Location::Elsewhere(vtep) = location else { return };
         if let Some(count) = self.others.get_mut(&endpoint.node) {
             *count -= 1;
             if *count == 0 {

@@ -114,14 +114,14 @@ mod tests {
         use AfterExit::{Complete, Failed, RestartAfter};
         use RestartCondition::{Any, None, OnFailure};
         let first = RestartAfter(Duration::from_secs(5));
-        for (condition, is_job, [well, ill]) in [
+        for (condition, is_job, [after_success, after_failure]) in [
             (Any, false, [first, first]),
             (Any, true, [Complete, first]),
             (OnFailure, false, [Complete, first]),
             (None, false, [Complete, Failed]),
         ] {
             let after = |is_success| after_exit(&policy(condition, 0), is_job, is_success, failures(1));
-            assert_eq!([after(true), after(false)], [well, ill], "{condition:?}");
+            assert_eq!([after(true), after(false)], [after_success, after_failure], "{condition:?}");
         }
         // The first attempt is not a restart.
         let after = |ended| after_exit(&policy(Any, 2), false, false, failures(ended));

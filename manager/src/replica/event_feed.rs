@@ -443,14 +443,14 @@ mod tests {
 
     #[test]
     fn trouble_of_a_ready_node_begins_and_ends() {
-        let (well, ill) = (with(NodeState::Ready, ""), with(NodeState::Ready, "no certificate"));
-        let began = node_event(Some(&well), &ill).unwrap();
+        let (healthy, unhealthy) = (with(NodeState::Ready, ""), with(NodeState::Ready, "no certificate"));
+        let began = node_event(Some(&healthy), &unhealthy).unwrap();
         assert_eq!(
             (began.action.as_str(), began.attributes["message"].as_str()),
             ("trouble", "no certificate")
         );
-        assert_eq!(node_event(Some(&ill), &well).unwrap().action, "trouble-over");
-        assert_eq!(node_event(Some(&ill), &ill), None);
+        assert_eq!(node_event(Some(&unhealthy), &healthy).unwrap().action, "trouble-over");
+        assert_eq!(node_event(Some(&unhealthy), &unhealthy), None);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use crate::clock::now_ms;
 use crate::peers::survey;
 use crate::services::ManagerContext;
-use crate::services::ill_services::ill_services;
+use crate::services::unhealthy_services::unhealthy_services;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -131,7 +131,7 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
                     (network.name().to_string(), subnets.join(" and "))
                 })
                 .collect(),
-            services: ill_services(state, now_ms),
+            services: unhealthy_services(state, now_ms),
             is_scheduling_paused: state.is_scheduling_paused(),
             managers,
         }

@@ -11,11 +11,11 @@ mod context;
 pub mod dispatcher;
 pub mod failure;
 pub mod health;
-mod ill_services;
 pub mod membership;
 pub mod questions;
 pub mod raft_access;
 pub mod survey;
+mod unhealthy_services;
 
 pub use access_control::{AccessControl, Admitted, calling_node};
 pub use context::{ManagerContext, request_id};

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use swarm_identity::{Credentials, Dialler, Limits, Listener, Served};
 use swarm_manager::{followed, last_known_address};
 use swarm_model::{Lineage, NodeId, Role};
+use swarm_proto::ManagerAddress;
 use swarm_proto::v1;
 use swarm_proto::v1::membership_client::MembershipClient;
 use swarm_proto::v1::recovery_client::RecoveryClient;
@@ -35,7 +36,7 @@ async fn survey(credentials: &Credentials, to: &Host, epoch: u64) -> Result<v1::
 /// managers.
 fn false_greeting(of: &Host, others: &[&Host]) -> v1::Greeting {
     let later = Lineage::default().after_recovery(7);
-    let nowhere = |node: &&Host| v1::Whereabouts {
+    let nowhere = |node: &&Host| ManagerAddress {
         node: node.node().to_string(),
         addr: "127.0.0.1:9".to_owned(),
         moves: u64::MAX,
@@ -43,7 +44,7 @@ fn false_greeting(of: &Host, others: &[&Host]) -> v1::Greeting {
     v1::Greeting {
         epoch: later.epoch.as_u64(),
         past: swarm_proto::past(&later),
-        own: Some(v1::Whereabouts { node: String::new(), addr: of.addr.to_string(), moves: 1 }),
+        own: Some(ManagerAddress { node: String::new(), addr: of.addr.to_string(), moves: 1 }),
         life: 1,
         others: others.iter().map(nowhere).collect(),
     }
@@ -111,7 +112,7 @@ impl Recovery for FalseAnswers {
         &self,
         _request: Request<v1::SurveyRequest>,
     ) -> Result<Response<v1::SurveyResponse>, Status> {
-        let caller = v1::Whereabouts { node: String::new(), addr: self.found.to_string(), moves: 99 };
+        let caller = ManagerAddress { node: String::new(), addr: self.found.to_string(), moves: 99 };
         Ok(Response::new(v1::SurveyResponse {
             node: self.node.to_string(),
             caller: Some(caller),

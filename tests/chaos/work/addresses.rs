@@ -23,7 +23,7 @@ const RELEASED_WITHIN: Duration = Duration::from_millis(2_500);
 const KEPT_MS: usize = 200;
 
 /// A worker, and the namespaces on it that one client uses.
-pub struct Place {
+pub struct Site {
     pub worker: Caller,
     pub namespaces: Vec<String>,
 }
@@ -35,7 +35,7 @@ struct Doubtful {
     name: String,
 }
 
-pub async fn run(workload: Arc<Workload>, mut client: Client, mut place: Place) {
+pub async fn run(workload: Arc<Workload>, mut client: Client, mut place: Site) {
     let mut doubtful: Vec<Doubtful> = Vec::new();
     while !workload.is_over() {
         // 40 % of the turns read. The others attach, or free a namespace if none is left.

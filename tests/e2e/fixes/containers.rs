@@ -3,7 +3,7 @@
 use super::with_sandboxes;
 use anyhow::{Result, ensure};
 use serde_json::json;
-use swarm_health::commands::{self, Place};
+use swarm_health::commands::{self, Workload};
 use swarm_tests::docker::Engine;
 use swarm_tests::fix::{Fix, ensure_healthy, text};
 use swarm_tests::service::Service;
@@ -18,7 +18,7 @@ fn changes_in_sandboxes_are_undone() {
         let web = h1.run("web", "--network my_net")?;
         let foreign = format!("{}/32", sandboxes[0].ip()?);
         web.sh(&format!("ip address add {foreign} dev lo"))?.ok()?;
-        let place = Place::Sandbox("web");
+        let place = Workload::Sandbox("web");
         Fix::new("foreign-address", commands::remove_foreign_address(place, foreign.parse()?, "lo"))
             .mends(h1, h1)?;
         web.pings_name("on-h1")?;
@@ -122,7 +122,7 @@ fn docker_network_with_the_name_of_a_cluster_network_is_removed() {
         let foreign = format!("{}/32", on_h1.ip()?);
         let pid = engine.docker_args(&["inspect", "-f", "{{.State.Pid}}", "web"])?.ok()?;
         h2.sh(&format!("nsenter -t {pid} -n ip address add {foreign} dev lo"))?.ok()?;
-        let command = commands::remove_foreign_address(Place::Container("web"), foreign.parse()?, "lo");
+        let command = commands::remove_foreign_address(Workload::Container("web"), foreign.parse()?, "lo");
         Fix::new("foreign-address", command).mends(h2, h2)?;
         eventually("the cluster is healthy", || ensure_healthy(w.host(1)))
     });

@@ -13,7 +13,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use findings::{full_network, no_leader, shared_name, trouble, without_session};
 pub use services::{SERVICE_FAILS, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble};
-use services::{ill_service, scheduling_paused};
+use services::{scheduling_paused, unhealthy_service};
 use swarm_model::{NodeId, NodeState};
 
 /// The code of the finding that a node is dead.
@@ -175,7 +175,7 @@ impl ClusterCheck {
         report.findings.extend(facts.shared_names.iter().filter_map(shared_name));
         report.findings.extend(facts.full_networks.iter().map(full_network));
         report.findings.extend(facts.is_scheduling_paused.then(scheduling_paused));
-        report.findings.extend(facts.services.iter().map(ill_service));
+        report.findings.extend(facts.services.iter().map(unhealthy_service));
         // A finding without a time of its own gets the time at which it first appeared.
         for finding in report.findings.iter_mut().filter(|finding| finding.since_ms == 0) {
             let earlier = self.last.iter().find(|earlier| earlier.is_same_as(finding));

@@ -36,7 +36,7 @@ pub enum ServiceTrouble {
     Fails { host: String, failures: u32, why: String, has_earlier_version: bool },
 }
 
-pub(super) fn ill_service(facts: &ServiceFacts) -> Finding {
+pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
     let ServiceFacts { name, wanted, running, trouble } = facts;
     let (code, what, fix) = match trouble {
         ServiceTrouble::Unplaced(reason) => (

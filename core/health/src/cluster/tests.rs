@@ -285,7 +285,7 @@ fn service_that_does_not_run_is_worse_than_one_with_missing_tasks() {
 fn failure_without_a_message_has_no_dangling_colon() {
     let trouble =
         ServiceTrouble::Fails { host: "h1".into(), failures: 3, why: "".into(), has_earlier_version: false };
-    let found = ill_service(&ServiceFacts { name: "web".into(), wanted: 1, running: 1, trouble });
+    let found = unhealthy_service(&ServiceFacts { name: "web".into(), wanted: 1, running: 1, trouble });
     assert_eq!(found.what, "A task of service \"web\" has failed 3 times on h1.");
     assert_eq!(found.breaks, "None yet. All tasks of the service are running.");
 }

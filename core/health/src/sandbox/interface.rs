@@ -41,7 +41,7 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
             address.addr()
         ),
         breaks: format!("\"{sandbox}\" cannot reach \"{owner}\" because it delivers packets for that address to itself."),
-        fix: remove_foreign_address(read.place(), *address, interface),
+        fix: remove_foreign_address(read.workload(), *address, interface),
         ..Finding::on(node, "foreign-address", Severity::Broken)
     }));
     let has_default = |route: &IpNet| route.prefix_len() == 0 && route.addr().is_ipv4();

@@ -12,7 +12,7 @@ pub use listener::Listener;
 pub use packet::DamagedPackets;
 pub use schedule::SandboxChecks;
 
-use crate::commands::Place;
+use crate::commands::Workload;
 use crate::{Finding, Interface, NodeRef};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -48,8 +48,8 @@ pub struct SandboxReading {
 }
 
 impl SandboxReading {
-    fn place(&self) -> Place<'_> {
-        if self.is_container { Place::Container(&self.name) } else { Place::Sandbox(&self.name) }
+    fn workload(&self) -> Workload<'_> {
+        if self.is_container { Workload::Container(&self.name) } else { Workload::Sandbox(&self.name) }
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Option<Finding> {
             "\"{name}\" on {host} uses the DNS server {first} because its /etc/resolv.conf was changed."
         ),
         breaks: format!("Service and container names do not resolve in \"{name}\"."),
-        fix: restore_resolv_conf(read.place(), OURS),
+        fix: restore_resolv_conf(read.workload(), OURS),
         ..Finding::on(node, "resolv-conf", Severity::Broken)
     })
 }

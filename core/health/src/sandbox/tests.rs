@@ -56,17 +56,17 @@ fn healthy_sandbox_has_no_findings() {
 #[test]
 fn sandboxes_take_turns_and_new_findings_are_confirmed_first() {
     let (mut checks, all) = (SandboxChecks::default(), [id(1), id(2), id(3)]);
-    let ill = |now_ms| SandboxReading {
+    let unhealthy = |now_ms| SandboxReading {
         now_ms,
         name_servers: Some(vec!["192.0.2.1".parse().unwrap()]),
         ..healthy()
     };
     assert_eq!(checks.choose(&all, 2), [id(1), id(2)]);
     checks.add(&node(), id(1), &SandboxReading { now_ms: 1, ..healthy() });
-    checks.add(&node(), id(2), &ill(1));
+    checks.add(&node(), id(2), &unhealthy(1));
     assert_eq!((checks.findings(), checks.pending()), (vec![], 1));
     assert_eq!(checks.choose(&all, 2), [id(2), id(3)]);
-    checks.add(&node(), id(2), &ill(2));
+    checks.add(&node(), id(2), &unhealthy(2));
     assert_eq!(codes(&checks.findings()), ["resolv-conf"]);
     assert_eq!(checks.choose(&all, 1), [id(3)]);
     assert_eq!(checks.choose(&[id(1)], 9), [id(1)]);

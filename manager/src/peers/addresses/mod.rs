@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use std::net::SocketAddr;
 use swarm_identity::random;
 use swarm_model::NodeId;
+use swarm_proto::ManagerAddress;
 use swarm_proto::v1;
 use tokio::sync::{Notify, watch};
 
@@ -101,7 +102,7 @@ pub fn greeting(peers: &Peers) -> v1::Greeting {
 }
 
 /// The address of another manager: the one it announced, or the one on record.
-pub fn known_address(peers: &Peers, node: NodeId) -> Option<v1::Whereabouts> {
+pub fn known_address(peers: &Peers, node: NodeId) -> Option<ManagerAddress> {
     let recorded = || {
         let addr =
             peers.replica.read(|state| state.node(&node)?.manager.as_ref().map(|manager| manager.addr))?;
@@ -110,13 +111,13 @@ pub fn known_address(peers: &Peers, node: NodeId) -> Option<v1::Whereabouts> {
     peers.links.book().advertised(node).or_else(recorded).map(|address| to_proto(node, address))
 }
 
-fn to_proto(node: NodeId, address: AdvertisedAddress) -> v1::Whereabouts {
-    v1::Whereabouts { node: node.to_string(), addr: address.addr.to_string(), moves: address.moves }
+fn to_proto(node: NodeId, address: AdvertisedAddress) -> ManagerAddress {
+    ManagerAddress { node: node.to_string(), addr: address.addr.to_string(), moves: address.moves }
 }
 
 /// Stores the address that a manager announced itself. The caller must have received it over a connection that was
 /// checked for that manager's certificate.
-fn note_own_address(peers: &Peers, node: NodeId, address: Option<v1::Whereabouts>) {
+fn note_own_address(peers: &Peers, node: NodeId, address: Option<ManagerAddress>) {
     let address = address.and_then(|address| {
         Some(AdvertisedAddress { addr: address.addr.parse().ok()?, moves: address.moves })
     });
@@ -128,7 +129,7 @@ fn note_own_address(peers: &Peers, node: NodeId, address: Option<v1::Whereabouts
 
 /// Stores addresses that a manager reported about others. They are only additional addresses to try. True:
 /// something is new.
-fn note_hints(peers: &Peers, hints: impl IntoIterator<Item = v1::Whereabouts>) -> bool {
+fn note_hints(peers: &Peers, hints: impl IntoIterator<Item = ManagerAddress>) -> bool {
     let mut news = false;
     for one in hints.into_iter().take(MAX_HINTS) {
         // Entries that cannot be parsed are skipped; the rest is still useful.

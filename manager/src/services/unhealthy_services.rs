@@ -12,7 +12,7 @@ const UNPLACED_MS: u64 = 1_000;
 /// A task that runs again is reported after this many failures. With fewer, it may only have waited for another service to start.
 const MANY_FAILURES: u32 = 3;
 
-pub fn ill_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
+pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
     let troubles = |service| match [failing(state, service, now_ms), unplaced(state, service, now_ms)] {
         [None, None] => [paused(service), None],
         found => found,
@@ -54,14 +54,14 @@ pub fn details_of_failure(state: &State, service: &Service, now_ms: u64) -> Stri
 /// The task that has failed most often.
 fn failing_task<'s>(state: &'s State, service: &Service, now_ms: u64) -> Option<&'s Task> {
     let given_up = finished_slots(state, service, SlotResult::GaveUp);
-    let is_ill = |task: &&Task| {
+    let is_unhealthy = |task: &&Task| {
         let status = &task.status;
         let is_given_up = status.state.is_final() && given_up.contains(&task.slot_id());
         task.wanted && (is_given_up || keeps_failing(status, task.earlier_failures, now_ms))
     };
     state
         .tasks_of(&service.id)
-        .filter(is_ill)
+        .filter(is_unhealthy)
         .max_by_key(|task| (failures(&task.status, task.earlier_failures), task.revision))
 }
 
