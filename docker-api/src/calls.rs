@@ -4,7 +4,7 @@
 use crate::error::ApiError;
 use crate::filter::resolve;
 use std::convert::Infallible;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
 use swarm_proto::v1::{self as pb};
@@ -97,8 +97,12 @@ impl Calls {
     }
 
     /// All secrets or all configs, or the one that `reference` names.
-    pub async fn files(&self, kind: FileKind, reference: &str) -> Result<Vec<pb::ServiceFile>, ApiError> {
-        let wanted = pb::FileKind::from(kind).into();
+    pub async fn files(
+        &self,
+        kind: SecretOrConfigKind,
+        reference: &str,
+    ) -> Result<Vec<pb::ServiceFile>, ApiError> {
+        let wanted = pb::SecretOrConfigKind::from(kind).into();
         let asked = pb::ListFilesRequest { kind: wanted, reference: reference.to_owned() };
         match self.control().list_files(asked).await {
             Ok(answer) => Ok(answer.into_inner().files),
@@ -112,7 +116,7 @@ impl Calls {
         }
     }
 
-    pub async fn file(&self, kind: FileKind, reference: &str) -> Result<pb::ServiceFile, ApiError> {
+    pub async fn file(&self, kind: SecretOrConfigKind, reference: &str) -> Result<pb::ServiceFile, ApiError> {
         let found = self.files(kind, reference).await?.into_iter().next();
         found.ok_or_else(|| ApiError::not_found(kind.as_str(), reference))
     }

@@ -3,7 +3,7 @@
 use crate::version;
 use hyper::Method;
 use percent_encoding::percent_decode_str;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Route {
@@ -56,11 +56,11 @@ pub enum Call {
     InspectTask(String),
     TaskLogs(String),
     /// Files are secrets and configs.
-    ListFiles(FileKind),
-    InspectFile(FileKind, String),
-    CreateFile(FileKind),
-    UpdateFile(FileKind, String),
-    RemoveFile(FileKind, String),
+    ListFiles(SecretOrConfigKind),
+    InspectFile(SecretOrConfigKind, String),
+    CreateFile(SecretOrConfigKind),
+    UpdateFile(SecretOrConfigKind, String),
+    RemoveFile(SecretOrConfigKind, String),
 }
 
 /// `target` is a path, with or without a version and a query.
@@ -127,13 +127,13 @@ fn call(method: &Method, words: &[&str]) -> Option<Call> {
         ["tasks"] if get => Call::ListTasks,
         ["tasks", task] if get => Call::InspectTask((*task).to_owned()),
         ["tasks", task, "logs"] if get => Call::TaskLogs((*task).to_owned()),
-        ["secrets", rest @ ..] => return file_call(method, FileKind::Secret, rest),
-        ["configs", rest @ ..] => return file_call(method, FileKind::Config, rest),
+        ["secrets", rest @ ..] => return file_call(method, SecretOrConfigKind::Secret, rest),
+        ["configs", rest @ ..] => return file_call(method, SecretOrConfigKind::Config, rest),
         _ => return None,
     })
 }
 
-fn file_call(method: &Method, kind: FileKind, words: &[&str]) -> Option<Call> {
+fn file_call(method: &Method, kind: SecretOrConfigKind, words: &[&str]) -> Option<Call> {
     Some(match (method.as_str(), words) {
         ("GET" | "HEAD", []) => Call::ListFiles(kind),
         ("POST", ["create"]) => Call::CreateFile(kind),
@@ -179,11 +179,14 @@ mod tests {
             ("GET /v1.41/services/web2/logs?stdout=1&tail=all", Call::ServiceLogs("web2".into())),
             ("DELETE /v1.41/services/web", Call::RemoveService("web".into())),
             ("GET /v1.41/tasks/0izr", Call::InspectTask("0izr".into())),
-            ("GET /v1.41/secrets?filters=%7B%7D", Call::ListFiles(FileKind::Secret)),
-            ("POST /v1.41/configs/create", Call::CreateFile(FileKind::Config)),
-            ("GET /v1.41/configs/c1", Call::InspectFile(FileKind::Config, "c1".into())),
-            ("POST /v1.41/secrets/s1/update?version=9", Call::UpdateFile(FileKind::Secret, "s1".into())),
-            ("DELETE /v1.41/secrets/s1", Call::RemoveFile(FileKind::Secret, "s1".into())),
+            ("GET /v1.41/secrets?filters=%7B%7D", Call::ListFiles(SecretOrConfigKind::Secret)),
+            ("POST /v1.41/configs/create", Call::CreateFile(SecretOrConfigKind::Config)),
+            ("GET /v1.41/configs/c1", Call::InspectFile(SecretOrConfigKind::Config, "c1".into())),
+            (
+                "POST /v1.41/secrets/s1/update?version=9",
+                Call::UpdateFile(SecretOrConfigKind::Secret, "s1".into()),
+            ),
+            ("DELETE /v1.41/secrets/s1", Call::RemoveFile(SecretOrConfigKind::Secret, "s1".into())),
         ] {
             assert_eq!(ours(line), Some(call), "{line}");
         }

@@ -12,14 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 use swarm_model::{
-    AssignedTask, Assignment, Change, FileUse, NodeAssignment, RegistryLogin, Revision, ServiceId, TaskId,
+    AssignedTask, Assignment, Change, NodeAssignment, RegistryLogin, Revision, SecretOrConfigRef, ServiceId,
+    TaskId,
 };
 
 /// The parts of a task that come from its service, and that may be large.
 #[derive(Clone)]
 struct SharedSpec {
     labels: Arc<BTreeMap<String, String>>,
-    files: Arc<[FileUse]>,
+    files: Arc<[SecretOrConfigRef]>,
     template: Arc<str>,
     login: Option<Arc<RegistryLogin>>,
 }

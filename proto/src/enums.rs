@@ -44,7 +44,7 @@ wire_enums! {
     Driver { Overlay, Bridge, Macvlan } expected "overlay, bridge or macvlan",
     Protocol { Tcp, Udp } expected "tcp or udp",
     PublishMode { Ingress, Host } expected "ingress or host",
-    FileKind { Secret, Config } expected "secret or config",
+    SecretOrConfigKind { Secret, Config } expected "secret or config",
 }
 
 /// Converts an enum field of a generated type. "Not set" and unknown numbers are errors.

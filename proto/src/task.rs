@@ -164,10 +164,10 @@ impl From<v1::AttemptEnd> for model::AttemptEnd {
     }
 }
 
-impl From<&model::FileUse> for v1::FileUse {
-    fn from(used: &model::FileUse) -> Self {
+impl From<&model::SecretOrConfigRef> for v1::FileUse {
+    fn from(used: &model::SecretOrConfigRef) -> Self {
         Self {
-            kind: v1::FileKind::from(used.kind).into(),
+            kind: v1::SecretOrConfigKind::from(used.kind).into(),
             file: used.file.to_string(),
             version: used.version,
             target: used.target.clone(),
@@ -179,7 +179,7 @@ impl From<&model::FileUse> for v1::FileUse {
     }
 }
 
-impl TryFrom<v1::FileUse> for model::FileUse {
+impl TryFrom<v1::FileUse> for model::SecretOrConfigRef {
     type Error = ConvertError;
 
     fn try_from(used: v1::FileUse) -> Result<Self, ConvertError> {

@@ -3,3 +3,6 @@
 #![allow(clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code")]
 
 include!("generated/swarm.v1.rs");
+
+// The released names of the protocol call a secret or config a file.
+pub use FileKind as SecretOrConfigKind;

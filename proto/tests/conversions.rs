@@ -98,10 +98,10 @@ prop_compose! {
     }
 }
 prop_compose! {
-    fn file_use()(kind in pick(&[FileKind::Secret, FileKind::Config]), file in id(), target in text(), owner: (u32, u32),
-        mode: u32, version: u64, is_template: bool) -> FileUse {
+    fn file_use()(kind in pick(&[SecretOrConfigKind::Secret, SecretOrConfigKind::Config]), file in id(), target in text(), owner: (u32, u32),
+        mode: u32, version: u64, is_template: bool) -> SecretOrConfigRef {
         let (uid, gid) = owner;
-        FileUse { kind, file, version, is_template, target, uid, gid, mode }
+        SecretOrConfigRef { kind, file, version, is_template, target, uid, gid, mode }
     }
 }
 prop_compose! {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
-use swarm_state::{MAX_FILES, MAX_NETWORKS, MAX_NODES, MAX_SERVICES, MAX_TASKS};
+use swarm_state::{MAX_NETWORKS, MAX_NODES, MAX_SECRETS_AND_CONFIGS, MAX_SERVICES, MAX_TASKS};
 use swarm_tests::Host;
 use swarm_tests::poll::pause;
 
@@ -46,9 +46,12 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let deploy = |file: &str, name: &str| format!("stack deploy -d --resolve-image never -c {file} {name}");
     rows.push(command(host, "Manager at all limits: `stack deploy`", &deploy(&file, "last"), None)?);
     host.ctl(&deploy(&one_more, "last"))?.fails().context("the cluster is not full")?;
-    for (what, lines) in
-        [("service", MAX_SERVICES), ("node", MAX_NODES), ("network", MAX_NETWORKS), ("config", MAX_FILES)]
-    {
+    for (what, lines) in [
+        ("service", MAX_SERVICES),
+        ("node", MAX_NODES),
+        ("network", MAX_NETWORKS),
+        ("config", MAX_SECRETS_AND_CONFIGS),
+    ] {
         rows.push(command(
             host,
             &format!("Manager at all limits: `{what} ls`"),

@@ -107,7 +107,7 @@ pub enum Command {
         mut_subcommand("create", |create| create.about("Create a secret from a file or stdin")),
         mut_subcommand("rm", |rm| rm.about("Remove one or more secrets that no service uses"))
     )]
-    Secret(service::FileCommand),
+    Secret(service::SecretOrConfigCommand),
     /// Manage configs
     #[command(
         subcommand,
@@ -115,7 +115,7 @@ pub enum Command {
         mut_subcommand("create", |create| create.about("Create a config from a file or stdin")),
         mut_subcommand("rm", |rm| rm.about("Remove one or more configs that no service uses"))
     )]
-    Config(service::FileCommand),
+    Config(service::SecretOrConfigCommand),
     /// Manage the placement of local volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),

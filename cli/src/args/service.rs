@@ -123,22 +123,22 @@ pub struct ServicesArgs {
 
 /// The subcommands of `secret` and `config`. Their descriptions name the kind of object, so they are set in `args::Command`.
 #[derive(Debug, Subcommand)]
-pub enum FileCommand {
+pub enum SecretOrConfigCommand {
     #[command(visible_alias = "list")]
-    Ls(FileLsArgs),
-    Create(FileCreateArgs),
+    Ls(SecretOrConfigLsArgs),
+    Create(SecretOrConfigCreateArgs),
     #[command(visible_alias = "remove")]
-    Rm(FileRmArgs),
+    Rm(SecretOrConfigRmArgs),
 }
 
 #[derive(Debug, Args)]
-pub struct FileLsArgs {
+pub struct SecretOrConfigLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
 }
 
 #[derive(Debug, Args)]
-pub struct FileCreateArgs {
+pub struct SecretOrConfigCreateArgs {
     /// Set a label (repeatable)
     #[arg(short, long = "label", value_name = "KEY=VALUE", value_parser = label)]
     pub labels: Vec<(String, String)>,
@@ -151,7 +151,7 @@ pub struct FileCreateArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct FileRmArgs {
+pub struct SecretOrConfigRmArgs {
     /// Names or IDs
     #[arg(value_name = "NAME", required = true, value_parser = reference)]
     pub names: Vec<String>,

@@ -229,7 +229,7 @@ impl Row for StackRow {
 /// A secret or config.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct FileRow {
+pub struct SecretOrConfigRow {
     #[serde(rename = "ID")]
     id: String,
     pub name: String,
@@ -238,7 +238,7 @@ pub struct FileRow {
     labels: BTreeMap<String, String>,
 }
 
-impl FileRow {
+impl SecretOrConfigRow {
     pub fn new(file: v1::ServiceFile) -> Self {
         Self {
             labels: labels(&file.document),
@@ -250,13 +250,13 @@ impl FileRow {
     }
 }
 
-impl View for FileRow {
+impl View for SecretOrConfigRow {
     fn example() -> Self {
         Self::default()
     }
 }
 
-impl Row for FileRow {
+impl Row for SecretOrConfigRow {
     const HEADERS: &'static [&'static str] = &["ID", "NAME", "CREATED", "CHANGED"];
 
     fn cells(&self, full_ids: bool) -> Vec<String> {

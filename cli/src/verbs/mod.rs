@@ -23,7 +23,7 @@ use crate::args::values::Host;
 use crate::client::{Target, local_only_error};
 use crate::error::CliError;
 use swarm_model::Driver;
-use swarm_proto::v1::FileKind;
+use swarm_proto::v1::SecretOrConfigKind;
 
 /// True for commands that only the local daemon can serve.
 fn needs_local_daemon(command: &Command) -> bool {
@@ -77,8 +77,12 @@ pub async fn dispatch(target: &Target, command: Command) -> Result<(), CliError>
         Command::Network(command) => network::dispatch(target, command).await,
         Command::Stack(command) => stack::dispatch(target, command).await,
         Command::Service(command) => service::dispatch(target, command).await,
-        Command::Secret(command) => service::files::dispatch(target, FileKind::Secret, command).await,
-        Command::Config(command) => service::files::dispatch(target, FileKind::Config, command).await,
+        Command::Secret(command) => {
+            service::secrets_and_configs::dispatch(target, SecretOrConfigKind::Secret, command).await
+        }
+        Command::Config(command) => {
+            service::secrets_and_configs::dispatch(target, SecretOrConfigKind::Config, command).await
+        }
         Command::Volume(command) => volume::dispatch(target, command).await,
         Command::Run(args) => sandbox::run::run(target, args).await,
         Command::Attach(args) => sandbox::attach::run(target, args).await,

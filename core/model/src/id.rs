@@ -163,7 +163,7 @@ pub type UserId = Id<kind::User>;
 pub type ServiceId = Id<kind::Service>;
 pub type TaskId = Id<kind::Task>;
 /// The id of a secret or config.
-pub type FileId = Id<kind::File>;
+pub type SecretOrConfigId = Id<kind::File>;
 
 impl TaskId {
     /// The sandbox of the task's container. It has the same text, so that an endpoint of a task is recognized by its sandbox.

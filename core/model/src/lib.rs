@@ -18,7 +18,6 @@ mod endpoint;
 mod engine;
 mod epoch;
 mod esp;
-mod file;
 mod id;
 mod level;
 mod local;
@@ -42,6 +41,7 @@ mod revision;
 mod routes;
 mod same_text;
 mod secrets;
+mod secrets_and_configs;
 mod service;
 mod settings_change;
 mod silence;
@@ -68,10 +68,9 @@ pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PRE
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
-pub use file::{FileData, FileKind, FileUse, ServiceFile, is_file_name};
 pub use id::{
-    ClusterId, EndpointId, FileId, Id, IdParseError, NetworkId, NodeId, RequestId, SandboxId, ServiceId,
-    SessionId, TaskId, TokenId, UserId,
+    ClusterId, EndpointId, Id, IdParseError, NetworkId, NodeId, RequestId, SandboxId, SecretOrConfigId,
+    ServiceId, SessionId, TaskId, TokenId, UserId,
 };
 pub use level::{
     BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, DATA_PATH_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL,
@@ -106,6 +105,9 @@ pub use revision::Revision;
 pub use routes::{HostRoutes, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};
 pub use secrets::{Generation, GossipKey, MAX_GENERATIONS, SecretBytes, SecretRing};
+pub use secrets_and_configs::{
+    SecretOrConfig, SecretOrConfigData, SecretOrConfigKind, SecretOrConfigRef, is_secret_or_config_name,
+};
 pub use service::{
     Discovery, EarlierVersion, FailureAction, MAX_SERVICE_BYTES, RegistryLogin, RolloutCause, Service,
     ServiceMode, ServiceNetwork, ServicePort, ServiceSpec, ServiceUpdate, UpdateOrder, UpdatePhase,

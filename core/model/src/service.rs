@@ -6,8 +6,8 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, FileUse, HostBinding, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources,
-    Revision, ServiceId, UnknownValue, volume_name,
+    DnsName, HostBinding, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources, Revision,
+    SecretOrConfigRef, ServiceId, UnknownValue, volume_name,
 };
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -35,7 +35,7 @@ pub struct ServiceSpec {
     pub discovery: Discovery,
     /// The secrets and configs in its containers.
     #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
-    pub files: Arc<[FileUse]>,
+    pub files: Arc<[SecretOrConfigRef]>,
     #[serde(default)]
     pub placement: PlacementRules,
     /// The resources that each task reserves on its node.

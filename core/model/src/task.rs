@@ -3,8 +3,8 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, EndpointId, FileUse, HostBinding, NodeId, PublishedPort, RegistryLogin, Revision, SLOTS_LEVEL,
-    ServiceId, ServicePort, SlotId, TaskId, UnknownValue, is_control_character,
+    DnsName, EndpointId, HostBinding, NodeId, PublishedPort, RegistryLogin, Revision, SLOTS_LEVEL,
+    SecretOrConfigRef, ServiceId, ServicePort, SlotId, TaskId, UnknownValue, is_control_character,
 };
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -313,7 +313,7 @@ pub struct AssignedTask {
     /// Ports that only this node opens.
     pub host_ports: Vec<ServicePort>,
     /// The secrets and configs in its container. The node fetches their contents.
-    pub files: Arc<[FileUse]>,
+    pub files: Arc<[SecretOrConfigRef]>,
     /// Docker's `TaskTemplate`, as JSON. Empty once the service has been removed: the task only has to stop then.
     pub template: Arc<str>,
     pub login: Option<Arc<RegistryLogin>>,

@@ -1,6 +1,8 @@
 //! Overwrites the cluster's secrets in memory when the object that holds them is dropped.
 
-use crate::{Cluster, FileData, JoinSecrets, RegistryLogin, RootRotation, SecretBytes, UnlockSecret};
+use crate::{
+    Cluster, JoinSecrets, RegistryLogin, RootRotation, SecretBytes, SecretOrConfigData, UnlockSecret,
+};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 macro_rules! wiped {
@@ -30,7 +32,7 @@ wiped! {
     UnlockSecret { 0 }
     SecretBytes { 0 }
     RegistryLogin { 0 }
-    FileData { 0 }
+    SecretOrConfigData { 0 }
 }
 
 #[cfg(test)]
@@ -45,7 +47,7 @@ mod tests {
     fn only_secrets_are_wiped() {
         is_wiped_when_dropped::<Cluster>();
         is_wiped_when_dropped::<SecretBytes>();
-        is_wiped_when_dropped::<FileData>();
+        is_wiped_when_dropped::<SecretOrConfigData>();
         let mut secrets = JoinSecrets { worker: "w".into(), manager: "m".into() };
         let mut key = UnlockSecret("SWMKEY".into());
         let mut rotation = RootRotation {

@@ -6,12 +6,14 @@ use crate::restart::is_periodic;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{DnsName, FileUse, NetworkId, ServicePort, ServiceSpec as StoredSpec, UpdateOrder};
+use swarm_model::{
+    DnsName, NetworkId, SecretOrConfigRef, ServicePort, ServiceSpec as StoredSpec, UpdateOrder,
+};
 use swarm_spec::{Field, ServiceSpec, Style, TaskTemplate, capability_name, image};
 
 /// True if the tasks of both specs have the same container, with the same networks, ports, secrets and configs.
 ///
-/// The contents of secrets and configs (`FileUse::version`) do not count, because only the replicated state knows the current ones.
+/// The contents of secrets and configs (`SecretOrConfigRef::version`) do not count, because only the replicated state knows the current ones.
 pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
     a.discovery == b.discovery
         && networks(a) == networks(b)
@@ -49,8 +51,9 @@ fn ports(spec: &StoredSpec) -> Vec<ServicePort> {
     ports
 }
 
-fn files(spec: &StoredSpec) -> BTreeMap<&str, FileUse> {
-    let without_contents = |used: &FileUse| FileUse { version: 0, is_template: false, ..used.clone() };
+fn files(spec: &StoredSpec) -> BTreeMap<&str, SecretOrConfigRef> {
+    let without_contents =
+        |used: &SecretOrConfigRef| SecretOrConfigRef { version: 0, is_template: false, ..used.clone() };
     spec.files.iter().map(|used| (used.target.as_str(), without_contents(used))).collect()
 }
 
@@ -134,7 +137,7 @@ mod tests {
         let mut creating_bind = bind.clone();
         creating_bind["BindOptions"] = json!({ "CreateMountpoint": true });
         let bind_of = |source: &str| json!([{ "Type": "bind", "Source": source, "Target": "/d" }]);
-        let id = swarm_model::FileId::from_random([7; 16]);
+        let id = swarm_model::SecretOrConfigId::from_random([7; 16]);
         let [x, y] = ["x", "y"].map(|name| json!({ "SecretID": id, "File": { "Name": name } }));
         for (key, one, other, is_same) in [
             ("Image", json!("busybox"), json!("docker.io/library/busybox:latest"), true),

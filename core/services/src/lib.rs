@@ -11,7 +11,6 @@ mod container;
 mod document;
 mod engine_run;
 mod expand;
-mod files;
 mod local_image;
 mod login;
 mod mesh_endpoint;
@@ -19,6 +18,7 @@ mod output;
 mod placeholders;
 mod redact;
 mod restart;
+mod secrets_and_configs;
 #[cfg(test)]
 mod testing;
 mod unprivileged;
@@ -26,20 +26,20 @@ mod work;
 
 pub use compare::{asks_for_stop_first, has_update_config, is_same_container, treats_success_differently};
 pub use container::{
-    ContainerFile, ContainerNetwork, ContainerRequest, FetchedFiles, FieldError, FileContentsError, Host,
-    RequestError, container_request, file_contents, task_name,
+    ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, Host, RequestError,
+    SecretOrConfigContentsError, container_request, file_contents, task_name,
 };
 pub use document::{
     AcceptedService, DocumentError, FoundNetwork, read_service, whole_document, with_host_ips,
 };
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
-pub use files::{FileError, FileSpec, read_file};
 pub use local_image::LocalImage;
 pub use login::{OtherRegistry, check_login, inherit_login, login_for};
 pub use mesh_endpoint::mesh_endpoint;
 pub use output::last_lines;
 pub use redact::redacted_document;
+pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in};
 pub use unprivileged::describe_host_access;
 pub use work::{

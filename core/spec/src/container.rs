@@ -69,19 +69,19 @@ crate::object! {
     SecretReference {
         id: String = "SecretID",
         name: String = "SecretName",
-        file: FileTarget = "File",
+        file: SecretOrConfigTarget = "File",
     }
 
     ConfigReference {
         id: String = "ConfigID",
         name: String = "ConfigName",
-        file: FileTarget = "File",
+        file: SecretOrConfigTarget = "File",
         /// Set instead of `file` for a Windows credential spec.
         runtime: Option<Json> = "Runtime",
     }
 
     /// Where a secret or config appears in the container.
-    FileTarget {
+    SecretOrConfigTarget {
         name: String = "Name",
         uid: String = "UID",
         gid: String = "GID",

@@ -1,6 +1,6 @@
 //! The values that apply where a spec sets none. They are those of Docker Swarm.
 
-use crate::container::FileTarget;
+use crate::container::SecretOrConfigTarget;
 use crate::mount::MountType;
 use crate::service::{Mode, ServiceSpec, UpdateConfig};
 use crate::task::{RestartPolicy, TaskTemplate};
@@ -101,14 +101,14 @@ impl TaskTemplate {
         container.show(&["Isolation"]);
         let secrets = container.secrets.iter_mut().map(|secret| &mut secret.file);
         for file in secrets.chain(container.configs.iter_mut().map(|config| &mut config.file)) {
-            file.mode.get_or_insert(FileTarget::DEFAULT_MODE);
+            file.mode.get_or_insert(SecretOrConfigTarget::DEFAULT_MODE);
         }
         // Releases of Docker's client write empty `Privileges` differently, and managers below feature level 10 compare the text.
         container.extra.hide("Privileges");
     }
 }
 
-impl FileTarget {
+impl SecretOrConfigTarget {
     /// Every user in the container can read the file.
     pub const DEFAULT_MODE: u32 = 0o444;
 }

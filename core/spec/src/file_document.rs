@@ -8,7 +8,7 @@ use serde_json::Value;
 
 crate::object! {
     /// Docker's `SecretSpec` or `ConfigSpec`.
-    FileDocument {
+    SecretOrConfigDocument {
         name: String = "Name",
         labels: BTreeMap<String, String> = "Labels",
         data: Option<Value> = "Data",
@@ -17,7 +17,7 @@ crate::object! {
     }
 }
 
-impl FileDocument {
+impl SecretOrConfigDocument {
     /// The only templating driver.
     pub const TEMPLATE_DRIVER: &str = "golang";
 

@@ -4,8 +4,8 @@
 //! is harmless with any value. `extra` holds the fields that could not be parsed, which [`TaskTemplate::host_access`] reports together.
 
 use crate::container::{
-    ConfigReference, ContainerSpec, DnsConfig, FileTarget, Healthcheck, Isolation, SecretReference, Ulimit,
-    capability_name,
+    ConfigReference, ContainerSpec, DnsConfig, Healthcheck, Isolation, SecretOrConfigTarget, SecretReference,
+    Ulimit, capability_name,
 };
 use crate::field::Field;
 use crate::mount::{BindOptions, Driver, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
@@ -270,7 +270,7 @@ impl Found {
     /// The node chooses the path on the host, mounts the file read-only and drops its setuid bits.
     fn check_files(&mut self, secrets: &[SecretReference], configs: &[ConfigReference]) {
         for SecretReference { id: _, name: _, file, extra: _ } in secrets {
-            let FileTarget { name: _, uid: _, gid: _, mode: _, extra: _ } = file;
+            let SecretOrConfigTarget { name: _, uid: _, gid: _, mode: _, extra: _ } = file;
         }
         for ConfigReference { id: _, name: _, file: _, runtime, extra: _ } in configs {
             self.add_if(runtime.is_some(), Kind::OtherRuntime, "ContainerSpec.Configs[].Runtime");

@@ -23,11 +23,11 @@ mod size;
 mod task;
 
 pub use container::{
-    ConfigReference, ContainerSpec, Device, DeviceRequest, DnsConfig, FileTarget, Healthcheck, Isolation,
-    SecretReference, Ulimit, capability_name,
+    ConfigReference, ContainerSpec, Device, DeviceRequest, DnsConfig, Healthcheck, Isolation,
+    SecretOrConfigTarget, SecretReference, Ulimit, capability_name,
 };
 pub use field::{Field, Style, Unparsed};
-pub use file_document::FileDocument;
+pub use file_document::SecretOrConfigDocument;
 pub use host_access::{HostAccess, HostAccessKind};
 pub use mount::{BindOptions, Driver, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 pub use object::ParseError;

@@ -1,30 +1,34 @@
 //! Where a service mounts its secrets and configs.
 
 use crate::fields::{self, Fields};
-use crate::files::section_key;
 use crate::mounts::last_for_each_target;
 use crate::scope::Scope;
+use crate::secrets_and_configs::section_key;
 use crate::yaml::{Node, Value};
 use crate::{keys, mode};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::FileKind;
-use swarm_spec::{ConfigReference, FileTarget, SecretReference};
+use swarm_model::SecretOrConfigKind;
+use swarm_spec::{ConfigReference, SecretOrConfigTarget, SecretReference};
 
 pub fn secrets(service: &Fields<'_>, scope: &Scope<'_>) -> Vec<SecretReference> {
     let reference = |(name, file)| SecretReference { name, file, ..SecretReference::showing(&["SecretID"]) };
-    uses(FileKind::Secret, service, scope).into_iter().map(reference).collect()
+    uses(SecretOrConfigKind::Secret, service, scope).into_iter().map(reference).collect()
 }
 
 pub fn configs(service: &Fields<'_>, scope: &Scope<'_>) -> Vec<ConfigReference> {
     let reference = |(name, file)| ConfigReference { name, file, ..ConfigReference::showing(&["ConfigID"]) };
-    uses(FileKind::Config, service, scope).into_iter().map(reference).collect()
+    uses(SecretOrConfigKind::Config, service, scope).into_iter().map(reference).collect()
 }
 
 /// The secrets or configs of a service, by their names in the cluster.
-fn uses(kind: FileKind, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<(String, FileTarget)> {
+fn uses(
+    kind: SecretOrConfigKind,
+    service: &Fields<'_>,
+    scope: &Scope<'_>,
+) -> Vec<(String, SecretOrConfigTarget)> {
     let (section, findings) = (section_key(kind), service.findings);
     let read = |item: &Node| {
         let (source, target) = match &item.value {
@@ -48,21 +52,27 @@ fn uses(kind: FileKind, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<(String,
     uses
 }
 
-fn default_target(name: String) -> FileTarget {
+fn default_target(name: String) -> SecretOrConfigTarget {
     let (uid, gid) = ("0".to_owned(), "0".to_owned());
-    FileTarget { name, uid, gid, mode: Some(FileTarget::DEFAULT_MODE), ..FileTarget::default() }
+    SecretOrConfigTarget {
+        name,
+        uid,
+        gid,
+        mode: Some(SecretOrConfigTarget::DEFAULT_MODE),
+        ..SecretOrConfigTarget::default()
+    }
 }
 
-fn long_use(fields: &Fields<'_>) -> (String, FileTarget) {
+fn long_use(fields: &Fields<'_>) -> (String, SecretOrConfigTarget) {
     let source = fields.text("source").unwrap_or_default();
     let default = default_target(source.clone());
     let text = |key| fields.text(key).filter(|text| !text.is_empty());
-    let target = FileTarget {
+    let target = SecretOrConfigTarget {
         name: text("target").unwrap_or(default.name),
         uid: text("uid").unwrap_or(default.uid),
         gid: text("gid").unwrap_or(default.gid),
         mode: mode::of_file(fields).or(default.mode),
-        ..FileTarget::default()
+        ..SecretOrConfigTarget::default()
     };
     (source, target)
 }

@@ -14,7 +14,6 @@ mod dotenv;
 mod export;
 mod fields;
 mod file_uses;
-mod files;
 mod inputs;
 mod keyed;
 mod keys;
@@ -30,6 +29,7 @@ mod problem;
 mod relations;
 mod resources;
 mod scope;
+mod secrets_and_configs;
 mod sections;
 mod service;
 mod stack;
@@ -44,7 +44,9 @@ pub use export::{Exported, Running, export};
 pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};
 pub use load::{read_stack, read_stack_with};
 pub use problem::{At, Problem};
-pub use stack::{Condition, Contents, Dependency, IMAGE, Stack, StackFile, StackNetwork, StackService};
+pub use stack::{
+    Condition, Contents, Dependency, IMAGE, Stack, StackNetwork, StackSecretOrConfig, StackService,
+};
 pub use yaml::MAX_FILE_BYTES;
 
 #[cfg(test)]

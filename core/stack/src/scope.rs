@@ -1,13 +1,13 @@
 //! The objects of a stack that its services can refer to.
 
 use crate::budget::Budget;
-use crate::files::DeclaredFile;
 use crate::inputs::Inputs;
 use crate::objects::Volume;
+use crate::secrets_and_configs::DeclaredSecretOrConfig;
 use crate::stack::StackNetwork;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 
 /// The objects by their keys in the file.
 pub struct Scope<'s> {
@@ -16,6 +16,6 @@ pub struct Scope<'s> {
     pub is_remote: bool,
     pub networks: BTreeMap<String, StackNetwork>,
     pub volumes: BTreeMap<String, Volume>,
-    pub files: BTreeMap<(FileKind, String), DeclaredFile>,
+    pub files: BTreeMap<(SecretOrConfigKind, String), DeclaredSecretOrConfig>,
     pub budget: Budget,
 }

@@ -2,13 +2,13 @@
 
 use crate::budget::Budget;
 use crate::fields::{Fields, Findings};
-use crate::files::{load_used, read_files};
 use crate::inputs::Inputs;
 use crate::keys;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::read_volumes;
 use crate::relations::resolve;
 use crate::scope::Scope;
+use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::yaml::{Entry, Node};
@@ -38,7 +38,7 @@ pub fn read_sections(
         is_remote,
         networks: read_networks(&top, inputs.stack),
         volumes: read_volumes(&top, inputs),
-        files: read_files(&top, inputs.stack),
+        files: read_secrets_and_configs(&top, inputs.stack),
         budget: Budget::default(),
     };
     if top.peek("name").and_then(Node::as_text) == Some(inputs.stack) {

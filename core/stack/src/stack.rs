@@ -5,7 +5,7 @@ use crate::problem::Problem;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{FileKind, NetworkSpec};
+use swarm_model::{NetworkSpec, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -51,7 +51,7 @@ pub const IMAGE: &str = "com.docker.stack.image";
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stack {
     pub networks: Vec<StackNetwork>,
-    pub files: Vec<StackFile>,
+    pub files: Vec<StackSecretOrConfig>,
     /// Each service comes after those that it depends on.
     pub services: Vec<StackService>,
     /// The full names of the services that are left out because none of their profiles is active.
@@ -72,9 +72,9 @@ pub struct StackNetwork {
 
 /// A secret or config.
 #[derive(Debug, Clone, PartialEq)]
-pub struct StackFile {
+pub struct StackSecretOrConfig {
     pub at: At,
-    pub kind: FileKind,
+    pub kind: SecretOrConfigKind,
     pub name: String,
     /// `None` for an external secret or config, which must exist already.
     pub contents: Option<Contents>,

@@ -5,7 +5,7 @@
 
 use core::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
-use swarm_model::{EndpointId, FileId, NetworkId, NodeId, ServiceId, TaskId};
+use swarm_model::{EndpointId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
@@ -70,7 +70,7 @@ pub enum Event {
     /// The record of a local volume was written or removed.
     VolumesChanged,
     /// A secret or config was created, changed or removed.
-    FileChanged(FileId),
+    FileChanged(SecretOrConfigId),
     /// A node has its first endpoint on a network, or no longer has one.
     PresenceChanged {
         network: NetworkId,

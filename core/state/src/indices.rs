@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use swarm_model::{
-    DnsName, Endpoint, EndpointId, FileId, FileKind, HostPort, MacAddr, Network, NetworkId, NodeId, Revision,
-    ServiceId, Slot, SlotId, Task, TaskId, Vni, Volume,
+    DnsName, Endpoint, EndpointId, HostPort, MacAddr, Network, NetworkId, NodeId, Revision, SecretOrConfigId,
+    SecretOrConfigKind, ServiceId, Slot, SlotId, Task, TaskId, Vni, Volume,
 };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub struct Indices {
     pub closing_volumes: BTreeMap<(NodeId, String), BTreeSet<TaskId>>,
     /// For each name of a volume, the services and slots that have a record of it. No empty maps or sets.
     pub volume_slots: BTreeMap<String, BTreeMap<DnsName, BTreeSet<u32>>>,
-    pub file_names: BTreeMap<(FileKind, String), FileId>,
+    pub file_names: BTreeMap<(SecretOrConfigKind, String), SecretOrConfigId>,
 }
 
 /// The virtual IP of an alias, and the endpoints that have the alias. Never without endpoints.

@@ -2,8 +2,8 @@
 
 use crate::State;
 use crate::limits::{
-    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_FILES, MAX_NETWORKS, MAX_NODES, MAX_SERVICES, MAX_SLOTS,
-    MAX_TASKS, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
+    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_NETWORKS, MAX_NODES, MAX_SECRETS_AND_CONFIGS, MAX_SERVICES,
+    MAX_SLOTS, MAX_TASKS, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
 };
 use crate::pool::{KeptAddress, Leases, Retirement, UNTIL_RELEASED, is_reserved};
 use alloc::collections::BTreeSet;
@@ -54,7 +54,7 @@ impl State {
             ("tasks", tables.tasks.len(), MAX_TASKS),
             ("slots", tables.slots.len(), MAX_SLOTS),
             ("volumes", tables.volumes.len(), MAX_VOLUMES),
-            ("secrets and configs", tables.files.len(), MAX_FILES),
+            ("secrets and configs", tables.files.len(), MAX_SECRETS_AND_CONFIGS),
         ];
         for (what, count, limit) in counts.into_iter().filter(|(_, count, limit)| count > limit) {
             problems.push(format!("{count} {what}, more than {limit}"));

@@ -33,7 +33,7 @@ pub const MAX_TASKS_PER_COMMAND: usize = 64;
 /// snapshot. A current spec counts three times, so this admits 64 MiB of them.
 pub const MAX_SPEC_BYTES: usize = 192 * 1024 * 1024;
 /// Secrets and configs of one cluster.
-pub const MAX_FILES: usize = 2_000;
+pub const MAX_SECRETS_AND_CONFIGS: usize = 2_000;
 /// Size of the contents of all secrets and configs. Each manager has them in memory, and in each snapshot.
 pub const MAX_FILE_BYTES: usize = 20 * 1024 * 1024;
 /// Size of one object in the log. The size is estimated from the text and a fixed size for each field, and the estimate is never

@@ -17,8 +17,8 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarm_model::duration::approximate_ms;
 use swarm_model::{
-    Availability, DnsName, Driver, EndpointId, FileId, FileKind, HostPort, MacAddr, NetworkId, NodeId,
-    NodeState, Revision, ServiceId, ShortPrefix, TaskId, TokenId, UserId, Vni,
+    Availability, DnsName, Driver, EndpointId, HostPort, MacAddr, NetworkId, NodeId, NodeState, Revision,
+    SecretOrConfigId, SecretOrConfigKind, ServiceId, ShortPrefix, TaskId, TokenId, UserId, Vni,
 };
 
 /// The class of a rejection, from which gRPC and exit codes are derived.
@@ -308,21 +308,21 @@ pub enum Refusal {
     #[error("node {0:?} is still a member of the cluster")]
     VolumeNodeIsMember(String),
     #[error("{kind} {reference} not found")]
-    FileNotFound { kind: FileKind, reference: String },
+    FileNotFound { kind: SecretOrConfigKind, reference: String },
     #[error("secret or config {0} was removed meanwhile")]
-    FileGone(FileId),
+    FileGone(SecretOrConfigId),
     #[error("a secret or config with ID {0} already exists")]
-    FileExists(FileId),
+    FileExists(SecretOrConfigId),
     #[error("{kind} {name} already exists")]
-    FileNameTaken { kind: FileKind, name: String, id: FileId },
+    FileNameTaken { kind: SecretOrConfigKind, name: String, id: SecretOrConfigId },
     #[error("{0} data must be larger than 0 and less than {limit} bytes", limit = .0.size_limit())]
-    FileSize(FileKind),
+    FileSize(SecretOrConfigKind),
     #[error(
         "update out of sequence: {kind} \"{name}\" has changed since it was read (revision {found}, not {expected}); inspect it and try again"
     )]
-    FileChanged { kind: FileKind, name: String, expected: Revision, found: Revision },
+    FileChanged { kind: SecretOrConfigKind, name: String, expected: Revision, found: Revision },
     #[error("{kind} '{name}' is in use by the following service{}", ServiceList(.services))]
-    FileInUse { kind: FileKind, name: String, services: Vec<DnsName> },
+    FileInUse { kind: SecretOrConfigKind, name: String, services: Vec<DnsName> },
     #[error(
         "service \"{name}\" cannot have {wanted} replicas: the other services have {others}, and the limit of the cluster is {limit}"
     )]

@@ -6,7 +6,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    DnsName, Endpoint, FileId, IssuedToken, Network, NetworkId, Node, Revision, ServiceId, TaskId, User,
+    DnsName, Endpoint, IssuedToken, Network, NetworkId, Node, Revision, SecretOrConfigId, ServiceId, TaskId,
+    User,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +53,7 @@ pub enum Reply {
         refused: Vec<(TaskId, Refusal)>,
     },
     /// The secret or config that was created or updated.
-    File(FileId),
+    File(SecretOrConfigId),
     /// The names of the volumes whose records were changed, sorted.
     Volumes(Vec<String>),
 }

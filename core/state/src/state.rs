@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use swarm_model::{
-    DATA_PATH_LEVEL, Endpoint, EndpointId, FileId, GOSSIP_PORT, Member, Network, NetworkId, Node, NodeId,
-    NodeState, READINESS_LEVEL, Readiness, Revision, Service, ServiceFile, ServiceId, Slot, SlotId, Task,
-    TaskId, VirtualAddress, Volume,
+    DATA_PATH_LEVEL, Endpoint, EndpointId, GOSSIP_PORT, Member, Network, NetworkId, Node, NodeId, NodeState,
+    READINESS_LEVEL, Readiness, Revision, SecretOrConfig, SecretOrConfigId, Service, ServiceId, Slot, SlotId,
+    Task, TaskId, VirtualAddress, Volume,
 };
 
 /// The replicated state. `clone` and `snapshot` copy pointers to rows, not rows.
@@ -211,13 +211,13 @@ impl State {
     }
 
     /// Adds a secret or config, or replaces its record. Its kind and name do not change.
-    pub(crate) fn put_file(&mut self, file: ServiceFile, events: &mut Vec<Event>) {
+    pub(crate) fn put_secret_or_config(&mut self, file: SecretOrConfig, events: &mut Vec<Event>) {
         events.push(Event::FileChanged(file.id));
         self.indices.file_names.insert((file.kind, file.name.clone()), file.id);
         self.tables.files.insert(file.id, Arc::new(file));
     }
 
-    pub(crate) fn remove_file(&mut self, id: FileId, events: &mut Vec<Event>) {
+    pub(crate) fn remove_file(&mut self, id: SecretOrConfigId, events: &mut Vec<Event>) {
         if let Some(file) = self.tables.files.remove(&id) {
             self.indices.file_names.remove(&(file.kind, file.name.clone()));
             events.push(Event::FileChanged(id));

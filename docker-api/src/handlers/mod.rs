@@ -2,11 +2,11 @@
 
 mod containers;
 mod events;
-mod files;
 mod logs;
 mod networks;
 mod node_logs;
 mod nodes;
+mod secrets_and_configs;
 mod server;
 mod services;
 mod swarm;
@@ -96,11 +96,11 @@ impl Api {
             Call::ListTasks => tasks::list(&self, &asked).await,
             Call::InspectTask(task) => tasks::inspect(&self, &task).await,
             Call::TaskLogs(task) => logs::of_task(&self, &task, &asked).await,
-            Call::ListFiles(kind) => files::list(&self, kind, &asked).await,
-            Call::InspectFile(kind, file) => files::inspect(&self, kind, &file).await,
-            Call::CreateFile(kind) => files::create(&self, kind, &asked).await,
-            Call::UpdateFile(kind, file) => files::update(&self, kind, &file, &asked).await,
-            Call::RemoveFile(kind, file) => files::remove(&self, kind, &file).await,
+            Call::ListFiles(kind) => secrets_and_configs::list(&self, kind, &asked).await,
+            Call::InspectFile(kind, file) => secrets_and_configs::inspect(&self, kind, &file).await,
+            Call::CreateFile(kind) => secrets_and_configs::create(&self, kind, &asked).await,
+            Call::UpdateFile(kind, file) => secrets_and_configs::update(&self, kind, &file, &asked).await,
+            Call::RemoveFile(kind, file) => secrets_and_configs::remove(&self, kind, &file).await,
         }
     }
 }

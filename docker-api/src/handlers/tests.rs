@@ -170,7 +170,7 @@ async fn secret_reaches_the_cluster_as_bytes() {
     assert_eq!((status, json(&body)), (201, json!({ "ID": WEB })));
     let request: pb::CreateFileRequest = cluster.last("CreateFile");
     assert_eq!((request.document.as_str(), request.data), (r#"{"Name":"s1"}"#, vec![0, 255]));
-    assert_eq!(request.kind, i32::from(pb::FileKind::Secret));
+    assert_eq!(request.kind, i32::from(pb::SecretOrConfigKind::Secret));
     let update = served.call("POST /v1.41/secrets/s1/update?version=7", &spec).await;
     assert_eq!(update, (200, String::new()));
     let request: pb::UpdateFileRequest = cluster.last("UpdateFile");

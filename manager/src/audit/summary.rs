@@ -263,10 +263,10 @@ impl AuditSummary for v1::RemoveServiceRequest {
 }
 
 fn file_kind(number: i32) -> &'static str {
-    match v1::FileKind::try_from(number) {
-        Ok(v1::FileKind::Secret) => "secret",
-        Ok(v1::FileKind::Config) => "config",
-        Ok(v1::FileKind::Unspecified) | Err(_) => "secret or config",
+    match v1::SecretOrConfigKind::try_from(number) {
+        Ok(v1::SecretOrConfigKind::Secret) => "secret",
+        Ok(v1::SecretOrConfigKind::Config) => "config",
+        Ok(v1::SecretOrConfigKind::Unspecified) | Err(_) => "secret or config",
     }
 }
 

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use swarm_model::{
-    Endpoint, EndpointId, FileId, FileKind, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision,
-    Service, ServiceId, ServiceMode, ServiceSpec, UpdatePhase,
+    Endpoint, EndpointId, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision, SecretOrConfigId,
+    SecretOrConfigKind, Service, ServiceId, ServiceMode, ServiceSpec, UpdatePhase,
 };
 use swarm_proto::v1::ClusterEvent;
 use swarm_services::TaskTemplate;
@@ -151,7 +151,7 @@ struct KnownObjects {
     /// `None` while nobody watches.
     endpoints: Option<KnownEndpoints>,
     services: BTreeMap<ServiceId, KnownService>,
-    files: BTreeMap<FileId, (FileKind, String, Revision)>,
+    files: BTreeMap<SecretOrConfigId, (SecretOrConfigKind, String, Revision)>,
 }
 
 impl KnownObjects {
@@ -233,7 +233,7 @@ impl KnownObjects {
         Some(details)
     }
 
-    fn file_event(&mut self, state: &State, id: FileId) -> Option<ClusterEvent> {
+    fn file_event(&mut self, state: &State, id: SecretOrConfigId) -> Option<ClusterEvent> {
         let Some(now) = state.file(&id) else {
             let (kind, name, _) = self.files.remove(&id)?;
             return Some(event(kind.as_str(), "remove", id.as_str(), &name, []));

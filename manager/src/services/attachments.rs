@@ -141,7 +141,8 @@ impl Attachments for AttachmentsService {
             let permit = self.ctx.access.admit(ApiListener::Tls, Method::FetchFile, request).await?.permit;
             let node = calling_node(&permit)?;
             let (file, version) = (parse("file", &permit.request().file, ID)?, permit.request().version);
-            let find = || self.ctx.replica.read(|state| state.file_for(&node, &file, version).cloned());
+            let find =
+                || self.ctx.replica.read(|state| state.secret_or_config_for(&node, &file, version).cloned());
             let mut found = find();
             if found.is_none() {
                 // Another manager may have sent the task, and these records may be older.

@@ -52,7 +52,7 @@ async fn secret_with_too_large_labels_is_rejected_with_its_name() {
     let host = Host::first().await;
     for bytes in [100_000, 3_000_000] {
         let document = json!({ "Name": "fat", "Labels": { "a": "x".repeat(bytes) } }).to_string();
-        let (kind, data) = (v1::FileKind::Secret.into(), b"x".into());
+        let (kind, data) = (v1::SecretOrConfigKind::Secret.into(), b"x".into());
         let request = v1::CreateFileRequest { kind, document, data, ..Default::default() };
         let error = host.control().await.create_file(request).await.unwrap_err();
         assert!(error.message().starts_with("secret \"fat\": "), "{error}");

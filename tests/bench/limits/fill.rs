@@ -6,7 +6,8 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use swarm_model::{
-    Engine, FileData, FileKind, Labels, Platform, Resources, Role, ServiceMode, ServiceSpec, UserRole,
+    Engine, Labels, Platform, Resources, Role, SecretOrConfigData, SecretOrConfigKind, ServiceMode,
+    ServiceSpec, UserRole,
 };
 use swarm_services::read_service;
 use swarm_state::{
@@ -14,8 +15,8 @@ use swarm_state::{
     RegisterNode, ServiceChange, UpdateService,
 };
 use swarm_state::{
-    MAX_ENDPOINTS, MAX_FILE_BYTES, MAX_FILES, MAX_NETWORKS, MAX_NODES, MAX_SERVICES, MAX_SPEC_BYTES,
-    MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
+    MAX_ENDPOINTS, MAX_FILE_BYTES, MAX_NETWORKS, MAX_NODES, MAX_SECRETS_AND_CONFIGS, MAX_SERVICES,
+    MAX_SPEC_BYTES, MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
 };
 
 /// The kinds of ids, after those of `seed`.
@@ -48,11 +49,13 @@ pub fn fill(seed: &mut SeedState) -> Result<()> {
         add_engine(seed, number.try_into()?)?;
     }
     add_access(seed)?;
-    for number in 0..MAX_FILES {
-        let (name, data) =
-            (format!("config-{number}"), Arc::new(FileData(vec![b'x'; MAX_FILE_BYTES / MAX_FILES])));
+    for number in 0..MAX_SECRETS_AND_CONFIGS {
+        let (name, data) = (
+            format!("config-{number}"),
+            Arc::new(SecretOrConfigData(vec![b'x'; MAX_FILE_BYTES / MAX_SECRETS_AND_CONFIGS])),
+        );
         let (id, document) = (id(FILE, number.try_into()?, 0), json!({ "Name": name }).to_string().into());
-        let kind = FileKind::Config;
+        let kind = SecretOrConfigKind::Config;
         seed.apply(Command::CreateFile(CreateFile { id, kind, name, document, data, is_template: false }))?;
     }
     (0..SERVICES).try_for_each(|number| add_service(seed, number))

@@ -5,20 +5,20 @@
 //! engine runs. The network plugin gives a task's container the endpoints that the managers have made for the task (`sandbox::container`).
 
 mod consent;
-mod files;
 mod log;
 mod networks;
 mod registry;
 mod runner;
+mod secrets_and_configs;
 mod supervisor;
 mod teardown;
 mod volumes;
 
 pub(crate) use consent::takes_tasks;
-pub(crate) use files::keep_removing_files;
 pub(crate) use log::read_log;
 pub(crate) use networks::task_networks;
 pub(crate) use registry::resolve_image;
+pub(crate) use secrets_and_configs::keep_removing_files;
 pub(crate) use supervisor::TASK_LABEL;
 pub(crate) use teardown::{remove_all, run_while_member};
 pub(crate) use volumes::find_volumes;

@@ -1,7 +1,7 @@
 //! Runs one task: starts its container, watches it, starts it again and stops it.
 
 use super::supervisor::TASK_LABEL;
-use super::{files, networks};
+use super::{networks, secrets_and_configs};
 use crate::WorkerError;
 use crate::concurrency::turns::in_turn;
 use crate::context::WorkerContext;
@@ -305,7 +305,7 @@ async fn start(
     }
     let networks = networks.map_err(StartError::NotYet)?;
     let here = this_host(host, docker);
-    let files = files::provide(host, task, &here).await?;
+    let files = secrets_and_configs::provide(host, task, &here).await?;
     let request = container_request(task, &here, &networks, &files).map_err(StartError::refused)?;
     fetch_image(host, docker, task).await?;
     in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await

@@ -1,6 +1,5 @@
 //! Commands about services, secrets and configs.
 
-pub mod files;
 pub mod images;
 pub mod logins;
 mod logs;
@@ -8,6 +7,7 @@ mod ls;
 pub mod ps;
 mod rm;
 mod scale;
+pub mod secrets_and_configs;
 pub mod stopping;
 mod update;
 pub mod wait;

@@ -4,7 +4,7 @@ use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::render::service::labels;
 use std::collections::BTreeMap;
-use swarm_model::{FileKind, STACK_LABEL};
+use swarm_model::{STACK_LABEL, SecretOrConfigKind};
 use swarm_proto::v1;
 
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub struct Cluster {
     /// By name.
     pub networks: BTreeMap<String, v1::Network>,
     /// By kind and name.
-    pub files: BTreeMap<(FileKind, String), v1::ServiceFile>,
+    pub files: BTreeMap<(SecretOrConfigKind, String), v1::ServiceFile>,
     /// By name.
     pub services: BTreeMap<String, v1::Service>,
 }
@@ -23,9 +23,11 @@ impl Cluster {
         let name =
             |network: &v1::Network| network.spec.as_ref().map(|spec| spec.name.clone()).unwrap_or_default();
         let mut files = BTreeMap::new();
-        for kind in [FileKind::Secret, FileKind::Config] {
-            let request =
-                v1::ListFilesRequest { kind: v1::FileKind::from(kind).into(), reference: String::new() };
+        for kind in [SecretOrConfigKind::Secret, SecretOrConfigKind::Config] {
+            let request = v1::ListFilesRequest {
+                kind: v1::SecretOrConfigKind::from(kind).into(),
+                reference: String::new(),
+            };
             let listed = call(client.control().list_files(request)).await?.files;
             files.extend(listed.into_iter().map(|file| ((kind, file.name.clone()), file)));
         }

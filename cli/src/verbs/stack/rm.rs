@@ -41,7 +41,7 @@ async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
     }
     for (kind, file) in files {
         let request = v1::RemoveFileRequest {
-            kind: v1::FileKind::from(kind).into(),
+            kind: v1::SecretOrConfigKind::from(kind).into(),
             reference: file.id.clone(),
             request_id: request_id()?,
         };

@@ -6,23 +6,26 @@ use crate::expand::{ExpandError, NoValue};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{AssignedTask, Escaped, FileData, FileId, FileKind, FileUse, Revision};
+use swarm_model::{
+    AssignedTask, Escaped, Revision, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind,
+    SecretOrConfigRef,
+};
 use swarm_spec::TaskTemplate;
 
 /// For all secrets and configs of one task, which are in the node's memory. A task can mount the same one many times.
 const MAX_TASK_FILE_BYTES: usize = 32 << 20;
 
 /// The stored data of secrets and configs, by ID and version.
-pub type FetchedFiles = BTreeMap<(FileId, Revision), FileData>;
+pub type FetchedContents = BTreeMap<(SecretOrConfigId, Revision), SecretOrConfigData>;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FileContentsError {
+pub enum SecretOrConfigContentsError {
     #[error(transparent)]
     Task(#[from] RequestError),
     #[error("invalid template in the {kind} at {}: {error}", Escaped(.target))]
-    Template { kind: FileKind, target: String, error: ExpandError },
+    Template { kind: SecretOrConfigKind, target: String, error: ExpandError },
     #[error("invalid template in the {kind} at {}: it is not UTF-8", Escaped(.target))]
-    NotText { kind: FileKind, target: String },
+    NotText { kind: SecretOrConfigKind, target: String },
     #[error("the secrets and configs of the task exceed the limit of {MAX_TASK_FILE_BYTES} bytes together")]
     TooLarge,
 }
@@ -31,15 +34,16 @@ pub enum FileContentsError {
 pub fn file_contents(
     task: &AssignedTask,
     host: &Host,
-    fetched: &FetchedFiles,
-) -> Result<Vec<FileData>, FileContentsError> {
-    let data = |used: &FileUse| fetched.get(&(used.file, used.version)).map_or(&[][..], |data| &data.0);
+    fetched: &FetchedContents,
+) -> Result<Vec<SecretOrConfigData>, SecretOrConfigContentsError> {
+    let data =
+        |used: &SecretOrConfigRef| fetched.get(&(used.file, used.version)).map_or(&[][..], |data| &data.0);
     let placeholders = placeholders(task, host);
     let template = TaskTemplate::parse(&task.template).map_err(RequestError::from)?;
     let env = expand_env(&template.container.env, &placeholders).map_err(RequestError::from)?;
     // For duplicate names, the last variable and the first secret or config win.
     let variables: BTreeMap<&str, &str> = env.iter().filter_map(|entry| entry.split_once('=')).collect();
-    let files: BTreeMap<(FileKind, &str), &FileUse> = task
+    let files: BTreeMap<(SecretOrConfigKind, &str), &SecretOrConfigRef> = task
         .files
         .iter()
         .rev()
@@ -51,16 +55,16 @@ pub fn file_contents(
     };
     let call = |function: &str, name: &str| match function {
         "env" => Ok(variables.get(name).copied().unwrap_or_default().into()),
-        "secret" => file(FileKind::Secret, name),
-        "config" => file(FileKind::Config, name),
+        "secret" => file(SecretOrConfigKind::Secret, name),
+        "config" => file(SecretOrConfigKind::Config, name),
         _ => Err(NoValue::Unknown),
     };
-    let expand = |used: &FileUse| {
+    let expand = |used: &SecretOrConfigRef| {
         let (kind, target) = (used.kind, used.target.clone());
         let Ok(text) = str::from_utf8(data(used)) else {
-            return Err(FileContentsError::NotText { kind, target });
+            return Err(SecretOrConfigContentsError::NotText { kind, target });
         };
-        placeholders.expand_file(text, &call).map_err(|error| FileContentsError::Template {
+        placeholders.expand_file(text, &call).map_err(|error| SecretOrConfigContentsError::Template {
             kind,
             target,
             error,
@@ -68,11 +72,15 @@ pub fn file_contents(
     };
     let (mut contents, mut total) = (Vec::new(), 0);
     for used in task.files.iter() {
-        let one = FileData(if used.is_template { expand(used)?.into_bytes() } else { data(used).to_vec() });
+        let one = SecretOrConfigData(if used.is_template {
+            expand(used)?.into_bytes()
+        } else {
+            data(used).to_vec()
+        });
         // A large template takes time even if its result is small.
         total += one.0.len().max(data(used).len());
         if total > MAX_TASK_FILE_BYTES {
-            return Err(FileContentsError::TooLarge);
+            return Err(SecretOrConfigContentsError::TooLarge);
         }
         contents.push(one);
     }
@@ -88,7 +96,7 @@ mod tests {
 
     /// The task has the secret `key`, and mounts the template `copies` times.
     fn filled(template: &str, key: &str, copies: usize) -> Result<String, String> {
-        let used = |number: u8, kind, target: &str| FileUse {
+        let used = |number: u8, kind, target: &str| SecretOrConfigRef {
             kind,
             file: Id::from_random([number; 16]),
             version: 1,
@@ -96,12 +104,16 @@ mod tests {
             uid: 0,
             gid: 0,
             mode: 0o444,
-            is_template: kind == FileKind::Config,
+            is_template: kind == SecretOrConfigKind::Config,
         };
-        let (secret, config) =
-            (used(1, FileKind::Secret, "/run/secrets/key"), used(2, FileKind::Config, "/app.conf"));
-        let fetched =
-            [((secret.file, 1), FileData(key.into())), ((config.file, 1), FileData(template.into()))];
+        let (secret, config) = (
+            used(1, SecretOrConfigKind::Secret, "/run/secrets/key"),
+            used(2, SecretOrConfigKind::Config, "/app.conf"),
+        );
+        let fetched = [
+            ((secret.file, 1), SecretOrConfigData(key.into())),
+            ((config.file, 1), SecretOrConfigData(template.into())),
+        ];
         let mut task = crate::testing::task(
             r#"{"ContainerSpec": {"Env": ["PORT=1", "PORT=80", "NODE={{.Node.Hostname}}"]}}"#,
         );

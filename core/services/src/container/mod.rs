@@ -9,7 +9,7 @@ mod security;
 pub use config::FieldError;
 pub(crate) use config::{INTERFACE_SYSCTLS, container_config, driver_options, find_invalid_env};
 pub(crate) use engine::ContainerConfig;
-pub use file_contents::{FetchedFiles, FileContentsError, file_contents};
+pub use file_contents::{FetchedContents, SecretOrConfigContentsError, file_contents};
 pub(crate) use security::seccomp_profile;
 
 use crate::engine_run::{ENGINE_RUN_LABEL, EngineRun};

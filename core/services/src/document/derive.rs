@@ -1,7 +1,7 @@
 //! Derives from a spec the values that managers base their decisions on.
 
 use super::error::DocumentError;
-use crate::files::read_uses;
+use crate::secrets_and_configs::read_uses;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

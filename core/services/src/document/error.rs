@@ -1,7 +1,7 @@
 //! Why a service is rejected.
 
 use crate::container::FieldError;
-use crate::files::FileError;
+use crate::secrets_and_configs::SecretOrConfigError;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use swarm_model::{ConstraintError, DnsName};
@@ -46,7 +46,7 @@ pub enum DocumentError {
     #[error(transparent)]
     Constraint(#[from] Box<ConstraintError>),
     #[error(transparent)]
-    File(#[from] FileError),
+    File(#[from] SecretOrConfigError),
     #[error("invalid template in service {0}: {1}")]
     Placeholder(DnsName, FieldError),
     #[error("{0}")]

@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::{Value, json};
-use swarm_model::{FileId, ServiceSpec as StoredSpec};
+use swarm_model::{SecretOrConfigId, ServiceSpec as StoredSpec};
 use swarm_spec::{Field, ServiceSpec, TaskTemplate};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -230,7 +230,7 @@ fn rows() -> impl Iterator<Item = (String, &'static str, Effect)> {
 
 /// A service in which the field at `path` can be set on its own.
 fn base(path: &str) -> Value {
-    let id = FileId::from_random([9; 16]);
+    let id = SecretOrConfigId::from_random([9; 16]);
     let mut document = json!({
         "EndpointSpec": { "Ports": [{ "TargetPort": 80 }] },
         "TaskTemplate": {

@@ -14,7 +14,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
 use service::Keys;
-use swarm_model::{FileKind, STACK_LABEL};
+use swarm_model::{STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
 use unique::{UniqueNames, file_stem};
 
@@ -121,7 +121,7 @@ enum Section {
     Services,
     Networks,
     Volumes,
-    Files(FileKind),
+    Files(SecretOrConfigKind),
 }
 
 /// Collects the networks, volumes and files that the services of a stack refer to.
@@ -133,7 +133,7 @@ struct Names<'r> {
     networks: Keys,
     volumes: Keys,
     /// Maps names in the swarm to keys in the file.
-    files: BTreeMap<(FileKind, String), String>,
+    files: BTreeMap<(SecretOrConfigKind, String), String>,
     notes: Vec<String>,
 }
 
@@ -158,7 +158,7 @@ impl<'r> Names<'r> {
         self.keys.entry(section).or_default().choose(name, key)
     }
 
-    fn file(&mut self, kind: FileKind, name: &str) -> String {
+    fn file(&mut self, kind: SecretOrConfigKind, name: &str) -> String {
         let key = self.key(Section::Files(kind), name);
         self.files.insert((kind, name.to_owned()), key.clone());
         key
@@ -169,10 +169,10 @@ impl<'r> Names<'r> {
         let (mut secrets, mut configs, mut files) = (Keys::default(), Keys::default(), Vec::new());
         for ((kind, name), key) in &self.files {
             let specs = self.running.configs.iter().map(|config| get(config, "Spec"));
-            let mut specs =
-                specs.filter(|spec| *kind == FileKind::Config && get(spec, "Name") == name.as_str());
+            let mut specs = specs
+                .filter(|spec| *kind == SecretOrConfigKind::Config && get(spec, "Name") == name.as_str());
             let Some((spec, data)) = specs.find_map(|spec| Some((spec, spec.get("Data")?.as_str()?))) else {
-                let list = if *kind == FileKind::Secret { &mut secrets } else { &mut configs };
+                let list = if *kind == SecretOrConfigKind::Secret { &mut secrets } else { &mut configs };
                 list.put(key, json!({ "name": name, "external": true }));
                 let command = format!("swarmctl {kind} create {} FILE", shell_word(name));
                 self.notes.push(format!("{kind} \"{name}\" cannot be exported; create it with `{command}`"));

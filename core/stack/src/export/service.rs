@@ -6,10 +6,10 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use core::time::Duration;
 use serde_json::{Map, Value as Json, json};
-use swarm_model::{Discovery, FailureAction, FileKind, PublishMode, ServiceMode, UpdateOrder};
+use swarm_model::{Discovery, FailureAction, PublishMode, SecretOrConfigKind, ServiceMode, UpdateOrder};
 use swarm_spec::{
-    Amounts, AppArmorMode, ContainerSpec, Device, DeviceRequest, FileTarget, Healthcheck, Placement, Port,
-    Privileges, RestartCondition, RestartPolicy, SeccompMode, ServiceSpec, UpdateConfig, image,
+    Amounts, AppArmorMode, ContainerSpec, Device, DeviceRequest, Healthcheck, Placement, Port, Privileges,
+    RestartCondition, RestartPolicy, SeccompMode, SecretOrConfigTarget, ServiceSpec, UpdateConfig, image,
 };
 
 const NS_PER_S: u64 = 1_000_000_000;
@@ -60,12 +60,12 @@ pub fn describe(key: &str, spec: &ServiceSpec, names: &mut Names<'_>) -> Json {
     let secrets = container.secrets.iter();
     service.put(
         "secrets",
-        secrets.filter_map(|one| file_use(FileKind::Secret, &one.name, &one.file, names)).collect(),
+        secrets.filter_map(|one| file_use(SecretOrConfigKind::Secret, &one.name, &one.file, names)).collect(),
     );
     let configs = container.configs.iter();
     service.put(
         "configs",
-        configs.filter_map(|one| file_use(FileKind::Config, &one.name, &one.file, names)).collect(),
+        configs.filter_map(|one| file_use(SecretOrConfigKind::Config, &one.name, &one.file, names)).collect(),
     );
     service.put("logging", keys([("driver", json!(log.name)), ("options", json!(log.options))]));
     let networks = if spec.task.networks.is_empty() { &spec.legacy_networks } else { &spec.task.networks };
@@ -170,12 +170,17 @@ fn security(privileges: &Privileges) -> Json {
 }
 
 /// `None` for a config that is not mounted, because the engine reads it itself.
-fn file_use(kind: FileKind, name: &str, file: &FileTarget, names: &mut Names<'_>) -> Option<Json> {
+fn file_use(
+    kind: SecretOrConfigKind,
+    name: &str,
+    file: &SecretOrConfigTarget,
+    names: &mut Names<'_>,
+) -> Option<Json> {
     if file.name.is_empty() {
         return None;
     }
     let unless_root = |id: &str| (id != "0").then_some(id).into();
-    let mode = file.mode.filter(|mode| *mode != FileTarget::DEFAULT_MODE);
+    let mode = file.mode.filter(|mode| *mode != SecretOrConfigTarget::DEFAULT_MODE);
     Some(keys([
         ("source", names.file(kind, name).into()),
         ("target", json!(file.name)),

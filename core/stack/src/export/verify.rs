@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use serde_json::Value as Json;
 use swarm_model::STACK_LABEL;
 use swarm_spec::object::join;
-use swarm_spec::{ContainerSpec, Field, FileTarget, ServiceSpec, Style, capability_name, image};
+use swarm_spec::{ContainerSpec, Field, SecretOrConfigTarget, ServiceSpec, Style, capability_name, image};
 
 /// Returns a note for each difference. `services` are by their keys in the file, `networks` as Docker's API lists them.
 pub fn differences(
@@ -106,7 +106,7 @@ fn normalize_container(container: &mut ContainerSpec) {
     container.secrets.sort_by(|one, other| one.name.cmp(&other.name));
     container.configs.sort_by(|one, other| one.name.cmp(&other.name));
     let secrets = container.secrets.iter_mut().map(|one| (&mut one.id, &mut one.file));
-    for (id, FileTarget { uid, gid, .. }) in
+    for (id, SecretOrConfigTarget { uid, gid, .. }) in
         secrets.chain(container.configs.iter_mut().map(|one| (&mut one.id, &mut one.file)))
     {
         id.clear();

@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::mem::take;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 use swarm_spec::{Mode, Mount, ServiceSpec, image};
 
 /// A reason to update a service.
@@ -23,7 +23,7 @@ pub enum Change {
     Environment(Vec<String>),
     /// Any other part of the spec, named as in a stack file.
     Setting(&'static str),
-    FileData(FileKind, String),
+    SecretOrConfigData(SecretOrConfigKind, String),
     RegistryLogin,
     ReleasedPorts(Vec<u16>),
     RetryRollout,

@@ -2,7 +2,7 @@
 
 use super::Deployed;
 use super::services::changes_mode;
-use crate::{Problem, Stack, StackFile, StackNetwork, StackService};
+use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -38,7 +38,7 @@ fn network_conflict(network: &StackNetwork, deployed: &Deployed) -> Option<Strin
     })
 }
 
-fn file_conflict(file: &StackFile, deployed: &Deployed) -> Option<String> {
+fn file_conflict(file: &StackSecretOrConfig, deployed: &Deployed) -> Option<String> {
     let (kind, name) = (file.kind, &file.name);
     if let Some(Err(reason)) = file.contents.as_ref().map(|contents| kind.check_size(name, &contents.data)) {
         return Some(reason);

@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{FileKind, NetworkSpec, SLOTS_LEVEL, STACK_LABEL};
+use swarm_model::{NetworkSpec, SLOTS_LEVEL, STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::{Driver, ServiceSpec};
 
 /// All maps are by name.
@@ -12,7 +12,7 @@ pub struct Deployed {
     pub feature_level: u32,
     pub nodes: u32,
     pub networks: BTreeMap<String, NetworkSpec>,
-    pub files: BTreeMap<(FileKind, String), DeployedFile>,
+    pub files: BTreeMap<(SecretOrConfigKind, String), DeployedSecretOrConfig>,
     pub services: BTreeMap<String, DeployedService>,
     /// The stack's volumes in the engines that were asked.
     pub volumes: Vec<DeployedVolume>,
@@ -20,7 +20,7 @@ pub struct Deployed {
 
 /// A secret or config.
 #[derive(Debug, Clone, Default)]
-pub struct DeployedFile {
+pub struct DeployedSecretOrConfig {
     pub id: String,
     pub labels: BTreeMap<String, String>,
     pub is_template: bool,
@@ -69,11 +69,11 @@ impl Deployed {
 }
 
 impl DeployedService {
-    pub(super) fn uses(&self, kind: FileKind, id: &str) -> bool {
+    pub(super) fn uses(&self, kind: SecretOrConfigKind, id: &str) -> bool {
         let container = &self.spec.task.container;
         match kind {
-            FileKind::Secret => container.secrets.iter().any(|secret| secret.id == id),
-            FileKind::Config => container.configs.iter().any(|config| config.id == id),
+            SecretOrConfigKind::Secret => container.secrets.iter().any(|secret| secret.id == id),
+            SecretOrConfigKind::Config => container.configs.iter().any(|config| config.id == id),
         }
     }
 

@@ -66,7 +66,7 @@ impl fmt::Display for Change {
             Self::Replicas { from, to } => write!(f, "replicas {from} → {to}"),
             Self::Environment(names) => write!(f, "environment {}", names.join(" ")),
             Self::Setting(name) => f.write_str(name),
-            Self::FileData(kind, name) => write!(f, "{kind} {name}"),
+            Self::SecretOrConfigData(kind, name) => write!(f, "{kind} {name}"),
             Self::RegistryLogin => f.write_str("registry login"),
             Self::ReleasedPorts(ports) => write!(f, "release port {} for another service", join(ports, " ")),
             Self::RetryRollout => f.write_str("retry the paused update"),

@@ -14,14 +14,14 @@ mod services;
 mod warnings;
 
 pub use changes::{Change, spec_changes};
-pub use deployed::{Comparison, Deployed, DeployedFile, DeployedService, DeployedVolume};
+pub use deployed::{Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume};
 
-use crate::{At, Contents, Problem, Stack, StackFile};
+use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use orphans::Pruned;
-use swarm_model::{FileKind, NetworkSpec};
+use swarm_model::{NetworkSpec, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -71,11 +71,11 @@ pub enum Until {
 pub enum Action {
     CreateNetwork(Box<NetworkSpec>),
     CreateFile {
-        kind: FileKind,
+        kind: SecretOrConfigKind,
         contents: Contents,
     },
     UpdateFile {
-        kind: FileKind,
+        kind: SecretOrConfigKind,
         id: String,
         contents: Contents,
         data: Comparison,
@@ -141,7 +141,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     })
 }
 
-fn file_step(stack: &str, file: &StackFile, deployed: &Deployed) -> Option<Step> {
+fn file_step(stack: &str, file: &StackSecretOrConfig, deployed: &Deployed) -> Option<Step> {
     let (kind, contents) = (file.kind, file.contents.clone()?);
     let action = match deployed.files.get(&(kind, file.name.clone())) {
         None => Action::CreateFile { kind, contents },

@@ -10,7 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 use swarm_spec::ServiceSpec;
 
 pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
@@ -67,7 +67,7 @@ fn update(
     for (kind, name) in files(&service.spec).into_iter().filter(|_| deployed.can_redeploy()) {
         let file = deployed.files.get(&(kind, name.clone())).filter(|file| known.uses(kind, &file.id));
         if file.is_some_and(|file| file.data != Comparison::Same || known.outdated_files.contains(&file.id)) {
-            changes.push(Change::FileData(kind, name.clone()));
+            changes.push(Change::SecretOrConfigData(kind, name.clone()));
         }
     }
     changes.extend((known.registry_login != Comparison::Same).then_some(Change::RegistryLogin));
@@ -89,10 +89,10 @@ fn update(
 }
 
 /// The secrets and configs that the spec uses, by name.
-fn files(spec: &ServiceSpec) -> BTreeSet<(FileKind, &String)> {
+fn files(spec: &ServiceSpec) -> BTreeSet<(SecretOrConfigKind, &String)> {
     let container = &spec.task.container;
-    let secrets = container.secrets.iter().map(|secret| (FileKind::Secret, &secret.name));
-    secrets.chain(container.configs.iter().map(|config| (FileKind::Config, &config.name))).collect()
+    let secrets = container.secrets.iter().map(|secret| (SecretOrConfigKind::Secret, &secret.name));
+    secrets.chain(container.configs.iter().map(|config| (SecretOrConfigKind::Config, &config.name))).collect()
 }
 
 pub fn changes_mode(before: &ServiceSpec, now: &ServiceSpec) -> bool {

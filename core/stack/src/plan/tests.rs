@@ -13,7 +13,11 @@ fn execute(deployed: &mut Deployed, step: &Step) {
     match step.action.clone() {
         Action::CreateNetwork(spec) => drop(deployed.networks.insert(id, *spec)),
         Action::CreateFile { kind, contents } | Action::UpdateFile { kind, contents, .. } => {
-            let file = DeployedFile { id: id.clone(), labels: contents.labels, ..DeployedFile::default() };
+            let file = DeployedSecretOrConfig {
+                id: id.clone(),
+                labels: contents.labels,
+                ..DeployedSecretOrConfig::default()
+            };
             deployed.files.insert((kind, id), file);
         }
         Action::RemoveService { .. } => drop(deployed.services.remove(&id)),

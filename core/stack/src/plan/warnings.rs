@@ -2,7 +2,7 @@
 
 use super::changes::with_existing_values;
 use super::{Comparison, Deployed};
-use crate::{Problem, Stack, StackFile, StackNetwork, StackService};
+use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -57,7 +57,7 @@ fn changed_network(network: &StackNetwork, deployed: &Deployed) -> Option<String
     })
 }
 
-fn shared_file(stack: &str, file: &StackFile, deployed: &Deployed) -> Option<String> {
+fn shared_file(stack: &str, file: &StackSecretOrConfig, deployed: &Deployed) -> Option<String> {
     let (kind, name) = (file.kind, &file.name);
     let known =
         deployed.files.get(&(kind, name.clone())).filter(|known| known.data == Comparison::Different)?;

@@ -10,7 +10,6 @@ mod closing_networks;
 mod cluster;
 mod endpoint;
 mod eviction;
-mod file;
 mod hand_over;
 mod key_generations;
 mod lock;
@@ -22,6 +21,7 @@ mod readiness;
 mod recovery;
 mod role;
 mod rollout;
+mod secrets_and_configs;
 mod service;
 mod slot;
 mod task;
@@ -124,9 +124,9 @@ impl Step<'_> {
             Command::StopTasks(tasks) => task::stop(self, tasks),
             Command::ReportTasks(report) => task_report::report(self, report),
             Command::NoteEngine(note) => node::note_engine(self, note),
-            Command::CreateFile(create) => file::create(self, create),
-            Command::UpdateFile(update) => file::update(self, update),
-            Command::RemoveFile { file } => file::remove(self, *file),
+            Command::CreateFile(create) => secrets_and_configs::create(self, create),
+            Command::UpdateFile(update) => secrets_and_configs::update(self, update),
+            Command::RemoveFile { file } => secrets_and_configs::remove(self, *file),
             Command::JudgeVersion(judge) => rollout::record_verdict(self, judge),
             Command::AnnounceStop(stop) => node::announce_stop(self, stop),
             Command::FinishHandOvers(tasks) => hand_over::finish(self, tasks),

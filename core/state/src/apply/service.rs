@@ -1,6 +1,6 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
-use super::{Step, capacity, file, ports, slot, task};
+use super::{Step, capacity, ports, secrets_and_configs, slot, task};
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::publishes_on_ingress;
 use crate::size;
@@ -29,7 +29,8 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         return Err(Refusal::Limit { what: "services".into(), limit: MAX_SERVICES });
     }
     check_new_name(spec.name.as_str()).map_err(|e| Refusal::Invalid(e.to_string()))?;
-    let spec = ServiceSpec { files: file::choose_versions(step, &spec.files, &[])?, ..spec.clone() };
+    let spec =
+        ServiceSpec { files: secrets_and_configs::choose_versions(step, &spec.files, &[])?, ..spec.clone() };
     capacity::check_replicas(step.state, &spec, None)?;
     check_spec(step, &spec)?;
     let service = Service {
@@ -59,7 +60,7 @@ pub fn remove(step: &mut Step<'_>, id: ServiceId) -> Result<Reply, Refusal> {
     slot::remove_all(step, id);
     let tasks: Vec<_> = step.state.tasks_of(&id).map(|task| task.id).collect();
     tasks.into_iter().for_each(|task| task::end_with_service(step, task));
-    file::forget_unused_versions(step);
+    secrets_and_configs::forget_unused_versions(step);
     Ok(Reply::Done)
 }
 

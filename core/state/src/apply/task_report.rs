@@ -1,7 +1,7 @@
 //! Records what nodes report about their tasks, and trims the history of ended tasks.
 
 use super::task::check_task_count;
-use super::{Step, file, node, slot, task_endpoints, volume};
+use super::{Step, node, secrets_and_configs, slot, task_endpoints, volume};
 use crate::limits::{MAX_FAILED_ATTEMPTS, MAX_MESSAGE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
 use crate::size;
 use crate::{Refusal, Reply, ReportTasks, State};
@@ -31,7 +31,7 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
         }
     }
     if has_any_ended {
-        file::forget_unused_versions(step);
+        secrets_and_configs::forget_unused_versions(step);
     }
     Ok(Reply::Done)
 }

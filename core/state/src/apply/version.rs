@@ -1,14 +1,14 @@
 //! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
 use super::service::{check_spec, choose_ports, existing};
-use super::{Step, capacity, file, slot};
+use super::{Step, capacity, secrets_and_configs, slot};
 use crate::{Event, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    EarlierVersion, FileId, FileUse, Revision, RolloutCause, Service, ServiceId, ServiceSpec, ServiceUpdate,
-    UpdatePhase,
+    EarlierVersion, Revision, RolloutCause, SecretOrConfigId, SecretOrConfigRef, Service, ServiceId,
+    ServiceSpec, ServiceUpdate, UpdatePhase,
 };
 
 const IN_PROGRESS: &str = "update in progress";
@@ -59,8 +59,8 @@ fn change_to(
         return Err(Refusal::ServiceModeChanged(before.spec.name.clone()));
     }
     let login = spec.login.clone().or_else(|| before.spec.login.clone());
-    let kept_versions: &[FileUse] = if update.is_redeploy { &[] } else { &before.spec.files };
-    let files = file::choose_versions(step, &spec.files, kept_versions)?;
+    let kept_versions: &[SecretOrConfigRef] = if update.is_redeploy { &[] } else { &before.spec.files };
+    let files = secrets_and_configs::choose_versions(step, &spec.files, kept_versions)?;
     let spec = Arc::new(ServiceSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
     check_spec(step, &spec)?;
@@ -161,7 +161,7 @@ pub fn roll_back(
     let EarlierVersion { version, spec } = target.cloned().ok_or_else(|| {
         Refusal::Invalid(format!("service {} does not have a previous spec", before.spec.name))
     })?;
-    file::check_versions(step, &spec)?;
+    secrets_and_configs::check_versions(step, &spec)?;
     check_spec(step, &spec)?;
     let ports = choose_ports(step, &spec, Some(before))?;
     let mut service = Service { ports, updated_ms: step.wall_ms, revision: step.index, ..before.clone() };
@@ -191,23 +191,23 @@ pub fn put(step: &mut Step<'_>, before: &Service, service: Service) {
 /// Removes the specs, secrets and configs of earlier versions that nothing needs anymore.
 pub fn forget_unused(step: &mut Step<'_>, service: ServiceId) {
     step.state.forget_unused_versions(service);
-    file::forget_unused_versions(step);
+    secrets_and_configs::forget_unused_versions(step);
 }
 
 /// Updates every service that uses another version of this secret or config to `version`, except the `deferred` ones.
-pub fn update_file_users(
+pub fn update_services_using(
     step: &mut Step<'_>,
-    file: FileId,
+    file: SecretOrConfigId,
     version: Revision,
     deferred: &[ServiceId],
 ) -> Result<(), Refusal> {
-    let is_outdated = |used: &FileUse| used.file == file && used.version != version;
+    let is_outdated = |used: &SecretOrConfigRef| used.file == file && used.version != version;
     let services = step.state.services().filter(|service| service.spec.files.iter().any(is_outdated));
     let services: Vec<Service> =
         services.filter(|service| !deferred.contains(&service.id)).cloned().collect();
     for before in services {
-        let renew = |used: &FileUse| match used.file == file {
-            true => FileUse { version, ..used.clone() },
+        let renew = |used: &SecretOrConfigRef| match used.file == file {
+            true => SecretOrConfigRef { version, ..used.clone() },
             false => used.clone(),
         };
         let files = before.spec.files.iter().map(renew).collect();

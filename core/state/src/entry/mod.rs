@@ -8,8 +8,8 @@
 //! managers have reported that they know it.
 
 pub mod access;
-pub mod files;
 pub mod root;
+pub mod secrets_and_configs;
 pub mod services;
 mod verb;
 
@@ -22,19 +22,19 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
-use files::{CreateFile, UpdateFile};
 use ipnet::IpNet;
 use root::RotateRoot;
+use secrets_and_configs::{CreateFile, UpdateFile};
 use serde::{Deserialize, Serialize};
 use services::{
     AnnounceStop, ChangeTasks, CreateService, JudgeVersion, NewTask, NoteEngine, ReassignVolumes,
     ReportTasks, UpdateService,
 };
 use swarm_model::{
-    Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, FileId, Incarnation, JoinSecrets,
-    Labels, MacAddr, ManagerInfo, NetworkId, NetworkSpec, NodeId, NodeState, NodeUpdate, PublishedPort,
-    Readiness, RequestId, Revision, Role, SandboxId, SecretBytes, ServiceId, SessionId, SettingsChange,
-    TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
+    Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, Incarnation, JoinSecrets, Labels,
+    MacAddr, ManagerInfo, NetworkId, NetworkSpec, NodeId, NodeState, NodeUpdate, PublishedPort, Readiness,
+    RequestId, Revision, Role, SandboxId, SecretBytes, SecretOrConfigId, ServiceId, SessionId,
+    SettingsChange, TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,7 +168,7 @@ pub enum Command {
     UpdateFile(UpdateFile),
     /// From an operator. Rejected while a service uses the secret or config. → `Done`.
     RemoveFile {
-        file: FileId,
+        file: SecretOrConfigId,
     },
     /// From the leader. → `Done`.
     JudgeVersion(JudgeVersion),

@@ -1,9 +1,9 @@
 //! Reads the state: objects by id, by name or by the reference that a user types.
 
-pub mod files;
 mod hand_overs;
 mod room;
 pub mod root;
+pub mod secrets_and_configs;
 pub mod services;
 mod slots;
 mod volumes;

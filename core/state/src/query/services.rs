@@ -5,8 +5,8 @@ use alloc::collections::BTreeSet;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
-    AssignedTask, DnsName, Endpoint, EndpointId, FileUse, HostBinding, HostPort, NetworkId, NodeId,
-    NodeState, Purpose, Readiness, Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
+    AssignedTask, DnsName, Endpoint, EndpointId, HostBinding, HostPort, NetworkId, NodeId, NodeState,
+    Purpose, Readiness, SecretOrConfigRef, Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
 };
 
 use super::only_prefix_match;
@@ -67,8 +67,9 @@ impl State {
 
     /// True if the networks, secrets and configs of a spec exist. Those of an earlier version may have been removed.
     pub fn has_attachments(&self, spec: &ServiceSpec) -> bool {
-        let has_file =
-            |used: &FileUse| self.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some());
+        let has_file = |used: &SecretOrConfigRef| {
+            self.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some())
+        };
         spec.networks.iter().all(|one| self.open_network(&one.network).is_some())
             && spec.files.iter().all(has_file)
     }

@@ -12,8 +12,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    Cluster, DnsName, Endpoint, EndpointId, FileId, IssuedToken, Network, NetworkId, Node, NodeId, Revision,
-    Service, ServiceFile, ServiceId, SessionId, Slot, SlotId, Task, TaskId, TokenId, User, UserId, Volume,
+    Cluster, DnsName, Endpoint, EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, Revision,
+    SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, Slot, SlotId, Task, TaskId, TokenId,
+    User, UserId, Volume,
 };
 
 /// The rows are behind `Arc`, so a clone for a snapshot copies only pointers, and a later change copies only one row.
@@ -47,7 +48,7 @@ pub struct Tables {
     pub tasks: BTreeMap<TaskId, Arc<Task>>,
     /// Since `SERVICES_LEVEL`.
     #[serde(default, with = "rows")]
-    pub files: BTreeMap<FileId, Arc<ServiceFile>>,
+    pub files: BTreeMap<SecretOrConfigId, Arc<SecretOrConfig>>,
     /// Since `SLOTS_LEVEL`.
     #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
     pub slots: BTreeMap<(ServiceId, SlotId), Arc<Slot>>,

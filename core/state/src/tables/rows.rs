@@ -6,8 +6,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use swarm_model::{
-    EndpointId, FileId, IssuedToken, Network, NetworkId, Node, NodeId, Service, ServiceFile, ServiceId, Slot,
-    SlotId, Task, TaskId, TokenId, User, UserId, Volume,
+    EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId, Service,
+    ServiceId, Slot, SlotId, Task, TaskId, TokenId, User, UserId, Volume,
 };
 
 /// A row that contains its key.
@@ -60,9 +60,9 @@ impl Row for Task {
         self.id
     }
 }
-impl Row for ServiceFile {
-    type Key = FileId;
-    fn key(&self) -> FileId {
+impl Row for SecretOrConfig {
+    type Key = SecretOrConfigId;
+    fn key(&self) -> SecretOrConfigId {
         self.id
     }
 }

@@ -1,7 +1,7 @@
 //! Generates random entries. They use few ids and small pools, so that they often concern the same objects.
 
 use super::builders::*;
-use super::{access, files, services};
+use super::{access, secrets_and_configs, services};
 use crate::*;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
@@ -179,10 +179,10 @@ fn command() -> impl Strategy<Value = Command> {
             }),
         4 => (0..NODES, 0u64..3).prop_map(|(n, session)| services::engine(n, session)),
         4 => (0..FILES, 0u8..3, any::<bool>()).prop_map(|(n, text, is_secret)| {
-            files::file(n, file_kind(is_secret), &format!("f{text}"), 10)
+            secrets_and_configs::file(n, file_kind(is_secret), &format!("f{text}"), 10)
         }),
         3 => (0..FILES, 0u8..3, option::weighted(0.2, 0u64..60), 0usize..4).prop_map(|(n, text, if_revision, bytes)| {
-            let data = (bytes > 0).then(|| Arc::new(FileData(vec![b'y'; bytes])));
+            let data = (bytes > 0).then(|| Arc::new(SecretOrConfigData(vec![b'y'; bytes])));
             Command::UpdateFile(UpdateFile { file: id(n), document: format!("{text}").into(), data, if_revision, deferred: Vec::new() })
         }),
         2 => (0..FILES).prop_map(|n| Command::RemoveFile { file: id(n) }),
@@ -310,8 +310,8 @@ fn verdict() -> impl Strategy<Value = Verdict> {
     ]))
 }
 
-fn file_kind(is_secret: bool) -> FileKind {
-    if is_secret { FileKind::Secret } else { FileKind::Config }
+fn file_kind(is_secret: bool) -> SecretOrConfigKind {
+    if is_secret { SecretOrConfigKind::Secret } else { SecretOrConfigKind::Config }
 }
 
 fn service_spec() -> impl Strategy<Value = ServiceSpec> {
@@ -323,7 +323,10 @@ fn service_spec() -> impl Strategy<Value = ServiceSpec> {
             ServiceSpec {
                 ports: port.into_iter().map(services::on_every_node).collect(),
                 discovery,
-                files: file.into_iter().map(|(n, secret)| files::used(file_kind(secret), n)).collect(),
+                files: file
+                    .into_iter()
+                    .map(|(n, secret)| secrets_and_configs::used(file_kind(secret), n))
+                    .collect(),
                 template: format!("{text}").into(),
                 ..services::service_spec("s", &networks)
             }

@@ -4,7 +4,7 @@
 //! what the real request would reject, unless the cluster changes in between.
 
 use super::service_warnings::cluster_warnings;
-use super::{file, network, service};
+use super::{network, secrets_and_configs, service};
 use crate::clock::now_ms;
 use crate::services::ManagerContext;
 use crate::services::failure::refusal;
@@ -80,11 +80,11 @@ impl StateCopy {
             Request::CreateFile(asked) => {
                 let id =
                     change.file_id.parse().map_err(|_| Status::invalid_argument("file_id must be an ID"))?;
-                (Command::CreateFile(file::create_command(id, asked)?), Vec::new(), true)
+                (Command::CreateFile(secrets_and_configs::create_command(id, asked)?), Vec::new(), true)
             }
             Request::UpdateFile(asked) => {
-                let before = file::find(state, asked.kind, &asked.reference)?;
-                let update = file::update_command(&before, asked)?;
+                let before = secrets_and_configs::find(state, asked.kind, &asked.reference)?;
+                let update = secrets_and_configs::update_command(&before, asked)?;
                 let has_new_data = update.data.as_ref().is_some_and(|data| *data != before.data);
                 (Command::UpdateFile(update), Vec::new(), has_new_data)
             }

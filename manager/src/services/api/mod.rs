@@ -6,7 +6,6 @@ mod check;
 mod cluster;
 mod endpoint;
 mod events;
-mod file;
 mod health;
 mod image;
 mod liveness;
@@ -16,6 +15,7 @@ mod node;
 mod page;
 mod records;
 mod root;
+mod secrets_and_configs;
 mod service;
 mod service_list;
 mod service_warnings;
@@ -368,7 +368,7 @@ impl Control for ControlService {
         let opened = self.open(Method::CreateFile, &request);
         let call = async {
             let permit = self.admit(Method::CreateFile, request).await?;
-            file::create(&self.ctx, permit).await.map(Response::new)
+            secrets_and_configs::create(&self.ctx, permit).await.map(Response::new)
         };
         opened.close(call).await
     }
@@ -378,7 +378,7 @@ impl Control for ControlService {
         let object = opened.object();
         let call = async {
             let permit = self.admit_fresh(Method::UpdateFile, request).await?;
-            file::update(&self.ctx, permit, &object).await.map(Response::new)
+            secrets_and_configs::update(&self.ctx, permit, &object).await.map(Response::new)
         };
         opened.close(call).await
     }
@@ -388,14 +388,14 @@ impl Control for ControlService {
         let object = opened.object();
         let call = async {
             let permit = self.admit_fresh(Method::RemoveFile, request).await?;
-            file::remove(&self.ctx, permit, &object).await.map(Response::new)
+            secrets_and_configs::remove(&self.ctx, permit, &object).await.map(Response::new)
         };
         opened.close(call).await
     }
 
     async fn list_files(&self, request: Request<ListFilesRequest>) -> Answer<ListFilesResponse> {
         let (permit, freshness) = self.admit_read(Method::ListFiles, request).await?;
-        Ok(freshness.mark(freshness.explain_error(file::list(&self.ctx, permit.request()))?))
+        Ok(freshness.mark(freshness.explain_error(secrets_and_configs::list(&self.ctx, permit.request()))?))
     }
 
     async fn list_volumes(&self, request: Request<ListVolumesRequest>) -> Answer<ListVolumesResponse> {

@@ -8,7 +8,7 @@ use std::error::Error;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{Endpoint, EndpointId, FileData, FileId, Network, RequestId, Revision};
+use swarm_model::{Endpoint, EndpointId, Network, RequestId, Revision, SecretOrConfigData, SecretOrConfigId};
 use swarm_proto::MAX_WHOLE_BYTES;
 use swarm_proto::v1::attachments_client::AttachmentsClient;
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
@@ -87,12 +87,16 @@ impl Calls {
     }
 
     /// Fetches a secret or config that a task of this node uses.
-    pub(crate) async fn fetch_file(&self, file: FileId, version: Revision) -> Result<FileData, WorkerError> {
+    pub(crate) async fn fetch_file(
+        &self,
+        file: SecretOrConfigId,
+        version: Revision,
+    ) -> Result<SecretOrConfigData, WorkerError> {
         let call = |channel| {
             let request = v1::FetchFileRequest { file: file.to_string(), version };
             async move { AttachmentsClient::new(channel).fetch_file(request).await }
         };
-        Ok(FileData(self.call(DEADLINE, call).await?.data))
+        Ok(SecretOrConfigData(self.call(DEADLINE, call).await?.data))
     }
 
     /// Waits until the networks that a container engine may use differ from those at revision `seen`, and returns them. `None` if the

@@ -8,12 +8,12 @@ use crate::error::CliError;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::{self, NodeState, RolloutPhase, TaskState, answer, planned_change::Request, question};
-use swarm_spec::{Driver, FileDocument};
+use swarm_spec::{Driver, SecretOrConfigDocument};
 use swarm_stack::Stack;
 use swarm_stack::plan::{
-    Change, Comparison, Deployed, DeployedFile, DeployedService, DeployedVolume, spec_changes,
+    Change, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume, spec_changes,
 };
 use tokio::task::JoinSet;
 
@@ -38,7 +38,7 @@ pub async fn read(
         services: services(cluster)?,
         volumes: find_volumes(client, stack).await?,
     };
-    compare_files(client, cluster, stack, &mut deployed).await?;
+    compare_secrets_and_configs(client, cluster, stack, &mut deployed).await?;
     compare_logins(client, cluster, logins, &mut deployed).await?;
     for service in stack.services.iter().filter_map(|service| cluster.services.get(&service.name)) {
         let is_backing_off = is_backing_off(client, service).await?;
@@ -66,11 +66,11 @@ pub async fn check_unchanged(client: &Client, stack: &Stack) -> Result<(), CliEr
     Ok(())
 }
 
-fn file(listed: &v1::ServiceFile) -> DeployedFile {
-    let document = FileDocument::parse(&listed.document).unwrap_or_default();
-    DeployedFile {
+fn file(listed: &v1::ServiceFile) -> DeployedSecretOrConfig {
+    let document = SecretOrConfigDocument::parse(&listed.document).unwrap_or_default();
+    DeployedSecretOrConfig {
         id: listed.id.clone(),
-        is_template: document.templating.name == FileDocument::TEMPLATE_DRIVER,
+        is_template: document.templating.name == SecretOrConfigDocument::TEMPLATE_DRIVER,
         labels: document.labels,
         data: Comparison::Same,
     }
@@ -114,7 +114,7 @@ async fn is_backing_off(client: &Client, service: &v1::Service) -> Result<bool, 
         .any(|task| task.wanted && task.status.as_ref().is_some_and(is_waiting)))
 }
 
-async fn compare_files(
+async fn compare_secrets_and_configs(
     client: &Client,
     cluster: &Cluster,
     stack: &Stack,
@@ -124,7 +124,7 @@ async fn compare_files(
     for file in &stack.files {
         let key = (file.kind, file.name.clone());
         let (Some(contents), Some(listed)) = (&file.contents, cluster.files.get(&key)) else { continue };
-        if file.kind == FileKind::Secret {
+        if file.kind == SecretOrConfigKind::Secret {
             secrets
                 .push((key, Request::UpdateFile(update_file(file.kind, &listed.id, &file.name, contents))));
         } else if listed.data != contents.data {

@@ -4,15 +4,15 @@ use super::ServiceLogins;
 use crate::client::request_id;
 use crate::error::CliError;
 use std::collections::BTreeMap;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::{self, planned_change::Request};
-use swarm_spec::{FileDocument, ServiceSpec};
+use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
 use swarm_stack::Contents;
 use swarm_stack::plan::{Action, Comparison, Deployed, Step};
 
 pub struct Requests<'d> {
     /// The IDs of secrets and configs by kind and name, including those that earlier steps have created.
-    file_ids: BTreeMap<(FileKind, String), String>,
+    file_ids: BTreeMap<(SecretOrConfigKind, String), String>,
     logins: &'d ServiceLogins,
 }
 
@@ -40,7 +40,7 @@ impl<'d> Requests<'d> {
                 is_ingress: false,
             }),
             Action::CreateFile { kind, contents } => Request::CreateFile(v1::CreateFileRequest {
-                kind: v1::FileKind::from(*kind).into(),
+                kind: v1::SecretOrConfigKind::from(*kind).into(),
                 document: file_document(&step.name, contents),
                 data: contents.data.clone(),
                 request_id,
@@ -86,16 +86,27 @@ impl<'d> Requests<'d> {
         let mut spec = spec.clone();
         let id = |kind, name: &str| self.file_ids.get(&(kind, name.to_owned())).cloned().unwrap_or_default();
         let container = &mut spec.task.container;
-        container.secrets.iter_mut().for_each(|secret| secret.id = id(FileKind::Secret, &secret.name));
-        container.configs.iter_mut().for_each(|config| config.id = id(FileKind::Config, &config.name));
+        container
+            .secrets
+            .iter_mut()
+            .for_each(|secret| secret.id = id(SecretOrConfigKind::Secret, &secret.name));
+        container
+            .configs
+            .iter_mut()
+            .for_each(|config| config.id = id(SecretOrConfigKind::Config, &config.name));
         spec.to_json().to_string()
     }
 }
 
 /// The request has no request ID.
-pub fn update_file(kind: FileKind, id: &str, name: &str, contents: &Contents) -> v1::UpdateFileRequest {
+pub fn update_file(
+    kind: SecretOrConfigKind,
+    id: &str,
+    name: &str,
+    contents: &Contents,
+) -> v1::UpdateFileRequest {
     v1::UpdateFileRequest {
-        kind: v1::FileKind::from(kind).into(),
+        kind: v1::SecretOrConfigKind::from(kind).into(),
         reference: id.to_owned(),
         document: file_document(name, contents),
         data: contents.data.clone(),
@@ -104,13 +115,13 @@ pub fn update_file(kind: FileKind, id: &str, name: &str, contents: &Contents) ->
 }
 
 fn file_document(name: &str, contents: &Contents) -> String {
-    let mut document = FileDocument {
+    let mut document = SecretOrConfigDocument {
         name: name.into(),
         labels: contents.labels.clone(),
-        ..FileDocument::showing(&["Labels"])
+        ..SecretOrConfigDocument::showing(&["Labels"])
     };
     if contents.is_template {
-        document.templating.name = FileDocument::TEMPLATE_DRIVER.into();
+        document.templating.name = SecretOrConfigDocument::TEMPLATE_DRIVER.into();
     }
     document.to_json().to_string()
 }

@@ -7,9 +7,9 @@ use crate::services::failure::{naming, refusal, unexpected};
 use crate::services::{ManagerContext, request_id};
 use std::sync::Arc;
 use swarm_identity::random;
-use swarm_model::{FileData, FileId, FileKind, Purpose, ServiceFile};
+use swarm_model::{Purpose, SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind};
 use swarm_proto::{enum_field, v1};
-use swarm_services::{FileError, FileSpec, read_file};
+use swarm_services::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 use swarm_state::{Command, CreateFile, Reply, UpdateFile, Verb};
 use tonic::Status;
 
@@ -28,16 +28,16 @@ pub async fn create(
     }
 }
 
-pub fn create_command(id: FileId, asked: v1::CreateFileRequest) -> Result<CreateFile, Status> {
+pub fn create_command(id: SecretOrConfigId, asked: v1::CreateFileRequest) -> Result<CreateFile, Status> {
     let kind = enum_field("kind", asked.kind)?;
-    let FileSpec { name, document, is_template } = read(kind, &asked.document)?;
-    let data = Arc::new(FileData(asked.data));
+    let SecretOrConfigSpec { name, document, is_template } = read(kind, &asked.document)?;
+    let data = Arc::new(SecretOrConfigData(asked.data));
     Ok(CreateFile { id, kind, name, document: document.into(), data, is_template })
 }
 
-fn read(kind: FileKind, document: &str) -> Result<FileSpec, Status> {
-    read_file(kind, document).map_err(|e| match e {
-        FileError::NotSupported(_) => Status::unimplemented(e.to_string()),
+fn read(kind: SecretOrConfigKind, document: &str) -> Result<SecretOrConfigSpec, Status> {
+    read_secret_or_config(kind, document).map_err(|e| match e {
+        SecretOrConfigError::NotSupported(_) => Status::unimplemented(e.to_string()),
         _ => Status::invalid_argument(e.to_string()),
     })
 }
@@ -62,12 +62,12 @@ pub async fn update(
     }
 }
 
-pub fn update_command(before: &ServiceFile, asked: v1::UpdateFileRequest) -> Result<UpdateFile, Status> {
-    let FileSpec { name, document, .. } = read(before.kind, &asked.document)?;
+pub fn update_command(before: &SecretOrConfig, asked: v1::UpdateFileRequest) -> Result<UpdateFile, Status> {
+    let SecretOrConfigSpec { name, document, .. } = read(before.kind, &asked.document)?;
     if name != before.name {
         return Err(Status::invalid_argument("only updates to Labels and Data are allowed"));
     }
-    let data = Some(FileData(asked.data)).filter(|data| !data.0.is_empty()).map(Arc::new);
+    let data = Some(SecretOrConfigData(asked.data)).filter(|data| !data.0.is_empty()).map(Arc::new);
     let deferred = asked.deferred_services.iter().map(|id| id.parse()).collect::<Result<_, _>>();
     let deferred =
         deferred.map_err(|_| Status::invalid_argument("deferred_services must be IDs of services"))?;
@@ -80,11 +80,12 @@ pub fn update_command(before: &ServiceFile, asked: v1::UpdateFileRequest) -> Res
     })
 }
 
-/// `kind` is a `v1::FileKind`.
-pub fn find(records: &impl Records, kind: i32, reference: &str) -> Result<ServiceFile, Status> {
+/// `kind` is a `v1::SecretOrConfigKind`.
+pub fn find(records: &impl Records, kind: i32, reference: &str) -> Result<SecretOrConfig, Status> {
     let kind = enum_field("kind", kind)?;
-    records
-        .read(|state| state.resolve_file(kind, reference, Purpose::Change).cloned().map_err(|e| refusal(&e)))
+    records.read(|state| {
+        state.resolve_secret_or_config(kind, reference, Purpose::Change).cloned().map_err(|e| refusal(&e))
+    })
 }
 
 /// Removes a secret or config that no service uses. The caller must have waited for current records.
@@ -98,7 +99,7 @@ pub async fn remove(
     if ctx.replica.read(|state| state.answered(&request, Verb::RemoveFile)) == Some(Reply::Done) {
         return Ok(v1::RemoveFileResponse::default());
     }
-    let ServiceFile { id, name, .. } = find(&*ctx.replica, asked.kind, &asked.reference)?;
+    let SecretOrConfig { id, name, .. } = find(&*ctx.replica, asked.kind, &asked.reference)?;
     object.set(&name, id.as_str());
     match ctx.proposer.propose(permit.map(|_| Command::RemoveFile { file: id }), request).await?.reply {
         Reply::Done => Ok(v1::RemoveFileResponse { id: id.to_string(), name }),
@@ -107,25 +108,26 @@ pub async fn remove(
 }
 
 pub fn list(ctx: &ManagerContext, request: &v1::ListFilesRequest) -> Result<v1::ListFilesResponse, Status> {
-    let kind: FileKind = enum_field("kind", request.kind)?;
+    let kind: SecretOrConfigKind = enum_field("kind", request.kind)?;
     let files = ctx.replica.read(|state| match request.reference.as_str() {
         "" => Ok(state.files().filter(|file| file.kind == kind).map(to_message).collect()),
         reference => {
-            let found = state.resolve_file(kind, reference, Purpose::Show).map_err(|e| refusal(&e));
+            let found =
+                state.resolve_secret_or_config(kind, reference, Purpose::Show).map_err(|e| refusal(&e));
             found.map(|file| vec![to_message(file)])
         }
     });
     Ok(v1::ListFilesResponse { files: files? })
 }
 
-fn to_message(file: &ServiceFile) -> v1::ServiceFile {
+fn to_message(file: &SecretOrConfig) -> v1::ServiceFile {
     v1::ServiceFile {
         id: file.id.to_string(),
         name: file.name.clone(),
         document: file.document.to_string(),
         data: match file.kind {
-            FileKind::Secret => Vec::new(),
-            FileKind::Config => file.data.0.clone(),
+            SecretOrConfigKind::Secret => Vec::new(),
+            SecretOrConfigKind::Config => file.data.0.clone(),
         },
         revision: file.revision,
         created_ms: file.created_ms,

@@ -1,18 +1,21 @@
 //! Rules for secrets and configs.
 
 use super::{Step, version};
-use crate::limits::{MAX_FILE_BYTES, MAX_FILES, MAX_OBJECT_BYTES};
+use crate::limits::{MAX_FILE_BYTES, MAX_OBJECT_BYTES, MAX_SECRETS_AND_CONFIGS};
 use crate::size;
 use crate::{CreateFile, Refusal, Reply, UpdateFile};
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{FileData, FileId, FileKind, FileUse, ServiceFile, ServiceSpec, is_file_name};
+use swarm_model::{
+    SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigRef, ServiceSpec,
+    is_secret_or_config_name,
+};
 
 pub fn create(step: &mut Step<'_>, create: &CreateFile) -> Result<Reply, Refusal> {
     let CreateFile { id, kind, name, document, data, is_template } = create;
-    if !is_file_name(name) {
+    if !is_secret_or_config_name(name) {
         let rule = "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must \
                     be [a-zA-Z0-9]";
         return Err(Refusal::Invalid(rule.into()));
@@ -25,11 +28,11 @@ pub fn create(step: &mut Step<'_>, create: &CreateFile) -> Result<Reply, Refusal
     }
     check_size(*kind, data)?;
     check_document(document)?;
-    if step.state.tables.files.len() >= MAX_FILES {
-        return Err(Refusal::Limit { what: "secrets and configs".into(), limit: MAX_FILES });
+    if step.state.tables.files.len() >= MAX_SECRETS_AND_CONFIGS {
+        return Err(Refusal::Limit { what: "secrets and configs".into(), limit: MAX_SECRETS_AND_CONFIGS });
     }
     check_total_size(step, data)?;
-    let file = ServiceFile {
+    let file = SecretOrConfig {
         id: *id,
         kind: *kind,
         name: name.clone(),
@@ -42,7 +45,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateFile) -> Result<Reply, Refusal
         updated_ms: step.wall_ms,
         revision: step.index,
     };
-    step.state.put_file(file, &mut step.events);
+    step.state.put_secret_or_config(file, &mut step.events);
     Ok(Reply::File(*id))
 }
 
@@ -53,7 +56,7 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
         return Err(Refusal::FileChanged { kind, name, expected, found });
     }
     check_document(&update.document)?;
-    let mut file = ServiceFile { document: Arc::clone(&update.document), ..(*before).clone() };
+    let mut file = SecretOrConfig { document: Arc::clone(&update.document), ..(*before).clone() };
     if let Some(data) = update.data.as_ref().filter(|data| **data != before.data) {
         check_size(file.kind, data)?;
         check_total_size(step, data)?;
@@ -62,33 +65,32 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
     }
     let version = file.version;
     if file != *before {
-        let file = ServiceFile { updated_ms: step.wall_ms, revision: step.index, ..file };
-        step.state.put_file(file, &mut step.events);
+        let file = SecretOrConfig { updated_ms: step.wall_ms, revision: step.index, ..file };
+        step.state.put_secret_or_config(file, &mut step.events);
     }
     // Services are updated even if the data is the same, because a service may have been rolled back to earlier data.
     if update.data.is_some() {
-        version::update_file_users(step, before.id, version, &update.deferred)?;
+        version::update_services_using(step, before.id, version, &update.deferred)?;
         forget_unused_versions(step);
     }
     Ok(Reply::File(before.id))
 }
 
-fn check_size(kind: FileKind, data: &FileData) -> Result<(), Refusal> {
+fn check_size(kind: SecretOrConfigKind, data: &SecretOrConfigData) -> Result<(), Refusal> {
     if (1..kind.size_limit()).contains(&data.0.len()) { Ok(()) } else { Err(Refusal::FileSize(kind)) }
 }
 
-fn check_total_size(step: &Step<'_>, data: &FileData) -> Result<(), Refusal> {
-    let bytes: usize = step.state.files().map(ServiceFile::bytes).sum();
+fn check_total_size(step: &Step<'_>, data: &SecretOrConfigData) -> Result<(), Refusal> {
+    let bytes: usize = step.state.files().map(SecretOrConfig::bytes).sum();
     if bytes + data.0.len() > MAX_FILE_BYTES {
         return Err(Refusal::Limit { what: "bytes of secrets and configs".into(), limit: MAX_FILE_BYTES });
     }
     Ok(())
 }
 
-pub fn remove(step: &mut Step<'_>, id: FileId) -> Result<Reply, Refusal> {
+pub fn remove(step: &mut Step<'_>, id: SecretOrConfigId) -> Result<Reply, Refusal> {
     let file = existing(step, id)?;
-    let services: Vec<_> =
-        step.state.services_with_file(id).map(|service| service.spec.name.clone()).collect();
+    let services: Vec<_> = step.state.services_using(id).map(|service| service.spec.name.clone()).collect();
     if !services.is_empty() {
         return Err(Refusal::FileInUse { kind: file.kind, name: file.name.clone(), services });
     }
@@ -99,46 +101,46 @@ pub fn remove(step: &mut Step<'_>, id: FileId) -> Result<Reply, Refusal> {
 /// Chooses the version of each secret and config of a service. One that the service already uses keeps its version; others get the latest.
 pub fn choose_versions(
     step: &Step<'_>,
-    files: &[FileUse],
-    before: &[FileUse],
-) -> Result<Arc<[FileUse]>, Refusal> {
-    let choose = |used: &FileUse| {
+    files: &[SecretOrConfigRef],
+    before: &[SecretOrConfigRef],
+) -> Result<Arc<[SecretOrConfigRef]>, Refusal> {
+    let choose = |used: &SecretOrConfigRef| {
         let file = step.state.file(&used.file).filter(|file| file.kind == used.kind);
         let file = file.ok_or_else(|| missing(used))?;
         let had = before.iter().find(|other| other.file == used.file).map(|other| other.version);
         let version = had.filter(|version| file.data_of(*version).is_some()).unwrap_or(file.version);
-        Ok(FileUse { version, is_template: file.is_template, ..used.clone() })
+        Ok(SecretOrConfigRef { version, is_template: file.is_template, ..used.clone() })
     };
     files.iter().map(choose).collect()
 }
 
 /// The secrets and configs of an earlier version of a service must still exist.
 pub fn check_versions(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
-    let is_there = |used: &&FileUse| {
+    let is_there = |used: &&SecretOrConfigRef| {
         step.state.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some())
     };
     spec.files.iter().find(|used| !is_there(used)).map_or(Ok(()), |used| Err(missing(used)))
 }
 
-fn missing(used: &FileUse) -> Refusal {
+fn missing(used: &SecretOrConfigRef) -> Refusal {
     Refusal::FileNotFound { kind: used.kind, reference: used.file.to_string() }
 }
 
 /// Removes the earlier data that no service has or can go back to.
 pub fn forget_unused_versions(step: &mut Step<'_>) {
     let with_earlier = step.state.files().filter(|file| !file.earlier.is_empty());
-    let with_earlier: Vec<ServiceFile> = with_earlier.cloned().collect();
+    let with_earlier: Vec<SecretOrConfig> = with_earlier.cloned().collect();
     for mut file in with_earlier {
         let used = step.state.versions_in_use(&file.id);
         let kept = file.earlier.len();
         file.earlier.retain(|version, _| used.contains(version));
         if file.earlier.len() < kept {
-            step.state.put_file(file, &mut step.events);
+            step.state.put_secret_or_config(file, &mut step.events);
         }
     }
 }
 
-fn existing(step: &Step<'_>, id: FileId) -> Result<Arc<ServiceFile>, Refusal> {
+fn existing(step: &Step<'_>, id: SecretOrConfigId) -> Result<Arc<SecretOrConfig>, Refusal> {
     step.state.tables.files.get(&id).cloned().ok_or(Refusal::FileGone(id))
 }
 

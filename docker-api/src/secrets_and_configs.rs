@@ -7,14 +7,14 @@ use crate::services::document;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
-use swarm_model::{FileKind, rfc3339};
+use swarm_model::{SecretOrConfigKind, rfc3339};
 use swarm_proto::v1 as pb;
 
 pub const FILTERS: [&str; 4] = ["id", "name", "names", "label"];
 
-pub fn file(kind: FileKind, file: &pb::ServiceFile) -> Value {
+pub fn file(kind: SecretOrConfigKind, file: &pb::ServiceFile) -> Value {
     let mut spec = document(&file.document);
-    if kind == FileKind::Config {
+    if kind == SecretOrConfigKind::Config {
         set(&mut spec, "Data", BASE64_STANDARD.encode(&file.data));
     }
     json!({
@@ -59,15 +59,15 @@ mod tests {
 
     #[test]
     fn only_configs_show_their_data() {
-        let config = file(FileKind::Config, &stored());
+        let config = file(SecretOrConfigKind::Config, &stored());
         assert_eq!((&config["Spec"]["Data"], &config["Version"]["Index"]), (&json!("dGV4dA=="), &json!(7)));
-        let secret = file(FileKind::Secret, &stored());
+        let secret = file(SecretOrConfigKind::Secret, &stored());
         assert_eq!(secret["Spec"], json!({ "Name": "app_tls", "Labels": { "a": "b" } }));
     }
 
     #[test]
     fn filters_select_files() {
-        let shown = file(FileKind::Secret, &stored());
+        let shown = file(SecretOrConfigKind::Secret, &stored());
         for (filters, expected) in [
             (r#"{"name":["app"]}"#, true),
             (r#"{"names":["app"]}"#, false),

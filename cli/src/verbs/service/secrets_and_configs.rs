@@ -1,36 +1,50 @@
 //! `secret` and `config`: list, create and remove secrets and configs.
 
-use crate::args::service::{FileCommand, FileCreateArgs, FileLsArgs, FileRmArgs};
+use crate::args::service::{
+    SecretOrConfigCommand, SecretOrConfigCreateArgs, SecretOrConfigLsArgs, SecretOrConfigRmArgs,
+};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
-use crate::render::service::FileRow;
+use crate::render::service::SecretOrConfigRow;
 use crate::render::words::changed;
 use crate::render::{Printer, sort::natural};
 use crate::stdio::{ErrorReport, print};
 use crate::verbs::input::read_argument;
 use serde_json::json;
 use std::collections::BTreeMap;
-use swarm_proto::v1::{self, FileKind};
+use swarm_proto::v1::{self};
 
-pub async fn dispatch(target: &Target, kind: FileKind, command: FileCommand) -> Result<(), CliError> {
+pub async fn dispatch(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    command: SecretOrConfigCommand,
+) -> Result<(), CliError> {
     match command {
-        FileCommand::Ls(args) => list(target, kind, args).await,
-        FileCommand::Create(args) => create(target, kind, args).await,
-        FileCommand::Rm(args) => remove(target, kind, args).await,
+        SecretOrConfigCommand::Ls(args) => list(target, kind, args).await,
+        SecretOrConfigCommand::Create(args) => create(target, kind, args).await,
+        SecretOrConfigCommand::Rm(args) => remove(target, kind, args).await,
     }
 }
 
-async fn list(target: &Target, kind: FileKind, args: FileLsArgs) -> Result<(), CliError> {
-    let printer = Printer::<FileRow>::list(&args.output)?;
+async fn list(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    args: SecretOrConfigLsArgs,
+) -> Result<(), CliError> {
+    let printer = Printer::<SecretOrConfigRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
     let request = v1::ListFilesRequest { kind: kind.into(), reference: String::new() };
     let files = call(client.control().list_files(request)).await?.files;
-    let mut rows: Vec<FileRow> = files.into_iter().map(FileRow::new).collect();
+    let mut rows: Vec<SecretOrConfigRow> = files.into_iter().map(SecretOrConfigRow::new).collect();
     rows.sort_by(|one, other| natural(&one.name, &other.name));
     print(&printer.rows(&rows, false)?)
 }
 
-async fn create(target: &Target, kind: FileKind, args: FileCreateArgs) -> Result<(), CliError> {
+async fn create(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    args: SecretOrConfigCreateArgs,
+) -> Result<(), CliError> {
     let data = read_contents(kind, &args)?;
     let labels: BTreeMap<String, String> = args.labels.into_iter().collect();
     let document = json!({ "Name": args.name, "Labels": labels }).to_string();
@@ -39,15 +53,20 @@ async fn create(target: &Target, kind: FileKind, args: FileCreateArgs) -> Result
     print(&format!("{}\n", call(client.control().create_file(request)).await?.id))
 }
 
-fn read_contents(kind: FileKind, args: &FileCreateArgs) -> Result<Vec<u8>, CliError> {
-    let kind = swarm_model::FileKind::try_from(kind).map_err(|e| CliError::Failed(e.to_string()))?;
+fn read_contents(kind: v1::SecretOrConfigKind, args: &SecretOrConfigCreateArgs) -> Result<Vec<u8>, CliError> {
+    let kind =
+        swarm_model::SecretOrConfigKind::try_from(kind).map_err(|e| CliError::Failed(e.to_string()))?;
     let data = read_argument(&args.file, kind.size_limit())
         .map_err(|e| CliError::Failed(format!("cannot read {}: {e}", args.file.display())))?;
     kind.check_size(&args.name, &data).map_err(CliError::Failed)?;
     Ok(data)
 }
 
-async fn remove(target: &Target, kind: FileKind, args: FileRmArgs) -> Result<(), CliError> {
+async fn remove(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    args: SecretOrConfigRmArgs,
+) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let mut errors = ErrorReport::default();
     for reference in &args.names {

@@ -5,16 +5,16 @@ use crate::answer::{self, Answer};
 use crate::asked::Asked;
 use crate::body::parse;
 use crate::error::ApiError;
-use crate::files::{FILTERS, file, is_listed, split};
 use crate::filter::Filters;
 use crate::json_array;
+use crate::secrets_and_configs::{FILTERS, file, is_listed, split};
 use crate::standing::require_manager;
 use hyper::StatusCode;
 use serde_json::{Value, json};
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1 as pb;
 
-pub async fn list(api: &Api, kind: FileKind, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn list(api: &Api, kind: SecretOrConfigKind, asked: &Asked) -> Result<Answer, ApiError> {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     require_manager(&api.calls.info().await?)?;
     let files = api.calls.files(kind, "").await?;
@@ -28,36 +28,41 @@ pub async fn list(api: &Api, kind: FileKind, asked: &Asked) -> Result<Answer, Ap
     .await
 }
 
-pub async fn inspect(api: &Api, kind: FileKind, reference: &str) -> Result<Answer, ApiError> {
+pub async fn inspect(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<Answer, ApiError> {
     require_manager(&api.calls.info().await?)?;
     Ok(answer::ok(&file(kind, &api.calls.file(kind, reference).await?)))
 }
 
-pub async fn create(api: &Api, kind: FileKind, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn create(api: &Api, kind: SecretOrConfigKind, asked: &Asked) -> Result<Answer, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let (document, data) = split(parse::<Value>(&asked.body)?)?;
-    let kind = pb::FileKind::from(kind).into();
+    let kind = pb::SecretOrConfigKind::from(kind).into();
     let request = pb::CreateFileRequest { kind, document, data, ..Default::default() };
     let created = api.calls.control().create_file(request).await.map_err(ApiError::of_change)?.into_inner();
     Ok(answer::json(StatusCode::CREATED, &json!({ "ID": created.id })))
 }
 
-pub async fn update(api: &Api, kind: FileKind, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn update(
+    api: &Api,
+    kind: SecretOrConfigKind,
+    reference: &str,
+    asked: &Asked,
+) -> Result<Answer, ApiError> {
     let version = asked.query.version()?;
     require_manager(&api.calls.info().await?)?;
     let reference = api.calls.file(kind, reference).await?.id;
     let (document, data) = split(parse::<Value>(&asked.body)?)?;
-    let (kind, if_revision) = (pb::FileKind::from(kind).into(), Some(version));
+    let (kind, if_revision) = (pb::SecretOrConfigKind::from(kind).into(), Some(version));
     let request =
         pb::UpdateFileRequest { kind, reference, document, data, if_revision, ..Default::default() };
     api.calls.control().update_file(request).await.map_err(ApiError::of_change)?;
     Ok(answer::empty(StatusCode::OK))
 }
 
-pub async fn remove(api: &Api, kind: FileKind, reference: &str) -> Result<Answer, ApiError> {
+pub async fn remove(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<Answer, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let reference = api.calls.file(kind, reference).await?.id;
-    let kind = pb::FileKind::from(kind).into();
+    let kind = pb::SecretOrConfigKind::from(kind).into();
     let request = pb::RemoveFileRequest { kind, reference, ..Default::default() };
     api.calls.control().remove_file(request).await.map_err(ApiError::of_change)?;
     Ok(answer::empty(StatusCode::NO_CONTENT))

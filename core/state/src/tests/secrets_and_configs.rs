@@ -9,8 +9,8 @@ use alloc::sync::Arc;
 use alloc::{format, vec};
 use swarm_model::*;
 
-pub fn file(n: u64, kind: FileKind, text: &str, bytes: usize) -> Command {
-    let data = Arc::new(FileData(vec![b'x'; bytes]));
+pub fn file(n: u64, kind: SecretOrConfigKind, text: &str, bytes: usize) -> Command {
+    let data = Arc::new(SecretOrConfigData(vec![b'x'; bytes]));
     Command::CreateFile(CreateFile {
         id: id(n),
         kind,
@@ -21,8 +21,8 @@ pub fn file(n: u64, kind: FileKind, text: &str, bytes: usize) -> Command {
     })
 }
 
-pub fn used(kind: FileKind, n: u64) -> FileUse {
-    FileUse {
+pub fn used(kind: SecretOrConfigKind, n: u64) -> SecretOrConfigRef {
+    SecretOrConfigRef {
         kind,
         file: id(n),
         version: 0,
@@ -36,28 +36,28 @@ pub fn used(kind: FileKind, n: u64) -> FileUse {
 
 /// A service with the secret `n`.
 fn with_secret(text: &str, n: u64) -> ServiceSpec {
-    ServiceSpec { files: [used(FileKind::Secret, n)].into(), ..service_spec(text, &[]) }
+    ServiceSpec { files: [used(SecretOrConfigKind::Secret, n)].into(), ..service_spec(text, &[]) }
 }
 
 #[test]
 fn secret_reaches_only_nodes_whose_tasks_use_it() {
     let mut log = Log::with_engines();
-    log.ask(file(5, FileKind::Secret, "s1", 7));
+    log.ask(file(5, SecretOrConfigKind::Secret, "s1", 7));
     log.ask(service(1, with_secret("web", 5)));
     log.place(1, 1, (1, 1));
     let version = log.state.file(&id(5)).unwrap().version;
-    let expected = FileUse { version, ..used(FileKind::Secret, 5) };
+    let expected = SecretOrConfigRef { version, ..used(SecretOrConfigKind::Secret, 5) };
     assert_eq!(*log.state.assigned(&id(1)).tasks[&task_id(1)].files, [expected]);
-    assert_eq!(log.state.file_for(&id(1), &id(5), version).map(|data| data.0.len()), Some(7));
-    assert_eq!(log.state.file_for(&id(2), &id(5), version), None);
+    assert_eq!(log.state.secret_or_config_for(&id(1), &id(5), version).map(|data| data.0.len()), Some(7));
+    assert_eq!(log.state.secret_or_config_for(&id(2), &id(5), version), None);
     log.report(1, 1, TaskState::Shutdown);
-    assert_eq!(log.state.file_for(&id(1), &id(5), version), None, "the task has ended");
+    assert_eq!(log.state.secret_or_config_for(&id(1), &id(5), version), None, "the task has ended");
 }
 
 #[test]
 fn secret_in_use_stays_until_its_last_task_has_ended() {
     let mut log = Log::with_engines();
-    log.ask(file(5, FileKind::Secret, "s1", 7));
+    log.ask(file(5, SecretOrConfigKind::Secret, "s1", 7));
     log.ask(service(1, with_secret("web", 5)));
     let remove = || Command::RemoveFile { file: id(5) };
     assert_eq!(log.refused(remove()).to_string(), "secret 's1' is in use by the following service: web");
@@ -77,33 +77,38 @@ fn secret_in_use_stays_until_its_last_task_has_ended() {
 #[test]
 fn names_are_unique_for_each_kind() {
     let mut log = Log::new();
-    log.ask(file(5, FileKind::Secret, "tls.key", 1));
-    assert_eq!(log.ask(file(6, FileKind::Config, "tls.key", 1)), Reply::File(id(6)));
-    let refused = log.refused(file(7, FileKind::Secret, "tls.key", 1));
+    log.ask(file(5, SecretOrConfigKind::Secret, "tls.key", 1));
+    assert_eq!(log.ask(file(6, SecretOrConfigKind::Config, "tls.key", 1)), Reply::File(id(6)));
+    let refused = log.refused(file(7, SecretOrConfigKind::Secret, "tls.key", 1));
     assert_eq!(refused.to_string(), "secret tls.key already exists");
-    assert!(log.refused(file(7, FileKind::Secret, "-", 1)).to_string().starts_with("invalid name"));
-    for (kind, found) in [(FileKind::Secret, 5), (FileKind::Config, 6)] {
-        let resolved = log.state.resolve_file(kind, "tls.key", Purpose::Change).map(|file| file.id);
+    assert!(log.refused(file(7, SecretOrConfigKind::Secret, "-", 1)).to_string().starts_with("invalid name"));
+    for (kind, found) in [(SecretOrConfigKind::Secret, 5), (SecretOrConfigKind::Config, 6)] {
+        let resolved =
+            log.state.resolve_secret_or_config(kind, "tls.key", Purpose::Change).map(|file| file.id);
         assert_eq!(resolved, Ok(id(found)));
         let other = id::<()>(if found == 5 { 6 } else { 5 }).to_string();
-        assert!(log.state.resolve_file(kind, &other, Purpose::Change).is_err(), "it is of the other kind");
+        assert!(
+            log.state.resolve_secret_or_config(kind, &other, Purpose::Change).is_err(),
+            "it is of the other kind"
+        );
     }
-    let as_config = ServiceSpec { files: [used(FileKind::Config, 5)].into(), ..service_spec("web", &[]) };
+    let as_config =
+        ServiceSpec { files: [used(SecretOrConfigKind::Config, 5)].into(), ..service_spec("web", &[]) };
     assert!(log.refused(service(1, as_config)).to_string().starts_with("config 0"));
 }
 
 #[test]
 fn sizes_are_limited_as_in_docker() {
     let mut log = Log::new();
-    for (kind, limit) in [(FileKind::Secret, 512_000), (FileKind::Config, 1_024_000)] {
+    for (kind, limit) in [(SecretOrConfigKind::Secret, 512_000), (SecretOrConfigKind::Config, 1_024_000)] {
         for bytes in [0, limit] {
             let refused = log.refused(file(5, kind, "big", bytes)).to_string();
             assert_eq!(refused, format!("{kind} data must be larger than 0 and less than {limit} bytes"));
         }
         log.ask(file(limit as u64, kind, "big", limit - 1));
     }
-    let mut more =
-        (0..).map(|n| log.ask_unchecked(None, file(n, FileKind::Config, &format!("c{n}"), 1_000_000)));
+    let mut more = (0..)
+        .map(|n| log.ask_unchecked(None, file(n, SecretOrConfigKind::Config, &format!("c{n}"), 1_000_000)));
     let refused = more.find(|reply| matches!(reply, Reply::Refused(_)));
     let limit = Refusal::Limit { what: "bytes of secrets and configs".into(), limit: MAX_FILE_BYTES };
     assert_eq!(refused, Some(Reply::Refused(limit)));
@@ -112,7 +117,7 @@ fn sizes_are_limited_as_in_docker() {
 #[test]
 fn change_of_labels_needs_the_revision_that_was_read() {
     let mut log = Log::new();
-    log.ask(file(5, FileKind::Config, "c1", 3));
+    log.ask(file(5, SecretOrConfigKind::Config, "c1", 3));
     let revision = log.state.file(&id(5)).unwrap().revision;
     let update = |if_revision| {
         let document = r#"{"Labels":{"a":"b"}}"#.into();
@@ -127,11 +132,11 @@ fn change_of_labels_needs_the_revision_that_was_read() {
 #[test]
 fn changed_data_gives_services_a_new_version_and_a_rollback_brings_the_old_data_back() {
     let mut log = Log::with_engines();
-    log.ask(file(5, FileKind::Secret, "s1", 7));
+    log.ask(file(5, SecretOrConfigKind::Secret, "s1", 7));
     log.ask(service(1, with_secret("web", 5)));
     log.place(1, 1, (1, 1));
     let update = |bytes| {
-        let (document, data) = ("{}".into(), Some(Arc::new(FileData(vec![b'x'; bytes]))));
+        let (document, data) = ("{}".into(), Some(Arc::new(SecretOrConfigData(vec![b'x'; bytes]))));
         Command::UpdateFile(UpdateFile { file: id(5), document, data, if_revision: None, deferred: vec![] })
     };
     let record = |log: &Log| log.state.service(&id(1)).unwrap().clone();
@@ -146,7 +151,7 @@ fn changed_data_gives_services_a_new_version_and_a_rollback_brings_the_old_data_
     assert!(record(&log).version > first.version);
     assert_eq!((bytes(&log), record(&log).update.unwrap().phase), (8, UpdatePhase::Updating));
     assert!(
-        log.state.file_for(&id(1), &id(5), first.spec.files[0].version).is_some(),
+        log.state.secret_or_config_for(&id(1), &id(5), first.spec.files[0].version).is_some(),
         "the first task runs on"
     );
     log.ask(back(1));
@@ -165,13 +170,13 @@ fn changed_data_gives_services_a_new_version_and_a_rollback_brings_the_old_data_
 #[test]
 fn deferred_service_gets_new_data_only_with_its_redeploy() {
     let mut log = Log::with_engines();
-    log.ask(file(5, FileKind::Secret, "s1", 7));
+    log.ask(file(5, SecretOrConfigKind::Secret, "s1", 7));
     log.ask(service(1, with_secret("job", 5)));
     log.ask(service(2, with_secret("other", 5)));
     let outdated =
         |log: &Log| [1, 2].map(|n| log.state.outdated_files(log.state.service(&id(n)).unwrap()).count());
     let version = log.state.service(&id(1)).unwrap().version;
-    let (document, data) = ("{}".into(), Some(Arc::new(FileData(vec![b'x'; 8]))));
+    let (document, data) = ("{}".into(), Some(Arc::new(SecretOrConfigData(vec![b'x'; 8]))));
     log.ask(Command::UpdateFile(UpdateFile {
         file: id(5),
         document,

@@ -11,8 +11,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::Path;
 use std::sync::Arc;
-use swarm_model::{AssignedTask, FileData, FileUse, TaskId};
-use swarm_services::{ContainerFile, FetchedFiles, Host, file_contents};
+use swarm_model::{AssignedTask, SecretOrConfigData, SecretOrConfigRef, TaskId};
+use swarm_services::{ContainerFile, FetchedContents, Host, file_contents};
 
 /// Returns the task's files. If one is missing on this host, fetches all of them from a manager.
 pub(super) async fn provide(
@@ -24,7 +24,7 @@ pub(super) async fn provide(
     let path = |number: usize| folder.join(number.to_string());
     let files = task.files.iter().enumerate();
     if files.clone().any(|(number, _)| !path(number).exists()) {
-        let mut fetched = FetchedFiles::new();
+        let mut fetched = FetchedContents::new();
         for (file, version) in
             task.files.iter().map(|used| (used.file, used.version)).collect::<BTreeSet<_>>()
         {
@@ -36,7 +36,7 @@ pub(super) async fn provide(
             write_if_needed(host, task.id, &path(number), used, data)?;
         }
     }
-    let file = |(number, used): (usize, &FileUse)| ContainerFile {
+    let file = |(number, used): (usize, &SecretOrConfigRef)| ContainerFile {
         source: path(number).display().to_string(),
         target: used.target.clone(),
     };
@@ -47,8 +47,8 @@ fn write_if_needed(
     host: &WorkerContext,
     task: TaskId,
     path: &Path,
-    used: &FileUse,
-    data: &FileData,
+    used: &SecretOrConfigRef,
+    data: &SecretOrConfigData,
 ) -> Result<(), WorkerError> {
     let _turn = host.task_board.files.lock();
     // If the task has ended, `remove_unneeded` may have run already, and the file would be left behind.
@@ -60,7 +60,11 @@ fn write_if_needed(
 }
 
 /// Writes to a temporary file and renames it, so that `path` never holds a partial file.
-fn write(path: &Path, used: &FileUse, FileData(data): &FileData) -> io::Result<()> {
+fn write(
+    path: &Path,
+    used: &SecretOrConfigRef,
+    SecretOrConfigData(data): &SecretOrConfigData,
+) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     }
@@ -118,17 +122,26 @@ fn remove_unneeded(host: &WorkerContext) {
 mod tests {
     use super::*;
     use std::os::unix::fs::MetadataExt;
-    use swarm_model::{FileKind, Id};
+    use swarm_model::{Id, SecretOrConfigKind};
 
     #[test]
     fn file_has_its_owner_and_mode_in_a_private_directory() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("task-files/task/0");
-        let (kind, file, target) = (FileKind::Secret, Id::from_random([1; 16]), "/run/secrets/s1".into());
-        let used =
-            FileUse { kind, file, version: 1, target, uid: 1000, gid: 50, mode: 0o400, is_template: false };
+        let (kind, file, target) =
+            (SecretOrConfigKind::Secret, Id::from_random([1; 16]), "/run/secrets/s1".into());
+        let used = SecretOrConfigRef {
+            kind,
+            file,
+            version: 1,
+            target,
+            uid: 1000,
+            gid: 50,
+            mode: 0o400,
+            is_template: false,
+        };
         for data in ["first", "second"] {
-            write(&path, &used, &FileData(data.into())).unwrap();
+            write(&path, &used, &SecretOrConfigData(data.into())).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), data);
         }
         let found = fs::metadata(&path).unwrap();

@@ -6,27 +6,28 @@ use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use swarm_model::{
-    FileData, FileId, FileKind, FileUse, NodeId, Purpose, Revision, Service, ServiceFile, ServiceSpec, Task,
+    NodeId, Purpose, Revision, SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind,
+    SecretOrConfigRef, Service, ServiceSpec, Task,
 };
 
 impl State {
-    pub fn file(&self, id: &FileId) -> Option<&ServiceFile> {
+    pub fn file(&self, id: &SecretOrConfigId) -> Option<&SecretOrConfig> {
         self.tables.files.get(id).map(|file| &**file)
     }
 
     /// Sorted by id.
-    pub fn files(&self) -> impl ExactSizeIterator<Item = &ServiceFile> {
+    pub fn files(&self) -> impl ExactSizeIterator<Item = &SecretOrConfig> {
         self.tables.files.values().map(|file| &**file)
     }
 
     /// Finds a secret or config by full id, name, or unique prefix of its id.
-    pub fn resolve_file(
+    pub fn resolve_secret_or_config(
         &self,
-        kind: FileKind,
+        kind: SecretOrConfigKind,
         reference: &str,
         purpose: Purpose,
-    ) -> Result<&ServiceFile, Refusal> {
-        let is_kind = |file: &&ServiceFile| file.kind == kind;
+    ) -> Result<&SecretOrConfig, Refusal> {
+        let is_kind = |file: &&SecretOrConfig| file.kind == kind;
         if let Some(file) = reference.parse().ok().and_then(|id| self.file(&id)).filter(is_kind) {
             return Ok(file);
         }
@@ -46,7 +47,12 @@ impl State {
     }
 
     /// The contents of a secret or config, if a task on this node needs this version of it.
-    pub fn file_for(&self, node: &NodeId, file: &FileId, version: Revision) -> Option<&Arc<FileData>> {
+    pub fn secret_or_config_for(
+        &self,
+        node: &NodeId,
+        file: &SecretOrConfigId,
+        version: Revision,
+    ) -> Option<&Arc<SecretOrConfigData>> {
         let needs =
             |task: &Task| self.uses_of(task).any(|used| used.file == *file && used.version == version);
         if !self.tasks_on(node).any(needs) {
@@ -56,7 +62,7 @@ impl State {
     }
 
     /// The versions of a secret or config that services use or can roll back to.
-    pub(crate) fn versions_in_use(&self, file: &FileId) -> BTreeSet<Revision> {
+    pub(crate) fn versions_in_use(&self, file: &SecretOrConfigId) -> BTreeSet<Revision> {
         let specs = self.services().flat_map(|service| {
             let previous =
                 service.previous.iter().chain(&service.last_changed).map(|previous| &previous.spec);
@@ -67,14 +73,15 @@ impl State {
     }
 
     /// The secrets and configs that have newer data than the service's current spec uses.
-    pub fn outdated_files<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = FileId> + 's {
-        let is_outdated =
-            |used: &&FileUse| self.file(&used.file).is_some_and(|file| file.version != used.version);
+    pub fn outdated_files<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = SecretOrConfigId> + 's {
+        let is_outdated = |used: &&SecretOrConfigRef| {
+            self.file(&used.file).is_some_and(|file| file.version != used.version)
+        };
         service.spec.files.iter().filter(is_outdated).map(|used| used.file)
     }
 
     /// The services whose containers mount a secret or config, or get it when they start again.
-    pub(crate) fn services_with_file(&self, file: FileId) -> impl Iterator<Item = &Service> {
+    pub(crate) fn services_using(&self, file: SecretOrConfigId) -> impl Iterator<Item = &Service> {
         self.services().filter(move |service| {
             has_file(&service.spec, &file)
                 || self.tasks_of(&service.id).any(|task| self.uses_of(task).any(|used| used.file == file))
@@ -82,12 +89,12 @@ impl State {
     }
 
     /// The secrets and configs in a task's container. None once the task has ended.
-    fn uses_of(&self, task: &Task) -> impl Iterator<Item = &FileUse> {
+    fn uses_of(&self, task: &Task) -> impl Iterator<Item = &SecretOrConfigRef> {
         let spec = self.service(&task.service).and_then(|service| service.spec_of(task.version));
         spec.filter(|_| !task.status.state.is_final()).into_iter().flat_map(|spec| spec.files.iter())
     }
 }
 
-fn has_file(spec: &ServiceSpec, file: &FileId) -> bool {
+fn has_file(spec: &ServiceSpec, file: &SecretOrConfigId) -> bool {
     spec.files.iter().any(|used| used.file == *file)
 }

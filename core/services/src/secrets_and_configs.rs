@@ -5,27 +5,27 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{FileKind, FileUse};
-use swarm_spec::{ContainerSpec, Field, FileDocument, FileTarget};
+use swarm_model::{SecretOrConfigKind, SecretOrConfigRef};
+use swarm_spec::{ContainerSpec, Field, SecretOrConfigDocument, SecretOrConfigTarget};
 
 /// The messages match Docker's where it has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FileError {
+pub enum SecretOrConfigError {
     #[error("invalid {0} spec: {1}")]
-    Invalid(FileKind, String),
+    Invalid(SecretOrConfigKind, String),
     #[error("{0}")]
     NotSupported(&'static str),
     #[error("malformed {0} reference: an ID and File.Name are required")]
-    Reference(FileKind),
+    Reference(SecretOrConfigKind),
     #[error("{kind} '{name}' requires a numeric UID and GID")]
-    Owner { kind: FileKind, name: String },
+    Owner { kind: SecretOrConfigKind, name: String },
     #[error("{kind} references '{first}' and '{second}' have a conflicting target: '{target}'")]
-    TargetTwice { kind: FileKind, first: String, second: String, target: String },
+    TargetTwice { kind: SecretOrConfigKind, first: String, second: String, target: String },
 }
 
 /// A secret or config as a client describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FileSpec {
+pub struct SecretOrConfigSpec {
     pub name: String,
     /// Without its data.
     pub document: String,
@@ -34,50 +34,56 @@ pub struct FileSpec {
 }
 
 /// Reads Docker's `SecretSpec` or `ConfigSpec`.
-pub fn read_file(kind: FileKind, document: &str) -> Result<FileSpec, FileError> {
-    let invalid = |reason: String| FileError::Invalid(kind, reason);
+pub fn read_secret_or_config(
+    kind: SecretOrConfigKind,
+    document: &str,
+) -> Result<SecretOrConfigSpec, SecretOrConfigError> {
+    let invalid = |reason: String| SecretOrConfigError::Invalid(kind, reason);
     swarm_spec::check_value_count(document.as_bytes()).map_err(|e| invalid(e.to_string()))?;
     let parsed = serde_json::from_str(document).map_err(|e| invalid(e.to_string()))?;
-    let mut spec = FileDocument::read(&parsed).map_err(|expected| invalid(format!("expected {expected}")))?;
+    let mut spec =
+        SecretOrConfigDocument::read(&parsed).map_err(|expected| invalid(format!("expected {expected}")))?;
     let mut unparsed = Vec::new();
     spec.collect_unparsed("", &mut unparsed);
     if let Some((path, expected)) = unparsed.iter().find_map(|(path, field)| Some((path, field.expected?))) {
         return Err(invalid(format!("invalid {path}: expected {expected}")));
     }
     if spec.driver.is_some() {
-        return Err(FileError::NotSupported(
+        return Err(SecretOrConfigError::NotSupported(
             "secret drivers are not supported; provide the secret's data instead",
         ));
     }
     spec.templating.name.make_ascii_lowercase();
     let is_template = match spec.templating.name.as_str() {
         "" => false,
-        FileDocument::TEMPLATE_DRIVER => true,
-        _ => return Err(FileError::NotSupported("the only supported template driver is \"golang\"")),
+        SecretOrConfigDocument::TEMPLATE_DRIVER => true,
+        _ => {
+            return Err(SecretOrConfigError::NotSupported("the only supported template driver is \"golang\""));
+        }
     };
     spec.data = None;
     spec.show(&["Labels"]);
-    Ok(FileSpec { document: spec.to_json().to_string(), name: spec.name, is_template })
+    Ok(SecretOrConfigSpec { document: spec.to_json().to_string(), name: spec.name, is_template })
 }
 
 /// A secret or config in a container.
 struct Reference<'c> {
-    kind: FileKind,
+    kind: SecretOrConfigKind,
     id: &'c str,
     name: &'c str,
-    file: &'c FileTarget,
+    file: &'c SecretOrConfigTarget,
 }
 
 /// The secrets and configs of a service's containers.
-pub(crate) fn read_uses(container: &ContainerSpec) -> Result<Vec<FileUse>, FileError> {
+pub(crate) fn read_uses(container: &ContainerSpec) -> Result<Vec<SecretOrConfigRef>, SecretOrConfigError> {
     let secrets = container.secrets.iter().map(|one| Reference {
-        kind: FileKind::Secret,
+        kind: SecretOrConfigKind::Secret,
         id: &one.id,
         name: &one.name,
         file: &one.file,
     });
     let configs = container.configs.iter().map(|one| Reference {
-        kind: FileKind::Config,
+        kind: SecretOrConfigKind::Config,
         id: &one.id,
         name: &one.name,
         file: &one.file,
@@ -87,28 +93,37 @@ pub(crate) fn read_uses(container: &ContainerSpec) -> Result<Vec<FileUse>, FileE
         let used = read_use(&reference)?;
         if let Some(first) = names_by_target.insert(used.target.clone(), reference.name) {
             let (first, second) = (first.to_owned(), reference.name.to_owned());
-            return Err(FileError::TargetTwice { kind: used.kind, first, second, target: used.target });
+            return Err(SecretOrConfigError::TargetTwice {
+                kind: used.kind,
+                first,
+                second,
+                target: used.target,
+            });
         }
         uses.push(used);
     }
     Ok(uses)
 }
 
-fn read_use(reference: &Reference<'_>) -> Result<FileUse, FileError> {
+fn read_use(reference: &Reference<'_>) -> Result<SecretOrConfigRef, SecretOrConfigError> {
     let (kind, given) = (reference.kind, reference.file);
-    let file =
-        reference.id.parse().ok().filter(|_| !given.name.is_empty()).ok_or(FileError::Reference(kind))?;
+    let file = reference
+        .id
+        .parse()
+        .ok()
+        .filter(|_| !given.name.is_empty())
+        .ok_or(SecretOrConfigError::Reference(kind))?;
     let owner = |id: &str| match id {
         "" => Ok(0),
-        id => id.parse().map_err(|_| FileError::Owner { kind, name: reference.name.to_owned() }),
+        id => id.parse().map_err(|_| SecretOrConfigError::Owner { kind, name: reference.name.to_owned() }),
     };
     let target = match (kind, given.name.starts_with('/')) {
         (_, true) => given.name.clone(),
-        (FileKind::Secret, false) => format!("/run/secrets/{}", given.name),
-        (FileKind::Config, false) => format!("/{}", given.name),
+        (SecretOrConfigKind::Secret, false) => format!("/run/secrets/{}", given.name),
+        (SecretOrConfigKind::Config, false) => format!("/{}", given.name),
     };
-    let mode = given.mode.unwrap_or(FileTarget::DEFAULT_MODE) & 0o777;
-    Ok(FileUse {
+    let mode = given.mode.unwrap_or(SecretOrConfigTarget::DEFAULT_MODE) & 0o777;
+    Ok(SecretOrConfigRef {
         kind,
         file,
         version: 0,
@@ -124,7 +139,7 @@ fn read_use(reference: &Reference<'_>) -> Result<FileUse, FileError> {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
-    use swarm_model::{FileId, Id};
+    use swarm_model::{Id, SecretOrConfigId};
 
     fn container(spec: &Value) -> ContainerSpec {
         ContainerSpec::read(spec).unwrap()
@@ -132,7 +147,7 @@ mod tests {
 
     #[test]
     fn targets_and_owners_are_those_of_docker() {
-        let id: FileId = Id::from_random([7; 16]);
+        let id: SecretOrConfigId = Id::from_random([7; 16]);
         let file = |name: &str| json!({ "Name": name, "UID": "0", "GID": "0", "Mode": 292 });
         let uses = read_uses(&container(&json!({
             "Secrets": [
@@ -142,7 +157,7 @@ mod tests {
             ],
             "Configs": [{ "ConfigID": id, "ConfigName": "motd", "File": file("motd") }]
         })));
-        let used = |kind, target: &str, (uid, gid), mode| FileUse {
+        let used = |kind, target: &str, (uid, gid), mode| SecretOrConfigRef {
             kind,
             file: id,
             version: 0,
@@ -153,16 +168,16 @@ mod tests {
             is_template: false,
         };
         let expected = [
-            used(FileKind::Secret, "/run/secrets/s1", (0, 0), 0o444),
-            used(FileKind::Secret, "/etc/key", (1000, 50), 0o400),
-            used(FileKind::Config, "/motd", (0, 0), 0o444),
+            used(SecretOrConfigKind::Secret, "/run/secrets/s1", (0, 0), 0o444),
+            used(SecretOrConfigKind::Secret, "/etc/key", (1000, 50), 0o400),
+            used(SecretOrConfigKind::Config, "/motd", (0, 0), 0o444),
         ];
         assert_eq!(uses.unwrap(), expected);
     }
 
     #[test]
     fn invalid_references_are_rejected_with_the_reason() {
-        let id: FileId = Id::from_random([7; 16]);
+        let id: SecretOrConfigId = Id::from_random([7; 16]);
         let one = |name: &str, file: Value| json!({ "SecretID": id, "SecretName": name, "File": file });
         for (secrets, said) in [
             (json!([{ "SecretName": "a", "File": { "Name": "a" } }]), "malformed secret reference"),
@@ -180,7 +195,7 @@ mod tests {
 
     #[test]
     fn spec_is_stored_without_its_data() {
-        let read = |document: Value| read_file(FileKind::Secret, &document.to_string());
+        let read = |document: Value| read_secret_or_config(SecretOrConfigKind::Secret, &document.to_string());
         let spec = read(json!({ "Name": "s1", "Labels": null, "Data": "c2VjcmV0" })).unwrap();
         let document: Value = serde_json::from_str(&spec.document).unwrap();
         assert_eq!((spec.name.as_str(), document), ("s1", json!({ "Name": "s1", "Labels": {} })));

@@ -4,17 +4,17 @@ use crate::budget::Budget;
 use crate::fields::{Fields, Findings};
 use crate::inputs::Inputs;
 use crate::objects::{declared, ignore_for_external, name_of, with_namespace};
-use crate::stack::{Contents, StackFile};
+use crate::stack::{Contents, StackSecretOrConfig};
 use crate::{At, keys};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::Cell;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 
 /// A secret or config whose contents are not read yet. They need to exist only if a service uses it.
-pub struct DeclaredFile {
+pub struct DeclaredSecretOrConfig {
     at: At,
     pub name: String,
     /// `None` if it is external.
@@ -34,17 +34,20 @@ enum Origin {
     Variable(String),
 }
 
-pub fn section_key(kind: FileKind) -> &'static str {
+pub fn section_key(kind: SecretOrConfigKind) -> &'static str {
     match kind {
-        FileKind::Secret => "secrets",
-        FileKind::Config => "configs",
+        SecretOrConfigKind::Secret => "secrets",
+        SecretOrConfigKind::Config => "configs",
     }
 }
 
 /// Secrets and configs, by their kinds and their keys in the file.
-pub fn read_files(top: &Fields<'_>, stack: &str) -> BTreeMap<(FileKind, String), DeclaredFile> {
+pub fn read_secrets_and_configs(
+    top: &Fields<'_>,
+    stack: &str,
+) -> BTreeMap<(SecretOrConfigKind, String), DeclaredSecretOrConfig> {
     let mut files = BTreeMap::new();
-    for kind in [FileKind::Secret, FileKind::Config] {
+    for kind in [SecretOrConfigKind::Secret, SecretOrConfigKind::Config] {
         for entry in declared(top, section_key(kind)) {
             let fields = Fields::new(&entry.node, &keys::SECRET_OR_CONFIG, top.findings);
             let (name, is_external) = name_of(&fields, &entry.key, stack);
@@ -53,7 +56,7 @@ pub fn read_files(top: &Fields<'_>, stack: &str) -> BTreeMap<(FileKind, String),
             }
             let definition = if is_external { None } else { definition(&fields, entry.at, stack) };
             fields.finish();
-            let file = DeclaredFile { at: entry.at, name, definition, is_used: Cell::new(false) };
+            let file = DeclaredSecretOrConfig { at: entry.at, name, definition, is_used: Cell::new(false) };
             files.insert((kind, entry.key.clone()), file);
         }
     }
@@ -79,13 +82,13 @@ fn definition(fields: &Fields<'_>, at: At, stack: &str) -> Option<Definition> {
 
 /// Reads the contents of the secrets and configs that services use.
 pub fn load_used(
-    files: BTreeMap<(FileKind, String), DeclaredFile>,
+    files: BTreeMap<(SecretOrConfigKind, String), DeclaredSecretOrConfig>,
     inputs: &Inputs<'_>,
     budget: &Budget,
     findings: &Findings,
-) -> Vec<StackFile> {
+) -> Vec<StackSecretOrConfig> {
     let mut used = Vec::new();
-    for ((kind, key), DeclaredFile { at, name, definition, is_used }) in files {
+    for ((kind, key), DeclaredSecretOrConfig { at, name, definition, is_used }) in files {
         if !is_used.get() {
             if definition.is_some() {
                 findings.note(at, format!("{kind} \"{key}\" is not created: no service uses it"));
@@ -102,7 +105,7 @@ pub fn load_used(
                 if budget.spend(at, contents.iter().map(|one| one.data.len()), findings).is_none() {
                     break;
                 }
-                used.push(StackFile { at, kind, name, contents });
+                used.push(StackSecretOrConfig { at, kind, name, contents });
             }
             Err(error) => findings.error(at, error),
         }

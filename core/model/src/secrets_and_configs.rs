@@ -1,7 +1,7 @@
 //! Secrets and configs, which are mounted as files into service containers.
 
 use crate::node::text_enum;
-use crate::{FileId, Revision, UnknownValue};
+use crate::{Revision, SecretOrConfigId, UnknownValue};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -16,10 +16,10 @@ const MAX_NAME_BYTES: usize = 64;
 
 text_enum! {
     /// Configs can be read by everybody who may see services. Secrets are only for containers.
-    FileKind { Secret = "secret", Config = "config" } expected "secret or config"
+    SecretOrConfigKind { Secret = "secret", Config = "config" } expected "secret or config"
 }
 
-impl FileKind {
+impl SecretOrConfigKind {
     /// The contents must be shorter than this, as in Docker Swarm.
     pub fn size_limit(self) -> usize {
         match self {
@@ -39,14 +39,14 @@ impl FileKind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceFile {
-    pub id: FileId,
-    pub kind: FileKind,
+pub struct SecretOrConfig {
+    pub id: SecretOrConfigId,
+    pub kind: SecretOrConfigKind,
     /// Unique among secrets, or among configs.
     pub name: String,
     /// Docker's `SecretSpec` or `ConfigSpec` without `Data`, as JSON.
     pub document: Arc<str>,
-    pub data: Arc<FileData>,
+    pub data: Arc<SecretOrConfigData>,
     /// True if the data has placeholders, which each node fills in for its tasks.
     #[serde(default)]
     pub is_template: bool,
@@ -54,15 +54,15 @@ pub struct ServiceFile {
     pub version: Revision,
     /// The data of earlier versions, while services use them or can go back to them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub earlier: BTreeMap<Revision, Arc<FileData>>,
+    pub earlier: BTreeMap<Revision, Arc<SecretOrConfigData>>,
     pub created_ms: u64,
     pub updated_ms: u64,
     /// The revision of the last change.
     pub revision: Revision,
 }
 
-impl ServiceFile {
-    pub fn data_of(&self, version: Revision) -> Option<&Arc<FileData>> {
+impl SecretOrConfig {
+    pub fn data_of(&self, version: Revision) -> Option<&Arc<SecretOrConfigData>> {
         if version == self.version { Some(&self.data) } else { self.earlier.get(&version) }
     }
 
@@ -73,7 +73,7 @@ impl ServiceFile {
 }
 
 /// True for a valid name of a secret or config: 1 to 64 letters, digits, `-`, `_` and `.`, beginning and ending with a letter or digit.
-pub fn is_file_name(name: &str) -> bool {
+pub fn is_secret_or_config_name(name: &str) -> bool {
     let is_inside = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let ends = [name.bytes().next(), name.bytes().next_back()];
     name.len() <= MAX_NAME_BYTES
@@ -83,37 +83,37 @@ pub fn is_file_name(name: &str) -> bool {
 
 /// The contents of a secret or config. Wiped from memory when dropped.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct FileData(pub Vec<u8>);
+pub struct SecretOrConfigData(pub Vec<u8>);
 
-impl fmt::Debug for FileData {
+impl fmt::Debug for SecretOrConfigData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("FileData(…)")
     }
 }
 
 // Serde would encode the bytes as a list of numbers.
-impl Serialize for FileData {
+impl Serialize for SecretOrConfigData {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.0)
     }
 }
 
-impl<'de> Deserialize<'de> for FileData {
+impl<'de> Deserialize<'de> for SecretOrConfigData {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Bytes;
         impl de::Visitor<'_> for Bytes {
-            type Value = FileData;
+            type Value = SecretOrConfigData;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("bytes")
             }
 
-            fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<FileData, E> {
-                Ok(FileData(bytes.to_vec()))
+            fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<SecretOrConfigData, E> {
+                Ok(SecretOrConfigData(bytes.to_vec()))
             }
 
-            fn visit_byte_buf<E: de::Error>(self, bytes: Vec<u8>) -> Result<FileData, E> {
-                Ok(FileData(bytes))
+            fn visit_byte_buf<E: de::Error>(self, bytes: Vec<u8>) -> Result<SecretOrConfigData, E> {
+                Ok(SecretOrConfigData(bytes))
             }
         }
         deserializer.deserialize_byte_buf(Bytes)
@@ -122,9 +122,9 @@ impl<'de> Deserialize<'de> for FileData {
 
 /// How a secret or config is mounted into a service's containers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileUse {
-    pub kind: FileKind,
-    pub file: FileId,
+pub struct SecretOrConfigRef {
+    pub kind: SecretOrConfigKind,
+    pub file: SecretOrConfigId,
     /// The version of its data; 0 until the managers have chosen one.
     #[serde(default)]
     pub version: Revision,
@@ -133,7 +133,7 @@ pub struct FileUse {
     pub uid: u32,
     pub gid: u32,
     pub mode: u32,
-    /// As in [`ServiceFile`].
+    /// As in [`SecretOrConfig`].
     #[serde(default)]
     pub is_template: bool,
 }
@@ -146,10 +146,10 @@ mod tests {
     fn names_follow_dockers_rule() {
         let longest = "x".repeat(MAX_NAME_BYTES);
         for name in ["a", "shop_tls.key-2", &longest] {
-            assert!(is_file_name(name), "{name}");
+            assert!(is_secret_or_config_name(name), "{name}");
         }
         for name in ["", "-a", "a.", "a b", "ä", "a/b", &"x".repeat(MAX_NAME_BYTES + 1)] {
-            assert!(!is_file_name(name), "{name}");
+            assert!(!is_secret_or_config_name(name), "{name}");
         }
     }
 }
