@@ -2,7 +2,7 @@
 //!
 //! It does not touch the kernel: no netlink, no namespaces.
 //!
-//! A request passes through the modules in this order: `services` admits it by the rules in `access`, `consensus` takes
+//! A request passes through the modules in this order: `rpc` admits it by the rules in `access`, `consensus` takes
 //! it to the leader, and `replica` applies what Raft has committed. `peers` knows the other managers, `leader` has the
 //! periodic duties, and `lifecycle` starts and stops everything. The modules have no import cycles;
 //! `scripts/layers.py` checks that.
@@ -23,7 +23,7 @@ mod lifecycle;
 mod peers;
 mod recovery;
 mod replica;
-mod services;
+mod rpc;
 #[cfg(test)]
 mod testing;
 
@@ -38,7 +38,7 @@ pub use recovery::{
     FormerManager, OpenedBackup, OtherManagers, PreparedRecovery, RecoverError, Successor, recover, restore,
     running_former_managers,
 };
-pub use services::api::{BackupStream, ControlService, EventStream, GossipReport, GossipView};
+pub use rpc::api::{BackupStream, ControlService, EventStream, GossipReport, GossipView};
 pub use swarm_raft::{StoreKey, Timing, check_space_for_manager};
 
 /// Pure functions that decide about managers. The simulation in `tests/sim` uses them too.

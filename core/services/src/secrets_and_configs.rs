@@ -58,7 +58,9 @@ pub fn read_secret_or_config(
         "" => false,
         SecretOrConfigDocument::TEMPLATE_DRIVER => true,
         _ => {
-            return Err(SecretOrConfigError::NotSupported("the only supported template driver is \"golang\""));
+            return Err(SecretOrConfigError::NotSupported(
+                "the only supported template driver is \"golang\"",
+            ));
         }
     };
     spec.data = None;

@@ -6,7 +6,7 @@
 
 use super::backoff::Backoff;
 use crate::peers::survey;
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 use swarm_model::{Lineage, LineageRelation, Node, NodeId};

@@ -2,8 +2,8 @@
 
 use crate::clock::now_ms;
 use crate::peers::{Leader, leader_now};
-use crate::services::ManagerContext;
-use crate::services::acknowledgements::{self, ACKNOWLEDGE_WITHIN};
+use crate::rpc::ManagerContext;
+use crate::rpc::acknowledgements::{self, ACKNOWLEDGE_WITHIN};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;

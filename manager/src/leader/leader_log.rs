@@ -1,7 +1,7 @@
 //! Logs every change of leader, because people look for it when they read the log later.
 
 use crate::peers::{Leader, leader};
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use std::sync::Arc;
 use swarm_raft::{Member, Status};
 use tokio_util::sync::CancellationToken;

@@ -16,7 +16,7 @@ mod stale_sessions;
 mod wrong_address;
 
 use crate::peers::{Leader, NoAnswerReport, leader, leader_now, survey};
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use backoff::Backoff;
 pub use corrections::corrections;
 pub use departures::{Departure, next_departure};

@@ -3,7 +3,7 @@
 //! A rotation ends when every node has reported that it trusts the new root and uses a certificate that the new root
 //! has signed. `core/state/src/apply/ca.rs` gives the reasons.
 
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use swarm_state::{Command, State};
 
 /// Removes the old root once every node has renewed.

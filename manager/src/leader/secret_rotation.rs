@@ -5,7 +5,7 @@
 //! `core/model/src/secrets.rs` describes the two secrets of a generation.
 
 use crate::clock::now_ms;
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use std::time::{Duration, Instant};
 use swarm_identity::random;
 use swarm_model::{FIRST_RELEASED_LEVEL, SecretBytes};

@@ -3,7 +3,7 @@
 
 use crate::clock::now_ms;
 use crate::peers::{Leader, leader_now};
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@
 
 use crate::peers::{epochs, quorum_and_leader, survey};
 use crate::replica::EndReason;
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_model::{ClusterSettings, LineageRelation};

@@ -2,7 +2,7 @@
 //! the leader's heartbeats, but cannot forward any change to it.
 
 use crate::peers::{next_leader, survey};
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 
 /// Transfers leadership to a manager that the others can reach.
 pub async fn hand_over(ctx: &ManagerContext) {

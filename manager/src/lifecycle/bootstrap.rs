@@ -2,7 +2,7 @@
 
 use crate::config::NewCluster;
 use crate::lifecycle::{Manager, ManagerError};
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use swarm_identity::random;
 use swarm_model::{JoinSecrets, ManagerInfo, MemberState, Role};
 use swarm_raft::Member;

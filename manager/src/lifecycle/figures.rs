@@ -1,8 +1,8 @@
 //! The values that the daemon exports as this manager's metrics.
 
 use crate::clock::now_ms;
-use crate::services::ManagerContext;
-use crate::services::health::FindingList;
+use crate::rpc::ManagerContext;
+use crate::rpc::health::FindingList;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use swarm_model::NodeState;

@@ -2,7 +2,7 @@
 
 use crate::lifecycle::{Manager, ManagerError};
 use crate::peers::{Leader, leader, next_leader, wait_for_leader};
-use crate::services::membership::record_as_worker;
+use crate::rpc::membership::record_as_worker;
 use std::time::Duration;
 use swarm_identity::Dialler;
 use swarm_proto::v1;

@@ -22,16 +22,16 @@ use crate::peers::{
 use crate::recovery::{self, OtherManagers};
 use crate::replica::member_file::{MemberFileError, load_or_make};
 use crate::replica::{StateMachine, StateReplica};
-use crate::services::ManagerContext;
-use crate::services::api::{ControlService, GossipView};
-use crate::services::attachments::AttachmentsService;
-use crate::services::ca::CaService;
-use crate::services::dispatcher::{DispatcherService, SessionServer};
-use crate::services::health::watch_cluster;
-use crate::services::membership::MembershipService;
-use crate::services::questions::AnswerQuestion;
-use crate::services::raft_access::RaftAccess;
-use crate::services::survey::RecoveryService;
+use crate::rpc::ManagerContext;
+use crate::rpc::api::{ControlService, GossipView};
+use crate::rpc::attachments::AttachmentsService;
+use crate::rpc::ca::CaService;
+use crate::rpc::dispatcher::{DispatcherService, SessionServer};
+use crate::rpc::health::watch_cluster;
+use crate::rpc::membership::MembershipService;
+use crate::rpc::questions::AnswerQuestion;
+use crate::rpc::raft_access::RaftAccess;
+use crate::rpc::survey::RecoveryService;
 use figures::figures;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -300,7 +300,7 @@ impl Manager {
         if !expired {
             self.ctx.linearizer.barrier().await?;
         }
-        crate::services::ca::renew(&self.ctx, self.ctx.me().node, csr_der)
+        crate::rpc::ca::renew(&self.ctx, self.ctx.me().node, csr_der)
     }
 
     /// Waits until another process with this manager's identity turns out to be the valid one. Returns the

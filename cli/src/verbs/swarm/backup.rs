@@ -6,7 +6,7 @@ use crate::error::CliError;
 use crate::error::exit::INTERRUPTED;
 use crate::stdio::{print, say};
 use crate::verbs::output::Output;
-use crate::verbs::secret::{self, NEW_PASSPHRASE};
+use crate::verbs::passphrase::{self, NEW_PASSPHRASE};
 use std::path::PathBuf;
 use swarm_proto::v1::{self, backup_part::Part};
 use tonic::Streaming;
@@ -22,7 +22,7 @@ pub async fn run(target: &Target, args: BackupArgs) -> Result<(), CliError> {
 async fn write_backup(target: &Target, args: BackupArgs) -> Result<(), CliError> {
     // Checks that the output can be written, before asking for a passphrase.
     drop(Output::open(&args.file, args.force)?);
-    let passphrase = secret::new(&NEW_PASSPHRASE, args.passphrase.passphrase_file.as_deref()).await?;
+    let passphrase = passphrase::new(&NEW_PASSPHRASE, args.passphrase.passphrase_file.as_deref()).await?;
     let mut out = Output::open(&args.file, args.force)?;
     let client = Client::connect(target).await?;
     let mut control = client.control();

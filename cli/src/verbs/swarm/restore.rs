@@ -5,7 +5,7 @@ use crate::args::swarm::RestoreArgs;
 use crate::client::{Client, Target, within};
 use crate::error::CliError;
 use crate::stdio::{print, say};
-use crate::verbs::secret::{self, PASSPHRASE};
+use crate::verbs::passphrase::{self, PASSPHRASE};
 use std::fs::File;
 use std::io::Read;
 use std::time::Duration;
@@ -27,7 +27,7 @@ const AHEAD: usize = 2;
 
 pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     let file = open(&args)?;
-    let passphrase = secret::given(&PASSPHRASE, args.passphrase.passphrase_file.as_deref()).await?;
+    let passphrase = passphrase::given(&PASSPHRASE, args.passphrase.passphrase_file.as_deref()).await?;
     let begin = v1::RestoreBegin {
         passphrase,
         advertise_addr: args.addresses.advertise_addr.unwrap_or_default(),

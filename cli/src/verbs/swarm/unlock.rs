@@ -3,7 +3,7 @@
 use crate::args::swarm::UnlockArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
-use crate::verbs::secret::{self, UNLOCK_KEY};
+use crate::verbs::passphrase::{self, UNLOCK_KEY};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UnlockArgs) -> Result<(), CliError> {
@@ -13,6 +13,6 @@ pub async fn run(target: &Target, args: UnlockArgs) -> Result<(), CliError> {
     if info.state() != v1::MembershipState::Locked {
         return Err(CliError::Failed("this node is not locked".into()));
     }
-    let key = secret::given(&UNLOCK_KEY, args.key_file.as_deref()).await?;
+    let key = passphrase::given(&UNLOCK_KEY, args.key_file.as_deref()).await?;
     call(client.local()?.unlock(v1::UnlockRequest { key })).await.map(drop)
 }

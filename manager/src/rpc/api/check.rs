@@ -1,0 +1,126 @@
+//! Validates a sequence of changes by applying them to a copy of the state.
+//!
+//! The requests become commands in the same functions as real ones, and the same `apply` validates them. So a check cannot accept
+//! what the real request would reject, unless the cluster changes in between.
+
+use super::service_warnings::cluster_warnings;
+use super::{network, secrets_and_configs, service};
+use crate::clock::now_ms;
+use crate::rpc::ManagerContext;
+use crate::rpc::failure::refusal;
+use std::time::Duration;
+use swarm_model::HostRoutes;
+use swarm_proto::required;
+use swarm_proto::v1::{self, planned_change::Request};
+use swarm_state::{Command, Entry, Reply, ServiceChange, State, apply};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tonic::{Status, Streaming};
+
+/// Each check holds a copy of the state's indices, so only a few run at once, and none for long.
+static RUNNING_CHECKS: Semaphore = Semaphore::const_new(4);
+const DEADLINE: Duration = Duration::from_secs(100);
+/// Large enough for a plan that replaces every service, secret, config and network of a cluster.
+const MAX_CHANGES: usize = 50_000;
+
+/// The caller must have waited for current records.
+pub async fn check_changes(
+    ctx: &ManagerContext,
+    mut changes: Streaming<v1::PlannedChange>,
+) -> Result<v1::CheckChangesResponse, Status> {
+    let check = async {
+        let _running = RUNNING_CHECKS.acquire().await;
+        let snapshot = ctx.replica.read(State::snapshot);
+        let copied = spawn_blocking(|| State::from_snapshot(snapshot)).await;
+        let state =
+            copied.ok().and_then(Result::ok).ok_or_else(|| Status::internal("cannot copy the state"))?;
+        let mut copy = StateCopy { state, routes: (ctx.host_routes)() };
+        let mut results = Vec::new();
+        while let Some(change) = changes.message().await? {
+            if results.len() == MAX_CHANGES {
+                return Err(Status::resource_exhausted(format!(
+                    "at most {MAX_CHANGES} changes can be checked"
+                )));
+            }
+            results.push(copy.check(change));
+            tokio::task::yield_now().await;
+        }
+        Ok(v1::CheckChangesResponse { results, warnings: cluster_warnings(&copy.state) })
+    };
+    let too_slow =
+        |_| Status::deadline_exceeded(format!("the check timed out after {} s", DEADLINE.as_secs()));
+    timeout(DEADLINE, check).await.map_err(too_slow)?
+}
+
+struct StateCopy {
+    state: State,
+    routes: HostRoutes,
+}
+
+impl StateCopy {
+    fn check(&mut self, change: v1::PlannedChange) -> v1::ChangeResult {
+        let applied = self.command(change).and_then(|(command, result)| self.apply(command).map(|()| result));
+        applied.unwrap_or_else(|status| v1::ChangeResult {
+            code: status.code().into(),
+            error: status.message().to_owned(),
+            ..Default::default()
+        })
+    }
+
+    /// Returns the command, and the result that the change has if the command is accepted.
+    fn command(&self, change: v1::PlannedChange) -> Result<(Command, v1::ChangeResult), Status> {
+        let state = &self.state;
+        let (command, warnings, has_new_data) = match required("request", change.request)? {
+            Request::CreateNetwork(asked) => {
+                let create = network::create_command(state, &self.routes, asked)?;
+                let warnings = self.routes.warnings(create.spec.given_subnets()).collect();
+                (Command::CreateNetwork(create), warnings, false)
+            }
+            Request::CreateFile(asked) => {
+                let id =
+                    change.file_id.parse().map_err(|_| Status::invalid_argument("file_id must be an ID"))?;
+                (Command::CreateFile(secrets_and_configs::create_command(id, asked)?), Vec::new(), true)
+            }
+            Request::UpdateFile(asked) => {
+                let before = secrets_and_configs::find(state, asked.kind, &asked.reference)?;
+                let update = secrets_and_configs::update_command(&before, asked)?;
+                let has_new_data = update.data.as_ref().is_some_and(|data| *data != before.data);
+                (Command::UpdateFile(update), Vec::new(), has_new_data)
+            }
+            Request::CreateService(asked) => {
+                let (create, warnings) = service::create_command(state, &asked)?;
+                let has_login = create.spec.login.is_some();
+                (Command::CreateService(Box::new(create)), warnings, has_login)
+            }
+            Request::UpdateService(asked) => {
+                let before = service::find(state, &asked.reference)?;
+                let (update, warnings) = service::update_command(state, &before, &asked)?;
+                let has_new_login = matches!(&update.change,
+                    ServiceChange::To(spec) if spec.login.is_some() && spec.login != before.spec.login);
+                (Command::UpdateService(Box::new(update)), warnings, has_new_login)
+            }
+            Request::RemoveService(asked) => {
+                let service = service::find(state, &asked.reference)?.id;
+                (Command::RemoveService { service }, Vec::new(), false)
+            }
+        };
+        Ok((command, v1::ChangeResult { warnings, has_new_data, ..Default::default() }))
+    }
+
+    fn apply(&mut self, command: Command) -> Result<(), Status> {
+        let (needed, level) =
+            (command.level(), self.state.cluster().map_or(0, |cluster| cluster.feature_level));
+        if needed > level {
+            return Err(Status::failed_precondition(format!(
+                "this request requires feature level {needed}, but the cluster is at level {level}; upgrade all managers first"
+            )));
+        }
+        self.state.check_text(&command).map_err(|e| refusal(&e))?;
+        let (index, entry) = (self.state.revision() + 1, Entry { request: None, now_ms: now_ms(), command });
+        match apply(&mut self.state, index, &entry).reply {
+            Reply::Refused(reason) => Err(refusal(&reason)),
+            _ => Ok(()),
+        }
+    }
+}

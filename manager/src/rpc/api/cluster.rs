@@ -1,0 +1,86 @@
+//! Shows the cluster and the join tokens for workers and for managers.
+
+use crate::access::Authorized;
+use crate::consensus::ProposeFailed;
+use crate::peers::{epochs, quorum_and_losses};
+use crate::rpc::api::is_being_demoted;
+use crate::rpc::api::root::{exposure, rotation};
+use crate::rpc::failure::unexpected;
+use crate::rpc::{ManagerContext, request_id};
+use swarm_identity::{CaDigest, JoinToken, random};
+use swarm_model::{Cluster, Role};
+use swarm_proto::{enum_field, v1};
+use swarm_state::{Command, Reply, RotateJoinSecret};
+use tonic::Status;
+
+pub async fn get(ctx: &ManagerContext) -> Result<v1::GetClusterResponse, Status> {
+    let (quorum, mut warnings) = quorum_and_losses(&ctx.peers).await;
+    if quorum.leader.is_none() && is_being_demoted(ctx) {
+        let why = ctx.proposer.no_leader().await;
+        if matches!(why, ProposeFailed::Demoted(_)) {
+            warnings = vec![why.to_string()];
+        }
+    }
+    warnings.extend(ctx.peers.other_epochs.warnings(&epochs::lineage(&ctx.peers)));
+    ctx.replica.read(|state| {
+        warnings.extend(state.cluster().and_then(exposure));
+        let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+        Ok(v1::GetClusterResponse {
+            cluster: Some(state.cluster().ok_or_else(no_cluster)?.into()),
+            quorum: Some((&quorum).into()),
+            nodes: count(state.nodes().len()),
+            networks: count(state.open_networks().count()),
+            endpoints: count(state.endpoints().len()),
+            warnings,
+            rotation: rotation(state),
+            findings: ctx.health.findings().iter().map(Into::into).collect(),
+        })
+    })
+}
+
+pub fn join_token(
+    ctx: &ManagerContext,
+    request: &v1::GetJoinTokenRequest,
+) -> Result<v1::JoinTokenResponse, Status> {
+    token(ctx, enum_field("role", request.role)?)
+}
+
+pub async fn rotate(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::RotateJoinTokenRequest>,
+) -> Result<v1::JoinTokenResponse, Status> {
+    let request = request_id(&permit.request().request_id)?;
+    let role = enum_field("role", permit.request().role)?;
+    let secret = random::secret();
+    let command = permit.map(|_| Command::RotateJoinSecret(RotateJoinSecret { role, secret }));
+    match ctx.proposer.propose(command, request).await?.reply {
+        // If this request repeats an earlier one, the secret of the first request is valid, not the one made here. So
+        // the valid secret is read from the records.
+        Reply::Done => ctx.linearizer.barrier().await?,
+        other => return Err(unexpected(&other)),
+    }
+    token(ctx, role)
+}
+
+fn token(ctx: &ManagerContext, role: Role) -> Result<v1::JoinTokenResponse, Status> {
+    let token = ctx.replica.read(|state| join_token_of(state.cluster().ok_or_else(no_cluster)?, role))?;
+    Ok(v1::JoinTokenResponse { token: token.to_string() })
+}
+
+/// The current join token for this role.
+fn join_token_of(cluster: &Cluster, role: Role) -> Result<JoinToken, Status> {
+    let secret = match role {
+        Role::Worker => &cluster.join_secrets.worker,
+        Role::Manager => &cluster.join_secrets.manager,
+    };
+    JoinToken::new(ca_digest(cluster)?, secret).map_err(|e| Status::internal(e.to_string()))
+}
+
+pub fn ca_digest(cluster: &Cluster) -> Result<CaDigest, Status> {
+    let ca = swarm_identity::RootCa::from_pem(&cluster.root_ca_cert, &cluster.root_ca_key);
+    Ok(ca.map_err(|e| Status::internal(e.to_string()))?.digest())
+}
+
+pub fn no_cluster() -> Status {
+    Status::unavailable("this manager has not received the cluster state yet; try again shortly")
+}

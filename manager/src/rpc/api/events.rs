@@ -1,0 +1,147 @@
+//! Streams the cluster's events to one watcher, until it disconnects or loses its permission.
+
+use crate::access::Authorized;
+use crate::clock::now_ms;
+use crate::peers::{Leader, leader};
+use crate::replica::{FeedItem, Watcher, leader_event};
+use crate::rpc::ManagerContext;
+use crate::rpc::health::FindingList;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_health::{ClusterFinding, new_findings};
+use swarm_proto::v1::{ClusterEvent, WatchEventsRequest, WatchEventsResponse};
+use swarm_raft::Status as RaftStatus;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+pub type EventStream = ReceiverStream<Result<WatchEventsResponse, Status>>;
+
+const MESSAGES_IN_FLIGHT: usize = 16;
+/// How often the caller's permission is checked. A removed user gets events for no longer than this.
+const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Starts a watch. It includes everything that happens after the caller has received the first byte of the response.
+pub fn watch(
+    ctx: &Arc<ManagerContext>,
+    permit: Authorized<WatchEventsRequest>,
+) -> Result<EventStream, Status> {
+    let (watcher, history) = ctx.replica.watch().ok_or_else(|| {
+        Status::resource_exhausted("this manager has too many event watchers; use another manager")
+    })?;
+    let (out, stream) = mpsc::channel(MESSAGES_IN_FLIGHT);
+    let (permit, request) = permit.split();
+    if request.with_history {
+        let history = history.iter().map(|event| ClusterEvent::clone(event)).collect();
+        // The channel is empty, so this cannot fail.
+        let _ = out.try_send(Ok(WatchEventsResponse { event: None, history }));
+    }
+    let findings = ctx.health.watch();
+    let watch =
+        Watch { ctx: ctx.clone(), permit, status: ctx.raft.watch_status(), leader: None, findings, out };
+    ctx.tasks.spawn(watch.run(watcher));
+    Ok(ReceiverStream::new(stream))
+}
+
+struct Watch {
+    ctx: Arc<ManagerContext>,
+    permit: Authorized<()>,
+    status: watch::Receiver<RaftStatus>,
+    /// The leader's node ID.
+    leader: Option<String>,
+    findings: watch::Receiver<FindingList>,
+    out: mpsc::Sender<Result<WatchEventsResponse, Status>>,
+}
+
+impl Watch {
+    async fn run(mut self, watcher: Watcher) {
+        let (stopped, out) = (watcher.stopped.clone(), self.out.clone());
+        let ended = tokio::select! {
+            ended = self.serve(watcher) => ended,
+            () = stopped.cancelled() => Status::unavailable("this manager is stopping; watch events on another manager"),
+            () = out.closed() => return,
+        };
+        // If the stream is full, only the reason is lost.
+        let _ = out.try_send(Err(ended));
+    }
+
+    async fn serve(&mut self, mut watcher: Watcher) -> Status {
+        let mut permission_checks = tokio::time::interval(PERMISSION_CHECK_INTERVAL);
+        self.leader = leader_id(&self.status.borrow_and_update());
+        let mut known = self.findings.borrow_and_update().clone();
+        loop {
+            let event = tokio::select! {
+                _ = permission_checks.tick() => match self.ctx.access.still_permits(&self.permit) {
+                    true => continue,
+                    false => return Status::permission_denied("you are no longer allowed to watch the cluster's events"),
+                },
+                item = watcher.items.recv() => match item {
+                    Ok(FeedItem::Event(event)) => Some(ClusterEvent::clone(&event)),
+                    Ok(FeedItem::Gap) | Err(RecvError::Lagged(_)) => None,
+                    Err(RecvError::Closed) => return Status::unavailable("this manager is stopping"),
+                },
+                Ok(()) = self.findings.changed() => {
+                    let now = self.findings.borrow_and_update().clone();
+                    for event in finding_events(&known, &now, now_ms()) {
+                        // If the watcher has gone, the next event notices it.
+                        let _ = self.out.send(Ok(WatchEventsResponse { event: Some(event), history: Vec::new() })).await;
+                    }
+                    known = now;
+                    continue;
+                }
+                changed = self.status.changed() => match (changed, self.leader_changed()) {
+                    (Err(_), _) => return Status::unavailable("this manager is stopping"),
+                    (Ok(()), Some(event)) => Some(event),
+                    (Ok(()), None) => continue,
+                },
+            };
+            if self.out.send(Ok(WatchEventsResponse { event, history: Vec::new() })).await.is_err() {
+                return Status::cancelled("the event watcher has disconnected");
+            }
+        }
+    }
+
+    fn leader_changed(&mut self) -> Option<ClusterEvent> {
+        let leader = leader_id(&self.status.borrow_and_update());
+        if leader == self.leader {
+            return None;
+        }
+        self.leader = leader;
+        Some(self.ctx.replica.read(|state| leader_event(state, self.leader.as_deref(), now_ms())))
+    }
+}
+
+/// The findings that have appeared and gone.
+fn finding_events(before: &[ClusterFinding], now: &[ClusterFinding], at_ms: u64) -> Vec<ClusterEvent> {
+    let event = |action: &str, merged: &ClusterFinding| {
+        let finding = &merged.finding;
+        let attributes = [
+            ("node", finding.node.as_ref().map(|node| node.hostname.clone()).unwrap_or_default()),
+            ("severity", finding.severity.as_str().to_owned()),
+            ("what", finding.what.clone()),
+        ];
+        ClusterEvent {
+            at_ms,
+            r#type: "finding".to_owned(),
+            action: action.to_owned(),
+            id: finding.code.clone(),
+            name: finding.object.clone(),
+            attributes: attributes
+                .into_iter()
+                .filter(|(_, value)| !value.is_empty())
+                .map(|(key, value)| (key.to_owned(), value))
+                .collect(),
+        }
+    };
+    let gone = new_findings(now, before).map(|merged| event("end", merged));
+    gone.chain(new_findings(before, now).map(|merged| event("begin", merged))).collect()
+}
+
+fn leader_id(status: &RaftStatus) -> Option<String> {
+    match leader(status) {
+        Leader::There(member) => Some(member.node),
+        Leader::Here => status.leader.as_ref().map(|(_, member)| member.node.clone()),
+        Leader::Nowhere => None,
+    }
+}

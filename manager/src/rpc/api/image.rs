@@ -1,0 +1,59 @@
+//! Resolves an image's tag for a client, through the engine of a node. So the result is the same wherever the client runs.
+
+use crate::rpc::ManagerContext;
+use crate::rpc::questions::{AskFailed, ask};
+use swarm_model::{Node, NodeId, NodeState, RegistryLogin, ServiceId};
+use swarm_proto::v1::{self, answer, question};
+use swarm_services::{check_login, login_for};
+use swarm_state::State;
+use tonic::Status;
+
+/// How long a registry may take.
+const REGISTRY_DEADLINE_MS: u64 = 30_000;
+/// How many other nodes are asked, one after the other, if this host has no engine.
+const MAX_OTHER_NODES: usize = 3;
+
+pub async fn resolve(
+    ctx: &ManagerContext,
+    request: v1::ResolveImageRequest,
+) -> Result<v1::ImageResolution, Status> {
+    let v1::ResolveImageRequest { image, registry_login, service } = request;
+    let login = match registry_login.is_empty() {
+        true => ctx.replica.read(|state| {
+            let service = state.service(&service.parse::<ServiceId>().ok()?)?;
+            login_for(&service.spec, &image).cloned()
+        }),
+        false => Some(RegistryLogin(registry_login)),
+    };
+    if let Some(login) = &login {
+        check_login(login, &image).map_err(|e| Status::invalid_argument(e.to_string()))?;
+    }
+    let registry_login = login.map(|login| login.0.clone()).unwrap_or_default();
+    let kind = Some(question::Kind::ResolveImage(v1::ResolveImage { image, registry_login }));
+    let question = v1::Question { number: 0, deadline_ms: REGISTRY_DEADLINE_MS, kind };
+    let me = ctx.me().node;
+    let others = ctx.replica.read(|state| other_engines(state, me));
+    let mut error = "no node has a Docker engine to look up the image".to_owned();
+    for node in [me].into_iter().chain(others) {
+        match ask(ctx, node, question.clone()).await {
+            Ok(answer::Kind::ImageResolution(resolution)) => return Ok(resolution),
+            // Another node would take longer than the client waits.
+            Err(silent @ AskFailed::Silent { .. }) => {
+                return Ok(v1::ImageResolution { error: silent.to_string(), ..Default::default() });
+            }
+            Err(failed) if node != me => error = format!("no node could look up the image: {failed}"),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(v1::ImageResolution { error, ..Default::default() })
+}
+
+/// The node gets the login and chooses the digest. So workers are asked only if no manager has an engine.
+fn other_engines(state: &State, me: NodeId) -> Vec<NodeId> {
+    let with_engine = || state.nodes().filter(|node| node.engine.is_some());
+    let has_manager = with_engine().any(|node| node.manager.is_some());
+    let is_candidate = |node: &&Node| {
+        node.id != me && node.status.state == NodeState::Ready && node.manager.is_some() == has_manager
+    };
+    with_engine().filter(is_candidate).map(|node| node.id).take(MAX_OTHER_NODES).collect()
+}

@@ -1,0 +1,124 @@
+//! Creates, lists, shows, removes and prunes networks.
+
+use super::records::Records;
+use crate::access::Authorized;
+use crate::audit::AuditObject;
+use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::{ManagerContext, request_id};
+use ipnet::IpNet;
+use swarm_identity::random;
+use swarm_model::{HOST_NETWORKS, HostRoutes, NetworkSpec, Purpose, check_network_name};
+use swarm_proto::{required, v1};
+use swarm_state::{Command, CreateNetwork, Refusal, Reply, Verb, routes_to_avoid};
+use tonic::Status;
+
+pub async fn create(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::CreateNetworkRequest>,
+) -> Result<v1::CreateNetworkResponse, Status> {
+    let request = request_id(&permit.request().request_id)?;
+    let routes = (ctx.host_routes)();
+    let command =
+        permit.try_map(|asked| create_command(&*ctx.replica, &routes, asked).map(Command::CreateNetwork))?;
+    match ctx.proposer.propose(command, request).await?.reply {
+        Reply::Network(network) => Ok(v1::CreateNetworkResponse {
+            warnings: routes.warnings(network.spec.given_subnets()).collect(),
+            network: Some(network.as_ref().into()),
+        }),
+        other => Err(unexpected(&other)),
+    }
+}
+
+pub fn create_command(
+    records: &impl Records,
+    routes: &HostRoutes,
+    asked: v1::CreateNetworkRequest,
+) -> Result<CreateNetwork, Status> {
+    let is_ingress = asked.is_ingress;
+    let spec: NetworkSpec = required("spec", asked.spec)?.try_into()?;
+    check_network_name(spec.name.as_str()).map_err(|e| Status::invalid_argument(e.to_string()))?;
+    if is_ingress && spec.attachable {
+        // Containers could attach, but would reach nothing. The message is Docker's.
+        return Err(Status::invalid_argument("ingress network cannot be attachable"));
+    }
+    let given: Vec<IpNet> = spec.given_subnets().collect();
+    let settings = records.read(|state| state.cluster().map(|cluster| cluster.settings.clone()));
+    let avoid = settings.map(|settings| routes_to_avoid(routes, &given, &settings)).unwrap_or_default();
+    Ok(CreateNetwork { id: random::new_id(), spec, avoid, is_ingress })
+}
+
+pub fn list(ctx: &ManagerContext) -> v1::ListNetworksResponse {
+    let networks = ctx.replica.read(|state| state.open_networks().map(Into::into).collect());
+    v1::ListNetworksResponse { networks }
+}
+
+pub fn get(ctx: &ManagerContext, request: &v1::GetNetworkRequest) -> Result<v1::GetNetworkResponse, Status> {
+    ctx.replica.read(|state| {
+        let network = state.resolve_network(&request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
+        Ok(v1::GetNetworkResponse {
+            network: Some(network.into()),
+            endpoints: state.endpoints_on(&network.id).map(Into::into).collect(),
+            peers: state.peers_on(&network.id).map(|peer| (&peer).into()).collect(),
+        })
+    })
+}
+
+/// Removes a network. The caller must have waited for current records, because the reference is resolved in them.
+pub async fn remove(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::RemoveNetworkRequest>,
+    object: &AuditObject,
+) -> Result<v1::RemoveNetworkResponse, Status> {
+    let request = request_id(&permit.request().request_id)?;
+    let (reference, even_ingress) = (permit.request().reference.as_str(), permit.request().even_ingress);
+    if HOST_NETWORKS.contains(&reference) {
+        return Err(Status::failed_precondition(format!(
+            "network {reference} is predefined and cannot be removed"
+        )));
+    }
+    // The earlier response and the network are looked up under one lock: if this request repeats an earlier one, that
+    // one may be removing the network at this moment. `Err` holds the final response, if nothing is to be proposed.
+    let network = ctx.replica.read(|state| match state.answered(&request, Verb::RemoveNetwork) {
+        Some(reply) => Err(removed(&reply)),
+        None => match state.resolve_network(reference, Purpose::Change) {
+            Ok(network) if network.predefined && !even_ingress => {
+                Err(Err(refusal(&Refusal::NetworkPredefined(network.name().clone()))))
+            }
+            Ok(network) => {
+                object.set(network.name().as_str(), network.id.as_str());
+                Ok(network.id)
+            }
+            Err(e) => Err(Err(refusal(&e))),
+        },
+    });
+    let network = match network {
+        Ok(network) => network,
+        Err(answer) => return answer,
+    };
+    let command = permit.map(|_| Command::RemoveNetwork { network });
+    removed(&ctx.proposer.propose(command, request).await?.reply)
+}
+
+fn removed(reply: &Reply) -> Result<v1::RemoveNetworkResponse, Status> {
+    match reply {
+        Reply::Removed { network, name } => {
+            Ok(v1::RemoveNetworkResponse { id: network.to_string(), name: name.to_string() })
+        }
+        Reply::Refused(reason) => Err(refusal(reason)),
+        other => Err(unexpected(other)),
+    }
+}
+
+pub async fn prune(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::PruneNetworksRequest>,
+) -> Result<v1::PruneNetworksResponse, Status> {
+    let request = request_id(&permit.request().request_id)?;
+    let command = permit.map(|_| Command::PruneNetworks);
+    match ctx.proposer.propose(command, request).await?.reply {
+        Reply::Pruned(names) => {
+            Ok(v1::PruneNetworksResponse { names: names.iter().map(ToString::to_string).collect() })
+        }
+        other => Err(unexpected(&other)),
+    }
+}

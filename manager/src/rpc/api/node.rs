@@ -1,0 +1,180 @@
+//! Lists, shows, changes and removes nodes.
+
+use crate::access::{Authorized, Denied, permits_role};
+use crate::audit::AuditObject;
+use crate::consensus::ProposeFailed;
+use crate::peers::{ManagerReachability, epochs, reachabilities, reachability_without_survey, survey};
+use crate::rpc::api::health;
+use crate::rpc::api::liveness::LivenessView;
+use crate::rpc::api::root::tls_status;
+use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::{ManagerContext, request_id};
+use swarm_model::{Endpoint, Node, NodeId, NodeUpdate, Purpose, Role};
+use swarm_proto::v1;
+use swarm_state::{Command, Refusal, Reply, State, UpdateNode};
+use tonic::Status;
+
+pub async fn list(ctx: &ManagerContext) -> v1::ListNodesResponse {
+    let reachable = reachabilities(&ctx.peers).await;
+    let epoch_warnings = ctx.peers.other_epochs.warnings(&epochs::lineage(&ctx.peers));
+    let liveness = LivenessView::new(ctx, &reachable);
+    let mut findings = health::findings_by_node(&ctx.health.findings());
+    ctx.replica.read(|state| v1::ListNodesResponse {
+        nodes: state
+            .nodes()
+            .map(|node| v1::Node {
+                findings: findings.remove(&node.id).unwrap_or_default(),
+                ..with_liveness(ctx, state, node, &liveness, &reachable)
+            })
+            .collect(),
+        warnings: [state.losses(|raft_id| reachable.presence(raft_id)).warnings(), epoch_warnings].concat(),
+    })
+}
+
+pub async fn get(ctx: &ManagerContext, request: &v1::GetNodeRequest) -> Result<v1::GetNodeResponse, Status> {
+    let reachable = reachabilities(&ctx.peers).await;
+    let liveness = LivenessView::new(ctx, &reachable);
+    ctx.replica.read(|state| {
+        let node = state.resolve_node(&request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
+        Ok(v1::GetNodeResponse {
+            node: Some(v1::Node {
+                findings: health::findings_of(&ctx.health.findings(), node.id),
+                ..with_liveness(ctx, state, node, &liveness, &reachable)
+            }),
+            endpoints: state.endpoints_of(&node.id).map(Into::into).collect(),
+        })
+    })
+}
+
+pub async fn update(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::UpdateNodeRequest>,
+    object: &AuditObject,
+) -> Result<v1::UpdateNodeResponse, Status> {
+    let asked = permit.request();
+    let request = request_id(&asked.request_id)?;
+    let (node, _) = resolve_to_change(ctx, &asked.reference, object)?;
+    let (update, if_revision) = (NodeUpdate::try_from(asked)?, asked.if_revision);
+    if update.role.is_some() && !permits_role(permit.caller_role()) {
+        return Err(Denied::RoleNotPermitted { caller_role: permit.caller_role() }.into());
+    }
+    if update.role == Some(Role::Worker) {
+        check_demotion(ctx, node).await?;
+    }
+    let command = permit.map(|_| Command::UpdateNode(UpdateNode { node, update, if_revision }));
+    match ctx.proposer.propose(command, request).await?.reply {
+        Reply::Node(node) => {
+            let reachable = reachability_without_survey(&ctx.peers).await;
+            Ok(ctx.replica.read(|state| v1::UpdateNodeResponse {
+                node: Some(to_proto(state, &node, &reachable)),
+                endpoints: state
+                    .endpoints_of(&node.id)
+                    // Tasks of services move to other nodes.
+                    .filter(|one| !is_router(state, one) && state.task_with(one).is_none())
+                    .map(Into::into)
+                    .collect(),
+                tasks: u32::try_from(state.live_tasks_on(&node.id)).unwrap_or(u32::MAX),
+            }))
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Whether this is the endpoint of a node's router. An operator who drains the node does not have to move this
+/// endpoint.
+fn is_router(state: &State, endpoint: &Endpoint) -> bool {
+    endpoint.is_router() && state.network(&endpoint.network).is_some_and(|network| network.predefined)
+}
+
+/// Whether a change can be proposed without first waiting for current records. The records are used only to find the
+/// node that the reference names. If that node has been removed in the meantime, `apply` rejects the change.
+pub fn needs_no_barrier(ctx: &ManagerContext, asked: &v1::UpdateNodeRequest) -> bool {
+    asked.role() == v1::Role::Unspecified && resolve(ctx, &asked.reference, Purpose::Change).is_ok()
+}
+
+/// Checks that the managers keep a quorum without this node. The managers are asked directly, because the replicated
+/// state shows a lost node only after some seconds.
+async fn check_demotion(ctx: &ManagerContext, node: NodeId) -> Result<(), Status> {
+    let has_vote_beside_others = ctx.replica.read(|state| {
+        let votes = state.node(&node).is_some_and(Node::votes);
+        votes && state.managers().len() > 1
+    });
+    // A node without a vote does not change the quorum. `apply` decides about the last manager.
+    if !has_vote_beside_others {
+        return Ok(());
+    }
+    survey::check_quorum_without(&ctx.peers, node).await.map_err(|reason| {
+        Status::failed_precondition(format!(
+            "the remaining managers would have no quorum without this one ({reason}); bring them back or demote them first"
+        ))
+    })
+}
+
+pub async fn remove(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::RemoveNodeRequest>,
+    object: &AuditObject,
+) -> Result<v1::RemoveNodeResponse, Status> {
+    let asked = permit.request();
+    let (request, force) = (request_id(&asked.request_id)?, asked.force);
+    let (node, name) = resolve_to_change(ctx, &asked.reference, object)?;
+    match ctx.proposer.propose(permit.map(|_| Command::RemoveNode { node, force }), request).await {
+        Ok(done) if done.reply == Reply::Done => Ok(v1::RemoveNodeResponse { id: node.to_string(), name }),
+        Ok(done) => Err(unexpected(&done.reply)),
+        Err(ProposeFailed::Refused(Refusal::NodeNotDown(_))) => {
+            Err(refusal(&Refusal::NodeNotDown(unambiguous_reference(ctx, node))))
+        }
+        Err(ProposeFailed::Refused(Refusal::NodeIsManager(_))) => {
+            Err(refusal(&Refusal::NodeIsManager(unambiguous_reference(ctx, node))))
+        }
+        Err(failed) => Err(failed.into()),
+    }
+}
+
+/// How to name a node in a suggested command: its hostname, or its ID if the name is ambiguous.
+fn unambiguous_reference(ctx: &ManagerContext, id: NodeId) -> String {
+    ctx.replica.read(|state| match state.node(&id).map(|node| &node.hostname) {
+        Some(host) if state.resolve_node(host, Purpose::Change).is_ok_and(|found| found.id == id) => {
+            host.clone()
+        }
+        Some(_) | None => id.to_string(),
+    })
+}
+
+/// Finds a node for a change. Returns its ID and hostname, and passes them to the audit log.
+fn resolve_to_change(
+    ctx: &ManagerContext,
+    reference: &str,
+    object: &AuditObject,
+) -> Result<(NodeId, String), Status> {
+    let found = ctx.replica.read(|state| {
+        let node = state.resolve_node(reference, Purpose::Change)?;
+        Ok((node.id, node.hostname.clone()))
+    });
+    found.inspect(|(id, name)| object.set(name, id.as_str())).map_err(|e: Refusal| refusal(&e))
+}
+
+pub fn resolve(ctx: &ManagerContext, reference: &str, purpose: Purpose) -> Result<NodeId, Status> {
+    let find = |state: &State| state.resolve_node(reference, purpose).map(|node| node.id);
+    ctx.replica.read(find).map_err(|e| refusal(&e))
+}
+
+fn to_proto(state: &State, node: &Node, reachable: &ManagerReachability) -> v1::Node {
+    let mut shown = v1::Node::from(node);
+    shown.tls = tls_status(state, node).into();
+    if let (Some(wire), Some(manager)) = (&mut shown.manager, &node.manager) {
+        wire.reachability = reachable.of(manager.raft_id).into();
+        reachable.trouble(manager.raft_id).clone_into(&mut wire.trouble);
+    }
+    shown
+}
+
+fn with_liveness(
+    ctx: &ManagerContext,
+    state: &State,
+    node: &Node,
+    liveness: &LivenessView<'_>,
+    reachable: &ManagerReachability,
+) -> v1::Node {
+    v1::Node { liveness: Some(liveness.of(ctx, state, node)), ..to_proto(state, node, reachable) }
+}

@@ -1,0 +1,177 @@
+//! Changes the cluster's settings and replaces its root CA.
+
+use crate::access::Authorized;
+use crate::clock::now_ms;
+use crate::rpc::api::cluster::no_cluster;
+use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::{ManagerContext, request_id};
+use swarm_identity::RootCa;
+use swarm_model::pem::has_private_key;
+use swarm_model::{Cluster, Node, NodeState, SettingsChange};
+use swarm_proto::v1;
+use swarm_state::{Command, Refusal, Reply, RotateRoot, State, Verb};
+use tonic::Status;
+
+pub async fn update(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::UpdateClusterRequest>,
+) -> Result<v1::UpdateClusterResponse, Status> {
+    let request = request_id(&permit.request().request_id)?;
+    let settings = ctx.replica.read(|state| state.cluster().map(|cluster| cluster.settings.clone()));
+    let settings = settings.ok_or_else(no_cluster)?;
+    let command = permit.try_map(|asked| {
+        let change = change(&asked);
+        change
+            .applied_to(&settings)
+            .check_requested()
+            .map_err(|e| Status::invalid_argument(e.to_string()))?;
+        Ok::<_, Status>(Command::UpdateSettings(change))
+    })?;
+    let done = ctx.proposer.propose(command, request).await?;
+    let Reply::Done = done.reply else { return Err(unexpected(&done.reply)) };
+    ctx.linearizer.applied_here(done.index).await?;
+    let cluster = ctx.replica.read(|state| state.cluster().map(Into::into));
+    Ok(v1::UpdateClusterResponse { cluster: Some(cluster.ok_or_else(no_cluster)?) })
+}
+
+fn change(asked: &v1::UpdateClusterRequest) -> SettingsChange {
+    SettingsChange {
+        cert_expiry_ms: asked.cert_expiry_ms,
+        cert_grace_ms: asked.cert_grace_ms,
+        heartbeat_ms: asked.heartbeat_ms,
+        key_rotation_ms: asked.key_rotation_ms,
+        snapshot_interval: asked.snapshot_interval,
+        max_snapshots: asked.max_snapshots,
+        task_history: asked.task_history,
+        log_entries_kept: asked.log_entries_kept,
+        is_scheduling_paused: asked.is_scheduling_paused,
+    }
+}
+
+/// Starts the replacement of the root CA. The records must be up to date. `rotation` shows the progress.
+pub async fn rotate(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::RotateRootRequest>,
+) -> Result<v1::RotateRootResponse, Status> {
+    let request = request_id(&permit.request().request_id)?;
+    let (answered, cluster) =
+        ctx.replica.read(|state| (state.answered(&request, Verb::RotateRoot), state.cluster().cloned()));
+    if let Some(Reply::Done) = answered {
+        return Ok(v1::RotateRootResponse {});
+    }
+    let cluster = cluster.ok_or_else(no_cluster)?;
+    let command = permit
+        .try_map(|asked| successor(&cluster, &asked).map(|rotate| Command::RotateRoot(Box::new(rotate))))?;
+    match ctx.proposer.propose(command, request).await?.reply {
+        Reply::Done => Ok(v1::RotateRootResponse {}),
+        other => Err(unexpected(&other)),
+    }
+}
+
+fn successor(cluster: &Cluster, asked: &v1::RotateRootRequest) -> Result<RotateRoot, Status> {
+    let now_ms = now_ms();
+    let invalid = |e: &dyn std::fmt::Display| Status::invalid_argument(e.to_string());
+    let old = RootCa::from_pem(&cluster.root_ca_cert, &cluster.root_ca_key).map_err(|e| invalid(&e))?;
+    let new = match (asked.ca_cert.as_str(), asked.ca_key.as_str()) {
+        ("", "") => RootCa::successor(cluster.id, now_ms),
+        (cert, key) => {
+            let lifetime_ms = asked.cert_expiry_ms.unwrap_or(cluster.settings.cert_expiry_ms);
+            RootCa::external(cert, key, now_ms, lifetime_ms)
+        }
+    };
+    let new = new.map_err(|e| invalid(&e))?;
+    // The digests are compared here, because `apply` compares only the texts, and one certificate can be written in
+    // many ways.
+    if new.digest() == old.digest() {
+        return Err(refusal(&Refusal::SameRoot));
+    }
+    if has_exposed_key(&new, cluster) {
+        return Err(invalid(
+            &"the private key of this root CA was distributed to every node; generate a new key",
+        ));
+    }
+    Ok(RotateRoot {
+        replaces: cluster.root_ca_cert.clone(),
+        root_ca_cert: new.cert_pem().to_owned(),
+        root_ca_key: new.key_pem().map_err(|e| invalid(&e))?.to_string(),
+        cross_cert: old.cross_sign(&new, now_ms).map_err(|e| invalid(&e))?,
+        cert_expiry_ms: asked.cert_expiry_ms,
+        force_rotate: asked.force_rotate,
+    })
+}
+
+/// Whether this root has the private key of a root whose key was handed out to nodes.
+fn has_exposed_key(new: &RootCa, cluster: &Cluster) -> bool {
+    let next = cluster.rotation.as_ref().map(|next| (&next.root_ca_cert, &next.root_ca_key));
+    let mut roots = std::iter::once((&cluster.root_ca_cert, &cluster.root_ca_key)).chain(next);
+    roots.any(|(cert, key)| {
+        has_private_key(cert) && RootCa::from_pem(cert, key).is_ok_and(|known| new.has_key_of(&known))
+    })
+}
+
+/// The warning that the root CA's private key was handed out. Shown until the root is being replaced.
+pub fn exposure(cluster: &Cluster) -> Option<String> {
+    cluster.is_root_key_exposed().then(|| {
+        "the root CA's private key was distributed to every node with its certificate, so anyone who has read it can issue \
+         certificates for this cluster; replace the root CA with `swarmctl ca --rotate`"
+            .to_owned()
+    })
+}
+
+/// Whether the node's certificate comes from the current root, or from the new one during a rotation.
+pub fn tls_status(state: &State, node: &Node) -> v1::TlsStatus {
+    let rotation = state.cluster().and_then(|cluster| cluster.rotation.as_ref());
+    match rotation {
+        _ if node.status.state == NodeState::Disconnected => v1::TlsStatus::Unspecified,
+        Some(rotation) if !rotation.renewed.contains(&node.id) => v1::TlsStatus::NeedsRotation,
+        Some(_) | None => v1::TlsStatus::Ready,
+    }
+}
+
+/// The progress of the rotation, if there is one.
+pub fn rotation(state: &State) -> Option<v1::RootRotation> {
+    let rotation = state.cluster()?.rotation.as_ref()?;
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    let nodes = state.nodes().filter(|node| node.status.state != NodeState::Disconnected).count();
+    let not_renewed = |is_ready: bool| {
+        let behind = state.not_renewed().filter(|node| (node.status.state == NodeState::Ready) == is_ready);
+        let mut hosts: Vec<String> = behind.map(|node| node.hostname.clone()).collect();
+        hosts.sort();
+        hosts
+    };
+    let (waiting, away) = (not_renewed(true), not_renewed(false));
+    Some(v1::RootRotation {
+        started_ms: rotation.started_ms,
+        nodes: count(nodes),
+        renewed: count(nodes.saturating_sub(waiting.len() + away.len())),
+        waiting,
+        away,
+        root_ca_cert: rotation.root_certificate(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::with_managers;
+
+    #[test]
+    fn exposed_root_is_replaced_only_by_another_key() {
+        let mut cluster = with_managers(&[1]).cluster().unwrap().clone();
+        let old = RootCa::generate(cluster.id, now_ms()).unwrap();
+        cluster.root_ca_key = old.key_pem().unwrap().to_string();
+        cluster.root_ca_cert = old.cert_pem().to_owned();
+        assert!(exposure(&cluster).is_none() && !has_exposed_key(&old, &cluster));
+        // Earlier releases stored the operator's file with certificate and key.
+        cluster.root_ca_cert += &cluster.root_ca_key.clone();
+        assert!(exposure(&cluster).is_some() && has_exposed_key(&old, &cluster));
+
+        let (ca_cert, ca_key) = (cluster.root_ca_cert.clone(), cluster.root_ca_key.clone());
+        let again = v1::RotateRootRequest { ca_cert, ca_key, ..Default::default() };
+        let refused = successor(&cluster, &again).map(drop).unwrap_err();
+        assert!(refused.message().contains("already uses"), "{}", refused.message());
+        let next = successor(&cluster, &v1::RotateRootRequest::default()).unwrap();
+        assert_eq!(next.replaces, cluster.root_ca_cert, "`apply` compares this text with the root on record");
+        assert!(!next.root_ca_cert.contains("PRIVATE KEY") && !next.cross_cert.contains("PRIVATE KEY"));
+    }
+}

@@ -1,0 +1,147 @@
+//! Creates, changes and removes services.
+
+use super::records::Records;
+use super::service_warnings::{cluster_warnings, spec_warnings};
+use crate::access::Authorized;
+use crate::audit::AuditObject;
+use crate::rpc::failure::{naming, refusal, unexpected};
+use crate::rpc::{ManagerContext, request_id};
+use swarm_identity::random;
+use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec};
+use swarm_proto::v1;
+use swarm_services::{
+    AcceptedService, DocumentError, FoundNetwork, inherit_login, is_built_in_network, is_same_container,
+    read_service, with_host_ips,
+};
+use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
+use tonic::Status;
+
+pub async fn create(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::CreateServiceRequest>,
+) -> Result<v1::CreateServiceResponse, Status> {
+    let request = request_id(&permit.request().request_id)?;
+    let (create, warnings) = create_command(&*ctx.replica, permit.request())?;
+    let named = naming(format!("service \"{}\"", create.spec.name));
+    let command = permit.map(|_| Command::CreateService(Box::new(create)));
+    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
+        Reply::Service { service, .. } => {
+            let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
+            Ok(v1::CreateServiceResponse { id: service.to_string(), warnings })
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Returns the command and the warnings about its spec.
+pub fn create_command(
+    records: &impl Records,
+    asked: &v1::CreateServiceRequest,
+) -> Result<(CreateService, Vec<String>), Status> {
+    let id: ServiceId = random::new_id();
+    let name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
+    let AcceptedService { spec, warnings } =
+        read_spec(records, &asked.document, &asked.registry_login, &name, None)?;
+    Ok((CreateService { id, spec }, warnings))
+}
+
+fn read_spec(
+    records: &impl Records,
+    document: &str,
+    login: &str,
+    name: &DnsName,
+    previous: Option<&ServiceSpec>,
+) -> Result<AcceptedService, Status> {
+    let login = Some(login).filter(|login| !login.is_empty()).map(|login| RegistryLogin(login.to_owned()));
+    let network = |reference: &str| {
+        let found = records.read(|state| Some(state.resolve_network(reference, Purpose::Show).ok()?.id));
+        found.map(FoundNetwork::Cluster).or(is_built_in_network(reference).then_some(FoundNetwork::BuiltIn))
+    };
+    let mut accepted = read_service(document, login, name, previous, &network).map_err(|e| match e {
+        DocumentError::NoNetwork(_) => Status::not_found(e.to_string()),
+        DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
+        _ => Status::invalid_argument(e.to_string()),
+    })?;
+    check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
+    accepted.warnings.extend(spec_warnings(&accepted.spec));
+    Ok(accepted)
+}
+
+/// Changes a service. The caller must have waited for current records, because the reference is resolved in them.
+pub async fn update(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::UpdateServiceRequest>,
+    object: &AuditObject,
+) -> Result<v1::UpdateServiceResponse, Status> {
+    let asked = permit.request();
+    let request = request_id(&asked.request_id)?;
+    let before = find(&*ctx.replica, &asked.reference)?;
+    object.set(before.spec.name.as_str(), before.id.as_str());
+    let (update, warnings) = update_command(&*ctx.replica, &before, asked)?;
+    let named = naming(format!("service \"{}\"", before.spec.name));
+    let command = permit.map(|_| Command::UpdateService(Box::new(update)));
+    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
+        Reply::Service { .. } => {
+            let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
+            Ok(v1::UpdateServiceResponse { warnings })
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Returns the command and the warnings about its spec.
+pub fn update_command(
+    records: &impl Records,
+    before: &Service,
+    asked: &v1::UpdateServiceRequest,
+) -> Result<(UpdateService, Vec<String>), Status> {
+    if asked.rollback && asked.is_redeploy {
+        return Err(Status::invalid_argument("a rollback cannot be a redeploy"));
+    }
+    let (change, warnings) = if asked.rollback {
+        (ServiceChange::Back, Vec::new())
+    } else {
+        let restored = if asked.knows_host_ip { None } else { with_host_ips(&asked.document, &before.spec) };
+        let document = restored.as_ref().unwrap_or(&asked.document);
+        let AcceptedService { mut spec, mut warnings } =
+            read_spec(records, document, &asked.registry_login, &before.spec.name, Some(&before.spec))?;
+        warnings.extend(restored.map(|_| "kept HostIP, which this client does not know".to_owned()));
+        warnings.extend(inherit_login(&mut spec, before));
+        (ServiceChange::To(Box::new(spec)), warnings)
+    };
+    // A rollback is for the version that the caller has seen, even if it does not say so.
+    let if_revision = asked.if_revision.or(asked.rollback.then_some(before.revision));
+    let same_container = match &change {
+        ServiceChange::To(spec) => before
+            .versions()
+            .filter(|(_, known)| is_same_container(known, spec))
+            .map(|(version, _)| version)
+            .collect(),
+        ServiceChange::Back => Vec::new(),
+    };
+    let is_redeploy = asked.is_redeploy;
+    Ok((UpdateService { service: before.id, change, if_revision, same_container, is_redeploy }, warnings))
+}
+
+pub fn find(records: &impl Records, reference: &str) -> Result<Service, Status> {
+    records.read(|state| state.resolve_service(reference, Purpose::Change).cloned().map_err(|e| refusal(&e)))
+}
+
+/// Removes a service. The caller must have waited for current records.
+pub async fn remove(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::RemoveServiceRequest>,
+    object: &AuditObject,
+) -> Result<v1::RemoveServiceResponse, Status> {
+    let asked = permit.request();
+    let request = request_id(&asked.request_id)?;
+    if ctx.replica.read(|state| state.answered(&request, Verb::RemoveService)) == Some(Reply::Done) {
+        return Ok(v1::RemoveServiceResponse::default());
+    }
+    let Service { id, spec, .. } = find(&*ctx.replica, &asked.reference)?;
+    object.set(spec.name.as_str(), id.as_str());
+    match ctx.proposer.propose(permit.map(|_| Command::RemoveService { service: id }), request).await?.reply {
+        Reply::Done => Ok(v1::RemoveServiceResponse { id: id.to_string(), name: spec.name.to_string() }),
+        other => Err(unexpected(&other)),
+    }
+}

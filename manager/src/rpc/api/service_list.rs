@@ -1,0 +1,123 @@
+//! Lists services.
+
+use super::page::{PageBudget, invalid_page};
+use crate::access::{Authorized, permits_details};
+use crate::clock::now_ms;
+use crate::rpc::ManagerContext;
+use crate::rpc::failure::refusal;
+use std::sync::Arc;
+use swarm_model::{Purpose, Service, ServiceId, ServiceSpec, SlotResult};
+use swarm_planner::{count_running, count_wanted, finished_slots};
+use swarm_proto::v1;
+use swarm_services::{redacted_document, whole_document};
+use swarm_state::State;
+use tonic::Status;
+
+pub fn list(
+    ctx: &ManagerContext,
+    permit: &Authorized<v1::ListServicesRequest>,
+) -> Result<v1::ListServicesResponse, Status> {
+    let has_details = permits_details(permit.caller_role());
+    let (page, next) = ctx.replica.read(|state| select(state, permit.request(), has_details))?;
+    // Documents are parsed here, where that does not hold up writes.
+    let document = if has_details { whole_document } else { redacted_document };
+    let with_documents = |Listed { message, spec, previous }| v1::Service {
+        document: document(&spec),
+        previous: previous.as_deref().map(document).unwrap_or_default(),
+        ..message
+    };
+    Ok(v1::ListServicesResponse {
+        services: page.into_iter().map(with_documents).collect(),
+        next_page: next.map(|id| id.to_string()).unwrap_or_default(),
+    })
+}
+
+struct Listed {
+    /// Without its documents.
+    message: v1::Service,
+    spec: Arc<ServiceSpec>,
+    previous: Option<Arc<ServiceSpec>>,
+}
+
+impl Listed {
+    fn new(state: &State, service: &Service, has_details: bool) -> Self {
+        let previous =
+            service.last_changed.as_ref().or(service.previous.as_ref().filter(|_| !state.has_slots()));
+        Self {
+            message: to_message(state, service, has_details),
+            spec: Arc::clone(&service.spec),
+            previous: previous.filter(|_| has_details).map(|previous| Arc::clone(&previous.spec)),
+        }
+    }
+
+    fn document_bytes(&self) -> usize {
+        self.previous.iter().chain([&self.spec]).map(|spec| spec.document.len() + spec.template.len()).sum()
+    }
+}
+
+/// Returns one page, and the first service of the next one.
+fn select(
+    state: &State,
+    request: &v1::ListServicesRequest,
+    has_details: bool,
+) -> Result<(Vec<Listed>, Option<ServiceId>), Status> {
+    if !request.reference.is_empty() {
+        let found = state.resolve_service(&request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
+        return Ok((vec![Listed::new(state, found, has_details)], None));
+    }
+    let first: Option<ServiceId> = match request.page() {
+        "" => None,
+        page => Some(page.parse().map_err(|_| invalid_page())?),
+    };
+    let (mut page, mut budget) = (Vec::new(), PageBudget::new(request.page.as_deref()));
+    for service in state.services().filter(|service| Some(service.id) >= first) {
+        if budget.is_spent() {
+            return Ok((page, Some(service.id)));
+        }
+        let listed = Listed::new(state, service, has_details);
+        budget.spend(listed.document_bytes());
+        page.push(listed);
+    }
+    Ok((page, None))
+}
+
+fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Service {
+    let spec = &service.spec;
+    let address = |network| {
+        let address = state.virtual_address(&network, &spec.name)?;
+        Some(v1::ServiceAddress { network: network.to_string(), address: address.to_string() })
+    };
+    let ingress = state.ingress().filter(|_| !service.ports.is_empty()).map(|network| network.id);
+    let networks = ingress.into_iter().chain(spec.networks.iter().map(|one| one.network));
+    v1::Service {
+        id: service.id.to_string(),
+        name: spec.name.to_string(),
+        revision: service.revision,
+        version: service.version,
+        created_ms: service.created_ms,
+        updated_ms: service.updated_ms,
+        ports: service.ports.iter().map(Into::into).collect(),
+        addresses: networks.filter_map(address).collect(),
+        wanted: count_u32(count_wanted(state, service, now_ms())),
+        running: count_u32(count_running(state, service, now_ms())),
+        completed: count_u32(finished_slots(state, service, SlotResult::Completed).len()),
+        given_up: Some(count_u32(finished_slots(state, service, SlotResult::GaveUp).len())),
+        update: service.update.as_ref().map(|update| v1::ServiceUpdate {
+            phase: update.phase.to_string(),
+            message: if has_details { &update.message } else { update.split_details().0 }.to_owned(),
+            started_ms: update.started_ms,
+            ended_ms: update.ended_ms.unwrap_or_default(),
+            state: v1::RolloutPhase::from(update.phase).into(),
+            cause: service.rollout_cause().map(v1::RolloutCause::from).unwrap_or_default().into(),
+        }),
+        is_good: service.is_good,
+        is_scheduling_paused: state.is_scheduling_paused(),
+        has_registry_login: spec.login.as_ref().is_some_and(|login| !login.0.is_empty()),
+        outdated_files: state.outdated_files(service).map(|file| file.to_string()).collect(),
+        ..v1::Service::default()
+    }
+}
+
+fn count_u32(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,169 @@
+//! Lists tasks service by service: first those that have a record, in the order of their IDs, then those that have none.
+
+use super::page::{PageBudget, invalid_page};
+use super::task::{completed_without_task, failed_attempts, to_message, waiting_task};
+use crate::access::{Authorized, permits_details};
+use crate::clock::now_ms;
+use crate::rpc::ManagerContext;
+use crate::rpc::failure::refusal;
+use prost::Message;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use swarm_model::{NodeId, Purpose, Revision, ServiceId, SlotId, TaskId};
+use swarm_planner::waiting;
+use swarm_proto::v1;
+use swarm_state::{Refusal, State};
+use tonic::Status;
+
+pub fn list(
+    ctx: &ManagerContext,
+    permit: &Authorized<v1::ListTasksRequest>,
+) -> Result<v1::ListTasksResponse, Status> {
+    let (request, has_details) = (permit.request(), permits_details(permit.caller_role()));
+    let start = match request.page() {
+        "" => None,
+        page => Some(Position::parse(page).ok_or_else(invalid_page)?),
+    };
+    ctx.replica.read(|state| select(state, request, start, has_details)).map_err(|e| refusal(&e))
+}
+
+/// Where a page begins.
+#[derive(Debug, Clone, Copy)]
+struct Position {
+    service: ServiceId,
+    /// The last task with a record that was listed.
+    after: Option<TaskId>,
+    /// How many tasks without a record were listed.
+    unrecorded: usize,
+}
+
+impl Position {
+    fn parse(text: &str) -> Option<Self> {
+        let (service, rest) = text.split_once('/')?;
+        let (after, unrecorded) = rest.split_once('/')?;
+        let after = if after.is_empty() { None } else { Some(after.parse().ok()?) };
+        Some(Self { service: service.parse().ok()?, after, unrecorded: unrecorded.parse().ok()? })
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}", self.service, self.after.as_ref().map_or("", TaskId::as_str), self.unrecorded)
+    }
+}
+
+fn select(
+    state: &State,
+    request: &v1::ListTasksRequest,
+    start: Option<Position>,
+    has_details: bool,
+) -> Result<v1::ListTasksResponse, Refusal> {
+    let services: BTreeSet<ServiceId> = match request.service.as_str() {
+        // The tasks of a removed service stay until they have stopped.
+        "" => state.services().map(|service| service.id).chain(state.services_with_tasks()).collect(),
+        reference => [state.resolve_service(reference, Purpose::Show)?.id].into(),
+    };
+    let mut page = Page::new(state, request, has_details)?;
+    for service in services.into_iter().filter(|id| start.is_none_or(|start| *id >= start.service)) {
+        let from = start.filter(|start| start.service == service);
+        if let Some(next) = page.add_service(from.unwrap_or(Position { service, after: None, unrecorded: 0 }))
+        {
+            page.response.next_page = next.to_string();
+            break;
+        }
+    }
+    match page.response.tasks.len() {
+        _ if request.reference.is_empty() => Ok(page.response),
+        0 => Err(Refusal::TaskNotFound(request.reference.clone())),
+        1 => Ok(page.response),
+        matches => {
+            Err(Refusal::Ambiguous { what: "task".into(), reference: request.reference.clone(), matches })
+        }
+    }
+}
+
+struct Page<'a> {
+    state: &'a State,
+    request: &'a v1::ListTasksRequest,
+    has_details: bool,
+    node: Option<NodeId>,
+    id_prefix: String,
+    budget: PageBudget,
+    /// The versions whose templates the response has.
+    versions: BTreeSet<(ServiceId, Revision)>,
+    response: v1::ListTasksResponse,
+}
+
+impl<'a> Page<'a> {
+    fn new(state: &'a State, request: &'a v1::ListTasksRequest, has_details: bool) -> Result<Self, Refusal> {
+        let node = match request.node.as_str() {
+            "" => None,
+            reference => Some(state.resolve_node(reference, Purpose::Show)?.id),
+        };
+        // A reference must be unique in the whole list.
+        let budget = PageBudget::new(request.page.as_deref().filter(|_| request.reference.is_empty()));
+        let (id_prefix, versions, response) =
+            (request.reference.to_ascii_lowercase(), BTreeSet::new(), v1::ListTasksResponse::default());
+        Ok(Self { state, request, has_details, node, id_prefix, budget, versions, response })
+    }
+
+    /// Adds the tasks of one service. If the page is full before their end, returns where the next one begins.
+    fn add_service(&mut self, mut at: Position) -> Option<Position> {
+        let (state, node, service) = (self.state, self.node, self.state.service(&at.service));
+        let is_on_node = |on: Option<NodeId>| node.is_none() || on == node;
+        let (mut held, mut pending) = (BTreeMap::new(), Vec::new());
+        for waiting in service.into_iter().flat_map(|service| waiting(state, service, now_ms())) {
+            match waiting.task {
+                Some(task) => drop(held.insert(task, waiting.reason)),
+                None if is_on_node(waiting.slot.and_then(SlotId::node)) => pending.push(waiting),
+                None => {}
+            }
+        }
+        let after = at.after;
+        for task in
+            state.tasks_of(&at.service).filter(|task| Some(task.id) > after && is_on_node(Some(task.node)))
+        {
+            if self.budget.is_spent() {
+                return Some(at);
+            }
+            let task =
+                if self.has_details { Cow::Borrowed(task) } else { Cow::Owned(task.without_details()) };
+            self.add(at.service, to_message(state, &task, &held));
+            if self.request.with_failed_attempts {
+                failed_attempts(&task).for_each(|attempt| self.add(at.service, attempt));
+            }
+            at.after = Some(task.id);
+        }
+        let service = service?;
+        let completed = completed_without_task(state, service).filter(|_| node.is_none());
+        let pending = pending.into_iter().map(|waiting| waiting_task(service, waiting));
+        for task in completed.chain(pending).skip(at.unrecorded) {
+            if self.budget.is_spent() {
+                return Some(at);
+            }
+            self.add(at.service, task);
+            at.unrecorded += 1;
+        }
+        None
+    }
+
+    /// Adds a task, and its template unless the page has it.
+    fn add(&mut self, service: ServiceId, task: v1::Task) {
+        if !task.id.starts_with(&self.id_prefix) {
+            return;
+        }
+        if self.has_details
+            && !self.request.without_templates
+            && self.versions.insert((service, task.version))
+            && let Some(spec) = self.state.service(&service).and_then(|service| service.spec_of(task.version))
+        {
+            self.budget.spend(spec.template.len());
+            let (service, version, document) =
+                (task.service.clone(), task.version, spec.template.to_string());
+            self.response.templates.push(v1::TaskTemplate { service, version, document });
+        }
+        self.budget.spend(task.encoded_len());
+        self.response.tasks.push(task);
+    }
+}

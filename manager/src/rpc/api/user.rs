@@ -1,0 +1,85 @@
+//! Creates, lists and removes users. A user is a record and a certificate; the certificate is worthless once the
+//! record is gone.
+
+use crate::access::Authorized;
+use crate::audit::AuditObject;
+use crate::clock::now_ms;
+use crate::rpc::api::no_cluster;
+use crate::rpc::ca::issuing_ca;
+use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::{ManagerContext, request_id};
+use swarm_identity::{UserSubject, Validity, random};
+use swarm_model::{Cluster, User, UserId};
+use swarm_proto::{enum_field, v1};
+use swarm_state::{Command, CreateUser, Reply, State};
+use tonic::Status;
+
+pub async fn create(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::CreateUserRequest>,
+) -> Result<v1::CreateUserResponse, Status> {
+    let request = request_id(&permit.request().request_id)?;
+    let cluster = ctx.replica.read(|state| state.cluster().cloned()).ok_or_else(no_cluster)?;
+    let create = to_command(permit.request(), &cluster)?;
+    let csr = permit.request().csr_der.clone();
+    // Signed once before the user is created, as a check: an invalid request must not leave a user behind.
+    sign(&cluster, create.user, &csr, create.expires_ms)?;
+    let user = match ctx.proposer.propose(permit.map(|_| Command::CreateUser(create)), request).await?.reply {
+        Reply::User(user) => user,
+        other => return Err(unexpected(&other)),
+    };
+    // If this request repeats an earlier one, `user` is the one that was created then.
+    let certificate_chain = sign(&cluster, user.id, &csr, user.expires_ms)?;
+    Ok(v1::CreateUserResponse { user: Some(v1::User::at(&user, now_ms())), certificate_chain })
+}
+
+fn to_command(asked: &v1::CreateUserRequest, cluster: &Cluster) -> Result<CreateUser, Status> {
+    let expiry_ms = match asked.expiry_ms {
+        0 => cluster.settings.cert_expiry_ms,
+        expiry if User::EXPIRY_MS.contains(&expiry) => expiry,
+        _ => return Err(Status::invalid_argument("the expiry must be between 1m and 10 years")),
+    };
+    Ok(CreateUser {
+        user: random::new_id(),
+        name: asked.name.clone(),
+        role: enum_field("role", asked.role)?,
+        expires_ms: now_ms().saturating_add(expiry_ms),
+    })
+}
+
+fn sign(cluster: &Cluster, user: UserId, csr_der: &[u8], expires_ms: u64) -> Result<String, Status> {
+    let ca = issuing_ca(cluster)?;
+    let now_ms = now_ms();
+    let validity = Validity::starting(now_ms, expires_ms.saturating_sub(now_ms));
+    let subject = UserSubject { user, cluster: cluster.id };
+    ca.sign_user(csr_der, &subject, validity).map_err(|e| Status::invalid_argument(e.to_string()))
+}
+
+/// Lists users by name.
+pub fn list(ctx: &ManagerContext) -> v1::ListUsersResponse {
+    let now_ms = now_ms();
+    let mut users: Vec<v1::User> =
+        ctx.replica.read(|state| state.users().map(|user| v1::User::at(user, now_ms)).collect());
+    users.sort_by(|a, b| a.name.cmp(&b.name));
+    v1::ListUsersResponse { users }
+}
+
+pub async fn remove(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::RemoveUserRequest>,
+    object: &AuditObject,
+) -> Result<v1::RemoveUserResponse, Status> {
+    let asked = permit.request();
+    let request = request_id(&asked.request_id)?;
+    let (user, name) = resolve(ctx, &asked.reference)?;
+    object.set(&name, user.as_str());
+    match ctx.proposer.propose(permit.map(|_| Command::RemoveUser { user }), request).await?.reply {
+        Reply::Done => Ok(v1::RemoveUserResponse { id: user.to_string(), name }),
+        other => Err(unexpected(&other)),
+    }
+}
+
+fn resolve(ctx: &ManagerContext, reference: &str) -> Result<(UserId, String), Status> {
+    let find = |state: &State| state.resolve_user(reference).map(|user| (user.id, user.name.clone()));
+    ctx.replica.read(find).map_err(|e| refusal(&e))
+}

@@ -1,0 +1,298 @@
+//! Creates and releases the calling node's own endpoints. The node is the one in the certificate.
+
+use crate::access::{ApiListener, Method};
+use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::{ManagerContext, calling_node, questions, request_id};
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_model::{
+    EndpointId, NodeId, PublishedPort, Purpose, READINESS_LEVEL, RESTARTS_LEVEL, Readiness, check_new_name,
+};
+use swarm_proto::v1::attachments_server::Attachments;
+use swarm_proto::v1::question::Kind;
+use swarm_proto::{ConvertError, aliases, optional, parse, parse_all, required, v1};
+use swarm_state::{Command, CreateEndpoints, NameEndpoint, NewEndpoint, Refusal, Reply, State};
+use tonic::{Request, Response, Status};
+
+const ID: &str = "an id: 25 characters of 0-9a-z";
+const NAME: &str = "a name: 1 to 63 letters, digits, '-' or '_', beginning and ending with a letter or digit";
+
+/// How long `offer_networks` waits for a change. The caller's own timeout is longer.
+const MAX_NETWORKS_WAIT: Duration = Duration::from_secs(20);
+
+#[derive(Clone)]
+pub struct AttachmentsService {
+    pub ctx: Arc<ManagerContext>,
+}
+
+#[tonic::async_trait]
+impl Attachments for AttachmentsService {
+    async fn create_endpoints(
+        &self,
+        request: Request<v1::CreateEndpointsRequest>,
+    ) -> Result<Response<v1::CreateEndpointsResponse>, Status> {
+        let opened = self.ctx.audit.open(ApiListener::Tls, Method::CreateEndpoints, &request);
+        let call = async {
+            let permit =
+                self.ctx.access.admit(ApiListener::Tls, Method::CreateEndpoints, request).await?.permit;
+            let id = request_id(&permit.request().request_id)?;
+            let node = calling_node(&permit)?;
+            let has_former_address = |endpoint: &v1::NewEndpoint| endpoint.existed && !endpoint.ip.is_empty();
+            if !permit.request().endpoints.iter().all(has_former_address) {
+                self.ctx.address_hold.wait(&self.ctx).await;
+            }
+            let endpoints = self.resolve(&permit.request().endpoints).await?;
+            let command = permit.map(|_| Command::CreateEndpoints(CreateEndpoints { node, endpoints }));
+            match self.ctx.proposer.propose(command, id).await?.reply {
+                Reply::Endpoints { endpoints, revision } => Ok(Response::new(v1::CreateEndpointsResponse {
+                    endpoints: endpoints.iter().map(|endpoint| endpoint.as_ref().into()).collect(),
+                    revision,
+                })),
+                other => Err(unexpected(&other)),
+            }
+        };
+        opened.close(call).await
+    }
+
+    async fn release_endpoints(
+        &self,
+        request: Request<v1::ReleaseEndpointsRequest>,
+    ) -> Result<Response<v1::ReleaseEndpointsResponse>, Status> {
+        let opened = self.ctx.audit.open(ApiListener::Tls, Method::ReleaseEndpoints, &request);
+        let call = async {
+            let permit =
+                self.ctx.access.admit(ApiListener::Tls, Method::ReleaseEndpoints, request).await?.permit;
+            let id = request_id(&permit.request().request_id)?;
+            let node = calling_node(&permit)?;
+            let endpoints = parse_all("ids", &permit.request().ids, ID)?;
+            let command = permit.map(|_| Command::ReleaseEndpoints { node, endpoints });
+            match self.ctx.proposer.propose(command, id).await?.reply {
+                Reply::Released { revision } => Ok(Response::new(v1::ReleaseEndpointsResponse { revision })),
+                other => Err(unexpected(&other)),
+            }
+        };
+        opened.close(call).await
+    }
+
+    async fn name_endpoint(
+        &self,
+        request: Request<v1::NameEndpointRequest>,
+    ) -> Result<Response<v1::NameEndpointResponse>, Status> {
+        let opened = self.ctx.audit.open(ApiListener::Tls, Method::NameEndpoint, &request);
+        let call = async {
+            let permit = self.ctx.access.admit(ApiListener::Tls, Method::NameEndpoint, request).await?.permit;
+            let id = request_id(&permit.request().request_id)?;
+            let named = named(calling_node(&permit)?, permit.request())?;
+            match self.ctx.proposer.propose(permit.map(|_| Command::NameEndpoint(named)), id).await?.reply {
+                Reply::Endpoints { revision, .. } => Ok(Response::new(v1::NameEndpointResponse { revision })),
+                other => Err(unexpected(&other)),
+            }
+        };
+        opened.close(call).await
+    }
+
+    async fn offer_networks(
+        &self,
+        request: Request<v1::OfferNetworksRequest>,
+    ) -> Result<Response<v1::OfferNetworksResponse>, Status> {
+        let permit = self.ctx.access.admit(ApiListener::Tls, Method::OfferNetworks, request).await?.permit;
+        let seen = permit.request().seen;
+        let mut newest = self.ctx.replica.watch_networks();
+        let changed = newest.wait_for(|newest| *newest > seen);
+        if !matches!(tokio::time::timeout(MAX_NETWORKS_WAIT, changed).await, Ok(Ok(_))) {
+            return Ok(Response::new(v1::OfferNetworksResponse { revision: seen, networks: Vec::new() }));
+        }
+        Ok(Response::new(self.ctx.replica.read(offered_networks)))
+    }
+
+    async fn follow_packets(
+        &self,
+        request: Request<v1::FollowPacketsRequest>,
+    ) -> Result<Response<v1::FollowPacketsResponse>, Status> {
+        let permit = self.ctx.access.admit(ApiListener::Tls, Method::FollowPackets, request).await?.permit;
+        let caller = calling_node(&permit)?;
+        let (_, v1::FollowPacketsRequest { endpoint, question }) = permit.split();
+        let question = required("question", question)?;
+        if !matches!(question.kind, Some(Kind::WatchPackets(_) | Kind::ReportPackets(_))) {
+            return Err(Status::permission_denied(
+                "a node may send only packet trace requests to another node",
+            ));
+        }
+        let endpoint: EndpointId = parse("endpoint", &endpoint, ID)?;
+        let node = self.ctx.replica.read(|state| {
+            check_ends(state, caller, endpoint, &question)?;
+            Ok::<_, Status>(host_of_neighbour(state, caller, endpoint))
+        })?;
+        let node = node.ok_or_else(|| {
+            Status::failed_precondition(format!(
+                "endpoint {endpoint} is not on any network of the requesting node"
+            ))
+        })?;
+        let answer = questions::ask(&self.ctx, node, question).await?;
+        Ok(Response::new(v1::FollowPacketsResponse { answer: Some(v1::Answer::new(0, Ok(answer))) }))
+    }
+
+    async fn fetch_file(
+        &self,
+        request: Request<v1::FetchFileRequest>,
+    ) -> Result<Response<v1::FetchFileResponse>, Status> {
+        let opened = self.ctx.audit.open(ApiListener::Tls, Method::FetchFile, &request);
+        let call = async {
+            let permit = self.ctx.access.admit(ApiListener::Tls, Method::FetchFile, request).await?.permit;
+            let node = calling_node(&permit)?;
+            let (file, version) = (parse("file", &permit.request().file, ID)?, permit.request().version);
+            let find =
+                || self.ctx.replica.read(|state| state.secret_or_config_for(&node, &file, version).cloned());
+            let mut found = find();
+            if found.is_none() {
+                // Another manager may have sent the task, and these records may be older.
+                self.ctx.linearizer.barrier().await?;
+                found = find();
+            }
+            let data = found.ok_or_else(|| {
+                Status::not_found(format!("no task on this node uses a secret or config with ID {file}"))
+            })?;
+            Ok(Response::new(v1::FetchFileResponse { data: data.0.clone() }))
+        };
+        opened.close(call).await
+    }
+}
+
+/// The node of an endpoint, if the caller has an endpoint on the same network.
+fn host_of_neighbour(state: &State, caller: NodeId, endpoint: EndpointId) -> Option<NodeId> {
+    let asked = state.endpoint(&endpoint)?;
+    state.endpoints_of(&caller).any(|own| own.network == asked.network).then_some(asked.node)
+}
+
+/// A node may trace packets only between the endpoint of its request and an endpoint of its own on the same network.
+fn check_ends(
+    state: &State,
+    caller: NodeId,
+    endpoint: EndpointId,
+    question: &v1::Question,
+) -> Result<(), Status> {
+    let Some(Kind::WatchPackets(watch)) = &question.kind else { return Ok(()) };
+    let asked: EndpointId = parse("endpoint", &watch.endpoint, ID)?;
+    let other: EndpointId = parse("other", &watch.other, ID)?;
+    let own_network = state.endpoint(&other).filter(|own| own.node == caller).map(|own| own.network);
+    let target_network = state.endpoint(&endpoint).map(|target| target.network);
+    let is_same_network = own_network.is_some() && own_network == target_network;
+    match asked == endpoint && is_same_network {
+        true => Ok(()),
+        false => {
+            Err(Status::permission_denied("a node may trace packets only to and from its own endpoints"))
+        }
+    }
+}
+
+fn offered_networks(state: &State) -> v1::OfferNetworksResponse {
+    let networks = state.networks().filter(|network| network.spec.attachable).map(Into::into).collect();
+    v1::OfferNetworksResponse { revision: state.revision(), networks }
+}
+
+fn named(node: NodeId, request: &v1::NameEndpointRequest) -> Result<NameEndpoint, swarm_proto::ConvertError> {
+    check_new("name", &request.name, &request.aliases)?;
+    Ok(NameEndpoint {
+        node,
+        endpoint: parse("id", &request.id, ID)?,
+        sandbox: parse("sandbox", &request.sandbox, ID)?,
+        name: parse("name", &request.name, NAME)?,
+        aliases: aliases("aliases", &request.aliases)?,
+    })
+}
+
+/// Rejects reserved names. `apply` rejects them too, but only once all managers have a release that does so.
+fn check_new(field: &str, name: &str, aliases: &[String]) -> Result<(), ConvertError> {
+    let mut names = aliases.iter().map(String::as_str).chain([name]);
+    match names.find(|name| check_new_name(name).is_err()) {
+        None => Ok(()),
+        Some(name) => Err(ConvertError::new(field, &name, "a name that is not reserved")),
+    }
+}
+
+impl AttachmentsService {
+    /// Resolves network references. If a network is not found, the records may be out of date. So they are updated,
+    /// and the references are resolved again.
+    async fn resolve(&self, asked: &[v1::NewEndpoint]) -> Result<Vec<NewEndpoint>, Status> {
+        let resolve_now = || self.ctx.replica.read(|state| resolve_all(state, asked));
+        match resolve_now() {
+            Err(NotResolved::Network(Refusal::NetworkNotFound(_))) => self.ctx.linearizer.barrier().await?,
+            resolved => return resolved.map_err(Status::from),
+        }
+        resolve_now().map_err(Status::from)
+    }
+}
+
+#[derive(Debug)]
+enum NotResolved {
+    Network(Refusal),
+    Field(ConvertError),
+}
+
+impl From<NotResolved> for Status {
+    fn from(error: NotResolved) -> Self {
+        match error {
+            NotResolved::Network(reason) => refusal(&reason),
+            NotResolved::Field(error) => error.into(),
+        }
+    }
+}
+
+fn resolve_all(state: &State, asked: &[v1::NewEndpoint]) -> Result<Vec<NewEndpoint>, NotResolved> {
+    asked.iter().map(|endpoint| resolve(state, endpoint)).collect()
+}
+
+fn resolve(state: &State, asked: &v1::NewEndpoint) -> Result<NewEndpoint, NotResolved> {
+    let network = state.resolve_network(&asked.network, Purpose::Change).map_err(NotResolved::Network)?.id;
+    let level = state.feature_level();
+    let convert = || {
+        check_new("endpoints.name", &asked.name, &asked.aliases)?;
+        Ok(NewEndpoint {
+            id: parse("endpoints.id", &asked.id, ID)?,
+            network,
+            sandbox: parse("endpoints.sandbox", &asked.sandbox, ID)?,
+            name: parse("endpoints.name", &asked.name, NAME)?,
+            aliases: aliases("endpoints.aliases", &asked.aliases)?,
+            ip: optional("endpoints.ip", &asked.ip, "an IP address")?,
+            second_ip: optional("endpoints.second_ip", &asked.second_ip, "an IP address")?,
+            mac: optional("endpoints.mac", &asked.mac, "a MAC address as in 02:42:0a:00:00:05")?,
+            ports: ports(&asked.ports)?,
+            is_router: asked.is_router,
+            // Managers of an older release could not read this field. Without it, the endpoint counts as new.
+            existed: asked.existed && level >= RESTARTS_LEVEL,
+            // Without this field, the endpoint gets connections at once.
+            readiness: if level >= READINESS_LEVEL { asked.readiness().into() } else { Readiness::Ready },
+            virtuals: Vec::new(),
+        })
+    };
+    convert().map_err(NotResolved::Field)
+}
+
+fn ports(asked: &[v1::PublishedPort]) -> Result<Vec<PublishedPort>, ConvertError> {
+    let convert =
+        |port: &v1::PublishedPort| PublishedPort::try_from(*port).map_err(|e| e.within("endpoints.ports"));
+    asked.iter().map(convert).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::of_level;
+
+    #[test]
+    fn older_managers_see_a_container_that_starts_again_as_new() {
+        let id = swarm_identity::random::new_id::<NodeId>().to_string();
+        let asked = v1::NewEndpoint {
+            id: id.clone(),
+            network: "ingress".into(),
+            sandbox: id,
+            name: "web".into(),
+            existed: true,
+            ..Default::default()
+        };
+        for (level, existed) in [(RESTARTS_LEVEL - 1, false), (RESTARTS_LEVEL, true)] {
+            let resolved = resolve(&of_level(level, &[(1, level)]), &asked).unwrap();
+            assert_eq!(resolved.existed, existed, "level {level}");
+        }
+    }
+}

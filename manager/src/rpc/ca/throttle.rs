@@ -1,0 +1,156 @@
+//! Rate-limits failed joins with a token bucket for each address.
+//!
+//! A valid token is accepted from every address, even one that has failed too often. Many hosts may share an address,
+//! and a host that guesses tokens must not keep out the others. So the limit does not prevent guessing; the 128 random
+//! bits of a secret do. The limit saves work: beyond it, a request with an invalid token is rejected without a check
+//! against current records, which would need the other managers.
+
+use crate::rpc::ManagerContext;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::{Duration, Instant};
+use tonic::{Code, Status};
+
+/// Failures that an address may have in a row. A person who mistypes a token stays below this.
+const BURST: u32 = 20;
+/// An address gets one attempt back in this time. That is 28,800 guesses a day, of 2^128.
+const REFILL: Duration = Duration::from_secs(3);
+/// Maximum number of addresses that are remembered. A new one evicts the address whose last failure is the oldest.
+const MAX_ADDRESSES: usize = 4096;
+
+#[derive(Debug, Default)]
+pub struct Throttle {
+    failed: BTreeMap<IpAddr, Bucket>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Bucket {
+    failures: u32,
+    last: Instant,
+}
+
+impl Bucket {
+    fn failures_at(self, now: Instant) -> u32 {
+        let refilled = now.saturating_duration_since(self.last).as_secs() / REFILL.as_secs();
+        self.failures.saturating_sub(u32::try_from(refilled).unwrap_or(u32::MAX))
+    }
+}
+
+/// Runs `check` on this manager's records, and again once they are current. A request that fails the first check needs
+/// one of its address's attempts. It gets the attempt back unless the second check rejects the request too.
+///
+/// # Errors
+/// The errors of `check`; too many failed attempts; the records could not be brought up to date.
+pub async fn check_with_limit<T>(
+    ctx: &ManagerContext,
+    throttle: &Mutex<Throttle>,
+    from: IpAddr,
+    check: impl Fn() -> Result<T, Status>,
+) -> Result<T, Status> {
+    let first = check();
+    // Counted before waiting, so that a thousand parallel requests get no more attempts than sequential ones.
+    if first.is_err() && !throttle.lock().take_attempt(from, Instant::now()) {
+        return Err(Status::resource_exhausted(format!(
+            "too many failed attempts to join from {from}; wait a few seconds and try again"
+        )));
+    }
+    let fresh = ctx.linearizer.barrier().await;
+    let result = fresh.map_err(Status::from).and_then(|()| check());
+    match (&first, &result) {
+        (Ok(_), Err(status)) if is_refusal(status) => throttle.lock().count_failure(from, Instant::now()),
+        (Err(_), Ok(_)) => throttle.lock().return_attempt(from),
+        (Err(_), Err(status)) if !is_refusal(status) => throttle.lock().return_attempt(from),
+        _ => {}
+    }
+    result
+}
+
+/// Whether the error is about the token or certificate itself, and not about an unreachable manager.
+fn is_refusal(status: &Status) -> bool {
+    matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated)
+}
+
+impl Throttle {
+    /// Takes one attempt of this address. False: it has none left.
+    fn take_attempt(&mut self, addr: IpAddr, now: Instant) -> bool {
+        let allowed = self.failed.get(&key(addr)).is_none_or(|bucket| bucket.failures_at(now) < BURST);
+        if allowed {
+            self.count_failure(addr, now);
+        }
+        allowed
+    }
+
+    /// Gives the attempt back, because the request did not fail.
+    fn return_attempt(&mut self, addr: IpAddr) {
+        if let Some(bucket) = self.failed.get_mut(&key(addr)) {
+            bucket.failures = bucket.failures.saturating_sub(1);
+        }
+    }
+
+    pub fn count_failure(&mut self, addr: IpAddr, now: Instant) {
+        let addr = key(addr);
+        if self.failed.len() >= MAX_ADDRESSES && !self.failed.contains_key(&addr) {
+            self.forget_one(now);
+        }
+        let failures = self.failed.get(&addr).map_or(0, |bucket| bucket.failures_at(now));
+        self.failed.insert(addr, Bucket { failures: failures.saturating_add(1).min(BURST), last: now });
+    }
+
+    fn forget_one(&mut self, now: Instant) {
+        self.failed.retain(|_, bucket| bucket.failures_at(now) > 0);
+        let oldest = self.failed.iter().min_by_key(|(_, bucket)| bucket.last).map(|(addr, _)| *addr);
+        if let Some(addr) = oldest.filter(|_| self.failed.len() >= MAX_ADDRESSES) {
+            self.failed.remove(&addr);
+        }
+    }
+}
+
+/// An IPv6 host controls its whole /64, so that counts as one address.
+fn key(addr: IpAddr) -> IpAddr {
+    match addr {
+        IpAddr::V4(_) => addr,
+        IpAddr::V6(v6) => match v6.to_ipv4_mapped() {
+            Some(v4) => IpAddr::V4(v4),
+            None => IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() & !u128::from(u64::MAX))),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GUESSER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
+
+    #[test]
+    fn address_with_too_many_failures_has_to_wait() {
+        let (mut throttle, start) = (Throttle::default(), Instant::now());
+        let taken = (0..BURST * 20).filter(|_| throttle.take_attempt(GUESSER, start)).count();
+        assert_eq!(taken, BURST as usize, "requests at the same moment share the limit");
+        assert!(throttle.take_attempt("192.0.2.2".parse().unwrap(), start));
+        assert!(throttle.take_attempt(GUESSER, start + REFILL));
+        assert!(!throttle.take_attempt(GUESSER, start + REFILL));
+        throttle.return_attempt(GUESSER);
+        assert!(throttle.take_attempt(GUESSER, start + REFILL));
+    }
+
+    #[test]
+    fn ipv6_addresses_of_one_network_share_a_limit() {
+        let (mut throttle, now) = (Throttle::default(), Instant::now());
+        for host in 0..BURST {
+            throttle.count_failure(format!("2001:db8::{host:x}").parse().unwrap(), now);
+        }
+        assert!(!throttle.take_attempt("2001:db8::ffff".parse().unwrap(), now));
+        assert!(throttle.take_attempt("2001:db8:1::1".parse().unwrap(), now));
+    }
+
+    #[test]
+    fn number_of_remembered_addresses_is_bounded() {
+        let (mut throttle, now) = (Throttle::default(), Instant::now());
+        for number in 0..(MAX_ADDRESSES as u32 + 100) {
+            throttle.count_failure(IpAddr::from(number.to_be_bytes()), now);
+        }
+        assert_eq!(throttle.failed.len(), MAX_ADDRESSES);
+    }
+}

@@ -1,0 +1,146 @@
+//! Records what a node reports about its endpoints, its tasks and its engine.
+//!
+//! A node reports the complete list of objects whose record is out of date. While one command is being written, further reports only
+//! replace the list. So the changes of many containers that start together share a few entries of the log.
+
+use crate::rpc::ManagerContext;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_model::{EndpointId, Engine, NodeId, Readiness, SessionId, TaskId, TaskStatus};
+use swarm_proto::v1;
+use swarm_state::{
+    Command, MAX_READINESS_PER_COMMAND, MAX_TASKS_PER_COMMAND, NoteEngine, ReportTasks, SetReadiness, State,
+};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// The pause after a change could not be written.
+const RETRY: Duration = Duration::from_secs(1);
+/// The pause while the cluster's feature level is too low.
+const WAIT_FOR_LEVEL: Duration = Duration::from_secs(5);
+
+/// Something that a node reports.
+pub trait Report: Clone + Send + Sync + 'static {
+    /// The next command. `None` if the records match the report.
+    fn next(&self, state: &State, node: NodeId) -> Option<Command>;
+}
+
+/// The reports of one kind in one session.
+pub struct Reports<R> {
+    /// `None` until the first report. Dropped with the session, which ends the task that writes.
+    latest: Option<watch::Sender<R>>,
+}
+
+impl<R> Default for Reports<R> {
+    fn default() -> Self {
+        Self { latest: None }
+    }
+}
+
+impl<R: Report> Reports<R> {
+    pub fn update(&mut self, ctx: &Arc<ManagerContext>, node: NodeId, report: R) {
+        match &self.latest {
+            Some(latest) => drop(latest.send_replace(report)),
+            None => {
+                let latest = watch::Sender::new(report);
+                let mut reports = latest.subscribe();
+                reports.mark_changed();
+                ctx.tasks.spawn(write(ctx.clone(), node, reports));
+                self.latest = Some(latest);
+            }
+        }
+    }
+}
+
+async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: watch::Receiver<R>) {
+    while latest.changed().await.is_ok() {
+        loop {
+            let reported = latest.borrow_and_update().clone();
+            let Some((command, is_readable)) = ctx.replica.read(|state| next(state, node, &reported)) else {
+                break;
+            };
+            let pause = match is_readable {
+                false => WAIT_FOR_LEVEL,
+                true => match ctx.write_own(command).await {
+                    Ok(_) => continue,
+                    Err(e) => {
+                        tracing::debug!(%node, reason = e, "could not record a node's report yet");
+                        RETRY
+                    }
+                },
+            };
+            // A new report ends the pause. An inner error means that the session has ended.
+            if let Ok(Err(_)) = timeout(pause, latest.changed()).await {
+                return;
+            }
+        }
+    }
+}
+
+/// The next command, and whether all managers can read it.
+fn next(state: &State, node: NodeId, reported: &impl Report) -> Option<(Command, bool)> {
+    let command = reported.next(state, node)?;
+    let level = state.feature_level();
+    let is_readable = level >= command.level();
+    Some((command, is_readable))
+}
+
+/// Which of a node's endpoints should get new connections.
+#[derive(Clone)]
+pub struct ReportedReadiness(Vec<(EndpointId, Readiness)>);
+
+impl From<v1::ReadinessReport> for ReportedReadiness {
+    /// Leaves out endpoints with an invalid ID.
+    fn from(report: v1::ReadinessReport) -> Self {
+        let one = |one: &v1::EndpointReadiness| Some((one.endpoint.parse().ok()?, one.readiness().into()));
+        Self(report.endpoints.iter().filter_map(one).collect())
+    }
+}
+
+impl Report for ReportedReadiness {
+    fn next(&self, state: &State, node: NodeId) -> Option<Command> {
+        let differs =
+            |(id, readiness): &&(EndpointId, Readiness)| state.is_readiness_change(node, id, *readiness);
+        let endpoints: Vec<_> =
+            self.0.iter().filter(differs).take(MAX_READINESS_PER_COMMAND).copied().collect();
+        (!endpoints.is_empty()).then_some(Command::SetReadiness(SetReadiness { node, endpoints }))
+    }
+}
+
+#[derive(Clone)]
+pub struct ReportedTasks(Vec<(TaskId, TaskStatus)>);
+
+impl From<v1::TaskReport> for ReportedTasks {
+    /// Leaves out tasks with an invalid ID or without a status.
+    fn from(report: v1::TaskReport) -> Self {
+        let one = |one: v1::ReportedTask| Some((one.task.parse().ok()?, one.status?.into()));
+        Self(report.tasks.into_iter().filter_map(one).collect())
+    }
+}
+
+impl Report for ReportedTasks {
+    fn next(&self, state: &State, node: NodeId) -> Option<Command> {
+        let outdated = |(id, status): &(TaskId, TaskStatus)| {
+            let recorded = &state.task(id).filter(|task| task.node == node)?.status;
+            Some((*id, status.to_record(recorded, state.feature_level())?))
+        };
+        let tasks: Vec<_> = self.0.iter().filter_map(outdated).take(MAX_TASKS_PER_COMMAND).collect();
+        (!tasks.is_empty()).then_some(Command::ReportTasks(ReportTasks { node, tasks }))
+    }
+}
+
+/// The engine on which a node takes tasks; `None` if it takes none.
+#[derive(Clone)]
+pub struct ReportedEngine {
+    pub session: SessionId,
+    pub engine: Option<Engine>,
+}
+
+impl Report for ReportedEngine {
+    fn next(&self, state: &State, node: NodeId) -> Option<Command> {
+        let Self { session, engine } = self.clone();
+        let is_current = state.session(&node).is_some_and(|current| current.id == session);
+        let differs = state.node(&node).is_some_and(|record| record.engine != engine);
+        (is_current && differs).then_some(Command::NoteEngine(NoteEngine { node, session, engine }))
+    }
+}

@@ -1,0 +1,200 @@
+//! Keeps the list of everything that is wrong in the cluster, from what nodes report and what this manager knows.
+
+use crate::clock::now_ms;
+use crate::peers::survey;
+use crate::rpc::ManagerContext;
+use crate::rpc::unhealthy_services::unhealthy_services;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use swarm_health::host::MANAGER_DISK_FULL;
+use swarm_health::{
+    Answers, ClusterCheck, ClusterFacts, ClusterFinding, ClusterReport, Finding, ManagerFacts, NodeFacts,
+    NodeRef, QUESTIONS_LEVEL, SharedName, merge,
+};
+use swarm_model::{Node, NodeId, NodeState};
+use swarm_proto::v1::SurveyResponse;
+use swarm_state::State;
+use swarm_state::losses::Presence;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+/// How often the list is rebuilt if no node reports anything.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Pause after each update, so that changes within this time lead to one further update.
+const SETTLE: Duration = Duration::from_millis(200);
+
+pub type FindingList = Arc<Vec<ClusterFinding>>;
+
+#[derive(Default)]
+pub struct ClusterHealth {
+    check: Mutex<ClusterCheck>,
+    findings: watch::Sender<FindingList>,
+    /// The nodes that are dead according to [`Self::findings`].
+    dead: Mutex<BTreeSet<NodeId>>,
+}
+
+impl ClusterHealth {
+    /// Returns the findings of the whole cluster, the worst first, without asking any node.
+    pub fn findings(&self) -> FindingList {
+        self.findings.borrow().clone()
+    }
+
+    /// True if a finding says that this node is dead.
+    pub fn names_dead(&self, node: NodeId) -> bool {
+        self.dead.lock().contains(&node)
+    }
+
+    pub fn watch(&self) -> watch::Receiver<FindingList> {
+        self.findings.subscribe()
+    }
+
+    /// Like [`Self::findings`], but includes newer reports of nodes. `silent`: nodes that have just been asked and do not
+    /// respond. `counts`: the nodes whose reports are used. Also returns the nodes that are dead.
+    pub fn examined(
+        &self,
+        ctx: &ManagerContext,
+        newer: BTreeMap<NodeId, Vec<Finding>>,
+        silent: BTreeSet<NodeId>,
+        counts: impl Fn(&NodeId) -> bool,
+    ) -> (Vec<ClusterFinding>, BTreeSet<NodeId>) {
+        let answers = Answers { answered: newer.keys().copied().collect(), silent };
+        let mut reports = ctx.findings.all(Instant::now());
+        reports.extend(newer);
+        let facts = facts(ctx, &reports, &answers);
+        let ClusterReport { findings, dead } = self.check.lock().check(&facts, &answers);
+        reports.retain(|node, _| counts(node));
+        (merge(findings, reports.into_values().flatten().collect(), &dead), dead)
+    }
+}
+
+/// Keeps [`ClusterHealth`] up to date until stopped.
+pub async fn watch_cluster(ctx: Arc<ManagerContext>, stop: CancellationToken) {
+    let mut reports = ctx.findings.watch();
+    let work = async {
+        loop {
+            let (findings, dead) = ctx.health.examined(&ctx, BTreeMap::new(), BTreeSet::new(), |_| true);
+            *ctx.health.dead.lock() = dead;
+            ctx.health.findings.send_if_modified(|shown| {
+                let changed = **shown != findings;
+                if changed {
+                    *shown = Arc::new(findings);
+                }
+                changed
+            });
+            tokio::time::sleep(SETTLE).await;
+            tokio::select! {
+                () = tokio::time::sleep(INTERVAL) => {}
+                Ok(()) = reports.changed() => {}
+            }
+        }
+    };
+    stop.run_until_cancelled(work).await;
+}
+
+/// Reads only what may be wrong, so that the check costs little in a large cluster.
+fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers: &Answers) -> ClusterFacts {
+    let (managers, silent) = (manager_facts(ctx, reports, answers), &answers.silent);
+    let now_ms = now_ms();
+    let refused = ctx.replica.address_refusals().recent(now_ms);
+    let mut facts = ctx.replica.read(|state| {
+        let not_renewed: BTreeSet<NodeId> = state.not_renewed().map(|node| node.id).collect();
+        let is_suspect = |node: &&Node| {
+            // A node of an older release reports its problem in its status message.
+            let has_trouble_message = node.features < QUESTIONS_LEVEL && !node.status.message.is_empty();
+            let ManagerFacts { away, full, hanging, outdated, .. } = &managers;
+            let has_known_problem = [away, full, hanging, outdated, &not_renewed, silent]
+                .iter()
+                .any(|nodes| nodes.contains(&node.id));
+            node.status.state != NodeState::Ready || has_trouble_message || has_known_problem
+        };
+        let facts = |node| node_facts(state, node, &not_renewed);
+        let cluster = state.cluster();
+        ClusterFacts {
+            now_ms,
+            nodes: state.nodes().filter(is_suspect).map(facts).collect(),
+            rotation_since_ms: cluster.and_then(|cluster| Some(cluster.rotation.as_ref()?.started_ms)),
+            shared_names: SharedName::find(
+                state
+                    .nodes()
+                    .map(|node| (node.hostname.as_str(), node.id, node.status.state == NodeState::Ready)),
+            ),
+            root_until_ms: ctx.peers.credentials.root_until_ms(),
+            full_networks: refused
+                .iter()
+                .filter_map(|name| state.network_named(name))
+                .filter(|network| state.is_full(network))
+                .map(|network| {
+                    let subnets: Vec<String> =
+                        network.subnets.iter().map(|subnet| subnet.cidr.to_string()).collect();
+                    (network.name().to_string(), subnets.join(" and "))
+                })
+                .collect(),
+            services: unhealthy_services(state, now_ms),
+            is_scheduling_paused: state.is_scheduling_paused(),
+            managers,
+        }
+    });
+    if !silent.is_empty() || facts.nodes.iter().any(|node| node.state != NodeState::Ready) {
+        let alive = ctx.local_gossip.alive();
+        facts.nodes.iter_mut().for_each(|node| node.is_alive = alive.contains(&node.node.id));
+    }
+    facts
+}
+
+fn node_facts(state: &State, node: &Node, not_renewed: &BTreeSet<NodeId>) -> NodeFacts {
+    let is_old_release = node.features < QUESTIONS_LEVEL;
+    NodeFacts {
+        node: NodeRef { id: node.id, hostname: node.hostname.clone() },
+        state: node.status.state,
+        since_ms: node.status.since_ms,
+        endpoints: state.endpoints_of(&node.id).count(),
+        is_manager: node.votes(),
+        is_alive: false,
+        has_old_certificate: not_renewed.contains(&node.id),
+        trouble: if is_old_release { node.status.message.clone() } else { String::new() },
+    }
+}
+
+/// Which managers are missing, by the last responses of the leader and of the managers themselves.
+fn manager_facts(
+    ctx: &ManagerContext,
+    reports: &BTreeMap<NodeId, Vec<Finding>>,
+    answers: &Answers,
+) -> ManagerFacts {
+    let (status, heard) = (ctx.raft.status(), ctx.peers.last_answers.heard());
+    let is_leaderless = ctx.peers.other_epochs.lacks_quorum();
+    let last_answers = ctx.peers.last_answers.recent().unwrap_or_default();
+    let mut answering: BTreeSet<NodeId> = last_answers.iter().map(|(peer, _)| peer.node).collect();
+    let (me, own_survey) = (ctx.me().node, survey::own_survey(&ctx.peers));
+    let answered = last_answers.iter().map(|(peer, answer)| (peer.node, answer)).chain([(me, &own_survey)]);
+    let with_problem = |problem| {
+        let has_it =
+            |(_, answer): &(NodeId, &SurveyResponse)| survey::storage_problem(answer) == Some(problem);
+        answered.clone().filter(has_it).map(|(node, _)| node).collect()
+    };
+    let (hanging, outdated) = (with_problem(Presence::DiskHangs), with_problem(Presence::Outdated));
+    if is_leaderless {
+        // There is no leader to report on the managers, so this manager has asked them itself. With a quorum, a response
+        // may have come over the session of the manager's host, which says nothing about its port.
+        answering.extend(&answers.answered);
+    }
+    let voters =
+        status.voters.iter().filter_map(|(id, member)| Some((*id, member.node.parse::<NodeId>().ok()?)));
+    let is_away = |id: u64, node: &NodeId| {
+        // `heard` is empty until this manager has asked the leader once.
+        let is_heard = heard.is_empty() || heard.contains(&id) || answering.contains(node) || id == status.id;
+        !is_heard || answers.silent.contains(node)
+    };
+    let away = voters.clone().filter(|(id, node)| is_away(*id, node)).map(|(_, node)| node).collect();
+    let is_full =
+        |node: &NodeId| reports.get(node).is_some_and(|findings| findings.iter().any(stops_manager));
+    let full = voters.map(|(_, node)| node).filter(is_full).collect();
+    ManagerFacts { voters: status.voters.len(), away, full, hanging, outdated, is_leaderless }
+}
+
+/// A manager with a full disk stores no changes.
+fn stops_manager(finding: &Finding) -> bool {
+    finding.code == MANAGER_DISK_FULL
+}
