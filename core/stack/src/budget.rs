@@ -2,8 +2,7 @@
 
 use crate::At;
 use crate::fields::Findings;
-use alloc::format;
-use core::cell::Cell;
+use std::cell::Cell;
 
 const MAX_COPIED_BYTES: usize = 64 << 20;
 /// The approximate memory overhead of a string.

@@ -5,11 +5,7 @@ use crate::objects::with_namespace;
 use crate::scope::Scope;
 use crate::yaml::{Entry, Node, Value};
 use crate::{file_uses, keys, mounts, values};
-use alloc::borrow::ToOwned;
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeSet;
 use swarm_spec::{
     AppArmorMode, ContainerSpec, DnsConfig, Healthcheck, Privileges, SeccompMode, Ulimit, capability_name,
 };

@@ -3,8 +3,6 @@
 use crate::fields::Fields;
 use crate::yaml::{Node, Value};
 use crate::{keys, resources};
-use alloc::borrow::ToOwned;
-use alloc::format;
 use swarm_model::ServiceMode;
 use swarm_spec::{
     Placement, Platform, Preference, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig,

@@ -4,10 +4,6 @@ use crate::fields::{self, Fields, Findings};
 use crate::keys;
 use crate::mounts::last_for_each_target;
 use crate::yaml::{Node, Value};
-use alloc::borrow::ToOwned;
-use alloc::string::String;
-use alloc::vec;
-use alloc::vec::Vec;
 use swarm_spec::{ALL_GPUS, Device, DeviceRequest, DiscreteResource, GenericResource, TaskTemplate};
 
 const GPU: &str = "gpu";

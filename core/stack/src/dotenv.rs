@@ -2,11 +2,7 @@
 
 use crate::inputs::decode_lossy;
 use crate::variables::{Expander, Lookup};
-use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An error or a note about a line of an env file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,7 +90,7 @@ impl Statement {
     /// Takes the variables that `evaluate` has found unset.
     pub fn unset_notes(&self, expander: &mut Expander) -> impl Iterator<Item = EnvProblem> + use<> {
         let line = self.line;
-        core::mem::take(&mut expander.unset).into_iter().map(move |name| EnvProblem {
+        std::mem::take(&mut expander.unset).into_iter().map(move |name| EnvProblem {
             line,
             text: format!("variable \"{name}\" is not set and defaults to an empty string; use single quotes for a literal `$`"),
         })

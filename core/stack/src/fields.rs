@@ -3,12 +3,8 @@
 use crate::keys::{Row, Section, Support};
 use crate::problem::{At, Problem};
 use crate::yaml::{Entry, Node, Value};
-use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::cell::RefCell;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::typed::yes_or_no;
 
 /// Names of variables, each with the position of a text that uses it.
@@ -213,7 +209,7 @@ impl<'n> Fields<'n> {
         value
     }
 
-    pub fn number<T: core::str::FromStr>(&self, key: &'static str) -> Option<T> {
+    pub fn number<T: std::str::FromStr>(&self, key: &'static str) -> Option<T> {
         self.read(key, "a number", |text| text.parse().ok())
     }
 
@@ -227,7 +223,7 @@ impl<'n> Fields<'n> {
     }
 
     /// One of the words that `expected` lists. An empty value counts as missing.
-    pub fn keyword<T: core::str::FromStr>(&self, key: &'static str, expected: &str) -> Option<T> {
+    pub fn keyword<T: std::str::FromStr>(&self, key: &'static str, expected: &str) -> Option<T> {
         let parse = |text: &str| if text.is_empty() { Some(None) } else { text.parse().ok().map(Some) };
         self.read(key, expected, parse).flatten()
     }

@@ -6,10 +6,6 @@ use crate::scope::Scope;
 use crate::secrets_and_configs::section_key;
 use crate::yaml::{Node, Value};
 use crate::{keys, mode};
-use alloc::borrow::ToOwned;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use swarm_model::SecretOrConfigKind;
 use swarm_spec::{ConfigReference, SecretOrConfigTarget, SecretReference};
 

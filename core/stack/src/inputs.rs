@@ -2,11 +2,7 @@
 
 use crate::variables::Lookup;
 use crate::yaml::MAX_FILE_BYTES;
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
-use alloc::string::ToString;
-use alloc::vec::Vec;
+use std::collections::BTreeSet;
 
 #[derive(Debug, Clone)]
 pub struct Source {
@@ -76,6 +72,6 @@ pub(crate) fn decode_lossy(data: &[u8]) -> Result<(String, bool), String> {
     match data {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => Ok((String::from_utf8_lossy(data).into_owned(), core::str::from_utf8(data).is_ok())),
+        _ => Ok((String::from_utf8_lossy(data).into_owned(), std::str::from_utf8(data).is_ok())),
     }
 }

@@ -2,9 +2,6 @@
 
 use crate::tests::{errors, notes, one};
 use crate::{Condition, Stack};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::{Value, json};
 
 /// The service `a` with these keys. `rest` continues the file after it.

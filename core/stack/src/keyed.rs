@@ -1,8 +1,6 @@
 //! A list in which an item replaces an earlier one with the same key, in logarithmic time.
 
-use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeMap;
 
 /// Items in the order in which their keys first appeared.
 pub struct Keyed<T> {

@@ -2,9 +2,6 @@
 //! deploy the same file in turn without replacing any task. `export` does the reverse: it writes running services as stack files.
 //!
 //! The crate is `no_std`. Files and variables come from functions that the caller gives.
-#![no_std]
-
-extern crate alloc;
 
 mod budget;
 mod container;

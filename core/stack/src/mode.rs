@@ -1,7 +1,6 @@
 //! File modes. As in Compose, a YAML number is decimal unless it begins with `0`, and a string is octal.
 
 use crate::fields::Fields;
-use alloc::format;
 
 const MAX_MODE: u32 = 0o7777;
 const PERMISSIONS: u32 = 0o777;

@@ -5,11 +5,7 @@ use crate::objects::Volume;
 use crate::scope::Scope;
 use crate::yaml::{Node, Value};
 use crate::{At, keys, mode, tmpfs};
-use alloc::borrow::ToOwned;
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeMap;
 use swarm_spec::{BindOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 
 const SHM: &str = "/dev/shm";

@@ -6,11 +6,7 @@ use crate::scope::Scope;
 use crate::stack::{StackNetwork, StackService};
 use crate::yaml::{Node, Value};
 use crate::{At, keys};
-use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{Alias, DnsName, Driver, IpamConfig, NetworkSpec, SpecError};
 use swarm_spec::{NetworkAttachment, is_built_in_network};
 
@@ -136,7 +132,7 @@ pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Ne
         }
         if !is_built_in_network(&network.name) {
             attachment.aliases.push(key.to_owned());
-        } else if !core::mem::take(&mut attachment.aliases).is_empty() {
+        } else if !std::mem::take(&mut attachment.aliases).is_empty() {
             findings.note(
                 at,
                 format!("`aliases` has no effect: network \"{}\" has no service discovery", network.name),

@@ -5,11 +5,7 @@ use crate::fields::{self, Fields, Findings};
 use crate::inputs::Inputs;
 use crate::keys::{self, Section};
 use crate::yaml::{Entry, Value};
-use alloc::borrow::ToOwned;
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeMap;
 use swarm_model::STACK_LABEL;
 use swarm_spec::{Driver, VolumeOptions};
 

@@ -3,11 +3,9 @@
 use crate::fields::{Fields, Findings};
 use crate::yaml::{Node, Value};
 use crate::{At, keys};
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::vec::Vec;
-use core::net::IpAddr;
-use core::ops::RangeInclusive;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use swarm_model::{MAX_PORTS, PublishMode};
 use swarm_spec::{Port, PortProtocol};
 
@@ -64,7 +62,7 @@ struct Entry {
 
 impl Entry {
     fn ports(&self) -> impl Iterator<Item = Port> {
-        let published = self.published.clone().into_iter().flatten().chain(core::iter::repeat(0));
+        let published = self.published.clone().into_iter().flatten().chain(std::iter::repeat(0));
         self.targets.clone().zip(published).map(|(target, published)| {
             let port = Port {
                 protocol: self.protocol,
@@ -194,7 +192,7 @@ mod tests {
             ("[::]:80:80", 1, "::"),
         ] {
             let ports: Vec<_> = short(text).unwrap().iter().map(|port| (port.host_ip, port.mode)).collect();
-            assert_eq!(ports, alloc::vec![(ip.parse().ok(), Some(PublishMode::Host)); count], "{text}");
+            assert_eq!(ports, vec![(ip.parse().ok(), Some(PublishMode::Host)); count], "{text}");
         }
         assert_eq!(short("0.0.0.0:80:80"), short("80:80"));
     }

@@ -1,7 +1,5 @@
 //! A problem in a stack file, and its position.
 
-use alloc::string::String;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct At {
     /// The index of the file among those that were read.

@@ -6,12 +6,7 @@ use crate::networks::{add_alias, remove_repeated_aliases};
 use crate::stack::{Condition, Dependency, StackService};
 use crate::yaml::{Entry, Node, Value};
 use crate::{At, keys};
-use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{Alias, ServiceMode};
 use swarm_spec::{RestartCondition, RestartPolicy, UpdateConfig};
 
@@ -264,7 +259,7 @@ fn make_job(service: &mut StackService, has_restart_policy: bool, findings: &Fin
         ),
     );
     for (name, config) in [("update_config", &mut spec.update), ("rollback_config", &mut spec.rollback)] {
-        if core::mem::take(config) != UpdateConfig::default() {
+        if std::mem::take(config) != UpdateConfig::default() {
             findings.note(*at, format!("`{name}` has no effect: a job has no rolling updates"));
         }
     }

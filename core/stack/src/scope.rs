@@ -5,8 +5,7 @@ use crate::inputs::Inputs;
 use crate::objects::Volume;
 use crate::secrets_and_configs::DeclaredSecretOrConfig;
 use crate::stack::StackNetwork;
-use alloc::collections::BTreeMap;
-use alloc::string::String;
+use std::collections::BTreeMap;
 use swarm_model::SecretOrConfigKind;
 
 /// The objects by their keys in the file.

@@ -6,11 +6,8 @@ use crate::inputs::Inputs;
 use crate::objects::{declared, ignore_for_external, name_of, with_namespace};
 use crate::stack::{Contents, StackSecretOrConfig};
 use crate::{At, keys};
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::cell::Cell;
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use swarm_model::SecretOrConfigKind;
 
 /// A secret or config whose contents are not read yet. They need to exist only if a service uses it.

@@ -12,10 +12,7 @@ use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::yaml::{Entry, Node};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub struct Services {
     /// With `extends` resolved. They keep their order.

@@ -9,10 +9,6 @@ use crate::scope::Scope;
 use crate::stack::{IMAGE, StackService};
 use crate::yaml::Entry;
 use crate::{deploy, devices, keys, ports};
-use alloc::borrow::ToOwned;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use swarm_model::{Alias, DnsName};
 use swarm_spec::{Driver, ServiceSpec, TaskTemplate};
 

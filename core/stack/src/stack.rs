@@ -2,9 +2,7 @@
 
 use crate::At;
 use crate::problem::Problem;
-use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeMap;
 use swarm_model::{NetworkSpec, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
 
@@ -87,8 +85,8 @@ pub struct Contents {
     pub is_template: bool,
 }
 
-impl core::fmt::Debug for Contents {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+impl std::fmt::Debug for Contents {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Contents(…)")
     }
 }
@@ -98,6 +96,6 @@ impl Stack {
     pub fn show(sources: &[String], problem: &Problem) -> String {
         let At { file, line, column } = problem.at;
         let name = sources.get(file).map_or("", String::as_str);
-        alloc::format!("{name}:{line}:{column}: {}", problem.text)
+        format!("{name}:{line}:{column}: {}", problem.text)
     }
 }

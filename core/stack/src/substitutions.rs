@@ -3,11 +3,9 @@
 //! Variables are replaced before the fields are read, so a message that quotes a field cannot tell where its text came from.
 
 use crate::problem::{At, Problem};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use core::cmp::Reverse;
-use core::ops::Range;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// A shorter value is not a secret, and would match parts of the message's own words.
 const MIN_HIDDEN_BYTES: usize = 4;

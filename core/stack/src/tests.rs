@@ -1,11 +1,6 @@
 //! Tests with complete stack files.
 
 use crate::*;
-use alloc::borrow::ToOwned;
-use alloc::format;
-use alloc::string::String;
-use alloc::string::ToString;
-use alloc::vec::Vec;
 use serde_json::{Value, json};
 
 fn source(name: &str, text: &str) -> Source {
@@ -26,7 +21,7 @@ pub fn load(files: &[(&str, &str)]) -> Result<Stack, String> {
         read: &|path| {
             match path {
             "./s1" => Ok(b"secret".to_vec()),
-            "endless" => Ok(alloc::vec![0; MAX_FILE_BYTES + 1]),
+            "endless" => Ok(vec![0; MAX_FILE_BYTES + 1]),
             "e.env" => Ok(b"E=from file\n# c\nF=\"quoted\"\n".to_vec()),
             "base.yml" => Ok(b"services: {base: {image: 'nginx:${TAG}', environment: [X=1]}}".to_vec()),
             "./db/compose.yml" => Ok(b"include: [more/compose.yml]\n\

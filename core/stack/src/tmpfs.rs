@@ -2,9 +2,6 @@
 
 use crate::fields::Findings;
 use crate::{At, mode, values};
-use alloc::borrow::ToOwned;
-use alloc::format;
-use alloc::vec;
 use swarm_spec::{Mount, MountType};
 
 /// More than the number of tmpfs options that the kernel supports.

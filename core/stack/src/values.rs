@@ -1,7 +1,5 @@
 //! Parses the durations, sizes and shell commands of Compose files.
 
-use alloc::string::String;
-use alloc::vec::Vec;
 use swarm_model::typed::decimal;
 
 /// `1m30s` in nanoseconds.
@@ -62,7 +60,7 @@ pub fn words(text: &str) -> Option<Words> {
             (None, '\'' | '"') => (quote, is_word) = (Some(character), true),
             (None, _) if character.is_whitespace() => {
                 if is_word {
-                    words.push(core::mem::take(&mut word));
+                    words.push(std::mem::take(&mut word));
                 }
                 is_word = false;
             }

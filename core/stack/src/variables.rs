@@ -1,10 +1,6 @@
 //! Replaces `${NAME}` and its forms by the values of variables.
 
-use alloc::borrow::ToOwned;
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeSet;
 
 /// Finds the value of a variable.
 pub type Lookup<'l> = &'l dyn Fn(&str) -> Option<String>;

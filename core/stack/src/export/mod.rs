@@ -7,13 +7,9 @@ mod verify;
 mod yaml;
 
 use crate::stack::IMAGE;
-use alloc::borrow::ToOwned;
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
 use service::Keys;
+use std::collections::BTreeMap;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
 use unique::{UniqueNames, file_stem};

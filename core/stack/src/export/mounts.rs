@@ -2,10 +2,6 @@
 
 use super::Names;
 use super::service::{Keys, keys, nonzero};
-use alloc::borrow::ToOwned;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::{Value as Json, json};
 use swarm_spec::{BindOptions, Mount, MountType};
 

@@ -1,11 +1,8 @@
 //! Converts a service of Docker's API to its form in a stack file: the reverse of `crate::service`.
 
 use super::{Names, mounts, without_own};
-use alloc::borrow::ToOwned;
-use alloc::format;
-use alloc::string::{String, ToString};
-use core::time::Duration;
 use serde_json::{Map, Value as Json, json};
+use std::time::Duration;
 use swarm_model::{Discovery, FailureAction, PublishMode, SecretOrConfigKind, ServiceMode, UpdateOrder};
 use swarm_spec::{
     Amounts, AppArmorMode, ContainerSpec, Device, DeviceRequest, Healthcheck, Placement, Port, Privileges,

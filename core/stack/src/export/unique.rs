@@ -1,8 +1,6 @@
 //! Chooses the names of exported files, and the keys in them. The names in a swarm are free text, and can collide.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Leaves room for a number and an extension in a file name.
 const MAX_STEM: usize = 64;

@@ -4,11 +4,8 @@ use super::network_name;
 use crate::inputs::{Inputs, Source};
 use crate::load::read_stack;
 use crate::stack::{IMAGE, Stack};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::Value as Json;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::STACK_LABEL;
 use swarm_spec::object::join;
 use swarm_spec::{ContainerSpec, Field, SecretOrConfigTarget, ServiceSpec, Style, capability_name, image};
@@ -72,7 +69,7 @@ fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
     let mut spec = ServiceSpec { name: String::new(), ..spec.with_defaults() };
     remove_own(&mut spec.labels);
     spec.endpoint.ports.sort_by_key(|port| (port.published, port.target));
-    let (legacy, task) = (core::mem::take(&mut spec.legacy_networks), &mut spec.task);
+    let (legacy, task) = (std::mem::take(&mut spec.legacy_networks), &mut spec.task);
     if task.networks.is_empty() {
         task.networks = legacy;
     }

@@ -1,8 +1,5 @@
 //! Writes values as human-editable YAML. Any text reads back as the same text, as a key and as a value.
 
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 use serde_json::Value as Json;
 use swarm_model::is_control_character;
 

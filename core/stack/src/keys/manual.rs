@@ -4,9 +4,6 @@ extern crate std;
 
 use super::tests::{OPTIONS, SECTIONS};
 use super::{Row, Section, Support};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 const HEAD: &str = "# Compose support
 

@@ -3,10 +3,7 @@
 use super::*;
 use crate::yaml::{self, Node, Value};
 use crate::{At, Inputs, Problem, Source, Stack, read_stack};
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeSet;
 
 pub static SECTIONS: [&Section; 34] = [
     &FILE,

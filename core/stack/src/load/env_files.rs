@@ -13,10 +13,7 @@ use crate::keys;
 use crate::merge::{merge, pairs_to_map};
 use crate::variables::Expander;
 use crate::yaml::{Entry, Node, Size, Value};
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeMap;
 
 /// The top-level key that chooses the format. Compose and Docker ignore it.
 pub const FORMAT_KEY: &str = "x-env-file-format";

@@ -2,10 +2,7 @@
 
 use crate::dotenv::{EnvFile, EnvProblem, Statement, Written};
 use crate::variables::{Expander, Lookup};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub const USE_COMPOSE: &str =
     "add `x-env-file-format: compose` to the stack file, or use `--env-file-format compose`";

@@ -8,10 +8,7 @@ use crate::keys;
 use crate::merge::{apply_tags, merge};
 use crate::variables::Lookup;
 use crate::yaml::{Node, Value};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A service of the file with this path, or of the document that is being resolved.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,10 +40,9 @@ impl Loader<'_> {
         }
         let id = |name: &String| ServiceId { file: None, name: name.clone() };
         for entry in services.iter_mut() {
-            bases.services.insert(
-                id(&entry.key),
-                core::mem::replace(&mut entry.node, Node::new(entry.at, Value::Null)),
-            );
+            bases
+                .services
+                .insert(id(&entry.key), std::mem::replace(&mut entry.node, Node::new(entry.at, Value::Null)));
         }
         let earlier = match earlier.and_then(|root| root.get("services")).map(|node| &node.value) {
             Some(Value::Map(entries)) => {
@@ -83,7 +79,7 @@ impl Loader<'_> {
                 );
                 return None;
             }
-            chain.push((core::mem::replace(&mut id, base), extends.at));
+            chain.push((std::mem::replace(&mut id, base), extends.at));
         }
         while let Some((child, at)) = chain.pop() {
             let in_earlier = || earlier.get(id.name.as_str()).copied().filter(|_| id.file.is_none());

@@ -11,10 +11,7 @@ use crate::keys;
 use crate::merge::{fingerprint, merge};
 use crate::variables::Lookup;
 use crate::yaml::{Entry, Node, Size, Value};
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeMap;
 
 const MAX_INCLUDE_DEPTH: usize = 32;
 /// A file counts each time that it is included.
@@ -178,7 +175,7 @@ fn add_section(root: &mut Node, section: &str, included: Vec<Entry>) {
     let Some(at) = included.first().map(|entry| entry.at) else { return };
     let mut own = root.remove(section).unwrap_or(Node::new(at, Value::Map(Vec::new())));
     if let Value::Map(entries) = &mut own.value {
-        let mut all = keyed(core::mem::take(entries), |entry| entry.key.clone());
+        let mut all = keyed(std::mem::take(entries), |entry| entry.key.clone());
         for entry in included {
             all.add(entry.key.clone(), entry, |own, included| Entry {
                 node: merge(&[section, &own.key], included.node, own.node),

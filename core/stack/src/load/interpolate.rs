@@ -6,7 +6,6 @@ use crate::At;
 use crate::merge::pairs_to_map;
 use crate::variables::Lookup;
 use crate::yaml::{Entry, Node, Value};
-use alloc::string::String;
 
 impl Loader<'_> {
     /// Replaces the variables in all values. Keys stay as they are.
@@ -55,7 +54,7 @@ impl Loader<'_> {
                 self.findings.incomplete_variables.borrow_mut().insert((at, name.clone()));
             }
         }
-        for name in core::mem::take(&mut expander.unset) {
+        for name in std::mem::take(&mut expander.unset) {
             self.findings.unset_variables.borrow_mut().insert((at, name));
         }
         expanded

@@ -24,12 +24,9 @@ use crate::substitutions::Substitutions;
 use crate::variables::{Expander, Lookup};
 use crate::yaml::{self, Entry, Node, Size, Value};
 use crate::{At, Problem};
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::cell::{Cell, RefCell};
 use extends::BaseFiles;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 /// For all files together. A file or service counts each time that it is included or extended, and an env file for each service.
 const MAX_STACK_VALUES: usize = 1_000_000;

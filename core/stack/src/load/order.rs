@@ -2,9 +2,7 @@
 
 use crate::fields::Findings;
 use crate::stack::StackService;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Each service comes after those that it depends on, and otherwise keeps its order. Returns `None` if there is a cycle.
 pub fn by_dependencies(services: Vec<StackService>, findings: &Findings) -> Option<Vec<StackService>> {
@@ -48,7 +46,7 @@ fn neighbors(edges: &BTreeSet<(usize, usize)>, index: usize) -> impl Iterator<It
 
 /// Every remaining service depends on another remaining one, so each path ends in a cycle.
 fn cycle(waits_for: &BTreeSet<(usize, usize)>, start: usize) -> Vec<usize> {
-    let path = || core::iter::successors(Some(start), |index| neighbors(waits_for, *index).next());
+    let path = || std::iter::successors(Some(start), |index| neighbors(waits_for, *index).next());
     let mut seen = BTreeSet::new();
     let repeated = path().find(|index| !seen.insert(*index));
     path().take(seen.len()).skip_while(|index| Some(*index) != repeated).collect()

@@ -1,10 +1,6 @@
 //! Makes the paths in included and extended files relative to the stack's directory.
 
 use crate::yaml::{Node, Value};
-use alloc::borrow::ToOwned;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 pub fn directory_of(path: &str) -> String {
     match path.rsplit_once('/') {

@@ -5,10 +5,7 @@ use crate::At;
 use crate::fields::{flag, texts};
 use crate::objects::cluster_name;
 use crate::yaml::{Entry, Node, Value};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The first profile of each service that is left out, by the service's key.
 type Inactive = BTreeMap<String, String>;

@@ -1,10 +1,7 @@
 //! Stacks of several files. The expected values are those of `docker compose config`.
 
 use crate::{EnvFileFormat, Inputs, Options, Source, Stack, read_stack_with};
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
-use core::cell::Cell;
+use std::cell::Cell;
 
 /// The first file is the stack file. Also returns how often a file was read.
 fn load_with(files: &[(&str, &str)], options: &Options) -> (Result<Stack, String>, usize) {

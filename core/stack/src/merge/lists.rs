@@ -3,11 +3,7 @@
 use super::{fingerprint, merge_maps, text};
 use crate::keyed::keyed;
 use crate::yaml::{MergeTag, Node, Value};
-use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// For one list. Further ranges are compared as a whole, so that a few bytes cannot fill the memory.
 const MAX_SPLIT_PORTS: usize = 256;

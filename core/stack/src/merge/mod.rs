@@ -4,11 +4,8 @@ mod lists;
 
 use crate::keyed::keyed;
 use crate::yaml::{Entry, MergeTag, Node, Value};
-use alloc::borrow::ToOwned;
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
 use lists::{merge_hosts, merge_lists, merge_ports, merge_subnets};
+use std::collections::BTreeSet;
 
 /// Merges two values at the same `path` from the top of the file. `after` takes precedence. Its tags stay in the result, because they
 /// also apply to earlier files; [`apply_tags`] removes them.

@@ -1,10 +1,8 @@
 //! Compares two specs of a service.
 
 use crate::IMAGE;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::mem::take;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use swarm_model::SecretOrConfigKind;
 use swarm_spec::{Mode, Mount, ServiceSpec, image};
 

@@ -3,9 +3,6 @@
 use super::Deployed;
 use super::services::changes_mode;
 use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 use swarm_model::BOUND_PORTS_LEVEL;
 use swarm_spec::check_spec_size;
 

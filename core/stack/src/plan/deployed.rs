@@ -1,8 +1,6 @@
 //! The cluster's objects before a deploy.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{NetworkSpec, SLOTS_LEVEL, STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::{Driver, ServiceSpec};
 

@@ -1,10 +1,7 @@
 //! The text of a plan: `+` creates an object, `~` updates it, and `-` removes it.
 
 use super::{Action, Change, Comparison, Plan, Removal, Step};
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
-use core::fmt;
+use std::fmt;
 use swarm_spec::image;
 
 impl Plan {

@@ -17,9 +17,6 @@ pub use changes::{Change, spec_changes};
 pub use deployed::{Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume};
 
 use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::vec::Vec;
 use orphans::Pruned;
 use swarm_model::{NetworkSpec, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;

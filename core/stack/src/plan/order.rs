@@ -4,8 +4,7 @@
 
 use super::{Deployed, DeployedService, Until, Wait};
 use crate::{Condition, Stack, StackService};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_spec::{Port, PortProtocol, ServiceSpec};
 
 /// A published port's number, and whether it is UDP.
@@ -111,7 +110,7 @@ fn release_for<'s>(
         let Some(known) = node.known else { continue };
         let (service, ports) = (node.service, node.given_ports.clone());
         turns.push(Turn::ReleasePorts { service, known, ports, after: after.clone() });
-        unblocked.extend(core::mem::take(&mut node.takers));
+        unblocked.extend(std::mem::take(&mut node.takers));
     }
     unblocked
 }

@@ -6,9 +6,7 @@
 use super::order::{FixedPort, fixed_port};
 use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait};
 use crate::{Stack, StackService};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_spec::ServiceSpec;
 
 /// The services of the stack that are not in the files, by name. Those of inactive profiles are in the files.

@@ -5,11 +5,7 @@ use super::order::{Turn, fixed_port, turns};
 use super::orphans::Pruned;
 use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
 use crate::{Stack, StackService};
-use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
 use swarm_spec::ServiceSpec;
 

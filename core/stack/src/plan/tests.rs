@@ -1,9 +1,7 @@
 use super::*;
 use crate::tests::one;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::ToString;
 use proptest::prelude::*;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::FEATURE_LEVEL;
 use swarm_spec::Driver;
 

@@ -3,10 +3,7 @@
 use super::changes::with_existing_values;
 use super::{Comparison, Deployed};
 use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeMap;
 use swarm_model::STACK_LABEL;
 use swarm_spec::{Driver, Mount, MountType};
 

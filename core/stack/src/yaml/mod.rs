@@ -3,8 +3,6 @@
 mod reader;
 
 use crate::problem::At;
-use alloc::string::String;
-use alloc::vec::Vec;
 pub use reader::read;
 
 /// For stack files and env files. Secrets and configs have lower limits.
@@ -92,13 +90,13 @@ impl Node {
         match &self.value {
             Value::Null => &[],
             Value::List(items) => items,
-            _ => core::slice::from_ref(self),
+            _ => std::slice::from_ref(self),
         }
     }
 
     pub fn items_mut(&mut self) -> &mut [Node] {
         if !matches!(self.value, Value::List(_)) {
-            return core::slice::from_mut(self);
+            return std::slice::from_mut(self);
         }
         match &mut self.value {
             Value::List(items) => items,

@@ -2,11 +2,8 @@
 
 use super::{Entry, MAX_FILE_BYTES, MergeTag, Node, Size, Value};
 use crate::problem::{At, Problem};
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use granit_parser::{ErrorKind, Event, Marker, Parser, ScalarStyle, ScanError, StrInput, Tag};
+use std::collections::BTreeMap;
 
 const MAX_DEPTH: usize = 64;
 const MAX_DOCUMENTS: usize = 100;
