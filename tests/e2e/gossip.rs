@@ -100,10 +100,10 @@ fn unauthenticated_clients_get_no_answer_and_old_keys_expire() {
         eventually("the nodes gossip", gossips)?;
         let before = dropped_frames(h2)?;
         Space::in_net(&w.wire.net(), || {
-            let unauthenticated = UdpSocket::bind("10.88.0.253:0")?;
-            unauthenticated.set_nonblocking(true)?;
+            let outsider = UdpSocket::bind("10.88.0.253:0")?;
+            outsider.set_nonblocking(true)?;
             for length in [0, 1, 40, 60, 300, 1400] {
-                unauthenticated.send_to(&vec![7; length], (h2.ip.as_str(), 7946))?;
+                outsider.send_to(&vec![7; length], (h2.ip.as_str(), 7946))?;
             }
             let counted = || {
                 ensure!(
@@ -113,15 +113,15 @@ fn unauthenticated_clients_get_no_answer_and_old_keys_expire() {
                 Ok(())
             };
             eventually("the frames are counted", counted)?;
-            ensure!(unauthenticated.recv(&mut [0; 2000]).is_err(), "a stranger was answered");
+            ensure!(outsider.recv(&mut [0; 2000]).is_err(), "an outsider was answered");
             let mut stream = TcpStream::connect((h2.ip.as_str(), 7946))?;
             stream.set_read_timeout(Some(Duration::from_secs(20)))?;
             stream.write_all(&[&60_u32.to_be_bytes()[..], &[7; 60]].concat())?;
             let read = stream.read(&mut [0; 100]);
-            ensure!(matches!(read, Ok(0)), "a stranger on a stream was answered: {read:?}");
+            ensure!(matches!(read, Ok(0)), "an outsider on a stream was answered: {read:?}");
             Ok(())
         })?;
-        ensure!(!h2.log().contains("10.88.0.253"), "strangers write into the log");
+        ensure!(!h2.log().contains("10.88.0.253"), "outsiders write into the log");
         h1.ctl("update --key-rotation 10s")?.ok()?;
         within(DETECTION_TIMEOUT, "the first key runs out", || {
             // Up to three generations are valid, so the fourth ends the first.

@@ -53,11 +53,11 @@ fn silent_resolver_is_named_until_it_answers() {
 fn address_that_two_machines_use_is_named_at_both_ends() {
     scenario(Setup::hosts(4), |w| {
         w.form_first(3, &["manager", "manager"])?;
-        let (h1, h3, unauthenticated) = (w.host(1), w.host(3), w.host(4));
+        let (h1, h3, outsider) = (w.host(1), w.host(3), w.host(4));
         eventually("everything is healthy", || ensure_healthy(h1))?;
         let take = "ip address add 10.88.0.3/32 dev eth0; \
                     for n in 1 2; do ping -i 0.5 -I 10.88.0.3 10.88.0.$n >/dev/null 2>&1 & echo $! >>/run/pings; done";
-        unauthenticated.sh(take)?.ok()?;
+        outsider.sh(take)?.ok()?;
         let macs = [h3, unauthenticated]
             .map(|host| Ok(host.sh("cat /sys/class/net/eth0/address")?.stdout.trim().to_owned()));
         let macs: Vec<String> = macs.into_iter().collect::<Result<_>>()?;
@@ -72,7 +72,7 @@ fn address_that_two_machines_use_is_named_at_both_ends() {
                 Ok(())
             })?;
         }
-        unauthenticated.sh("kill $(cat /run/pings); ip address del 10.88.0.3/32 dev eth0")?.ok()?;
+        outsider.sh("kill $(cat /run/pings); ip address del 10.88.0.3/32 dev eth0")?.ok()?;
         eventually("the cluster is healthy again", || ensure_healthy(h1))
     });
 }

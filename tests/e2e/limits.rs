@@ -57,7 +57,7 @@ fn manager_without_free_descriptors_keeps_working() {
         let tries = h1.log().lines().filter(|line| line.contains("could not accept")).count();
         println!("{} ticks, {tries} tries to accept", cpu_ticks(h1)? - ticks_before);
         ensure!(tries < 200, "the accept loop does not rest: {tries} tries");
-        drop(unauthenticated);
+        drop(outsider);
         wait_until_writable("h1 accepts connections again", h1, "after")?;
         w.wait_until_ready(3)
     });

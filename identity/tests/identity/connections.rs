@@ -72,10 +72,8 @@ async fn full_unauthenticated_client_cap_does_not_block_members() {
     let member = cluster.dialler(Role::Worker).to_manager(&manager.at()).await.expect("connected");
     who_am_i(&member).await.expect("answered");
     drop(first);
-    eventually("the first stranger is no longer counted", || {
-        manager.connections.counts().unauthenticated == 0
-    })
-    .await;
+    eventually("the first client is no longer counted", || manager.connections.counts().unauthenticated == 0)
+        .await;
     admission::channel(&manager.at(), &digest).await.expect("connected");
 }
 
@@ -85,7 +83,7 @@ async fn unauthenticated_client_is_disconnected_after_its_lifetime() {
     let limits = Limits { unauthenticated_lifetime: Duration::from_millis(50), ..Limits::default() };
     let manager = Manager::start(cluster.credentials(Role::Manager), limits).await;
     let _kept = admission::channel(&manager.at(), &cluster.ca.digest()).await.expect("connected");
-    eventually("the stranger is disconnected", || manager.connections.counts().unauthenticated == 0).await;
+    eventually("the client is disconnected", || manager.connections.counts().unauthenticated == 0).await;
 }
 
 #[tokio::test]

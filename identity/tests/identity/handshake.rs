@@ -27,7 +27,7 @@ async fn joiner_with_the_right_digest_is_answered() {
     let cluster = Cluster::new();
     let manager = Manager::of(&cluster).await;
     let channel = admission::channel(&manager.at(), &cluster.ca.digest()).await.expect("connected");
-    assert_eq!(who_am_i(&channel).await.expect("answered"), "stranger");
+    assert_eq!(who_am_i(&channel).await.expect("answered"), "unauthenticated");
 }
 
 #[tokio::test]

@@ -143,7 +143,7 @@ impl Ca for IdentityEcho {
         let who = request.extensions().get::<ConnectedPeer>().ok_or_else(|| Status::internal("no peer"))?;
         let root_ca_cert = match &who.peer {
             Some(peer) => format!("{} {}", peer.role, peer.node),
-            None => "stranger".to_owned(),
+            None => "unauthenticated".to_owned(),
         };
         Ok(Response::new(GetRootCaResponse { root_ca_cert, now_ms: 0 }))
     }

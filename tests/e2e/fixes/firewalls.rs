@@ -23,7 +23,7 @@ fn ensure_closed_to_others(w: &World, host: &Host, dropped: &str) -> Result<()> 
     let count = || Ok::<_, anyhow::Error>(host.sh(dropped)?.ok()?.trim().parse::<u64>()?);
     let before = count()?;
     w.wire.sh(&format!("bash -c 'echo x >/dev/udp/{}/4789'", host.ip))?.ok()?;
-    eventually("a stranger's packet is dropped", || {
+    eventually("an outsider's packet is dropped", || {
         ensure!(count()? > before, "{} lets everybody in", host.name);
         Ok(())
     })

@@ -34,13 +34,13 @@ fn lost_address_and_interface_come_back_with_the_default_route() {
 #[test]
 fn ipv6_address_that_another_machine_had_is_used_again() {
     scenario(Setup::hosts(3).ipv6(), |w| {
-        let (h1, h2, unauthenticated) = (w.host(1), w.host(2), w.host(3));
+        let (h1, h2, outsider) = (w.host(1), w.host(2), w.host(3));
         [h1, h2].into_iter().try_for_each(Host::start)?;
         h1.ctl("init --advertise-addr fd88::1")?.ok()?;
         h2.ctl(&format!("join --token {} --advertise-addr fd88::2 [fd88::1]:2377", h1.token("worker")?))?
             .ok()?;
         w.wait_until_ready(2)?;
-        unauthenticated.sh("ip address add fd88::2/64 dev eth0 nodad")?.ok()?;
+        outsider.sh("ip address add fd88::2/64 dev eth0 nodad")?.ok()?;
         h2.sh("ip address del fd88::2/64 dev eth0; ip address add fd88::2/64 dev eth0")?.ok()?;
         let found = eventually("the refused address is named", || {
             let all = swarm_tests::fix::findings(h2)?;
@@ -48,7 +48,7 @@ fn ipv6_address_that_another_machine_had_is_used_again() {
             Ok(all)
         })?;
         ensure!(!found.is_empty());
-        unauthenticated.sh("ip address del fd88::2/64 dev eth0")?.ok()?;
+        outsider.sh("ip address del fd88::2/64 dev eth0")?.ok()?;
         Fix::new("duplicate-address", commands::add_address_again("fd88::2/64".parse()?, "eth0"))
             .mends(h2, h2)?;
         eventually("the cluster is healthy", || ensure_healthy(h1))
