@@ -1,6 +1,5 @@
 //! Errors of `swarmctl`: a message and an exit code.
 
-use swarm_proto::ErrorHelp;
 use tonic::{Code, Status};
 
 /// Exit codes. The help text lists them too.
@@ -39,7 +38,7 @@ pub enum CliError {
     #[error("several errors")]
     Reported(u8),
     /// An error and the next step, which is printed on a `help:` line.
-    #[error("{error}")]
+    #[error("{error}; {help}")]
     WithHelp { error: Box<CliError>, help: String },
 }
 
@@ -60,12 +59,25 @@ impl CliError {
     pub fn message(&self) -> Option<String> {
         match self {
             Self::Ended(_) | Self::Reported(_) => None,
+            Self::WithHelp { error, .. } => error.message(),
             other => Some(format!("error: {other}")),
         }
     }
 
+    /// Adds a next step, after any that the error already has.
     pub fn with_help(self, help: impl Into<String>) -> Self {
-        Self::WithHelp { error: Box::new(self), help: help.into() }
+        match self {
+            Self::WithHelp { error, help: first } => error.with_help(format!("{first}; {}", help.into())),
+            error => Self::WithHelp { error: Box::new(error), help: help.into() },
+        }
+    }
+
+    /// An error of this `kind` with a message of the daemon, whose next step goes on the `help:` line.
+    pub fn from_daemon(kind: fn(String) -> Self, message: &str) -> Self {
+        match split_next_step(message) {
+            Some((cause, help)) => kind(cause.to_owned()).with_help(help),
+            None => kind(message.to_owned()),
+        }
     }
 
     /// The same error for `run`. Exit codes below 125 belong to its command, so its own errors get 125. Usage errors keep 2, like those that
@@ -84,27 +96,40 @@ impl From<Status> for CliError {
     fn from(status: Status) -> Self {
         if std::error::Error::source(&status).is_some() {
             // A status with a source comes from this side of the connection, not from the daemon.
-            return Self::Unavailable(
-                "lost the connection to swarmd before it responded; the result of the request is unknown, so check \
-                 before you retry"
-                    .into(),
-            );
+            return Self::Unavailable("lost the connection to swarmd before it responded".into())
+                .with_help("the request may have been applied, so check before you retry");
         }
-        let said = match status.message() {
-            "" => default_message(status.code()).to_owned(),
-            message => message.to_owned(),
+        let kind = match status.code() {
+            Code::NotFound => Self::NotFound,
+            Code::Unavailable | Code::DeadlineExceeded => Self::Unavailable,
+            Code::PermissionDenied | Code::Unauthenticated => Self::NotPermitted,
+            _ => Self::Failed,
         };
-        let error = match status.code() {
-            Code::NotFound => Self::NotFound(said),
-            Code::Unavailable | Code::DeadlineExceeded => Self::Unavailable(said),
-            Code::PermissionDenied | Code::Unauthenticated => Self::NotPermitted(said),
-            _ => Self::Failed(said),
-        };
-        match status.help() {
-            Some(help) => error.with_help(help),
-            None => error,
+        match status.message() {
+            "" => Self::from_daemon(kind, default_message(status.code())),
+            message => Self::from_daemon(kind, message),
         }
     }
+}
+
+/// Splits a message of the form `CAUSE; NEXT STEP`. The daemon sends both in one line, because Docker's clients and CNI runtimes show
+/// nothing else. A semicolon in quotes, backticks or parentheses does not count.
+fn split_next_step(message: &str) -> Option<(&str, &str)> {
+    let (mut quote, mut depth) = (None, 0_usize);
+    for (at, character) in message.char_indices() {
+        match (quote, character) {
+            (Some(open), _) if character == open => quote = None,
+            (None, '"' | '`') => quote = Some(character),
+            (None, '(') => depth += 1,
+            (None, ')') => depth = depth.saturating_sub(1),
+            (None, ';') if depth == 0 => {
+                let (cause, rest) = message.split_at_checked(at)?;
+                return Some((cause, rest.strip_prefix("; ")?));
+            }
+            _ => {}
+        }
+    }
+    None
 }
 
 /// The message for a status that has none.
@@ -120,6 +145,21 @@ fn default_message(code: Code) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn next_step_follows_the_first_semicolon_outside_names_and_commands() {
+        for (message, expected) in [
+            (
+                "port 80 is in use; choose another; or wait",
+                Some(("port 80 is in use", "choose another; or wait")),
+            ),
+            (r#"label "a; b" is invalid; rename it"#, Some((r#"label "a; b" is invalid"#, "rename it"))),
+            ("`a; b` failed (h1: down; h2: down)", None),
+            ("network a;b not found", None),
+        ] {
+            assert_eq!(split_next_step(message), expected, "{message}");
+        }
+    }
 
     #[test]
     fn status_becomes_its_message_and_an_exit_code() {

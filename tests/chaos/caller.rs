@@ -18,9 +18,9 @@ const NOTHING_WRITTEN: [&str; 2] = ["the cluster has no leader", "this node is n
 #[derive(Debug)]
 pub enum CallOutcome<T> {
     Answer(T),
-    /// The cluster or the host refused it; nothing was changed.
+    /// The cluster or the host refused it (nothing was changed).
     Refused(Status),
-    /// No daemon accepted the call; nothing was changed.
+    /// No daemon accepted the call (nothing was changed).
     NotAccepted,
     /// The call may have taken effect, may still do so, or never will.
     Unknown,

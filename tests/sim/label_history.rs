@@ -64,7 +64,7 @@ impl LabelHistory {
             {
                 self.record(node, op, (begun, Some(Answer::Refused)));
             }
-            // Refused for a reason that has nothing to do with the label; nothing was changed.
+            // Refused for a reason that has nothing to do with the label (nothing was changed).
             Reply::Refused(_) => {}
             _ => self.record(node, op, (begun, Some(Answer::Done))),
         }

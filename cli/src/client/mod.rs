@@ -14,7 +14,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
-use swarm_proto::{ACCEPT_STALE, ErrorHelp, MAX_WHOLE_BYTES, STALE};
+use swarm_proto::{ACCEPT_STALE, MAX_WHOLE_BYTES, STALE};
 use tokio::net::UnixStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
@@ -132,11 +132,7 @@ pub async fn call_as_typed<T>(
 ) -> Result<T, CliError> {
     match tokio::time::timeout(DEADLINE, answer).await {
         Ok(Err(status)) if status.code() == Code::InvalidArgument => {
-            let error = CliError::Usage(status.message().to_owned());
-            Err(match status.help() {
-                Some(help) => error.with_help(help),
-                None => error,
-            })
+            Err(CliError::from_daemon(CliError::Usage, status.message()))
         }
         Ok(answer) => Ok(answer.map_err(CliError::from)?.into_inner()),
         Err(_) => Err(no_answer(DEADLINE)),

@@ -6,7 +6,7 @@ use super::model::{Link, Model};
 use super::questions::{Endpoints, Questions};
 use super::shared::SharedModel;
 use crate::client::{Client, DEADLINE, Target, allowing_stale};
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use std::convert::Infallible;
 use std::error::Error;
 use std::pin::pin;
@@ -198,7 +198,7 @@ impl Follower {
                 (of_node.into_inner().endpoints, is_stale)
             }
             // The node was removed in the meantime.
-            Err(CliError::NotFound(_)) => (Vec::new(), false),
+            Err(error) if error.exit_code() == exit::NOT_FOUND => (Vec::new(), false),
             Err(error) => return Err(error),
         };
         self.model.change(|model| model.set_endpoints(Some(node), endpoints));

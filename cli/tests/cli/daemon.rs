@@ -539,7 +539,7 @@ answers! {
     };
     forget_volume(ForgetVolumeRequest) -> ForgetVolumeResponse = |daemon, request| match request.name.as_str() {
         "nope" => not_found("volume", "nope"),
-        "busy" => Err(swarm_proto::ErrorHelp::with_help(Status::failed_precondition("volume \"busy\" is in use"), "scale\nit to 0")),
+        "busy" => Err(Status::failed_precondition("volume \"busy\" is in use; scale\nit to 0")),
         _ => control_answer(daemon, v1::ForgetVolumeResponse {}),
     };
     list_endpoints(ListEndpointsRequest) -> ListEndpointsResponse =

@@ -98,7 +98,7 @@ async fn continue_alone(
     let epoch = recovered.cluster.epoch;
     // Building the new directory took a while, and the other managers may be back.
     let again = others.check_again(running.credentials.clone()).await;
-    again.map_err(|reason| Status::failed_precondition(format!("{reason}; nothing was changed")))?;
+    again.map_err(|reason| Status::failed_precondition(format!("{reason} (nothing was changed)")))?;
     daemon.state.set_identity(&recovered.identity).map_err(|e| internal(e.to_string()))?;
     let former = others.peers().map(|peer| peer.addr).collect();
     let member =

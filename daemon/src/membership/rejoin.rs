@@ -78,7 +78,7 @@ async fn check_still_member(running: &RunningNode, addr: &str) -> Result<(), Sta
     match asked {
         Ok(Some(why)) => Err(Status::failed_precondition(format!(
             "according to {addr}, this node is not a member anymore ({why}); run `swarmctl leave --force` here and join \
-             again; nothing was changed"
+             again (nothing was changed)"
         ))),
         Ok(None) | Err(_) => Ok(()),
     }
@@ -128,7 +128,7 @@ fn with_requested_addresses(
     }
     let refuse = |error: AddressError| {
         let refused = Status::from(error);
-        Status::new(refused.code(), format!("{}; nothing was changed", refused.message()))
+        Status::new(refused.code(), format!("{} (nothing was changed)", refused.message()))
     };
     let host = host::addresses();
     let typed = address::retype(member.typed_addresses.as_ref(), &member.addresses(), requested, &host);
@@ -162,7 +162,10 @@ async fn find_manager(running: &RunningNode, remotes: &[String]) -> Result<(Stri
             }
         }
     }
-    Err(Status::new(code, format!("{}; nothing was changed", failures.join("; "))))
+    Err(Status::new(
+        code,
+        format!("nothing was changed, because no manager was found ({})", failures.join("; ")),
+    ))
 }
 
 /// Checks that the manager belongs to an epoch that this host may join. Its certificate proves only that it was a manager once.
@@ -220,7 +223,7 @@ async fn check_reachable(running: &RunningNode, addr: &str, member: &Membership)
         return Ok(());
     }
     let found = server.manager.check_future_address(addr, (member.advertise, member.moves)).await;
-    found.map_err(|e| Status::new(e.code(), format!("{}; nothing was changed", e.message())))
+    found.map_err(|e| Status::new(e.code(), format!("{} (nothing was changed)", e.message())))
 }
 
 /// Makes this host look for managers at the addresses that the operator named.

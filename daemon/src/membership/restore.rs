@@ -217,6 +217,6 @@ async fn collect(parts: &mut Streaming<pb::RestorePart>) -> Result<Vec<u8>, Stat
 async fn next(parts: &mut Streaming<pb::RestorePart>) -> Result<Option<Part>, Status> {
     let part = tokio::time::timeout(PIECE_DEADLINE, parts.message()).await;
     let late =
-        |_| Status::deadline_exceeded("timed out waiting for the rest of the backup; nothing was changed");
+        |_| Status::deadline_exceeded("timed out waiting for the rest of the backup (nothing was changed)");
     Ok(part.map_err(late)??.and_then(|part| part.part))
 }

@@ -33,7 +33,7 @@ pub struct Done {
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeFailed {
-    /// The replicated state rejected the command; nothing was changed.
+    /// The replicated state rejected the command (nothing was changed).
     #[error("{0}")]
     Refused(Refusal),
     /// Nothing was changed. Names the managers that are missing.
@@ -63,7 +63,7 @@ pub enum ProposeFailed {
     Stopped(String),
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The leader did not authorize the caller; nothing was changed.
+    /// The leader did not authorize the caller (nothing was changed).
     #[error("{}", .0.message())]
     Denied(Status),
 }
@@ -274,7 +274,7 @@ impl Proposer {
     }
 }
 
-/// Some manager could not read the command; nothing was changed.
+/// Some manager could not read the command (nothing was changed).
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
     "this change requires every manager at feature level {needed}, but the cluster is at level {level}; {}",

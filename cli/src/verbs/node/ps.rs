@@ -39,10 +39,7 @@ fn with_ps_hint(error: CliError, nodes: &[String]) -> CliError {
     if error.exit_code() != exit::UNAVAILABLE || nodes.iter().any(|node| node != "self") {
         return error;
     }
-    match error {
-        CliError::WithHelp { error, help } => (*error).with_help(format!("{help}; {HINT}")),
-        other => other.with_help(HINT),
-    }
+    error.with_help(HINT)
 }
 
 async fn get(client: &Client, reference: &str) -> Result<v1::GetNodeResponse, CliError> {

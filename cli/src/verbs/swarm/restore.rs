@@ -43,7 +43,7 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     // If reading the file failed, that is the error to report, not the daemon's about an incomplete backup.
     if let Ok(error) = read_error.try_recv() {
         return Err(CliError::Failed(format!(
-            "cannot read {}: {error}; nothing was changed",
+            "cannot read {}: {error} (nothing was changed)",
             args.file.display()
         )));
     }

@@ -9,7 +9,6 @@ use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeSet;
 use swarm_identity::random;
 use swarm_model::{Node, NodeState, Purpose};
-use swarm_proto::ErrorHelp;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::{Command, ReassignVolumes, Reply, State, Verb};
 use tonic::{Code, Status};
@@ -57,8 +56,7 @@ fn find_target<'s>(state: &'s State, reference: &str) -> Result<&'s Node, Status
         _ => state.resolve_node(reference, Purpose::Change).map_err(|e| refusal(&e))?,
     };
     Some(node).filter(is_ready).ok_or_else(|| {
-        Status::failed_precondition(format!("node {:?} is {}", node.hostname, node.status.state.as_str()))
-            .with_help("only a ready node can adopt volumes; start swarmd on that host, or join it again")
+        Status::failed_precondition(format!("node {:?} is {}, and only a ready node can adopt volumes; start swarmd on that host, or join it again", node.hostname, node.status.state.as_str()))
     })
 }
 
@@ -68,8 +66,9 @@ fn find_sources(mut holders: Vec<Holder>, target: &Node, from: &str) -> Result<V
     let reference = if from.is_empty() { &target.hostname } else { from };
     let sources = matching(holders, reference)?;
     if sources.is_empty() {
-        return Err(Status::not_found(format!("no former node {reference:?} holds volumes"))
-            .with_help("`swarmctl volume ls` shows the node of each volume; name it with `--from`"));
+        return Err(Status::not_found(format!(
+            "no former node {reference:?} holds volumes; pass `--from` with a node that `swarmctl volume ls` shows"
+        )));
     }
     if let Some((member, state)) = sources.iter().find_map(|source| Some((source, source.state?))) {
         let (hostname, id) = (&member.hostname, member.id);
@@ -81,14 +80,14 @@ fn find_sources(mut holders: Vec<Holder>, target: &Node, from: &str) -> Result<V
         };
         let message =
             format!("node {hostname:?} ({id}) is still a member of the cluster, and is {}", state.as_str());
-        return Err(Status::failed_precondition(message).with_help(&help));
+        return Err(Status::failed_precondition(format!("{message}; {help}")));
     }
     for volume in sources.iter().flat_map(|source| &source.volumes) {
         let rivals: Vec<&Holder> = sources.iter().filter(|source| source.holds(&volume.name)).collect();
         if rivals.len() > 1 {
             let message = format!("several former nodes {reference:?} hold volume {:?}", volume.name);
             let help = format!("pass one of these IDs to `--from`: {}", ids(rivals));
-            return Err(Status::failed_precondition(message).with_help(&help));
+            return Err(Status::failed_precondition(format!("{message}; {help}")));
         }
     }
     Ok(sources)
@@ -127,7 +126,7 @@ async fn check_engine(
     if !leftovers.is_empty() {
         let message = format!("containers of a former node still use the volumes on {host}");
         let help = format!("run `docker rm -f {}` on {host}, and try again", leftovers.join(" "));
-        return Err(Status::failed_precondition(message).with_help(&help));
+        return Err(Status::failed_precondition(format!("{message}; {help}")));
     }
     let found = BTreeSet::from_iter(names);
     let mut warnings = BTreeSet::new();
@@ -140,7 +139,7 @@ async fn check_engine(
                     "restore the volume there and try again; to start without its data, run `swarmctl volume forget {} --node {}`",
                     volume.name, volume.node
                 );
-                return Err(Status::failed_precondition(message).with_help(&help));
+                return Err(Status::failed_precondition(format!("{message}; {help}")));
             }
             None => {
                 warnings.insert(format!(
@@ -176,9 +175,7 @@ mod tests {
     /// The IDs of the nodes whose volumes h2 would adopt.
     fn sources(holders: &[Holder], from: &str) -> Result<String, String> {
         let found = find_sources(holders.to_vec(), &worker(2, NodeState::Ready), from);
-        found
-            .map(|found| ids(&found))
-            .map_err(|status| format!("{}; {}", status.message(), status.help().unwrap_or_default()))
+        found.map(|found| ids(&found)).map_err(|status| status.message().to_owned())
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::consensus::ProposeFailed;
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_model::NodeId;
-use swarm_proto::{ErrorHelp, v1};
+use swarm_proto::v1;
 use swarm_state::{Command, Refusal, Reply, Verb};
 use tonic::Status;
 
@@ -30,8 +30,9 @@ pub async fn forget(
         Ok(Reply::Volumes(_)) => Ok(v1::ForgetVolumeResponse {}),
         Ok(other) => Err(unexpected(&other)),
         Err(ProposeFailed::Refused(in_use @ Refusal::VolumeInUse { .. })) => {
-            Err(Status::failed_precondition(in_use.to_string()).with_help(
-                "scale the service to 0, or remove that node if it is gone permanently; to forget only the copy on another node, add `--node`"))
+            Err(Status::failed_precondition(format!(
+                "{in_use}; scale the service to 0, or remove that node if it is gone permanently; to forget only the copy on another node, add `--node`"
+            )))
         }
         Err(failed) => Err(failed.into()),
     }
@@ -42,7 +43,9 @@ fn find_holder(mut holders: Vec<Holder>, name: &str, reference: &str) -> Result<
     match matching(holders, reference)?.as_slice() {
         [] => Err(Status::not_found(format!("volume {name:?} not found on node {reference:?}"))),
         [holder] => Ok(holder.id),
-        several => Err(Status::not_found(format!("several nodes {reference:?} hold volume {name:?}"))
-            .with_help(&format!("pass one of these IDs to `--node`: {}", ids(several)))),
+        several => Err(Status::not_found(format!(
+            "several nodes {reference:?} hold volume {name:?}; pass one of these IDs to `--node`: {}",
+            ids(several)
+        ))),
     }
 }
