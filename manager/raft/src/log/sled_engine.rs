@@ -246,7 +246,7 @@ fn pause() {
 }
 
 fn is_locked(error: &sled::Error) -> bool {
-    matches!(error, sled::Error::Io(e) if e.kind() == io::ErrorKind::WouldBlock || e.to_string().contains("lock"))
+    matches!(error, sled::Error::Io(e) if e.kind() == io::ErrorKind::WouldBlock || e.to_string().contains("could not acquire lock"))
 }
 
 fn remove_files(dir: &Path, doomed: impl Fn(&str) -> bool) -> Result<(), StorageEngineError> {
