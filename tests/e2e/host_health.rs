@@ -58,7 +58,7 @@ fn address_that_two_machines_use_is_named_at_both_ends() {
         let take = "ip address add 10.88.0.3/32 dev eth0; \
                     for n in 1 2; do ping -i 0.5 -I 10.88.0.3 10.88.0.$n >/dev/null 2>&1 & echo $! >>/run/pings; done";
         outsider.sh(take)?.ok()?;
-        let macs = [h3, unauthenticated]
+        let macs = [h3, outsider]
             .map(|host| Ok(host.sh("cat /sys/class/net/eth0/address")?.stdout.trim().to_owned()));
         let macs: Vec<String> = macs.into_iter().collect::<Result<_>>()?;
         for host in [h1, h3] {

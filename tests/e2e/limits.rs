@@ -41,7 +41,7 @@ fn manager_without_free_descriptors_keeps_working() {
         let (ticks_before, term_before) = (cpu_ticks(h1)?, view::number(&h2.info()?, "raft_term"));
         // Opens idle connections until the manager has no descriptor left to accept another one.
         let address = "10.88.0.1:2377".parse()?;
-        let unauthenticated: Vec<TcpStream> = Space::in_net(&w.wire.net(), || {
+        let outsider: Vec<TcpStream> = Space::in_net(&w.wire.net(), || {
             (0..20).map(|_| Ok(TcpStream::connect_timeout(&address, Duration::from_secs(5))?)).collect()
         })?;
         eventually("h1 logs that it cannot accept connections", || {

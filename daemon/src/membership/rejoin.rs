@@ -162,10 +162,7 @@ async fn find_manager(running: &RunningNode, remotes: &[String]) -> Result<(Stri
             }
         }
     }
-    Err(Status::new(
-        code,
-        format!("nothing was changed, because no manager was found ({})", failures.join("; ")),
-    ))
+    Err(Status::new(code, format!("{} (nothing was changed)", super::join::summarize(&failures))))
 }
 
 /// Checks that the manager belongs to an epoch that this host may join. Its certificate proves only that it was a manager once.

@@ -115,7 +115,7 @@ async fn ask_managers(
     match wrong_cluster {
         // There is no other address that might respond later.
         Some(status) if remotes.len() == 1 => Err(status),
-        _ => Err(Status::unavailable(format!("no manager could be joined ({})", failures.join("; ")))),
+        _ => Err(Status::unavailable(super::summarize(&failures))),
     }
 }
 

@@ -186,6 +186,14 @@ pub fn parse_managers(verb: &str, given: &[String]) -> Result<Vec<String>, Statu
     }
 }
 
+/// One message for the failures of all addresses that were tried.
+pub fn summarize(failures: &[String]) -> String {
+    match failures {
+        [only] => only.clone(),
+        several => format!("every address failed ({})", several.join("; ")),
+    }
+}
+
 /// `HOST:PORT`, or `HOST` with the default port.
 fn parse_manager(given: &str) -> Result<String, Status> {
     let bare_v6 = given.parse::<std::net::Ipv6Addr>().is_ok();
