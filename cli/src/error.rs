@@ -1,6 +1,5 @@
 //! Errors of `swarmctl`: a message and an exit code.
 
-use swarm_proto::ErrorHelp;
 use tonic::{Code, Status};
 
 /// Exit codes. The help text lists them too.
@@ -13,7 +12,7 @@ pub mod exit {
     pub const NOT_PERMITTED: u8 = 5;
     /// `run` or `exec` failed itself, not the command.
     pub const RUN_FAILED: u8 = 125;
-    /// After Ctrl-C, the same that a shell reports.
+    /// After Ctrl-C, as in a shell.
     pub const INTERRUPTED: u8 = 130;
 }
 
@@ -32,14 +31,14 @@ pub enum CliError {
     /// `run` or `exec` failed itself (125), could not start the command (126, 127), or was stopped by signal n before that (128 + n).
     #[error("{message}")]
     RunFailed { code: u8, message: String },
-    /// The command ran and ended with this code. No message is printed.
-    #[error("the command ended with {0}")]
+    /// The command ran and exited with this code. No message is printed.
+    #[error("the command exited with code {0}")]
     Ended(u8),
     /// Several errors, which were already printed. Holds the exit code of the first.
     #[error("several errors")]
     Reported(u8),
     /// An error and the next step, which is printed on a `help:` line.
-    #[error("{error}")]
+    #[error("{error}; {help}")]
     WithHelp { error: Box<CliError>, help: String },
 }
 
@@ -60,12 +59,25 @@ impl CliError {
     pub fn message(&self) -> Option<String> {
         match self {
             Self::Ended(_) | Self::Reported(_) => None,
+            Self::WithHelp { error, .. } => error.message(),
             other => Some(format!("error: {other}")),
         }
     }
 
+    /// Adds a next step, after any that the error already has.
     pub fn with_help(self, help: impl Into<String>) -> Self {
-        Self::WithHelp { error: Box::new(self), help: help.into() }
+        match self {
+            Self::WithHelp { error, help: first } => error.with_help(format!("{first}; {}", help.into())),
+            error => Self::WithHelp { error: Box::new(error), help: help.into() },
+        }
+    }
+
+    /// An error of this `kind` with a message of the daemon, whose next step goes on the `help:` line.
+    pub fn from_daemon(kind: fn(String) -> Self, message: &str) -> Self {
+        match split_next_step(message) {
+            Some((cause, help)) => kind(cause.to_owned()).with_help(help),
+            None => kind(message.to_owned()),
+        }
     }
 
     /// The same error for `run`. Exit codes below 125 belong to its command, so its own errors get 125. Usage errors keep 2, like those that
@@ -73,6 +85,7 @@ impl CliError {
     pub fn into_run_failed(self) -> Self {
         match self {
             Self::RunFailed { .. } | Self::Ended(_) | Self::Reported(_) | Self::Usage(_) => self,
+            Self::WithHelp { error, help } => (*error).into_run_failed().with_help(help),
             other => Self::RunFailed { code: exit::RUN_FAILED, message: other.to_string() },
         }
     }
@@ -83,42 +96,70 @@ impl From<Status> for CliError {
     fn from(status: Status) -> Self {
         if std::error::Error::source(&status).is_some() {
             // A status with a source comes from this side of the connection, not from the daemon.
-            return Self::Unavailable(
-                "the connection to swarmd broke before it answered; it is unknown whether the request was carried \
-                 out: check before you repeat it"
-                    .into(),
-            );
+            return Self::Unavailable("lost the connection to swarmd before it responded".into())
+                .with_help("the request may have been applied, so check before you retry");
         }
-        let said = match status.message() {
-            "" => default_message(status.code()).to_owned(),
-            message => message.to_owned(),
+        let kind = match status.code() {
+            Code::NotFound => Self::NotFound,
+            Code::Unavailable | Code::DeadlineExceeded => Self::Unavailable,
+            Code::PermissionDenied | Code::Unauthenticated => Self::NotPermitted,
+            _ => Self::Failed,
         };
-        let error = match status.code() {
-            Code::NotFound => Self::NotFound(said),
-            Code::Unavailable | Code::DeadlineExceeded => Self::Unavailable(said),
-            Code::PermissionDenied | Code::Unauthenticated => Self::NotPermitted(said),
-            _ => Self::Failed(said),
-        };
-        match status.help() {
-            Some(help) => error.with_help(help),
-            None => error,
+        match status.message() {
+            "" => Self::from_daemon(kind, default_message(status.code())),
+            message => Self::from_daemon(kind, message),
         }
     }
+}
+
+/// Splits a message of the form `CAUSE; NEXT STEP`. The daemon sends both in one line, because Docker's clients and CNI runtimes show
+/// nothing else. A semicolon in quotes, backticks or parentheses does not count.
+fn split_next_step(message: &str) -> Option<(&str, &str)> {
+    let (mut quote, mut depth) = (None, 0_usize);
+    for (at, character) in message.char_indices() {
+        match (quote, character) {
+            (Some(open), _) if character == open => quote = None,
+            (None, '"' | '`') => quote = Some(character),
+            (None, '(') => depth += 1,
+            (None, ')') => depth = depth.saturating_sub(1),
+            (None, ';') if depth == 0 => {
+                let (cause, rest) = message.split_at_checked(at)?;
+                return Some((cause, rest.strip_prefix("; ")?));
+            }
+            _ => {}
+        }
+    }
+    None
 }
 
 /// The message for a status that has none.
 fn default_message(code: Code) -> &'static str {
     match code {
-        Code::Unimplemented => "this swarmd does not know the request: is it older than swarmctl?",
-        Code::Unavailable => "swarmd is not ready to answer",
-        Code::DeadlineExceeded => "swarmd did not answer in time",
-        _ => "swarmd refused without giving a reason; its log may say more",
+        Code::Unimplemented => "swarmd does not support this request; it may be older than swarmctl",
+        Code::Unavailable => "swarmd is not ready",
+        Code::DeadlineExceeded => "timed out waiting for swarmd",
+        _ => "swarmd rejected the request without a reason; check its log",
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn next_step_follows_the_first_semicolon_outside_names_and_commands() {
+        for (message, expected) in [
+            (
+                "port 80 is in use; choose another; or wait",
+                Some(("port 80 is in use", "choose another; or wait")),
+            ),
+            (r#"label "a; b" is invalid; rename it"#, Some((r#"label "a; b" is invalid"#, "rename it"))),
+            ("`a; b` failed (h1: down; h2: down)", None),
+            ("network a;b not found", None),
+        ] {
+            assert_eq!(split_next_step(message), expected, "{message}");
+        }
+    }
 
     #[test]
     fn status_becomes_its_message_and_an_exit_code() {
@@ -151,6 +192,8 @@ mod tests {
     #[test]
     fn run_leaves_low_exit_codes_to_the_command() {
         assert_eq!(CliError::Unavailable("x".into()).into_run_failed().exit_code(), 125);
+        let with_help = CliError::Failed("x".into()).with_help("y").into_run_failed();
+        assert!(matches!(with_help, CliError::WithHelp { .. }) && with_help.exit_code() == 125);
         assert_eq!(CliError::Ended(3).into_run_failed().exit_code(), 3);
         assert_eq!(CliError::Usage("x".into()).into_run_failed().exit_code(), 2);
     }

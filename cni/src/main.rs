@@ -1,9 +1,6 @@
 //! `swarm-cni` attaches containers of other runtimes to the cluster's networks. Runtimes call it as a CNI
 //! plugin if the variable CNI_COMMAND is set, and otherwise as a netavark plugin with a verb as the first
 //! argument.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod cni;
 mod container;
@@ -16,8 +13,8 @@ use std::io::{self, Read, Write};
 use std::process::ExitCode;
 use swarm_model::escape_json;
 
-/// A configuration has some hundred bytes, or some thousand with the results of many plugins.
-const MOST_INPUT_BYTES: u64 = 1 << 20;
+/// A configuration has a few hundred bytes, or a few thousand with the results of many plugins.
+const MAX_INPUT_BYTES: u64 = 1 << 20;
 
 const USAGE: &str = "\
 swarm-cni is called by container runtimes, not by hand.
@@ -64,9 +61,9 @@ enum Invocation {
 /// Reads all of standard input.
 fn input() -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    io::stdin().lock().take(MOST_INPUT_BYTES + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MOST_INPUT_BYTES {
-        return Err(io::Error::other(format!("more than {MOST_INPUT_BYTES} bytes")));
+    io::stdin().lock().take(MAX_INPUT_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_INPUT_BYTES {
+        return Err(io::Error::other(format!("more than {MAX_INPUT_BYTES} bytes")));
     }
     Ok(bytes)
 }

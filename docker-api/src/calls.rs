@@ -4,7 +4,7 @@
 use crate::error::ApiError;
 use crate::filter::resolve;
 use std::convert::Infallible;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
 use swarm_proto::v1::{self as pb};
@@ -16,7 +16,7 @@ use tonic::transport::server::Connected;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
-/// Answers gRPC requests inside this process.
+/// Handles gRPC requests inside this process.
 pub type LocalCalls = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Calls {
         if let Some(found) = self.find_service(reference).await? {
             return Ok(found);
         }
-        // Docker has a status of its own for a reference that matches several services.
+        // Docker uses a different status code for a reference that matches several services.
         let all = self.services(|service| (service.id, service.name)).await?;
         let (id, _) = resolve(&all, "service", reference, |(id, name)| (id, name))?;
         self.find_service(id).await?.ok_or_else(|| ApiError::not_found("service", reference))
@@ -97,8 +97,12 @@ impl Calls {
     }
 
     /// All secrets or all configs, or the one that `reference` names.
-    pub async fn files(&self, kind: FileKind, reference: &str) -> Result<Vec<pb::ServiceFile>, ApiError> {
-        let wanted = pb::FileKind::from(kind).into();
+    pub async fn files(
+        &self,
+        kind: SecretOrConfigKind,
+        reference: &str,
+    ) -> Result<Vec<pb::ServiceFile>, ApiError> {
+        let wanted = pb::SecretOrConfigKind::from(kind).into();
         let asked = pb::ListFilesRequest { kind: wanted, reference: reference.to_owned() };
         match self.control().list_files(asked).await {
             Ok(answer) => Ok(answer.into_inner().files),
@@ -112,7 +116,7 @@ impl Calls {
         }
     }
 
-    pub async fn file(&self, kind: FileKind, reference: &str) -> Result<pb::ServiceFile, ApiError> {
+    pub async fn file(&self, kind: SecretOrConfigKind, reference: &str) -> Result<pb::ServiceFile, ApiError> {
         let found = self.files(kind, reference).await?.into_iter().next();
         found.ok_or_else(|| ApiError::not_found(kind.as_str(), reference))
     }

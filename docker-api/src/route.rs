@@ -1,20 +1,20 @@
-//! Decides who answers a request: swarmd, or the host's engine.
+//! Decides whether swarmd or the host's engine handles a request.
 
 use crate::version;
 use hyper::Method;
 use percent_encoding::percent_decode_str;
-use swarm_model::FileKind;
+use swarm_model::SecretOrConfigKind;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Route {
-    /// The engine answers, and every byte is passed on.
+    /// The engine handles it, and every byte is relayed.
     Engine,
     /// A request of an engine to our network plugin. An engine that knew the plugin's former socket sends it here.
     Plugin,
     Ours(Call),
 }
 
-/// A call that swarmd answers, or changes before the engine gets it.
+/// A request that swarmd handles, or rewrites before the engine gets it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Call {
     Ping,
@@ -43,7 +43,7 @@ pub enum Call {
         action: &'static str,
     },
     CreateContainer,
-    /// The engine's answer names networks by their ids.
+    /// The engine's response names networks by their IDs.
     ReadContainers,
     CreateVolume,
     ListServices,
@@ -56,11 +56,11 @@ pub enum Call {
     InspectTask(String),
     TaskLogs(String),
     /// Files are secrets and configs.
-    ListFiles(FileKind),
-    InspectFile(FileKind, String),
-    CreateFile(FileKind),
-    UpdateFile(FileKind, String),
-    RemoveFile(FileKind, String),
+    ListFiles(SecretOrConfigKind),
+    InspectFile(SecretOrConfigKind, String),
+    CreateFile(SecretOrConfigKind),
+    UpdateFile(SecretOrConfigKind, String),
+    RemoveFile(SecretOrConfigKind, String),
 }
 
 /// `target` is a path, with or without a version and a query.
@@ -127,13 +127,13 @@ fn call(method: &Method, words: &[&str]) -> Option<Call> {
         ["tasks"] if get => Call::ListTasks,
         ["tasks", task] if get => Call::InspectTask((*task).to_owned()),
         ["tasks", task, "logs"] if get => Call::TaskLogs((*task).to_owned()),
-        ["secrets", rest @ ..] => return file_call(method, FileKind::Secret, rest),
-        ["configs", rest @ ..] => return file_call(method, FileKind::Config, rest),
+        ["secrets", rest @ ..] => return file_call(method, SecretOrConfigKind::Secret, rest),
+        ["configs", rest @ ..] => return file_call(method, SecretOrConfigKind::Config, rest),
         _ => return None,
     })
 }
 
-fn file_call(method: &Method, kind: FileKind, words: &[&str]) -> Option<Call> {
+fn file_call(method: &Method, kind: SecretOrConfigKind, words: &[&str]) -> Option<Call> {
     Some(match (method.as_str(), words) {
         ("GET" | "HEAD", []) => Call::ListFiles(kind),
         ("POST", ["create"]) => Call::CreateFile(kind),
@@ -159,7 +159,7 @@ mod tests {
 
     /// Requests as the clients 20.10 and 28.2 send them.
     #[test]
-    fn requests_of_the_swarm_are_recognised() {
+    fn swarm_requests_are_recognized() {
         for (line, call) in [
             ("HEAD /_ping", Call::Ping),
             ("GET /v1.41/info", Call::Info),
@@ -179,18 +179,21 @@ mod tests {
             ("GET /v1.41/services/web2/logs?stdout=1&tail=all", Call::ServiceLogs("web2".into())),
             ("DELETE /v1.41/services/web", Call::RemoveService("web".into())),
             ("GET /v1.41/tasks/0izr", Call::InspectTask("0izr".into())),
-            ("GET /v1.41/secrets?filters=%7B%7D", Call::ListFiles(FileKind::Secret)),
-            ("POST /v1.41/configs/create", Call::CreateFile(FileKind::Config)),
-            ("GET /v1.41/configs/c1", Call::InspectFile(FileKind::Config, "c1".into())),
-            ("POST /v1.41/secrets/s1/update?version=9", Call::UpdateFile(FileKind::Secret, "s1".into())),
-            ("DELETE /v1.41/secrets/s1", Call::RemoveFile(FileKind::Secret, "s1".into())),
+            ("GET /v1.41/secrets?filters=%7B%7D", Call::ListFiles(SecretOrConfigKind::Secret)),
+            ("POST /v1.41/configs/create", Call::CreateFile(SecretOrConfigKind::Config)),
+            ("GET /v1.41/configs/c1", Call::InspectFile(SecretOrConfigKind::Config, "c1".into())),
+            (
+                "POST /v1.41/secrets/s1/update?version=9",
+                Call::UpdateFile(SecretOrConfigKind::Secret, "s1".into()),
+            ),
+            ("DELETE /v1.41/secrets/s1", Call::RemoveFile(SecretOrConfigKind::Secret, "s1".into())),
         ] {
             assert_eq!(ours(line), Some(call), "{line}");
         }
     }
 
     #[test]
-    fn everything_else_is_the_engines() {
+    fn other_requests_go_to_the_engine() {
         for line in [
             "POST /v1.41/containers/7a60/attach?stderr=1&stdout=1&stream=1",
             "POST /v1.41/containers/7a60/wait?condition=removed",
@@ -210,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_to_the_network_plugin_are_recognised() {
+    fn network_plugin_requests_are_recognized() {
         assert_eq!(route("POST", "/Plugin.Activate"), Route::Plugin);
         assert_eq!(route("POST", "/NetworkDriver.CreateEndpoint"), Route::Plugin);
         assert_eq!(route("GET", "/plugins"), Route::Engine);

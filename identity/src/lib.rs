@@ -1,16 +1,13 @@
 //! Everything that proves who a peer is: the root CA, join tokens, certificates, TLS, and the code that dials
 //! and accepts connections between nodes.
 //!
-//! A node's identity is its certificate: CN is the node id, OU the role, O the cluster id. The certificate
+//! A node's identity is its certificate: CN is the node ID, OU the role, O the cluster ID. The certificate
 //! does not contain the node's address. A user's certificate has another OU and cannot be used by a server.
 //!
 //! TLS is version 1.3 only and sessions are never resumed. A resumed session would skip the check of the
 //! certificate, although the certificate may have been renewed or its CA replaced since.
 //!
 //! The manager's permission table decides what a peer may do; this crate does not.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod base36;
 mod credentials;
@@ -44,8 +41,8 @@ pub use key::{KeyError, NodeKey, new_key_and_csr};
 pub use listen::{
     Cap, Conn, ConnectedPeer, ConnectionDeadline, Connections, Limits, ListenError, Listener,
     MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, OpenCounts, PendingConnection,
-    PendingConnections, ReceiveRate, STRANGER_BYTES, STRANGER_STREAMS, ServeError, Served, bind_port,
-    bind_port_when_possible, counted_address, local_server, pause_after, serve,
+    PendingConnections, ReceiveRate, ServeError, Served, UNAUTHENTICATED_BYTES, UNAUTHENTICATED_STREAMS,
+    bind_port, bind_port_when_possible, counted_address, local_server, pause_after, serve,
 };
 pub use lock::{UnlockKey, UnlockKeyError};
 pub use names::{MANAGER_NAME, node_name};

@@ -20,8 +20,8 @@ pub struct UnlockKey(Zeroizing<[u8; 32]>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not an unlock key: it must be {PREFIX} and {TEXT_CHARS} more characters; `swarmctl unlock-key` on an unlocked \
-     manager shows it"
+    "not an unlock key: expected {PREFIX} followed by {TEXT_CHARS} characters; run `swarmctl unlock-key` on an unlocked \
+     manager to see the key"
 )]
 pub struct UnlockKeyError;
 
@@ -117,6 +117,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn unlock_key_is_parsed_from_its_text_and_hidden_in_debug() {
         let key = UnlockKey::generate();
         let text = key.to_text();

@@ -2,18 +2,15 @@
 //!
 //! It does not touch the kernel: no netlink, no namespaces.
 //!
-//! The way of a call through the folders: `services` admits it by the rules in `access`, `consensus` takes it to the
-//! leader, and `replica` applies what Raft has committed. `peers` knows the other managers, `leader` has the periodic
-//! duties, and `lifecycle` starts and stops everything. The folders never import each other in a circle;
-//! `tests/layers.py` checks that.
+//! A request passes through the modules in this order: `rpc` admits it by the rules in `access`, `consensus` takes
+//! it to the leader, and `replica` applies what Raft has committed. `peers` knows the other managers, `leader` has the
+//! periodic duties, and `lifecycle` starts and stops everything. The modules have no import cycles;
+//! `scripts/layers.py` checks that.
 //!
 //! How the daemon uses it: call `Manager::start`. Serve `tls_routes()` on TCP 2377 with `swarm_identity::Listener`,
 //! and `local_control()` on the local socket. In a new directory, call `bootstrap` or `join_raft` next. Call `leave`
 //! if the node leaves the cluster. Call `shutdown` before the connections are closed. Otherwise the nodes with a
 //! session here are recorded as lost.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod access;
 mod audit;
@@ -26,7 +23,7 @@ mod lifecycle;
 mod peers;
 mod recovery;
 mod replica;
-mod services;
+mod rpc;
 #[cfg(test)]
 mod testing;
 
@@ -41,7 +38,7 @@ pub use recovery::{
     FormerManager, OpenedBackup, OtherManagers, PreparedRecovery, RecoverError, Successor, recover, restore,
     running_former_managers,
 };
-pub use services::api::{BackupStream, ControlService, EventStream, GossipReport, GossipView};
+pub use rpc::api::{BackupStream, ControlService, EventStream, GossipReport, GossipView};
 pub use swarm_raft::{StoreKey, Timing, check_space_for_manager};
 
 /// Pure functions that decide about managers. The simulation in `tests/sim` uses them too.

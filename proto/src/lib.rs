@@ -1,8 +1,5 @@
-//! The wire format between all programs: types and services generated from `swarm/v1/*.proto`, and
+//! The wire format between all binaries: types and services generated from `swarm/v1/*.proto`, and
 //! conversions to the types of swarm-model and swarm-health. A failed conversion names the invalid field.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 mod access;
 mod assignment;
@@ -11,7 +8,6 @@ mod cluster;
 mod convert;
 mod endpoint;
 mod enums;
-mod error_help;
 mod error_reason;
 mod health;
 mod methods;
@@ -29,25 +25,26 @@ pub use assignment_stream::{AssignmentDecoder, AssignmentEncoder};
 pub use cluster::{lineage, past};
 pub use convert::{ConvertError, aliases, optional, parse, parse_all, required};
 pub use enums::{enum_field, enum_field_or, enum_field_or_none};
-pub use error_help::ErrorHelp;
 pub use error_reason::ErrorReason;
 pub use methods::methods_on_2377;
 pub use pages::{Paged, all_pages};
 pub use pair::incarnation;
 /// What the cluster knows about a node that left.
 pub use v1::Farewell as LeaveNotice;
+/// The address of a manager, and how often it has changed.
+pub use v1::Whereabouts as ManagerAddress;
 
 /// Name of request metadata on the local socket. With it, a manager without a quorum may answer from its own
 /// state, which may be out of date.
 pub const ACCEPT_STALE: &str = "swarm-accept-stale";
-/// Name of the response metadata that marks an answer from the manager's own state.
+/// Name of the response metadata that marks a response from the manager's own state.
 pub const STALE: &str = "swarm-stale";
 
-/// Name of the metadata of a refused registration that asks the node for its endpoints.
+/// Name of the metadata of a rejected registration that asks the node for its endpoints.
 pub const REPORT_ENDPOINTS: &str = "swarm-report-endpoints";
 
 /// Size limit for messages on all our connections, except those for which [`MAX_WHOLE_BYTES`] is the limit.
-/// Both sides refuse larger messages.
+/// Both sides reject larger messages.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// Size limit for what managers send as a whole: complete assignments, and lists that have no pages. It holds 100,000 endpoints of the

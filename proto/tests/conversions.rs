@@ -1,5 +1,6 @@
 //! Tests that every object is the same after a conversion to its message and back, and that invalid messages
 //! are refused without a panic.
+#![cfg(test)]
 
 use proptest::collection::{btree_map, vec};
 use proptest::option;
@@ -97,10 +98,10 @@ prop_compose! {
     }
 }
 prop_compose! {
-    fn file_use()(kind in pick(&[FileKind::Secret, FileKind::Config]), file in id(), target in text(), owner: (u32, u32),
-        mode: u32, version: u64, is_template: bool) -> FileUse {
+    fn file_use()(kind in pick(&[SecretOrConfigKind::Secret, SecretOrConfigKind::Config]), file in id(), target in text(), owner: (u32, u32),
+        mode: u32, version: u64, is_template: bool) -> SecretOrConfigRef {
         let (uid, gid) = owner;
-        FileUse { kind, file, version, is_template, target, uid, gid, mode }
+        SecretOrConfigRef { kind, file, version, is_template, target, uid, gid, mode }
     }
 }
 prop_compose! {
@@ -138,8 +139,8 @@ prop_compose! {
 prop_compose! {
     fn finding()(texts in vec(text(), 5), severity in pick(&[Severity::Broken, Severity::Risk]),
         node in option::of(node_ref()), other in option::of(node_ref()), since_ms: u64) -> Finding {
-        let [code, object, what, breaks, cure] = texts.try_into().unwrap();
-        Finding { code, severity, node, other, object, what, breaks, cure, since_ms }
+        let [code, object, what, breaks, fix] = texts.try_into().unwrap();
+        Finding { code, severity, node, other, object, what, breaks, fix, since_ms }
     }
 }
 prop_compose! {

@@ -13,7 +13,7 @@ const ROUNDS: usize = 11;
 /// This many sandboxes are attached at a time, to get to the next size.
 const AT_ONCE: usize = 50;
 /// `run` and `rm` may take this many times longer on the fullest host than on the emptiest.
-const MOST_GROWTH: f64 = 1.5;
+const MAX_GROWTH: f64 = 1.5;
 
 struct Measured {
     sandboxes: usize,
@@ -48,7 +48,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let last = SIZES[SIZES.len() - 1];
     worker.sh(&format!("for i in $(seq 0 {}); do ip netns del m$i; done", last - 1))?.ok()?;
     let mut rows = [row("run", &all, |one| &one.run), row("rm", &all, |one| &one.rm)].concat();
-    rows.push(Row::new(&format!("leave with {last} sandboxes (command)"), leave.range("ms")));
+    rows.push(Row::new(&format!("`swarmctl leave` on a host with {last} sandboxes"), leave.range("ms")));
     Ok(rows)
 }
 
@@ -56,11 +56,11 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
 fn row(command: &str, all: &[Measured], of: fn(&Measured) -> &Sample) -> Vec<Row> {
     let fewest = all.first().map_or(0.0, |one| of(one).median());
     let named = |one: &Measured| {
-        let what = format!("{command} on a host with {} sandboxes (command)", one.sandboxes);
+        let what = format!("`swarmctl {command}` on a host with {} sandboxes", one.sandboxes);
         let row = Row::new(&what, of(one).range("ms"));
         let growth = of(one).median() / fewest;
         if one.sandboxes == SIZES[SIZES.len() - 1] {
-            row.goal(&format!("≤ {MOST_GROWTH} times that with {}", SIZES[0]), growth <= MOST_GROWTH)
+            row.goal(&format!("≤ {MAX_GROWTH} times the result with {}", SIZES[0]), growth <= MAX_GROWTH)
         } else {
             row
         }

@@ -19,7 +19,7 @@ fn raft_id(asked: &Host, name: &str) -> Result<i64> {
 }
 
 #[test]
-fn f26_copy_of_a_running_manager_does_not_start() {
+fn copy_of_a_running_manager_does_not_start() {
     scenario(Setup::hosts(4), |w| {
         w.form_first(3, &["manager", "manager"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
@@ -39,7 +39,7 @@ fn f26_copy_of_a_running_manager_does_not_start() {
 
 /// A copy that starts while the original is down takes its place.
 #[test]
-fn f26_manager_starts_only_after_its_running_copy_has_ended() {
+fn manager_starts_only_after_its_running_copy_has_ended() {
     scenario(Setup::hosts(4), |w| {
         w.form_first(3, &["manager", "manager"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
@@ -77,7 +77,7 @@ fn f26_manager_starts_only_after_its_running_copy_has_ended() {
 }
 
 #[test]
-fn f26_copy_of_a_running_worker_gets_no_session() {
+fn copy_of_a_running_worker_gets_no_session() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -86,7 +86,7 @@ fn f26_copy_of_a_running_worker_gets_no_session() {
         h3.start()?;
         eventually("the copy names the reason", || {
             let info = h3.ctl("info")?.ok()?;
-            ensure!(info.contains("is connected already"), "{info}");
+            ensure!(info.contains("is already connected"), "{info}");
             Ok(())
         })?;
         // The copy keeps trying, which must not disturb the original.
@@ -120,7 +120,7 @@ fn f26_copy_of_a_running_worker_gets_no_session() {
 
 /// `swarmd` itself advises to let the copy leave.
 #[test]
-fn f26_leave_of_a_copied_worker_keeps_the_original() {
+fn leave_of_a_copied_worker_keeps_the_original() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -129,11 +129,11 @@ fn f26_leave_of_a_copied_worker_keeps_the_original() {
         copy_state(h2, h3)?;
         h3.start()?;
         eventually("the copy names the reason", || {
-            ensure!(h3.ctl("info")?.ok()?.contains("is connected already"));
+            ensure!(h3.ctl("info")?.ok()?.contains("is already connected"));
             Ok(())
         })?;
         let said = h3.ctl("leave --force")?.ok()?;
-        ensure!(said.contains("Another host runs under this node's identity"), "{said}");
+        ensure!(said.contains("Another host is using this node's identity"), "{said}");
         let row = h1.nodes()?.into_iter().find(|n| n.hostname == "h2").context("h2 is not listed")?;
         ensure!(row.status == "Ready", "{row:?}");
         ensure!(
@@ -145,13 +145,13 @@ fn f26_leave_of_a_copied_worker_keeps_the_original() {
         let token = h1.ctl("join-token -q worker")?.ok()?;
         h3.ctl(&format!("join --token {} 10.88.0.1:2377", token.trim()))?.ok()?;
         let said = h2.ctl("leave")?.ok()?;
-        ensure!(said.contains("Ended 1 sandbox: a") && said.contains("Node left the swarm."), "{said}");
+        ensure!(said.contains("Removed 1 sandbox: a") && said.contains("Node left the swarm."), "{said}");
         Ok(())
     });
 }
 
 #[test]
-fn f26_manager_without_its_log_gets_a_new_raft_id() {
+fn manager_without_its_log_gets_a_new_raft_id() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h3) = (w.host(1), w.host(3));

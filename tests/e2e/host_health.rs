@@ -1,12 +1,12 @@
 //! Tests what `swarmctl doctor` finds on a host and in its sandboxes. Each test causes a fault, and checks that the finding
-//! names its cause. `cures` runs the commands of findings.
+//! names its cause. `fixes` runs the commands of findings.
 
 use anyhow::{Context, Result, ensure};
 use std::net::Ipv6Addr;
-use swarm_health::commands::{self, Place};
-use swarm_tests::cure::{Cure, ensure_healthy, findings, only_finding, run_as_operator, text};
+use swarm_health::commands::{self, Workload};
 use swarm_tests::dns::{DnsAnswer, Upstream};
 use swarm_tests::docker::Engine;
+use swarm_tests::fix::{Fix, ensure_healthy, findings, only_finding, run_as_operator, text};
 use swarm_tests::service::Service;
 use swarm_tests::space::Space;
 use swarm_tests::world::OUTSIDE;
@@ -53,12 +53,12 @@ fn silent_resolver_is_named_until_it_answers() {
 fn address_that_two_machines_use_is_named_at_both_ends() {
     scenario(Setup::hosts(4), |w| {
         w.form_first(3, &["manager", "manager"])?;
-        let (h1, h3, stranger) = (w.host(1), w.host(3), w.host(4));
+        let (h1, h3, outsider) = (w.host(1), w.host(3), w.host(4));
         eventually("everything is healthy", || ensure_healthy(h1))?;
         let take = "ip address add 10.88.0.3/32 dev eth0; \
                     for n in 1 2; do ping -i 0.5 -I 10.88.0.3 10.88.0.$n >/dev/null 2>&1 & echo $! >>/run/pings; done";
-        stranger.sh(take)?.ok()?;
-        let macs = [h3, stranger]
+        outsider.sh(take)?.ok()?;
+        let macs = [h3, outsider]
             .map(|host| Ok(host.sh("cat /sys/class/net/eth0/address")?.stdout.trim().to_owned()));
         let macs: Vec<String> = macs.into_iter().collect::<Result<_>>()?;
         for host in [h1, h3] {
@@ -67,12 +67,12 @@ fn address_that_two_machines_use_is_named_at_both_ends() {
                 let first = all.first().with_context(|| format!("{} finds nothing", host.name))?;
                 ensure!(text(first, "Code") == "duplicate-address", "on {}: {all:#?}", host.name);
                 ensure!(macs.iter().all(|mac| text(first, "What").contains(mac)), "{macs:?} in {first:#}");
-                let cures: String = all.iter().map(|finding| text(finding, "Cure")).collect();
-                ensure!(!cures.contains("node rm") && !cures.contains("force-new-cluster"), "{all:#?}");
+                let fixes: String = all.iter().map(|finding| text(finding, "Cure")).collect();
+                ensure!(!fixes.contains("node rm") && !fixes.contains("force-new-cluster"), "{all:#?}");
                 Ok(())
             })?;
         }
-        stranger.sh("kill $(cat /run/pings); ip address del 10.88.0.3/32 dev eth0")?.ok()?;
+        outsider.sh("kill $(cat /run/pings); ip address del 10.88.0.3/32 dev eth0")?.ok()?;
         eventually("the cluster is healthy again", || ensure_healthy(h1))
     });
 }
@@ -107,7 +107,7 @@ fn full_disk_is_named_before_and_after_writes_fail() {
         let free = format!("rm {dir}/ballast");
         check_fault(h1, &fill(80), ("disk-nearly-full", &["nearly full", "h1"]), &free)?;
         // The only manager takes no changes with a full disk, so the cluster has no quorum.
-        check_fault(h1, &fill(20), ("quorum-lost", &["the disks of h1 are full"]), &free)?;
+        check_fault(h1, &fill(20), ("quorum-lost", &["the disk is full on h1"]), &free)?;
         Ok(())
     });
 }
@@ -181,7 +181,7 @@ fn healthy_host_with_docker_firewalld_and_ipv6_is_silent() {
         // The container's resolv.conf is the engine's, and names 127.0.0.11 as ours do.
         let overwrite = "echo nameserver 192.0.2.53 > /etc/resolv.conf";
         engine.docker_args(&["exec", "db", "sh", "-c", overwrite])?.ok()?;
-        let db = Place::Container("db");
-        Cure::new("resolv-conf", commands::restore_resolv_conf(db, [127, 0, 0, 11].into())).mends(h1, h1)
+        let db = Workload::Container("db");
+        Fix::new("resolv-conf", commands::restore_resolv_conf(db, [127, 0, 0, 11].into())).mends(h1, h1)
     });
 }

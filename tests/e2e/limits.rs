@@ -24,7 +24,7 @@ fn cpu_ticks(host: &Host) -> Result<u64> {
 }
 
 #[test]
-fn f10_manager_without_free_descriptors_keeps_working() {
+fn manager_without_free_descriptors_keeps_working() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -41,7 +41,7 @@ fn f10_manager_without_free_descriptors_keeps_working() {
         let (ticks_before, term_before) = (cpu_ticks(h1)?, view::number(&h2.info()?, "raft_term"));
         // Opens idle connections until the manager has no descriptor left to accept another one.
         let address = "10.88.0.1:2377".parse()?;
-        let strangers: Vec<TcpStream> = Space::in_net(&w.wire.net(), || {
+        let outsider: Vec<TcpStream> = Space::in_net(&w.wire.net(), || {
             (0..20).map(|_| Ok(TcpStream::connect_timeout(&address, Duration::from_secs(5))?)).collect()
         })?;
         eventually("h1 logs that it cannot accept connections", || {
@@ -57,14 +57,14 @@ fn f10_manager_without_free_descriptors_keeps_working() {
         let tries = h1.log().lines().filter(|line| line.contains("could not accept")).count();
         println!("{} ticks, {tries} tries to accept", cpu_ticks(h1)? - ticks_before);
         ensure!(tries < 200, "the accept loop does not rest: {tries} tries");
-        drop(strangers);
+        drop(outsider);
         wait_until_writable("h1 accepts connections again", h1, "after")?;
         w.wait_until_ready(3)
     });
 }
 
 #[test]
-fn f28_one_of_several_competing_requests_succeeds() {
+fn one_of_several_competing_requests_succeeds() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
         for round in 0..4 {
@@ -94,7 +94,7 @@ fn f28_one_of_several_competing_requests_succeeds() {
 }
 
 #[test]
-fn f28_foreign_vxlan_device_is_named_and_left_alone() {
+fn foreign_vxlan_device_is_named_and_left_alone() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -125,7 +125,7 @@ fn f28_foreign_vxlan_device_is_named_and_left_alone() {
 }
 
 #[test]
-fn f46_released_address_is_given_out_again_only_once() {
+fn released_address_is_given_out_again_only_once() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));

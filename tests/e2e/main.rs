@@ -1,6 +1,7 @@
 //! End-to-end tests: run real daemons in namespaces and drive them with `swarmctl` alone. They need root.
 //!
 //! A number at the beginning of a test's name (S…, B… or F…) refers to the list of scenarios in tests/README.md.
+#![cfg(test)]
 
 mod addresses;
 mod backup;
@@ -11,7 +12,6 @@ mod clocks;
 mod connection_attempts;
 mod contract;
 mod copies;
-mod cures;
 mod daemon_crashes;
 mod data_path;
 mod data_plane;
@@ -23,6 +23,7 @@ mod doctor;
 mod encrypted;
 mod events;
 mod failover;
+mod fixes;
 mod flows;
 mod forwarding;
 mod gossip;

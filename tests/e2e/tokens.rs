@@ -15,21 +15,21 @@ fn join_refused(host: &Host, token: &str) -> Result<String> {
 }
 
 #[test]
-fn s9_old_token_is_refused_after_a_rotation() {
+fn old_token_is_refused_after_a_rotation() {
     scenario(Setup::hosts(3), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h3) = (w.host(1), w.host(3));
         let old = h1.token("worker")?;
         let new = h1.ctl("join-token --rotate -q worker")?.ok()?;
         h3.start()?;
-        ensure!(join_refused(h3, &old)?.contains("not valid any more"));
+        ensure!(join_refused(h3, &old)?.contains("it was rotated"));
         h3.ctl(&format!("join --token {new} {MANAGER}"))?.ok()?;
         w.wait_until_ready(3)
     });
 }
 
 #[test]
-fn b6_used_up_expired_and_revoked_tokens_are_refused() {
+fn used_up_expired_and_revoked_tokens_are_refused() {
     scenario(Setup::hosts(3), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));

@@ -2,15 +2,16 @@
 //! benchmarks use it.
 //!
 //! It uses `swarmd` and `swarmctl` through their command lines only and must not link their crates.
+#![allow(clippy::restriction, reason = "test code may panic")]
 
 pub mod boot;
 pub mod capture;
 pub mod cni;
 mod control_group;
 pub mod create_network;
-pub mod cure;
 pub mod dns;
 pub mod docker;
+pub mod fix;
 pub mod hollow;
 pub mod host;
 pub mod linear;

@@ -1,4 +1,4 @@
-//! Parsers for single values on the command line. Those that are also used elsewhere are in `swarm_model::typed`.
+//! Parsers for command-line values. Parsers shared with other crates are in `swarm_model::typed`.
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use ipnet::{IpNet, Ipv4Net};
@@ -7,7 +7,9 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::time::Duration;
 use swarm_identity::typed_path;
+use swarm_model::duration;
 use swarm_model::typed;
 
 /// Where requests are sent.
@@ -32,10 +34,7 @@ pub fn host(given: &str) -> Result<Host, String> {
         "" | "unix" if is_path => Ok(Host::Socket(typed_path(rest.into()))),
         "tcp" | "http" | "https" => manager(rest).map(|addr| Host::Manager(with_port(&addr))),
         "" if is_address => manager(rest).map(|addr| Host::Manager(with_port(&addr))),
-        _ => Err(
-            "expected unix:// and an absolute path, as in unix:///run/swarmd/swarmd.sock, or tcp://HOST:PORT"
-                .into(),
-        ),
+        _ => Err("expected unix://PATH with an absolute path, or tcp://HOST:PORT".into()),
     }
 }
 
@@ -47,12 +46,12 @@ fn with_port(addr: &str) -> String {
     }
 }
 
-/// A file or folder. Shells do not replace the `~` in `--flag=~/file`.
+/// A file or directory. Shells do not expand the `~` in `--flag=~/file`.
 pub fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(typed_path)
 }
 
-/// Parses a value of the model after removing surrounding blanks.
+/// Parses a value of the model after removing surrounding whitespace.
 pub fn trimmed<T: FromStr>(given: &str) -> Result<T, T::Err> {
     given.trim().parse()
 }
@@ -79,45 +78,19 @@ pub fn yes_or_no(given: &str) -> Result<bool, String> {
 
 /// A duration as `90m`, `1h30m`, `2160h0m0s`, `1.5s` or `500ms`, in milliseconds. Units: d, h, m, s, ms.
 pub fn duration_ms(given: &str) -> Result<u64, String> {
-    let wrong = || "expected a duration as in 90s, 1h30m or 30d (units: d, h, m, s, ms)".to_owned();
-    let text: String = given.split_whitespace().collect();
-    let mut rest = text.as_str();
-    let mut total = 0f64;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(wrong)?;
-        let (number, after) = rest.split_at(digits);
-        let unit_len = after.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(after.len());
-        let (unit, next) = after.split_at(unit_len);
-        total += number.parse::<f64>().map_err(|_| wrong())? * unit_ms(unit).ok_or_else(wrong)?;
-        rest = next;
-    }
-    // A hundred years is more than any flag allows, and small enough for floating point to be exact. Zero is accepted here; each flag
-    // checks its own minimum.
-    const MAX_MS: f64 = 100.0 * 365.0 * 86_400_000.0;
-    let whole = total.round();
-    match !text.is_empty() && (0.0..=MAX_MS).contains(&whole) {
-        true => Ok(whole as u64),
-        false => Err(wrong()),
-    }
-}
-
-/// Accepts short and full names of units. `M` is not accepted, because elsewhere it means months.
-fn unit_ms(unit: &str) -> Option<f64> {
-    Some(match unit {
-        "ms" | "MS" => 1.0,
-        "s" | "S" | "sec" | "second" | "seconds" => 1_000.0,
-        "m" | "min" | "minute" | "minutes" => 60_000.0,
-        "h" | "H" | "hour" | "hours" => 3_600_000.0,
-        "d" | "D" | "day" | "days" => 86_400_000.0,
-        _ => return None,
-    })
+    // More than any flag allows. Each flag checks its own minimum.
+    const MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+    duration::parse_typed(given)
+        .filter(|duration| *duration <= MAX)
+        .and_then(|duration| u64::try_from(duration.as_millis()).ok())
+        .ok_or_else(|| "expected a duration such as 90s, 1h30m or 30d (units: d, h, m, s, ms)".to_owned())
 }
 
 /// `KEY=VALUE`. A key alone gets an empty value.
 pub fn label(given: &str) -> Result<(String, String), String> {
     let (key, value) = typed::pair(given).unwrap_or((given.trim(), ""));
     match key.is_empty() {
-        true => Err("a key must not be empty: write KEY=VALUE".into()),
+        true => Err("expected KEY=VALUE with a non-empty key".into()),
         false => Ok((key.to_owned(), value.to_owned())),
     }
 }
@@ -134,12 +107,12 @@ pub fn filter(given: &str) -> Result<(String, String), String> {
     })
 }
 
-/// An environment variable as `KEY=VALUE`, or as `KEY` with the value that it has here, as in Docker.
+/// An environment variable as `KEY=VALUE`, or as `KEY` with its value from this process's environment, as in Docker.
 pub fn env(given: &str) -> Result<(String, String), String> {
     match (typed::pair(given), std::env::var(given.trim())) {
         (Some((key, value)), _) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         (None, Ok(value)) => Ok((given.trim().to_owned(), value)),
-        _ => Err("expected KEY=VALUE, or a variable that is set here".into()),
+        _ => Err("expected KEY=VALUE, or the name of a variable that is set in your environment".into()),
     }
 }
 
@@ -147,7 +120,7 @@ pub fn env(given: &str) -> Result<(String, String), String> {
 pub fn aux_address(given: &str) -> Result<(String, IpAddr), String> {
     match typed::pair(given) {
         Some((name, address)) if !name.is_empty() => Ok((name.to_owned(), typed::address(address)?)),
-        _ => Err("expected NAME=IP as in router=10.0.1.5".to_owned()),
+        _ => Err("expected NAME=IP, such as router=10.0.1.5".to_owned()),
     }
 }
 
@@ -157,32 +130,34 @@ pub fn hostname(given: &str) -> Result<String, String> {
     let name = name.strip_suffix('.').unwrap_or(name);
     match name.len() <= 64 && name.split('.').all(swarm_model::is_dns_label) {
         true => Ok(name.to_owned()),
-        false => Err("expected letters, digits, '-' and '.', 64 characters at most".into()),
+        false => Err("expected at most 64 letters, digits, '-' and '.'".into()),
     }
 }
 
 pub fn ipv6(given: &str) -> Result<Ipv6Addr, String> {
     match typed::address(given)? {
         IpAddr::V6(address) => Ok(address),
-        IpAddr::V4(address) => Err(format!("{address} is an IPv4 address: expected IPv6, as in fd00::5")),
+        IpAddr::V4(address) => {
+            Err(format!("{address} is an IPv4 address; expected an IPv6 address such as fd00::5"))
+        }
     }
 }
 
 pub fn ipv4_subnet(given: &str) -> Result<Ipv4Net, String> {
     match typed::subnet(given)? {
         IpNet::V4(net) => Ok(net),
-        IpNet::V6(net) => Err(format!("{net} is IPv6: expected an IPv4 subnet, as in 10.0.0.0/8")),
+        IpNet::V6(net) => Err(format!("{net} is an IPv6 subnet; expected an IPv4 subnet such as 10.0.0.0/8")),
     }
 }
 
 pub fn udp_port(given: &str) -> Result<u16, String> {
     let port = given.trim();
     let port = port.strip_suffix("/udp").unwrap_or(port);
-    typed::number(port).ok_or_else(|| "expected a port from 1024 to 49151, as in 4789".to_owned())
+    typed::number(port).ok_or_else(|| "expected a port from 1024 to 49151, such as 4789".to_owned())
 }
 
 pub fn prefix_length(given: &str) -> Result<u8, String> {
-    typed::prefix_length(given).ok_or_else(|| "expected a prefix length from 16 to 30, as in 24".to_owned())
+    typed::prefix_length(given).ok_or_else(|| "expected a prefix length from 16 to 30, such as 24".to_owned())
 }
 
 /// The text of an address flag. The daemon interprets it, because it knows this host's interfaces.
@@ -215,14 +190,14 @@ pub fn manager(given: &str) -> Result<String, String> {
     };
     match is_valid {
         true => Ok(text),
-        false => Err("expected HOST:PORT, an IPv6 address in brackets, as in [2001:db8::1]:2377".into()),
+        false => Err("expected HOST:PORT; put an IPv6 address in brackets, as in [2001:db8::1]:2377".into()),
     }
 }
 
-/// A name or id. A trailing comma, left from copying a list, is removed.
+/// A name or ID. A trailing comma, left from copying a list, is removed.
 pub fn reference(given: &str) -> Result<String, String> {
     match given.trim().trim_end_matches(',') {
-        "" => Err("a name or id must not be empty".into()),
+        "" => Err("a name or ID must not be empty".into()),
         text => Ok(text.to_owned()),
     }
 }
@@ -233,21 +208,12 @@ mod tests {
 
     #[test]
     fn durations_have_units_and_bounds() {
-        assert_eq!(duration_ms("2160h0m0s"), Ok(90 * 24 * 3_600_000));
-        assert_eq!(duration_ms("30d"), Ok(30 * 24 * 3_600_000));
-        assert_eq!(duration_ms("1h30m"), Ok(5_400_000));
-        assert_eq!(duration_ms("1.5s"), Ok(1_500));
-        assert_eq!((duration_ms("500ms"), duration_ms("0s")), (Ok(500), Ok(0)));
-        for same in ["90m", "1h 30m", "1.5 hours", "90 min", "1H30m"] {
-            assert_eq!(duration_ms(same), Ok(5_400_000), "{same}");
-        }
-        for bad in ["", " ", "5", "s", "-5s", "6M", "1y", "1e9h", "..s", "999999999999999999999d", "5s5"] {
-            assert!(duration_ms(bad).is_err(), "{bad:?} was accepted");
-        }
+        assert_eq!(duration_ms("1.5 hours"), Ok(5_400_000));
+        assert!(duration_ms("5").is_err() && duration_ms("40000d").is_err());
     }
 
     #[test]
-    fn numbers_have_an_error_that_says_what_is_expected() {
+    fn invalid_number_error_names_the_range() {
         assert_eq!((positive(u16::MAX)(" 65535 "), positive(i32::MAX)("1")), (Ok(65535), Ok(1)));
         assert_eq!(count::<u32>("0 to 100")("0"), Ok(0));
         for bad in ["", "0", "-1", "+1", "three", "70000"] {
@@ -298,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn address_flag_refuses_a_subnet() {
+    fn address_flag_rejects_a_subnet() {
         assert_eq!(address("10.0.0.5/24").as_deref(), Ok("10.0.0.5"));
         assert_eq!(address("eth0:2377").as_deref(), Ok("eth0:2377"));
         assert!(address("10.0.0.0/24").unwrap_err().contains("is a subnet"));

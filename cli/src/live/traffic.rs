@@ -1,4 +1,4 @@
-//! Asks nodes for the traffic counters of their endpoints.
+//! Polls nodes for the traffic counters of their endpoints.
 
 use super::rates::Rates;
 use crate::client::Client;
@@ -8,9 +8,9 @@ use swarm_proto::v1::{self, answer, question};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// The limit of questions per second. If there are more nodes, those that have waited longest are asked.
-const MOST_PER_SECOND: usize = 64;
-/// The time between two rounds of questions, and so the shortest time between two questions to one node.
+/// The limit of requests per second. If there are more nodes, the least recently polled go first.
+const MAX_PER_SECOND: usize = 64;
+/// The time between polling rounds, and so the minimum time between requests to one node.
 pub const INTERVAL: Duration = Duration::from_secs(1);
 const NODE_DEADLINE_MS: u64 = 1_000;
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -21,7 +21,7 @@ struct Turns {
     round: u64,
     /// The round in which each node was asked last.
     asked: BTreeMap<String, u64>,
-    /// The nodes that were asked and have not answered yet.
+    /// The nodes with a request in flight.
     waiting: BTreeSet<String>,
 }
 
@@ -31,7 +31,7 @@ impl Turns {
         self.round += 1;
         let mut free: Vec<String> = wanted.into_iter().filter(|node| !self.waiting.contains(node)).collect();
         free.sort_by_key(|node| self.asked.get(node).copied());
-        free.truncate(MOST_PER_SECOND);
+        free.truncate(MAX_PER_SECOND);
         self.asked.extend(free.iter().map(|node| (node.clone(), self.round)));
         self.waiting.extend(free.iter().cloned());
         free
@@ -57,9 +57,9 @@ impl TrafficReader {
         }
     }
 
-    /// Waits for the next answer. `None` if no question is open.
+    /// Waits for the next response. `None` if no request is in flight.
     pub async fn next(&mut self) -> Option<()> {
-        // The tasks that ask are never aborted and do not panic.
+        // The polling tasks are never aborted and do not panic.
         let (node, traffic) = self.questions.join_next().await?.ok()?;
         self.turns.answered(&node);
         self.rates.add(node, traffic, Instant::now());
@@ -74,7 +74,7 @@ impl TrafficReader {
     }
 
     async fn read_all(&mut self, client: &Client, nodes: &BTreeSet<String>) {
-        for some in nodes.iter().collect::<Vec<_>>().chunks(MOST_PER_SECOND) {
+        for some in nodes.iter().collect::<Vec<_>>().chunks(MAX_PER_SECOND) {
             self.ask(client, some.iter().map(|node| (*node).clone()).collect());
             while self.next().await.is_some() {}
         }
@@ -107,12 +107,12 @@ mod tests {
     }
 
     #[test]
-    fn all_nodes_have_their_turn() {
+    fn every_node_is_polled_in_turn() {
         let (mut turns, nodes) = (Turns::default(), nodes(300));
         let mut asked = Vec::new();
         for _ in 0..5 {
             let next = turns.next(nodes.clone());
-            assert!(next.len() <= MOST_PER_SECOND);
+            assert!(next.len() <= MAX_PER_SECOND);
             next.iter().for_each(|node| turns.answered(node));
             asked.extend(next);
         }
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn node_is_not_asked_again_before_it_has_answered() {
+    fn node_with_a_request_in_flight_is_not_polled() {
         let mut turns = Turns::default();
         assert_eq!(turns.next(nodes(2)), ["h000", "h001"]);
         turns.answered("h001");

@@ -1,4 +1,4 @@
-//! Prints answers as tables, JSON or by a template.
+//! Prints responses as tables, as JSON or with a template.
 
 pub mod access;
 pub mod event;
@@ -17,7 +17,6 @@ pub mod service;
 pub mod sort;
 mod table;
 mod template;
-pub mod time;
 pub mod trace;
 pub mod volume;
 pub mod words;
@@ -47,7 +46,7 @@ pub trait Row: View {
 /// An object that is shown in full.
 pub trait Object: View {
     fn id(&self) -> &str;
-    /// The object as lines with a name and a value.
+    /// The object as key-value lines.
     fn pretty(&self) -> String;
 }
 
@@ -124,12 +123,12 @@ impl<O: Object> Printer<O> {
         }
     }
 
-    /// The objects, each as lines with names and values by default.
+    /// The objects, each as key-value lines by default.
     pub fn each(&self, objects: &[O]) -> Result<Rendered, CliError> {
         self.shown(objects)
     }
 
-    /// The object, as lines with names and values by default.
+    /// The object, as key-value lines by default.
     pub fn object(&self, object: O) -> Result<Rendered, CliError> {
         self.shown(&[object])
     }

@@ -1,10 +1,10 @@
 //! The printed form of sandboxes, for `ps` and `attach --tap`.
 
 use super::pretty::Lines;
-use super::time::rfc3339;
 use super::words::{self, capital, short};
 use super::{Row, View};
 use serde::Serialize;
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// Longest command shown in a table, in characters.
@@ -95,7 +95,7 @@ pub fn tap(sandbox: &v1::Sandbox) -> String {
     for endpoint in &sandbox.endpoints {
         lines.put("Network", &endpoint.network_name).put("Tap", &endpoint.ifname).put("MAC", &endpoint.mac);
         lines.put("Address", endpoint.addresses.join(", ")).put("MTU", endpoint.mtu);
-        lines.put("Gateway", "none: a network has no router");
+        lines.put("Gateway", "none (the network has no router)");
     }
     lines.finish()
 }

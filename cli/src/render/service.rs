@@ -1,12 +1,12 @@
 //! The printed form of services, their tasks, stacks, secrets and configs.
 
-use super::time::{age, rfc3339};
 use super::words::short;
 use super::{Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use swarm_model::PublishMode;
+use swarm_model::{duration, rfc3339};
 use swarm_proto::v1::{self, TaskState};
 use swarm_spec::{Port, ServiceSpec, image};
 
@@ -164,8 +164,8 @@ impl TaskRow {
     /// Says why the task does not run, or that it runs only after failures. Empty if nothing went wrong.
     fn trouble(&self) -> String {
         let message = match (self.message.as_str(), self.state.as_str(), self.failures) {
-            ("", "running", 1) => "started again after a failure".to_owned(),
-            ("", "running", failures @ 2..) => format!("started again after {failures} failures"),
+            ("", "running", 1) => "restarted after a failure".to_owned(),
+            ("", "running", failures @ 2..) => format!("restarted after {failures} failures"),
             (message, ..) => message.to_owned(),
         };
         if message.is_empty() || self.output.is_empty() {
@@ -191,7 +191,7 @@ impl Row for TaskRow {
             self.name.clone(),
             self.node.clone(),
             self.state.clone(),
-            age(self.age_ms),
+            duration::age_ms(self.age_ms),
             self.trouble(),
         ]
     }
@@ -229,7 +229,7 @@ impl Row for StackRow {
 /// A secret or config.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct FileRow {
+pub struct SecretOrConfigRow {
     #[serde(rename = "ID")]
     id: String,
     pub name: String,
@@ -238,7 +238,7 @@ pub struct FileRow {
     labels: BTreeMap<String, String>,
 }
 
-impl FileRow {
+impl SecretOrConfigRow {
     pub fn new(file: v1::ServiceFile) -> Self {
         Self {
             labels: labels(&file.document),
@@ -250,13 +250,13 @@ impl FileRow {
     }
 }
 
-impl View for FileRow {
+impl View for SecretOrConfigRow {
     fn example() -> Self {
         Self::default()
     }
 }
 
-impl Row for FileRow {
+impl Row for SecretOrConfigRow {
     const HEADERS: &'static [&'static str] = &["ID", "NAME", "CREATED", "CHANGED"];
 
     fn cells(&self, full_ids: bool) -> Vec<String> {
@@ -286,8 +286,8 @@ mod tests {
     #[test]
     fn running_task_shows_that_it_has_failed_before() {
         assert_eq!(trouble(TaskState::Running, "", 0), "");
-        assert_eq!(trouble(TaskState::Running, "", 1), "started again after a failure: no licence");
-        assert_eq!(trouble(TaskState::Running, "", 3), "started again after 3 failures: no licence");
+        assert_eq!(trouble(TaskState::Running, "", 1), "restarted after a failure: no licence");
+        assert_eq!(trouble(TaskState::Running, "", 3), "restarted after 3 failures: no licence");
         assert_eq!(trouble(TaskState::Starting, "unhealthy container", 3), "unhealthy container: no licence");
         assert_eq!(trouble(TaskState::Complete, "", 3), "");
     }

@@ -1,4 +1,4 @@
-//! Makes the lists that are shown, from the model of the cluster and its traffic.
+//! Builds the displayed lists from the model of the cluster and its traffic.
 
 use crate::live::{Model, Rates};
 use crate::render::event::EventObject;
@@ -6,9 +6,9 @@ use crate::render::finding::FindingObject;
 use crate::render::overview::{EndpointEntry, NetworkEntry, NodeEntry, OverviewObject, Rate, ServiceEntry};
 use crate::render::service::ServiceRow;
 use crate::render::sort::natural;
-use crate::render::time::rfc3339;
 use crate::render::words;
 use std::collections::{BTreeSet, HashMap};
+use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// All lists are sorted by name.

@@ -1,4 +1,4 @@
-//! Runs the commands: each sends its requests and prints the answer.
+//! Runs the commands: each sends its requests and prints the response.
 
 mod doctor;
 mod filter;
@@ -7,8 +7,8 @@ mod network;
 mod new_file;
 mod node;
 mod output;
+mod passphrase;
 mod sandbox;
-mod secret;
 mod service;
 mod shell;
 mod stack;
@@ -23,9 +23,9 @@ use crate::args::values::Host;
 use crate::client::{Target, local_only_error};
 use crate::error::CliError;
 use swarm_model::Driver;
-use swarm_proto::v1::FileKind;
+use swarm_proto::v1::SecretOrConfigKind;
 
-/// True for commands that only the local daemon can answer.
+/// True for commands that only the local daemon can serve.
 fn needs_local_daemon(command: &Command) -> bool {
     if let Command::Network(NetworkCommand::Create(args)) = command {
         return args.driver != Driver::Overlay;
@@ -77,8 +77,12 @@ pub async fn dispatch(target: &Target, command: Command) -> Result<(), CliError>
         Command::Network(command) => network::dispatch(target, command).await,
         Command::Stack(command) => stack::dispatch(target, command).await,
         Command::Service(command) => service::dispatch(target, command).await,
-        Command::Secret(command) => service::files::dispatch(target, FileKind::Secret, command).await,
-        Command::Config(command) => service::files::dispatch(target, FileKind::Config, command).await,
+        Command::Secret(command) => {
+            service::secrets_and_configs::dispatch(target, SecretOrConfigKind::Secret, command).await
+        }
+        Command::Config(command) => {
+            service::secrets_and_configs::dispatch(target, SecretOrConfigKind::Config, command).await
+        }
         Command::Volume(command) => volume::dispatch(target, command).await,
         Command::Run(args) => sandbox::run::run(target, args).await,
         Command::Attach(args) => sandbox::attach::run(target, args).await,

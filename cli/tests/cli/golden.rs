@@ -1,6 +1,6 @@
 //! Compares the output of many commands with the transcripts in `tests/golden`.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p swarmctl` writes the transcripts again. Read the difference before you commit it.
+//! `UPDATE_GOLDEN=1 cargo test -p swarmctl` regenerates the transcripts. Review the diff before you commit it.
 
 use crate::daemon::{Daemon, Outcome, finish, swarmctl, words};
 use crate::{data, service_data};
@@ -22,6 +22,7 @@ async fn transcript(daemon: &Daemon, lines: &[&str]) -> String {
 }
 
 /// Replaces newly generated keys, which differ in each run.
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn without_new_keys(line: &str) -> String {
     match line.find("SWMKEY-1-") {
         Some(at) if !line.contains(data::UNLOCK_KEY) => format!("{}SWMKEY-1-(new)\n", &line[..at]),

@@ -1,8 +1,8 @@
 //! Formats the result of ADD for each version of CNI.
 //!
-//! A container also has a second interface, which leads to the outside. The result does not contain that
+//! A container also has a second interface, which is for egress. The result does not contain that
 //! interface, because runtimes treat every address in the result as the container's own, and Kubernetes
-//! refuses a pod with two addresses of the same family. If the other end of the first interface is in the
+//! rejects a pod with two addresses of the same family. If the other end of the first interface is in the
 //! host's namespace, the result lists that end first, as the standard plugins do.
 
 use super::version::Version;
@@ -107,7 +107,7 @@ mod tests {
             "interfaces": [{ "name": "host0" }, { "name": "eth9", "sandbox": "/x" }],
             "ips": [{ "address": "192.0.2.1/24", "interface": 1 }]
         });
-        let Value::Object(previous) = previous else { unreachable!() };
+        let Value::Object(previous) = previous else { panic!() };
         let result = add_endpoint(Some(&previous), &endpoint(), "/x", Version::default());
         assert_eq!(result["interfaces"].as_array().unwrap().len(), 3);
         assert_eq!(result["ips"][0]["interface"], 1);

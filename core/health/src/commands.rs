@@ -1,7 +1,7 @@
-//! The commands that cures name, each in a function of its own.
+//! The commands that fixes name, each in a function of its own.
 //!
-//! `tests/cures.py` checks that an end-to-end test runs each of them, as `doctor` prints it, on the fault that it is for. So no other
-//! file of the checks writes a command into a cure. A word in capitals, such as MANAGER, is for the operator to replace.
+//! `scripts/fixes.py` checks that an end-to-end test runs each of them, as `doctor` prints it, on the fault that it is for. So no other
+//! file of the checks writes a command into a fix. A word in capitals, such as MANAGER, is for the operator to replace.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -10,7 +10,7 @@ use core::fmt;
 use core::net::IpAddr;
 use ipnet::IpNet;
 
-/// Quotes a word for a shell. Names of interfaces, folders and chains may have characters that are special to
+/// Quotes a word for a shell. Names of interfaces, directories and chains may have characters that are special to
 /// the shell.
 fn quote(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+=,".contains(c);
@@ -203,8 +203,7 @@ fn for_each(addresses: &[IpNet], command: impl Fn(&str) -> String) -> String {
     }
 }
 
-/// Lets a chain of an unknown table pass what sandboxes send, the answers, and connections to published
-/// ports. This lets no other traffic reach the sandboxes.
+/// Makes a chain of an unknown table accept only outbound sandbox traffic, its replies, and connections to published ports.
 pub fn let_sandboxes_pass(table: &str, chain: &str) -> String {
     let insert = |matches: &str| format!("insert rule {table} {chain} {matches} accept");
     let rules = [
@@ -231,12 +230,12 @@ pub fn show_publishers() -> String {
     "swarmctl network inspect ingress".into()
 }
 
-/// Gives a host another name for good. swarmd reads it when it starts.
+/// Renames a host permanently. swarmd reads it when it starts.
 pub fn rename_host() -> String {
     "hostname NAME && hostname >/etc/hostname && systemctl restart swarmd".into()
 }
 
-/// `node`: its id, or its name if no other node has that.
+/// `node`: its ID, or its name if no other node has that.
 pub fn remove_node(node: &str) -> String {
     format!("swarmctl node rm {node}")
 }
@@ -246,7 +245,7 @@ pub fn remove_pending_node(node: &str) -> String {
     format!("swarmctl node rm --force {node}")
 }
 
-/// A demoted manager is a worker a moment later, and only then it can be removed.
+/// Demotion takes a moment, and the node can be removed only afterward.
 pub fn remove_manager(node: &str) -> String {
     format!("swarmctl node demote {node} && sleep 5 && swarmctl node rm {node}")
 }
@@ -307,27 +306,27 @@ pub fn roll_service_back(service: &str) -> String {
 
 /// A sandbox of swarmd, or a container of the Docker engine.
 #[derive(Debug, Clone, Copy)]
-pub enum Place<'a> {
+pub enum Workload<'a> {
     Sandbox(&'a str),
     Container(&'a str),
 }
 
-/// The images of containers need not have `ip`, so the host's is used.
-pub fn remove_foreign_address(place: Place<'_>, address: IpNet, interface: &str) -> String {
+/// A container image may lack `ip`, so the command uses the host's binary.
+pub fn remove_foreign_address(workload: Workload<'_>, address: IpNet, interface: &str) -> String {
     let command = format!("ip address del {address} dev {}", quote(interface));
-    match place {
-        Place::Sandbox(name) => format!("swarmctl exec {name} -- {command}"),
-        Place::Container(name) => {
+    match workload {
+        Workload::Sandbox(name) => format!("swarmctl exec {name} -- {command}"),
+        Workload::Container(name) => {
             let namespace = format!("$(docker inspect -f '{{{{.NetworkSettings.SandboxKey}}}}' {name})");
             format!("nsenter --net=\"{namespace}\" {command}")
         }
     }
 }
 
-pub fn restore_resolv_conf(place: Place<'_>, server: IpAddr) -> String {
-    let exec = match place {
-        Place::Sandbox(name) => format!("swarmctl exec {name} --"),
-        Place::Container(name) => format!("docker exec -u 0 {name}"),
+pub fn restore_resolv_conf(workload: Workload<'_>, server: IpAddr) -> String {
+    let exec = match workload {
+        Workload::Sandbox(name) => format!("swarmctl exec {name} --"),
+        Workload::Container(name) => format!("docker exec -u 0 {name}"),
     };
     format!("{exec} sh -c 'echo nameserver {server} > /etc/resolv.conf'")
 }

@@ -1,12 +1,9 @@
-//! Finds problems on a node and between nodes, each with its consequence and the command that mends it.
+//! Finds problems on a node and between nodes, each with its impact and the command that fixes it.
 //!
 //! Nodes check themselves and each other, and keep what they find on a [`Board`]. A manager collects the findings of
 //! all nodes.
 //!
 //! The crate is `no_std`: `worker` reads the kernel for the checks, and passes the time with each call.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;
@@ -56,5 +53,5 @@ pub use merge::unknown::{NotExamined, unfinished};
 pub use misconfiguration::{Misconfiguration, MisconfigurationKind};
 pub use report::accept_report;
 
-/// The first feature level at which nodes check themselves, and answer questions of managers.
+/// The first feature level at which nodes check themselves, and respond to requests from managers.
 pub const QUESTIONS_LEVEL: u32 = 8;

@@ -2,6 +2,7 @@
 //!
 //! The tests check that in any order of events each sent packet can be decrypted at the other end, that no key is
 //! created twice, and that in the end the newest key is in use.
+#![cfg(test)]
 
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +53,7 @@ struct Host {
 struct World {
     now: u64,
     newest: GenerationNumber,
-    /// How many incarnations were drawn.
+    /// How many incarnations were generated.
     drawn: u64,
     /// The incarnation that each host has reported last.
     reported: [Incarnation; 2],

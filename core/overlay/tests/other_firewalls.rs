@@ -1,4 +1,5 @@
 //! Letting packets through the rules of Docker, firewalld and `iptables`. The texts are printed by `nft`.
+#![cfg(test)]
 
 use std::collections::BTreeSet;
 use swarm_overlay::other_firewalls::{Chains, KNOWN_TABLES, Listing, missing_rules, removal};
@@ -17,7 +18,7 @@ const USER_CHAIN: &str = r#"table ip filter {
 	}
 }"#;
 
-/// The interfaces through which sandboxes reach the outside.
+/// The interfaces through which sandboxes reach the external network.
 fn outs(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }

@@ -2,9 +2,6 @@
 //! these types. The replicated state stores a spec as text, in `swarm_model::ServiceSpec`.
 //!
 //! Durations are in nanoseconds, as in Docker's API.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 #![no_std]
 
 extern crate alloc;
@@ -26,11 +23,11 @@ mod size;
 mod task;
 
 pub use container::{
-    ConfigReference, ContainerSpec, Device, DeviceRequest, DnsConfig, FileTarget, Healthcheck, Isolation,
-    SecretReference, Ulimit, capability_name,
+    ConfigReference, ContainerSpec, Device, DeviceRequest, DnsConfig, Healthcheck, Isolation,
+    SecretOrConfigTarget, SecretReference, Ulimit, capability_name,
 };
 pub use field::{Field, Style, Unparsed};
-pub use file_document::FileDocument;
+pub use file_document::SecretOrConfigDocument;
 pub use host_access::{HostAccess, HostAccessKind};
 pub use mount::{BindOptions, Driver, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 pub use object::ParseError;

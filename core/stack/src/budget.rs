@@ -2,11 +2,10 @@
 
 use crate::At;
 use crate::fields::Findings;
-use alloc::format;
-use core::cell::Cell;
+use std::cell::Cell;
 
 const MAX_COPIED_BYTES: usize = 64 << 20;
-/// About what a string costs besides its text.
+/// The approximate memory overhead of a string.
 const OVERHEAD_BYTES: usize = 32;
 
 #[derive(Default)]

@@ -2,16 +2,12 @@
 
 use crate::inputs::decode_lossy;
 use crate::variables::{Expander, Lookup};
-use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An error or a note about a line of an env file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnvProblem {
-    /// From 1.
+    /// 1-based.
     pub line: usize,
     pub text: String,
 }
@@ -94,9 +90,9 @@ impl Statement {
     /// Takes the variables that `evaluate` has found unset.
     pub fn unset_notes(&self, expander: &mut Expander) -> impl Iterator<Item = EnvProblem> + use<> {
         let line = self.line;
-        core::mem::take(&mut expander.unset).into_iter().map(move |name| EnvProblem {
+        std::mem::take(&mut expander.unset).into_iter().map(move |name| EnvProblem {
             line,
-            text: format!("variable {name} is not set, and counts as empty; single quotes keep a $ as it is"),
+            text: format!("variable \"{name}\" is not set and defaults to an empty string; use single quotes for a literal `$`"),
         })
     }
 }
@@ -175,7 +171,7 @@ impl<'t> Cursor<'t> {
         self.rest.strip_prefix(any_of).inspect(|rest| self.rest = rest).is_some()
     }
 
-    /// Skips white space and comments. Returns false at the end.
+    /// Skips whitespace and comments. Returns false at the end.
     fn skip_to_statement(&mut self) -> bool {
         loop {
             self.take_until(|next| !next.is_whitespace());
@@ -200,7 +196,7 @@ impl<'t> Cursor<'t> {
 
     fn value(&mut self, key: &str) -> Result<Written, String> {
         self.take_until(|next| next == '\n' || !next.is_whitespace());
-        let unclosed = || format!("the value of {key} has no closing quote");
+        let unclosed = || format!("the value of \"{key}\" has no closing quote");
         if self.eat(&['\'']) {
             Ok(Written::SingleQuoted(self.quoted('\'').ok_or_else(unclosed)?.replace("\\'", "'")))
         } else if self.eat(&['"']) {
@@ -301,7 +297,10 @@ mod tests {
             notes[0],
             EnvProblem { line: 2, text: "the text after the closing quote is ignored".into() }
         );
-        assert!(notes[1].line == 3 && notes[1].text.starts_with("variable sword is not set"), "{notes:?}");
+        assert!(
+            notes[1].line == 3 && notes[1].text.starts_with("variable \"sword\" is not set"),
+            "{notes:?}"
+        );
     }
 
     #[test]
@@ -314,7 +313,7 @@ mod tests {
             (br#"PW="{"s3cret":1}""#, "after the closing quote"),
             (b"PW=s3cret\xfc", "not valid UTF-8"),
             (b"PW=a${s3cret", "no closing brace"),
-            (b"PW=a${s3cret!}", "is not known"),
+            (b"PW=a${s3cret!}", "invalid interpolation format"),
             (doubling.as_bytes(), "limit of 16777216 bytes"),
             (nested.as_bytes(), "limit of 32 levels"),
         ] {

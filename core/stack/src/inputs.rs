@@ -2,11 +2,7 @@
 
 use crate::variables::Lookup;
 use crate::yaml::MAX_FILE_BYTES;
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
-use alloc::string::ToString;
-use alloc::vec::Vec;
+use std::collections::BTreeSet;
 
 #[derive(Debug, Clone)]
 pub struct Source {
@@ -18,7 +14,7 @@ pub struct Source {
 pub struct Inputs<'i> {
     /// The stack's name.
     pub stack: &'i str,
-    /// Later files change what earlier ones say.
+    /// Later files override earlier ones.
     pub files: Vec<Source>,
     pub variables: Lookup<'i>,
     /// Reads a file that the stack names, relative to the directory of the first one. The error says why it cannot be read.
@@ -30,7 +26,7 @@ pub struct Inputs<'i> {
     pub absolute: &'i dyn Fn(&str) -> String,
 }
 
-/// The choices of the command line.
+/// The command-line options.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// If empty, the variable `COMPOSE_PROFILES` names the active profiles.
@@ -76,6 +72,6 @@ pub(crate) fn decode_lossy(data: &[u8]) -> Result<(String, bool), String> {
     match data {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => Ok((String::from_utf8_lossy(data).into_owned(), core::str::from_utf8(data).is_ok())),
+        _ => Ok((String::from_utf8_lossy(data).into_owned(), std::str::from_utf8(data).is_ok())),
     }
 }

@@ -2,12 +2,6 @@
 //! deploy the same file in turn without replacing any task. `export` does the reverse: it writes running services as stack files.
 //!
 //! The crate is `no_std`. Files and variables come from functions that the caller gives.
-#![forbid(unsafe_code)]
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
-#![no_std]
-
-extern crate alloc;
 
 mod budget;
 mod container;
@@ -17,7 +11,6 @@ mod dotenv;
 mod export;
 mod fields;
 mod file_uses;
-mod files;
 mod inputs;
 mod keyed;
 mod keys;
@@ -33,6 +26,7 @@ mod problem;
 mod relations;
 mod resources;
 mod scope;
+mod secrets_and_configs;
 mod sections;
 mod service;
 mod stack;
@@ -47,7 +41,9 @@ pub use export::{Exported, Running, export};
 pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};
 pub use load::{read_stack, read_stack_with};
 pub use problem::{At, Problem};
-pub use stack::{Condition, Contents, Dependency, IMAGE, Stack, StackFile, StackNetwork, StackService};
+pub use stack::{
+    Condition, Contents, Dependency, IMAGE, Stack, StackNetwork, StackSecretOrConfig, StackService,
+};
 pub use yaml::MAX_FILE_BYTES;
 
 #[cfg(test)]

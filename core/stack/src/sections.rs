@@ -2,20 +2,17 @@
 
 use crate::budget::Budget;
 use crate::fields::{Fields, Findings};
-use crate::files::{load_used, read_files};
 use crate::inputs::Inputs;
 use crate::keys;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::read_volumes;
 use crate::relations::resolve;
 use crate::scope::Scope;
+use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::yaml::{Entry, Node};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub struct Services {
     /// With `extends` resolved. They keep their order.
@@ -38,7 +35,7 @@ pub fn read_sections(
         is_remote,
         networks: read_networks(&top, inputs.stack),
         volumes: read_volumes(&top, inputs),
-        files: read_files(&top, inputs.stack),
+        files: read_secrets_and_configs(&top, inputs.stack),
         budget: Budget::default(),
     };
     if top.peek("name").and_then(Node::as_text) == Some(inputs.stack) {
@@ -62,7 +59,10 @@ fn check_unique_names(services: &[StackService], findings: &Findings) {
     let mut keys = BTreeMap::new();
     for StackService { at, key, name, .. } in services {
         if let Some(other) = keys.insert(name.to_ascii_lowercase(), key) {
-            findings.error(*at, format!("services {other} and {key} would both be named {name}: rename one"));
+            findings.error(
+                *at,
+                format!("services \"{other}\" and \"{key}\" would both be named \"{name}\"; rename one"),
+            );
         }
     }
 }

@@ -2,10 +2,8 @@
 
 use crate::At;
 use crate::problem::Problem;
-use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::vec::Vec;
-use swarm_model::{FileKind, NetworkSpec};
+use std::collections::BTreeMap;
+use swarm_model::{NetworkSpec, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -41,17 +39,17 @@ pub struct Dependency {
 pub enum Condition {
     Started,
     Healthy,
-    /// It is a job that has ended well.
+    /// It is a job that completed successfully.
     Completed,
 }
 
-/// The label with the image as it stands in the file. The service itself may name a digest.
+/// The label with the image as written in the file. The service itself may name a digest.
 pub const IMAGE: &str = "com.docker.stack.image";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stack {
     pub networks: Vec<StackNetwork>,
-    pub files: Vec<StackFile>,
+    pub files: Vec<StackSecretOrConfig>,
     /// Each service comes after those that it depends on.
     pub services: Vec<StackService>,
     /// The full names of the services that are left out because none of their profiles is active.
@@ -72,9 +70,9 @@ pub struct StackNetwork {
 
 /// A secret or config.
 #[derive(Debug, Clone, PartialEq)]
-pub struct StackFile {
+pub struct StackSecretOrConfig {
     pub at: At,
-    pub kind: FileKind,
+    pub kind: SecretOrConfigKind,
     pub name: String,
     /// `None` for an external secret or config, which must exist already.
     pub contents: Option<Contents>,
@@ -87,17 +85,17 @@ pub struct Contents {
     pub is_template: bool,
 }
 
-impl core::fmt::Debug for Contents {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+impl std::fmt::Debug for Contents {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Contents(…)")
     }
 }
 
 impl Stack {
-    /// As in `compose.yml:3:5: unknown key replicas`.
+    /// For example, `compose.yml:3:5: unknown key replicas`.
     pub fn show(sources: &[String], problem: &Problem) -> String {
         let At { file, line, column } = problem.at;
         let name = sources.get(file).map_or("", String::as_str);
-        alloc::format!("{name}:{line}:{column}: {}", problem.text)
+        format!("{name}:{line}:{column}: {}", problem.text)
     }
 }

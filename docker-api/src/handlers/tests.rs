@@ -1,4 +1,4 @@
-//! Requests for services and tasks, to a cluster that gives prepared answers.
+//! Requests for services and tasks, against a mock cluster with canned responses.
 
 use crate::mock::{MockCluster, Served};
 use serde_json::{Value, json};
@@ -170,7 +170,7 @@ async fn secret_reaches_the_cluster_as_bytes() {
     assert_eq!((status, json(&body)), (201, json!({ "ID": WEB })));
     let request: pb::CreateFileRequest = cluster.last("CreateFile");
     assert_eq!((request.document.as_str(), request.data), (r#"{"Name":"s1"}"#, vec![0, 255]));
-    assert_eq!(request.kind, i32::from(pb::FileKind::Secret));
+    assert_eq!(request.kind, i32::from(pb::SecretOrConfigKind::Secret));
     let update = served.call("POST /v1.41/secrets/s1/update?version=7", &spec).await;
     assert_eq!(update, (200, String::new()));
     let request: pb::UpdateFileRequest = cluster.last("UpdateFile");
@@ -227,6 +227,7 @@ async fn run_engine(engine: UnixListener, body: &str) {
 }
 
 #[tokio::test]
+#[expect(clippy::string_slice, reason = "the text is ASCII")]
 async fn log_has_the_lines_of_this_host_and_names_the_other_one() {
     let served = Served::new(&cluster(), |dir| dir.join("engine.sock"));
     let engine = served.listen("engine.sock");

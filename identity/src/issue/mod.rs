@@ -13,6 +13,7 @@ pub use root::RootCa;
 
 use crate::key::KeyError;
 use crate::pem::PemError;
+use swarm_model::duration::approximate_ms;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CaError {
@@ -20,7 +21,7 @@ pub enum CaError {
     Pem(#[from] PemError),
     #[error("the root CA certificate is damaged: it is not an X.509 certificate")]
     Certificate,
-    #[error("the certificate is not a CA certificate: its basic constraints do not say CA")]
+    #[error("the certificate is not a CA certificate: its basic constraints lack CA:TRUE")]
     NotACa,
     #[error("the root CA's key cannot be used: {0}")]
     Key(#[from] KeyError),
@@ -32,14 +33,14 @@ pub enum CaError {
     RequestEncoding,
     #[error("the signing request's signature does not prove possession of its key")]
     RequestSignature,
-    #[error("the signing request's key is not ECDSA P-256, the only kind that is signed")]
+    #[error("the signing request's key is not ECDSA P-256, the only supported key type")]
     RequestKey,
-    #[error("the root CA's certificate expired {since_s} s ago: the cluster needs a new CA")]
+    #[error("the root CA's certificate expired {since_s} s ago; the cluster needs a new CA")]
     RootExpired { since_s: u64 },
-    #[error("a certificate valid from {from_ms} to {until_ms} ms cannot be made")]
+    #[error("cannot issue a certificate valid from {from_ms} to {until_ms} ms")]
     Validity { from_ms: u64, until_ms: u64 },
     #[error(
-        "the root CA certificate is not self-signed: it was issued by {issuer}; give a root, not an intermediate CA"
+        "the root CA certificate is not self-signed: it was issued by {issuer}; use a root, not an intermediate CA"
     )]
     NotSelfSigned { issuer: String },
     #[error(
@@ -49,9 +50,9 @@ pub enum CaError {
     #[error("the root CA's certificate is not valid before {in_s} s from now")]
     RootNotYetValid { in_s: u64 },
     #[error(
-        "the root CA's certificate ends in {}, and the certificates it is to issue are valid for {}: give a root \
-         that is valid for longer, or shorten the certificates with --cert-expiry",
-        format_duration(*.left_ms), format_duration(*.needed_ms)
+        "the root CA's certificate expires in {}, but node certificates are valid for {}; use a root that is valid for \
+         longer, or lower `--cert-expiry`",
+        approximate_ms(*.left_ms), approximate_ms(*.needed_ms)
     )]
     EndsTooSoon { left_ms: u64, needed_ms: u64 },
     #[error("the root CA's certificate has the critical extension {oid}, which swarmd does not support")]
@@ -59,8 +60,8 @@ pub enum CaError {
     #[error("the root CA's certificate may not be used to issue certificates {what}")]
     Usage { what: &'static str },
     #[error(
-        "the certificate of {whose} that this root CA issues would be refused in the cluster ({when}): {why}; give a root \
-         that restricts neither names nor usages"
+        "the cluster would reject a certificate that this root CA issues for {whose} ({when}): {why}; use a root that \
+         restricts neither names nor usages"
     )]
     NotTaken { whose: &'static str, when: &'static str, why: String },
     #[error("could not sign the certificate: {0}")]
@@ -70,14 +71,5 @@ pub enum CaError {
 impl From<rcgen::Error> for CaError {
     fn from(error: rcgen::Error) -> Self {
         Self::Sign(error.to_string())
-    }
-}
-
-/// Formats as `3 d 4 h` or `2 h 5 min`.
-fn format_duration(ms: u64) -> String {
-    let minutes = ms / 60_000;
-    match (minutes / 1_440, minutes / 60 % 24, minutes % 60) {
-        (0, hours, minutes) => format!("{hours} h {minutes} min"),
-        (days, hours, _) => format!("{days} d {hours} h"),
     }
 }

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 #[derive(Clone)]
 pub struct Connections {
     pub(super) handshakes: Arc<PendingConnections<IpAddr>>,
-    pub(super) strangers: Arc<ConnectionLimiter>,
+    pub(super) unauthenticated: Arc<ConnectionLimiter>,
     pub(super) members: Arc<ConnectionLimiter>,
     nodes: Arc<Mutex<HashMap<NodeId, NodeConnections>>>,
     all: CancellationToken,
@@ -29,7 +29,7 @@ struct HandshakeCounters {
 }
 
 struct NodeConnections {
-    /// Cancelled to close all connections of the node.
+    /// Canceled to close all connections of the node.
     cut: CancellationToken,
     open: usize,
 }
@@ -38,7 +38,7 @@ struct NodeConnections {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenCounts {
     pub handshakes: usize,
-    pub strangers: usize,
+    pub unauthenticated: usize,
     pub members: usize,
     /// Successful handshakes since the port was bound. `refused` counts the failed ones.
     pub accepted: u64,
@@ -49,7 +49,7 @@ impl Connections {
     pub(super) fn new(limits: &Limits) -> Self {
         Self {
             handshakes: PendingConnections::new(limits.handshakes),
-            strangers: ConnectionLimiter::new(limits.strangers),
+            unauthenticated: ConnectionLimiter::new(limits.unauthenticated),
             members: ConnectionLimiter::new(limits.members),
             nodes: Arc::default(),
             all: CancellationToken::new(),
@@ -61,7 +61,7 @@ impl Connections {
     pub fn counts(&self) -> OpenCounts {
         OpenCounts {
             handshakes: self.handshakes.count(),
-            strangers: self.strangers.count(),
+            unauthenticated: self.unauthenticated.count(),
             members: self.members.count(),
             accepted: self.handshake_counters.accepted.load(Ordering::Relaxed),
             refused: self.handshake_counters.refused.load(Ordering::Relaxed),
@@ -77,7 +77,7 @@ impl Connections {
     /// Closes all connections of a node immediately. The node can connect again while its certificate is
     /// valid. The permission table decides what the node may do then.
     pub fn close_node(&self, node: NodeId) {
-        // The token is cancelled while the lock is held, because a `RegisteredConnection` that is dropped
+        // The token is canceled while the lock is held, because a `RegisteredConnection` that is dropped
         // sees by its token that its entry was removed.
         let mut nodes = self.nodes.lock();
         if let Some(entry) = nodes.remove(&node) {
@@ -116,7 +116,7 @@ impl Connections {
 pub(super) struct RegisteredConnection {
     connections: Connections,
     node: Option<NodeId>,
-    /// Cancelled to close the connection.
+    /// Canceled to close the connection.
     pub(super) cut: CancellationToken,
 }
 

@@ -1,4 +1,5 @@
-//! Tests of this crate's public API, on loopback and in temporary folders.
+//! Tests of this crate's public API, on loopback and in temporary directories.
+#![cfg(test)]
 
 mod address;
 mod ca;
@@ -10,6 +11,6 @@ mod hostile;
 mod raw_http2;
 mod reload;
 mod rotation;
-mod strangers;
 mod support;
 mod token;
+mod unauthenticated;

@@ -24,7 +24,7 @@ use crate::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote};
 /// The member and the state that a new group starts with.
 #[derive(Debug, Clone)]
 pub struct Seed {
-    /// The only voter. Its Raft id is the one in the configuration, which must never have been used before.
+    /// The only voter. Its Raft ID is the one in the configuration, which must never have been used before.
     pub me: Member,
     /// The highest term of the group that the state comes from. The new group starts with a higher one.
     pub term: u64,
@@ -62,7 +62,7 @@ impl PreparedRaftDir {
     pub fn install(self) -> Result<(), SeedError> {
         self.synced(|| match fs::rename(&self.dir, &self.final_path) {
             Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
-                Err(io::Error::other("there are files of a manager already"))
+                Err(io::Error::other("manager state already exists"))
             }
             result => result,
         })
@@ -101,7 +101,7 @@ fn write(config: &RaftConfig, seed: Seed) -> Result<(), String> {
     let failed = |error: io::Error| error.to_string();
     remove(&config.dir).map_err(failed)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.dir).map_err(failed)?;
-    let term = seed.term.checked_add(1).ok_or("the old group's term is the last there is")?;
+    let term = seed.term.checked_add(1).ok_or("the old group has reached the maximum term")?;
     let leader = openraft::alias::LeaderIdOf::<Types>::new(term, config.id).to_committed();
     let last = LogId::new(leader, seed.index);
     let voters = vec![BTreeSet::from([config.id])];

@@ -1,5 +1,5 @@
-//! Checks what a node says about itself: its host name and its addresses. Other nodes print the name and send to
-//! the addresses.
+//! Checks what a node says about itself: its hostname and its addresses. Other nodes print the name and send to the
+//! addresses.
 
 use std::net::IpAddr;
 use swarm_model::{Node, NodeId, NodeState, check_host_name};
@@ -54,18 +54,17 @@ impl Claim<'_> {
             _ if ip.is_loopback() && !self.from.to_canonical().is_loopback() => "loopback",
             _ => return Ok(()),
         };
-        Err(format!("{what} {ip} is {kind}: other nodes cannot send to it; give an address of the host"))
+        Err(format!("{what} {ip} is {kind}, which other nodes cannot send to; use an address of the host"))
     }
 
-    /// Refuses an address family that no other node uses. A node sends VXLAN from one address, so it would reach none
+    /// Rejects an address family that no other node uses. A node sends VXLAN from one address, so it would reach none
     /// of them.
     fn check_family(&self, others: &[&Node]) -> Result<(), String> {
         let mut of_others = others.iter().map(|node| node.data_path_addr).filter(|ip| !ip.is_loopback());
         let same = |ip: IpAddr| ip.is_ipv4() == self.data_path_addr.is_ipv4();
         match of_others.next() {
             Some(first) if !same(first) && !of_others.any(same) => Err(format!(
-                "data-path address {} is {}, and the nodes of this cluster send over {} (as {first}): choose an {} \
-                 address with --data-path-addr",
+                "data-path address {} is {}, but the nodes of this cluster use {} (such as {first}); choose an {} address with `--data-path-addr`",
                 self.data_path_addr,
                 family(self.data_path_addr),
                 family(first),
@@ -75,7 +74,7 @@ impl Claim<'_> {
         }
     }
 
-    /// Refuses an address that belongs to another node that is Ready, because packets would go to that node. If the
+    /// Rejects an address that belongs to another node that is Ready, because packets would go to that node. If the
     /// connection itself comes from the address, this host has it now, so the claim is accepted. But connections of all
     /// hosts behind one NAT gateway can come from the same address.
     fn check_owner(&self, others: &[&Node]) -> Result<(), String> {
@@ -88,13 +87,11 @@ impl Claim<'_> {
         match others.iter().find(is_owner) {
             None => Ok(()),
             Some(owner) if self.is_translated => Err(format!(
-                "data-path address {ip} belongs to node {} ({}), which is Ready: behind a NAT gateway, each node needs \
-                 an outer address of its own",
+                "data-path address {ip} belongs to node {} ({}), which is Ready; behind a NAT gateway, each node needs its own external address",
                 owner.id, owner.hostname
             )),
             Some(owner) => Err(format!(
-                "data-path address {ip} belongs to node {} ({}), which is Ready: choose another with \
-                 --data-path-addr",
+                "data-path address {ip} belongs to node {} ({}), which is Ready; choose another with `--data-path-addr`",
                 owner.id, owner.hostname
             )),
         }

@@ -7,7 +7,7 @@ pub trait AuditSummary {
     fn audit_summary(&self) -> String;
 }
 
-/// The most objects of one request that are listed by name. For the others, only their number is given.
+/// Maximum number of objects of one request that are listed by name. For the others, only their number is given.
 const MAX_NAMED: usize = 5;
 
 fn listed<'a>(what: &str, names: impl ExactSizeIterator<Item = &'a str>) -> String {
@@ -27,7 +27,7 @@ fn pairs(map: &std::collections::BTreeMap<String, String>) -> String {
     }
 }
 
-/// In quotes if it has blanks, commas or quotes, so that a label cannot look like another change.
+/// In quotes if it has spaces, commas or quotes, so that a label cannot look like another change.
 fn pair(key: &str, value: &str) -> String {
     let text = format!("{key}={value}");
     let is_plain = |c: char| !c.is_whitespace() && !matches!(c, ',' | '"' | '\\');
@@ -263,10 +263,10 @@ impl AuditSummary for v1::RemoveServiceRequest {
 }
 
 fn file_kind(number: i32) -> &'static str {
-    match v1::FileKind::try_from(number) {
-        Ok(v1::FileKind::Secret) => "secret",
-        Ok(v1::FileKind::Config) => "config",
-        Ok(v1::FileKind::Unspecified) | Err(_) => "secret or config",
+    match v1::SecretOrConfigKind::try_from(number) {
+        Ok(v1::SecretOrConfigKind::Secret) => "secret",
+        Ok(v1::SecretOrConfigKind::Config) => "config",
+        Ok(v1::SecretOrConfigKind::Unspecified) | Err(_) => "secret or config",
     }
 }
 

@@ -11,16 +11,16 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Pause after a write, during which more lines can gather. The first line after a quiet time is written at once.
 const GATHER: Duration = Duration::from_millis(3);
-/// The most lines in one write.
+/// Maximum number of lines in one write.
 const MAX_AT_ONCE: usize = 64;
-/// How often the log says how many refusals were not written.
+/// How often the log says how many rejections were not written.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 
 pub struct Writer {
     operators: LogFile,
     others: LogFile,
     counters: Arc<LineCounters>,
-    /// When the log last said how many refusals were not written.
+    /// When the log last said how many rejections were not written.
     counted: Option<Instant>,
 }
 
@@ -126,8 +126,10 @@ impl Writer {
     }
 }
 
-// New lines do not wake this thread during the pause: waking it costs more than writing them.
-#[allow(clippy::disallowed_methods)]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "New lines do not wake this thread during the pause: waking it costs more than writing them"
+)]
 fn gather() {
     std::thread::sleep(GATHER);
 }
@@ -143,7 +145,7 @@ impl LogFile {
             && !self.failed
         {
             let path = self.files.path();
-            tracing::error!(%error, path = %path.display(), "the audit log cannot be written: its lines are counted as lost");
+            tracing::error!(%error, path = %path.display(), "cannot write the audit log; its records are counted as lost");
         }
         self.failed = done.is_err();
         done.is_ok()

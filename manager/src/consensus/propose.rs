@@ -33,7 +33,7 @@ pub struct Done {
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeFailed {
-    /// The replicated state refused the command; nothing was changed.
+    /// The replicated state rejected the command (nothing was changed).
     #[error("{0}")]
     Refused(Refusal),
     /// Nothing was changed. Names the managers that are missing.
@@ -41,16 +41,16 @@ pub enum ProposeFailed {
     NoLeader(String),
     /// Nothing was changed. The other managers cannot reach this one at its advertised address.
     #[error(
-        "this manager finds no leader, because the other managers get no answer at the address it advertises: if \
-         this host's address has changed, run `swarmctl rejoin --advertise-addr NEW_ADDRESS OTHER_MANAGER` here"
+        "this manager has no leader, because the other managers cannot reach the address it advertises; if this host's address has \
+         changed, run `swarmctl rejoin --advertise-addr NEW_ADDRESS OTHER_MANAGER` here"
     )]
     WrongAddress,
     /// Nothing was changed. Names the managers to ask instead.
-    #[error("this manager is just being demoted, and the others continue without it: ask one of them: {0}")]
+    #[error("this manager is being demoted, and the others continue without it; use one of them: {0}")]
     Demoted(String),
     #[error(
-        "the managers did not confirm the change in time, and it is unknown whether it was made: check \
-         (`swarmctl network ls`, `node ls`, `ps`) before you repeat it{}",
+        "the managers did not confirm the change in time, and it is unknown whether it was made; check (`swarmctl network \
+         ls`, `node ls`, `ps`) before you repeat it{}",
         after_semicolon(.0)
     )]
     Unknown(String),
@@ -59,11 +59,11 @@ pub enum ProposeFailed {
     TooLarge(String),
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
-    #[error("this manager has just stopped, as after a demotion: ask another manager ({0})")]
+    #[error("this manager has just stopped, possibly after a demotion; use another manager ({0})")]
     Stopped(String),
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The leader did not authorise the caller; nothing was changed.
+    /// The leader did not authorize the caller (nothing was changed).
     #[error("{}", .0.message())]
     Denied(Status),
 }
@@ -90,7 +90,7 @@ enum Attempt {
     Done(Done),
     /// Not done. Try again, perhaps at another manager.
     NotNow,
-    /// The command may have been carried out. It is safe to repeat it with the same request id.
+    /// The command may have been carried out. It is safe to repeat it with the same request ID.
     Unconfirmed,
     Failed(ProposeFailed),
 }
@@ -100,7 +100,7 @@ impl Proposer {
         Self { raft, links, replica }
     }
 
-    /// Commits a command. If another manager is the leader, the command is forwarded to it. A refusal by the
+    /// Commits a command. If another manager is the leader, the command is forwarded to it. A rejection by the
     /// replicated state is an error.
     pub fn propose(
         &self,
@@ -151,7 +151,7 @@ impl Proposer {
                 let voters: Vec<Member> = status.voters.values().cloned().collect();
                 explain_missing_leader(&self.links, &self.replica, me, &voters).await
             }
-            None => NoLeaderReason::NoAnswer("this manager has no vote yet".to_owned()),
+            None => NoLeaderReason::NoAnswer("this manager is not a voter yet".to_owned()),
         }
     }
 
@@ -182,7 +182,7 @@ impl Proposer {
         }
     }
 
-    /// Proposes a command as the leader, once, with the current time. The reply may be a refusal.
+    /// Proposes a command as the leader, once, with the current time. The reply may be a rejection.
     pub async fn propose_as_leader(
         &self,
         permit: &Authorized<Command>,
@@ -202,8 +202,8 @@ impl Proposer {
         Ok(Done { index: committed.index, reply: Reply::decode(&committed.reply)? })
     }
 
-    /// Refuses a command that some manager cannot read yet, because that manager would have to stop when it finds
-    /// the command in the log.
+    /// Rejects a command that some manager cannot read yet, because that manager would have to stop when it finds the
+    /// command in the log.
     fn check_level(&self, command: &Command) -> Result<(), LevelTooLow> {
         let needed = command.level();
         self.replica.read(|state| match state.cluster().map(|cluster| cluster.feature_level) {
@@ -256,7 +256,7 @@ impl Proposer {
             // checked.
             Code::PermissionDenied if ErrorReason::of(&status) == Some(ErrorReason::NotAManager) => {
                 Attempt::Failed(ProposeFailed::Denied(Status::unavailable(
-                    "this manager has just been made a worker: try again in a moment",
+                    "this manager has just been demoted to a worker; try again shortly",
                 )))
             }
             Code::PermissionDenied
@@ -274,10 +274,10 @@ impl Proposer {
     }
 }
 
-/// Some manager could not read the command; nothing was changed.
+/// Some manager could not read the command (nothing was changed).
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
-    "this change needs every manager at feature level {needed}, and the cluster is at {level}: {}",
+    "this change requires every manager at feature level {needed}, but the cluster is at level {level}; {}",
     upgrade_advice(.old)
 )]
 pub struct LevelTooLow {
@@ -313,7 +313,7 @@ fn forwarded(
 
 fn upgrade_advice(old: &str) -> String {
     match old {
-        "" => "every manager has been upgraded by now; try again shortly".to_owned(),
+        "" => "every manager has now been upgraded, so try again shortly".to_owned(),
         old => format!("upgrade swarmd first on {old}"),
     }
 }
@@ -325,11 +325,11 @@ fn after_semicolon(missing: &str) -> String {
 /// The end of the message for a missing leader: the reason, and what to do.
 fn no_leader_advice(missing: &str) -> String {
     match missing {
-        "" => ": the managers answer, but have not agreed on one yet; try again shortly".to_owned(),
+        "" => "; the managers are reachable but have not elected one yet, so try again shortly".to_owned(),
         missing => format!(
-            ", because more than half of the managers must be connected ({missing}): start the missing ones \
-             again; if addresses have changed, run `swarmctl rejoin`; if managers are lost for good, `swarmctl init \
-             --force-new-cluster` continues with this one alone"
+            ", because more than half of the managers must be connected ({missing}). Restart the missing managers; if addresses \
+             have changed, run `swarmctl rejoin`; if managers are permanently lost, `swarmctl init --force-new-cluster` continues \
+             with this one alone"
         ),
     }
 }

@@ -1,19 +1,19 @@
 //! Raises the cluster's feature level, which permits the commands of newer releases, once every manager knows them.
 //!
 //! The command that raises the level also carries the leader's values of newer fields (`LeaderRecords`), and every
-//! manager takes them over. A manager that was older until now did not know these fields and dropped them from its
+//! manager adopts them. A manager that was older until now did not know these fields and dropped them from its
 //! snapshot. Without the leader's values, its replicated state would differ from that of the other managers.
 
 use super::backoff::Backoff;
 use crate::peers::survey;
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 use swarm_model::{Lineage, LineageRelation, Node, NodeId};
 use swarm_raft::Status;
 use swarm_state::{Command, LeaderRecords, State};
 
-/// The managers that answer, and the recorded feature level of each node that reads the log. While these stay the
+/// The managers that respond, and the recorded feature level of each node that reads the log. While these stay the
 /// same, asking the managers again seldom tells anything new.
 pub type KnownLevels = (BTreeSet<NodeId>, BTreeMap<NodeId, u32>);
 
@@ -57,8 +57,8 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
         return;
     };
     match ctx.propose_own(Command::SetFeatureLevel { level, leader_records: Some(leader_records) }).await {
-        Ok(_) => tracing::info!(level, "every manager knows the commands of this feature level"),
-        Err(e) => tracing::debug!(level, reason = %e, "the feature level was not raised yet"),
+        Ok(_) => tracing::info!(level, "every manager supports this feature level"),
+        Err(e) => tracing::debug!(level, reason = %e, "could not raise the feature level yet"),
     }
 }
 
@@ -67,12 +67,12 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
 pub struct ManagerReport {
     pub node: NodeId,
     pub lineage: Lineage,
-    /// 0 if the manager has answered with its epochs only.
+    /// 0 if the manager has responded with its epochs only.
     pub features: u32,
 }
 
-/// The next level and the values that all managers take over with it. `own`: the level that this manager knows.
-/// Managers that are still joining Raft count already, because they will have to read the log.
+/// The next level and the values that all managers adopt with it. `own`: the level that this manager knows. Managers
+/// that are still joining Raft count already, because they will have to read the log.
 pub fn next_feature_level(
     state: &State,
     reports: &[ManagerReport],
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn f36_level_rises_only_when_every_voter_knows_it() {
+    fn level_rises_only_when_every_voter_knows_it() {
         let state = of_level(OLD, &[(1, NEW), (2, NEW), (3, OLD)]);
         assert_eq!(next_feature_level(&state, &[report(1, NEW)], NEW), None);
         assert_eq!(managers_below_level(&state, &BTreeMap::new(), NEW), format!("n3 (level {OLD})"));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn f36_new_level_carries_the_newest_values() {
+    fn new_level_carries_the_newest_values() {
         let state = of_level(OLD, &[(1, 0), (2, NEW)]);
         let later = ManagerReport { lineage: Lineage::default().after_recovery(7), ..report(2, NEW) };
         let (_, leader_records) = next_feature_level(&state, &[report(1, NEW), later], NEW).unwrap();

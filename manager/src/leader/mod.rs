@@ -1,5 +1,6 @@
-//! The periodic duties of a manager: it updates the states of nodes, and the leader also updates Raft's membership and
-//! the feature level, rotates secrets, and gives services their tasks. May import `services` and what `services` may import.
+//! The periodic duties of a manager: it updates the states of nodes, and the leader also updates Raft's membership and the
+//! feature level, rotates secrets, and reconciles the tasks of services. May import `services` and what `services` may
+//! import.
 
 mod backoff;
 mod corrections;
@@ -15,7 +16,7 @@ mod stale_sessions;
 mod wrong_address;
 
 use crate::peers::{Leader, NoAnswerReport, leader, leader_now, survey};
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use backoff::Backoff;
 pub use corrections::corrections;
 pub use departures::{Departure, next_departure};
@@ -151,7 +152,7 @@ impl Rounds {
     }
 }
 
-/// Records the new state, unless the node has opened another session meanwhile.
+/// Records the new state, unless the node has opened another session in the meantime.
 async fn record_state_change(
     ctx: &ManagerContext,
     StateChange { node, state }: StateChange,
@@ -164,11 +165,11 @@ async fn record_state_change(
     };
     let message = message.to_owned();
     if let Err(e) = ctx.propose_own(Command::SetNodeStatus { node, state, message, session }).await {
-        tracing::debug!(%node, %state, reason = %e, "a node's state was not recorded");
+        tracing::debug!(%node, %state, reason = %e, "could not record a node's state");
     }
 }
 
-/// The managers that answer the leader.
+/// The managers that respond to the leader.
 fn heard_managers(status: &Status) -> BTreeSet<NodeId> {
     let heard = status.voters.iter().filter(|(id, _)| status.heard.contains(id));
     heard.filter_map(|(_, member)| member.node.parse().ok()).collect()
@@ -190,7 +191,7 @@ impl ManagerView {
     }
 
     /// Whether the node has a session: with this manager, or, according to the record, with another manager that
-    /// answers the leader.
+    /// responds to the leader.
     fn is_served(&self, ctx: &ManagerContext, state: &State, node: &Node) -> bool {
         let Some(session) = state.session(&node.id) else {
             return false;
@@ -202,7 +203,7 @@ impl ManagerView {
     }
 }
 
-/// The next departure and the voters that answer. While both stay the same, another attempt seldom helps.
+/// The next departure and the voters that respond. While both stay the same, another attempt seldom helps.
 type DepartureAttempt = (Departure, BTreeSet<u64>);
 
 /// Removes managers from Raft that were demoted or have left. Does nothing while a manager joins or leaves.
@@ -224,7 +225,7 @@ async fn remove_departing_managers(ctx: &ManagerContext, backoff: &mut Backoff<D
             return tracing::warn!(
                 raft_id,
                 reason,
-                "a manager stays in Raft: the others would have no quorum without it"
+                "keeping a manager in Raft, because the others would have no quorum without it"
             );
         }
         let done = match departure {
@@ -234,16 +235,16 @@ async fn remove_departing_managers(ctx: &ManagerContext, backoff: &mut Backoff<D
                 return tracing::debug!(
                     raft_id,
                     host,
-                    "a manager stays in Raft: the others would have no quorum without it, or none could replace it as leader"
+                    "keeping a manager in Raft, because the others would have no quorum without it or none could replace it as leader"
                 );
             }
         };
         match done {
             Ok(()) => {
                 *backoff = Backoff::default();
-                tracing::info!(?departure, "a manager is being removed");
+                tracing::info!(?departure, "removing a manager");
             }
-            Err(e) => return tracing::warn!(?departure, reason = %e, "a manager could not be removed yet"),
+            Err(e) => return tracing::warn!(?departure, reason = %e, "could not remove a manager yet"),
         }
         if leader_now(&ctx.raft) != Leader::Here {
             return;
@@ -266,9 +267,9 @@ async fn correct_record(ctx: &ManagerContext, status: &Status) {
     };
     let wrong = ctx.replica.read(|state| corrections(status, state.nodes()));
     for (node, manager) in wrong {
-        tracing::info!(%node, ?manager, "correcting a manager's record to what Raft says");
+        tracing::info!(%node, ?manager, "correcting a manager's record to match Raft");
         if let Err(e) = ctx.propose_own(Command::SetManager { node, manager }).await {
-            tracing::warn!(%node, reason = %e, "a manager's record was not corrected");
+            tracing::warn!(%node, reason = %e, "could not correct a manager's record");
         }
     }
 }

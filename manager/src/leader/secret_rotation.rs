@@ -1,11 +1,11 @@
-//! Renews the cluster's secrets.
+//! Rotates the cluster's secrets.
 //!
 //! The leader creates the next generation after 12 hours (a setting). After a node has left or was removed, and after a
 //! recovery, it does so at once, because `apply` has marked the newest generation as exposed.
 //! `core/model/src/secrets.rs` describes the two secrets of a generation.
 
 use crate::clock::now_ms;
-use crate::services::ManagerContext;
+use crate::rpc::ManagerContext;
 use std::time::{Duration, Instant};
 use swarm_identity::random;
 use swarm_model::{FIRST_RELEASED_LEVEL, SecretBytes};
@@ -21,8 +21,8 @@ pub async fn rotate_if_due(ctx: &ManagerContext, seen: &mut NewestGeneration) {
     let Some(after) = ctx.replica.read(|state| generation_due(state, seen, now_ms())) else { return };
     let [gossip, pairs] = [(); 2].map(|()| SecretBytes(random::bytes()));
     match ctx.propose_own(Command::AddKeyGeneration(AddKeyGeneration { after, gossip, pairs })).await {
-        Ok(_) => tracing::info!(generation = after + 1, "the cluster's secrets were renewed"),
-        Err(e) => tracing::debug!(reason = %e, "the cluster's secrets were not renewed yet"),
+        Ok(_) => tracing::info!(generation = after + 1, "rotated the cluster's keys"),
+        Err(e) => tracing::debug!(reason = %e, "could not rotate the cluster's keys yet"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Starts, connects and stops the parts of a manager. May import every other folder.
+//! Starts, connects and stops the parts of a manager. May import every other module.
 //!
 //! A manager does not listen itself: the daemon serves `tls_routes` on TCP 2377 and `local_control` on its own
 //! socket.
@@ -22,21 +22,21 @@ use crate::peers::{
 use crate::recovery::{self, OtherManagers};
 use crate::replica::member_file::{MemberFileError, load_or_make};
 use crate::replica::{StateMachine, StateReplica};
-use crate::services::ManagerContext;
-use crate::services::api::{ControlService, GossipView};
-use crate::services::attachments::AttachmentsService;
-use crate::services::ca::CaService;
-use crate::services::dispatcher::{DispatcherService, SessionServer};
-use crate::services::health::watch_cluster;
-use crate::services::membership::MembershipService;
-use crate::services::questions::AnswerQuestion;
-use crate::services::raft_access::RaftAccess;
-use crate::services::survey::RecoveryService;
+use crate::rpc::ManagerContext;
+use crate::rpc::api::{ControlService, GossipView};
+use crate::rpc::attachments::AttachmentsService;
+use crate::rpc::ca::CaService;
+use crate::rpc::dispatcher::{DispatcherService, SessionServer};
+use crate::rpc::health::watch_cluster;
+use crate::rpc::membership::MembershipService;
+use crate::rpc::questions::AnswerQuestion;
+use crate::rpc::raft_access::RaftAccess;
+use crate::rpc::survey::RecoveryService;
 use figures::figures;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_identity::{Credentials, Dialler, STRANGER_BYTES, Served};
+use swarm_identity::{Credentials, Dialler, Served, UNAUTHENTICATED_BYTES};
 use swarm_model::{Lineage, ManagerPeer, Role, UnlockSecret};
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::attachments_server::AttachmentsServer;
@@ -62,16 +62,15 @@ pub enum ManagerError {
     Member(#[from] MemberFileError),
     #[error(transparent)]
     Start(#[from] StartError),
-    #[error("this node has a worker's certificate, so it cannot be a manager")]
+    #[error("this node has a worker certificate, so it cannot be a manager")]
     NotAManager,
-    #[error("the cluster could not be created: {0}")]
+    #[error("cannot create the cluster: {0}")]
     Bootstrap(String),
-    /// The error of the manager that refused, or of the last attempt.
+    /// The error of the manager that rejected, or of the last attempt.
     #[error("{}", .0.message())]
     Refused(tonic::Status),
     #[error(
-        "this is the last manager: if it leaves, the cluster and everything in it is lost for good; leave with \
-         --force to do so"
+        "this is the last manager, and if it leaves, the cluster and everything in it is permanently lost; use `--force` to leave anyway"
     )]
     LastManager,
 }
@@ -162,16 +161,19 @@ impl Manager {
         join_leave::undo_join(self, managers).await;
     }
 
-    /// Removes this node from Raft and records that it has left, which releases its endpoints. A leader hands
-    /// leadership over first. With `force`, steps that cannot be done in time are skipped. The caller shuts Raft down
-    /// and removes its directory afterwards.
+    /// Removes this node from Raft and records that it has left, which releases its endpoints. A leader transfers
+    /// leadership first. With `force`, steps that cannot be done in time are skipped. The caller shuts Raft down and
+    /// removes its directory afterwards.
     pub async fn leave(&self, force: bool) -> Result<(), ManagerError> {
         join_leave::leave(self, force).await
     }
 
     /// The services on TCP 2377, for members and for callers without a certificate.
     pub fn tls_routes(&self) -> Served {
-        Served { members: self.routes(MAX_MESSAGE_BYTES), strangers: self.routes(STRANGER_BYTES) }
+        Served {
+            members: self.routes(MAX_MESSAGE_BYTES),
+            unauthenticated: self.routes(UNAUTHENTICATED_BYTES),
+        }
     }
 
     /// All services, with a limit on the size of received messages.
@@ -206,7 +208,7 @@ impl Manager {
         self.ctx.local_gossip.set_view(view);
     }
 
-    /// Sets the function that answers questions to this host.
+    /// Sets the function that handles requests to this host.
     pub fn set_question_handler(&self, answer: AnswerQuestion) {
         self.ctx.own_host.set(answer);
     }
@@ -235,7 +237,7 @@ impl Manager {
         self.stop.run_until_cancelled(epochs::wait_for_later_epoch(self.ctx.peers.clone())).await
     }
 
-    /// Waits until this manager has to join Raft again as a new member, because its files were set back to an earlier state, and
+    /// Waits until this manager has to join Raft again as a new member, because its files were restored from a disk snapshot, and
     /// until the other managers have a quorum without it. False: this manager was stopped.
     pub async fn wait_until_replaceable(&self) -> bool {
         self.stop.run_until_cancelled(peers::wait_until_replaceable(&self.ctx.peers)).await.is_some()
@@ -298,7 +300,7 @@ impl Manager {
         if !expired {
             self.ctx.linearizer.barrier().await?;
         }
-        crate::services::ca::renew(&self.ctx, self.ctx.me().node, csr_der)
+        crate::rpc::ca::renew(&self.ctx, self.ctx.me().node, csr_der)
     }
 
     /// Waits until another process with this manager's identity turns out to be the valid one. Returns the
@@ -359,11 +361,10 @@ impl Manager {
         let mut status = self.ctx.raft.watch_status();
         let stopped = status.wait_for(|status| status.stopped.is_some()).await;
         let reason = stopped.ok().and_then(|status| status.stopped.clone());
-        reason.unwrap_or_else(|| "Raft has ended".to_owned())
+        reason.unwrap_or_else(|| "Raft has stopped".to_owned())
     }
 
-    /// Ends sessions without reporting their nodes as lost, hands leadership over, closes the log. May be
-    /// called again.
+    /// Ends sessions without reporting their nodes as lost, transfers leadership, closes the log. May be called again.
     pub async fn shutdown(&self) {
         self.stop.cancel();
         self.ctx.replica.sessions().stop();
@@ -374,7 +375,7 @@ impl Manager {
         let _ = timeout(TASKS_DEADLINE, self.ctx.tasks.wait()).await;
         self.ctx.raft.shutdown().await;
         if timeout(STOP_DEADLINE, self.ctx.tasks.wait()).await.is_err() {
-            tracing::warn!("some sessions did not end in time; they are cut with the process");
+            tracing::warn!("some sessions did not close in time; they are dropped when the process exits");
         }
         self.ctx.audit.flush().await;
     }

@@ -4,15 +4,15 @@
 //! stay in memory for `docker events --since`. Events about endpoints are too many for that: they are made only while
 //! somebody watches.
 //!
-//! A node reports its own trouble, such as a certificate that is not renewed, in its session. The report is written
+//! A node reports its own problems, such as a certificate that is not renewed, in its session. The report is written
 //! into the node's record, at most every ten seconds, so that every manager can turn it into an event.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use swarm_model::{
-    Endpoint, EndpointId, FileId, FileKind, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision,
-    Service, ServiceId, ServiceMode, ServiceSpec, UpdatePhase,
+    Endpoint, EndpointId, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision, SecretOrConfigId,
+    SecretOrConfigKind, Service, ServiceId, ServiceMode, ServiceSpec, UpdatePhase,
 };
 use swarm_proto::v1::ClusterEvent;
 use swarm_services::TaskTemplate;
@@ -20,7 +20,7 @@ use swarm_state::{Event, State};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio_util::sync::CancellationToken;
 
-/// The most events that wait for one slow watcher. A watcher that falls further behind misses some and gets a `Gap`.
+/// Maximum number of events that wait for one slow watcher. A watcher that falls further behind misses some and gets a `Gap`.
 const BUFFERED_EVENTS: usize = 1024;
 /// The number is limited, because each watcher is a stream that this manager serves.
 const MAX_WATCHERS: usize = 64;
@@ -52,7 +52,7 @@ pub struct EventFeed {
 /// One watcher. Its slot is free again when it is dropped.
 pub struct Watcher {
     pub items: broadcast::Receiver<FeedItem>,
-    /// Cancelled when this manager stops.
+    /// Canceled when this manager stops.
     pub stopped: CancellationToken,
     _slot: OwnedSemaphorePermit,
 }
@@ -112,7 +112,7 @@ impl EventFeed {
     }
 }
 
-/// The event for a new leader. `node`: the leader, or `None` if there is no leader any more.
+/// The event for a new leader. `node`: the leader, or `None` if there is no leader anymore.
 pub fn leader_event(state: &State, node: Option<&str>, at_ms: u64) -> ClusterEvent {
     let host = |id: &str| state.node(&id.parse().ok()?).map(|node| node.hostname.clone());
     match node {
@@ -151,7 +151,7 @@ struct KnownObjects {
     /// `None` while nobody watches.
     endpoints: Option<KnownEndpoints>,
     services: BTreeMap<ServiceId, KnownService>,
-    files: BTreeMap<FileId, (FileKind, String, Revision)>,
+    files: BTreeMap<SecretOrConfigId, (SecretOrConfigKind, String, Revision)>,
 }
 
 impl KnownObjects {
@@ -233,7 +233,7 @@ impl KnownObjects {
         Some(details)
     }
 
-    fn file_event(&mut self, state: &State, id: FileId) -> Option<ClusterEvent> {
+    fn file_event(&mut self, state: &State, id: SecretOrConfigId) -> Option<ClusterEvent> {
         let Some(now) = state.file(&id) else {
             let (kind, name, _) = self.files.remove(&id)?;
             return Some(event(kind.as_str(), "remove", id.as_str(), &name, []));
@@ -315,7 +315,7 @@ fn cluster_event(state: &State, action: &str) -> ClusterEvent {
     event("cluster", action, cluster.id.as_str(), "", attributes)
 }
 
-/// The changes that Docker's events name.
+/// The changes that Docker's events report.
 fn service_changes(before: &KnownService, now: &KnownService) -> BTreeMap<String, String> {
     let replicas = |spec: &ServiceSpec| match spec.mode {
         ServiceMode::Replicated { replicas } => replicas.to_string(),
@@ -442,15 +442,15 @@ mod tests {
     }
 
     #[test]
-    fn f20_trouble_of_a_ready_node_begins_and_ends() {
-        let (well, ill) = (with(NodeState::Ready, ""), with(NodeState::Ready, "no certificate"));
-        let began = node_event(Some(&well), &ill).unwrap();
+    fn trouble_of_a_ready_node_begins_and_ends() {
+        let (healthy, unhealthy) = (with(NodeState::Ready, ""), with(NodeState::Ready, "no certificate"));
+        let began = node_event(Some(&healthy), &unhealthy).unwrap();
         assert_eq!(
             (began.action.as_str(), began.attributes["message"].as_str()),
             ("trouble", "no certificate")
         );
-        assert_eq!(node_event(Some(&ill), &well).unwrap().action, "trouble-over");
-        assert_eq!(node_event(Some(&ill), &ill), None);
+        assert_eq!(node_event(Some(&unhealthy), &healthy).unwrap().action, "trouble-over");
+        assert_eq!(node_event(Some(&unhealthy), &unhealthy), None);
     }
 
     #[test]

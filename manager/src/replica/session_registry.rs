@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 
 /// Changes of gossip members wake all sessions, if there are no more than this. Otherwise each node that joins would cause a
 /// message to every other one. Sessions also look for such changes with each heartbeat.
-const MOST_WOKEN: usize = 100;
+const MAX_WOKEN: usize = 100;
 /// After all sessions were woken, the next wake-up waits this long per open session. That limits these messages to a
 /// thousand a second.
 const MEMBERS_PAUSE: Duration = Duration::from_millis(1);
@@ -28,7 +28,7 @@ pub enum EndReason {
     Stopping,
     /// This manager has had no contact with a majority for too long, so its state may be out of date.
     Stale,
-    /// This manager's disk is full or does not answer, so it receives no changes.
+    /// This manager's disk is full or does not respond, so it receives no changes.
     Full,
     /// This manager has fallen behind the leader.
     Behind,
@@ -41,18 +41,17 @@ impl EndReason {
             Self::Replaced => "the node has opened a newer session",
             Self::Stopping => "this manager is stopping; the node connects to another one",
             Self::Stale => {
-                "this manager does not reach a majority of managers; the node connects to another one"
+                "this manager cannot reach a majority of managers; the node connects to another one"
             }
             Self::Full => {
-                "the disk of this manager is full or does not answer, so it receives no changes; the node connects to \
-                 another one"
+                "this manager's disk is full or not responding, so it receives no changes; the node connects to another one"
             }
-            Self::Behind => "this manager does not keep up with the others; the node connects to another one",
+            Self::Behind => "this manager is lagging behind the others; the node connects to another one",
         }
     }
 }
 
-/// The changes and questions that one session still has to send. Bounded: see [`Queue`] and [`SessionQuestions`].
+/// The changes and requests that one session still has to send. Bounded: see [`Queue`] and [`SessionQuestions`].
 #[derive(Debug)]
 pub struct Outbox {
     pub session: SessionId,
@@ -98,7 +97,7 @@ impl Outbox {
         let _ = self.programmed.subscribe().wait_for(|programmed| *programmed >= needed).await;
     }
 
-    /// Sends a question to the node and waits for the answer. `None`: the session has ended.
+    /// Sends a request to the node and waits for the response. `None`: the session has ended.
     pub async fn ask(&self, question: v1::Question) -> Result<Option<v1::Answer>, NotSent> {
         let mut open = self.questions.add(question)?;
         self.news.notify_one();
@@ -149,12 +148,12 @@ struct Sessions {
     /// When changes of members last woke all sessions.
     woken: Option<Instant>,
     stopping: bool,
-    /// Why new sessions are refused.
+    /// Why new sessions are rejected.
     refused: Option<EndReason>,
 }
 
 impl SessionRegistry {
-    /// Refuses new sessions for this reason, or accepts them again (`None`). True: this is a change.
+    /// Rejects new sessions for this reason, or accepts them again (`None`). True: this is a change.
     pub fn set_refusal(&self, reason: Option<EndReason>) -> bool {
         let mut sessions = self.sessions.lock();
         std::mem::replace(&mut sessions.refused, reason) != reason
@@ -253,13 +252,13 @@ impl SessionRegistry {
         }
     }
 
-    /// The changes that lead from `node`'s assignment at this revision to the present one. `None` if some are no longer known.
+    /// The changes that lead from `node`'s assignment at this revision to the current one. `None` if some are no longer known.
     pub fn changes_after(&self, state: &State, node: &NodeId, revision: Revision) -> Option<Vec<Change>> {
         let events = self.sessions.lock().recent.after(revision)?;
         Some(state.changes_for(node, &events))
     }
 
-    /// Returns what a session has to send next. `state` is the present state.
+    /// Returns what a session has to send next. `state` is the current state.
     pub fn take(&self, state: &State, node: &NodeId, outbox: &Outbox) -> Next {
         let sent = outbox.queue.lock().sent();
         let (members, is_outdated) = {
@@ -286,7 +285,7 @@ impl SessionRegistry {
 
 impl Sessions {
     fn wake_for_members(&mut self, now: Instant) {
-        if self.open.len() > MOST_WOKEN {
+        if self.open.len() > MAX_WOKEN {
             return;
         }
         let pause = MEMBERS_PAUSE.saturating_mul(u32::try_from(self.open.len()).unwrap_or(u32::MAX));

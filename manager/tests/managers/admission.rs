@@ -40,7 +40,7 @@ async fn three_wrong_tokens_give_three_different_errors_and_no_node() {
     }
     assert!(messages[0].contains("malformed"), "{messages:?}");
     assert!(messages[1].contains("another cluster"), "{messages:?}");
-    assert!(messages[2].contains("not valid any more"), "{messages:?}");
+    assert!(messages[2].contains("it was rotated"), "{messages:?}");
     assert_eq!(host.manager.read(|state| state.nodes().len()), 1);
 }
 
@@ -51,7 +51,7 @@ async fn rotated_token_is_refused_and_the_other_stays_valid() {
     let rotate = v1::RotateJoinTokenRequest { role: v1::Role::Worker.into(), request_id: String::new() };
     let new = host.control().await.rotate_join_token(rotate).await.unwrap().into_inner().token;
     assert_ne!(new, old.to_string());
-    assert!(ask(&host, &old.to_string()).await.unwrap_err().message().contains("not valid any more"));
+    assert!(ask(&host, &old.to_string()).await.unwrap_err().message().contains("it was rotated"));
     assert!(ask(&host, &new).await.is_ok());
     assert!(ask(&host, &manager.to_string()).await.is_ok());
 }
@@ -103,8 +103,8 @@ async fn parallel_guesses_share_the_limit() {
     assert!((20..=25).contains(&judged), "{judged}");
 }
 
-/// Sends a request, runs `between`, and repeats the request with the same key and with another one. Returns the answers
-/// to the two repeated requests.
+/// Sends a request, runs `between`, and repeats the request with the same key and with another one. Returns the
+/// responses to the two repeated requests.
 async fn asked_again(
     host: &Host,
     request: &v1::IssueRequest,
@@ -122,7 +122,7 @@ async fn asked_again(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f23_used_token_admits_only_the_same_key_again() {
+async fn used_token_admits_only_the_same_key_again() {
     let host = Host::first().await;
     let create = v1::CreateJoinTokenRequest {
         role: v1::Role::Worker.into(),
@@ -142,7 +142,7 @@ async fn f23_used_token_admits_only_the_same_key_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f23_repeated_join_respects_later_changes_of_the_node() {
+async fn repeated_join_respects_later_changes_of_the_node() {
     let host = Host::first().await;
     let (_, mut request) = admission_request("w1");
     request.token = host.token(Role::Worker).await.to_string();
@@ -181,8 +181,8 @@ async fn member_renews_its_certificate_and_keeps_its_role() {
     assert_eq!(renewed.peer().role, Role::Worker);
     let channel = admission::channel(&host.addr.to_string(), &host.credentials.ca_digest()).await.unwrap();
     let (_, csr_der) = new_key_and_csr().unwrap();
-    let stranger = CaClient::new(channel).renew(v1::RenewRequest { csr_der }).await.unwrap_err();
-    assert_eq!(stranger.code(), Code::Unauthenticated);
+    let unauthenticated = CaClient::new(channel).renew(v1::RenewRequest { csr_der }).await.unwrap_err();
+    assert_eq!(unauthenticated.code(), Code::Unauthenticated);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -193,7 +193,7 @@ async fn unreachable_manager_is_not_admitted() {
     request.token = token.to_string();
     // This port was bound and closed again, so nobody listens there.
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    for (port, said) in [(closed, "--advertise-addr"), (0, "able to listen")] {
+    for (port, said) in [(closed, "--advertise-addr"), (0, "must listen on a port")] {
         request.listen_port = port.into();
         let channel = admission::channel(&host.addr.to_string(), &token.digest()).await.unwrap();
         let status = CaClient::new(channel).issue(request.clone()).await.unwrap_err();

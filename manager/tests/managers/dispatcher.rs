@@ -1,4 +1,4 @@
-//! Sessions of strangers, of nodes that do not register first or register too often, and of nodes that pose as others:
+//! Sessions of unauthenticated clients, of nodes that do not register first or register too often, and of nodes that pose as others:
 //! S73 to S77.
 
 use crate::harness::{Host, WorkerHost, control_of};
@@ -17,19 +17,19 @@ fn heartbeat() -> v1::WorkerMessage {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s73_heartbeat_before_registration_is_an_error() {
+async fn heartbeat_before_registration_is_an_error() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let mut dispatcher = worker.dispatcher(&host).await;
     let status = dispatcher.session(iter([heartbeat()])).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
-    assert!(status.message().contains("begins with Register"), "{}", status.message());
+    assert!(status.message().contains("must begin with a Register"), "{}", status.message());
     let session = Session::open(&worker, &host, &[]).await.unwrap();
     assert!(session.held.revision > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s74_node_that_registers_too_often_has_to_wait() {
+async fn node_that_registers_too_often_has_to_wait() {
     let host = Host::first().await;
     let (worker, other) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     for _ in 0..3 {
@@ -42,7 +42,7 @@ async fn s74_node_that_registers_too_often_has_to_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s75_the_control_api_is_closed_to_workers_and_strangers() {
+async fn the_control_api_is_closed_to_workers_and_unauthenticated_clients() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let mut control = control_of(&worker.credentials, host.addr).await;
@@ -51,21 +51,22 @@ async fn s75_the_control_api_is_closed_to_workers_and_strangers() {
     let made = control.create_network(v1::CreateNetworkRequest::default()).await.unwrap_err();
     assert_eq!(made.code(), Code::PermissionDenied);
     let (addr, digest) = (host.addr.to_string(), host.credentials.ca_digest());
-    let stranger = || admission::channel(&addr, &digest);
-    let asked = ControlClient::new(stranger().await.unwrap()).list_nodes(v1::ListNodesRequest {}).await;
+    let unauthenticated = || admission::channel(&addr, &digest);
+    let asked =
+        ControlClient::new(unauthenticated().await.unwrap()).list_nodes(v1::ListNodesRequest {}).await;
     assert_eq!(asked.unwrap_err().code(), Code::Unauthenticated);
-    let opened = DispatcherClient::new(stranger().await.unwrap()).session(iter([heartbeat()])).await;
+    let opened = DispatcherClient::new(unauthenticated().await.unwrap()).session(iter([heartbeat()])).await;
     assert_eq!(opened.unwrap_err().code(), Code::Unauthenticated);
     assert_eq!(host.networks().await, ["ingress"]);
 }
 
-/// A session is a stream. There is no id with which another node could take part in it.
+/// A session is a stream. There is no ID with which another node could take part in it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s75_session_belongs_to_the_node_in_the_certificate() {
+async fn session_belongs_to_the_node_in_the_certificate() {
     let host = Host::first().await;
     let (one, two) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     let mut first = Session::open(&one, &host, &[]).await.unwrap();
-    // A node that claims another's host name keeps its own identity.
+    // A node that claims another's hostname keeps its own identity.
     let posing = WorkerHost { credentials: two.credentials.clone(), hostname: "w1".to_owned() };
     let second = Session::open(&posing, &host, &[]).await.unwrap();
     assert_ne!(first.id, second.id);
@@ -78,7 +79,7 @@ async fn s75_session_belongs_to_the_node_in_the_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s76_first_assignment_is_complete() {
+async fn first_assignment_is_complete() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
@@ -91,7 +92,7 @@ async fn s76_first_assignment_is_complete() {
 
 /// Without this, the failure of a manager would make the others send thousands of complete assignments at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s76_new_session_continues_from_the_last_assignment() {
+async fn new_session_continues_from_the_last_assignment() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
@@ -114,7 +115,7 @@ async fn s76_new_session_continues_from_the_last_assignment() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s77_open_session_learns_of_new_managers() {
+async fn open_session_learns_of_new_managers() {
     let host = Host::first().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let mut session = Session::open(&worker, &host, &[]).await.unwrap();

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use swarm_identity::{Credentials, Dialler, Limits, Listener, Served};
 use swarm_manager::{followed, last_known_address};
 use swarm_model::{Lineage, NodeId, Role};
+use swarm_proto::ManagerAddress;
 use swarm_proto::v1;
 use swarm_proto::v1::membership_client::MembershipClient;
 use swarm_proto::v1::recovery_client::RecoveryClient;
@@ -35,7 +36,7 @@ async fn survey(credentials: &Credentials, to: &Host, epoch: u64) -> Result<v1::
 /// managers.
 fn false_greeting(of: &Host, others: &[&Host]) -> v1::Greeting {
     let later = Lineage::default().after_recovery(7);
-    let nowhere = |node: &&Host| v1::Whereabouts {
+    let nowhere = |node: &&Host| ManagerAddress {
         node: node.node().to_string(),
         addr: "127.0.0.1:9".to_owned(),
         moves: u64::MAX,
@@ -43,7 +44,7 @@ fn false_greeting(of: &Host, others: &[&Host]) -> v1::Greeting {
     v1::Greeting {
         epoch: later.epoch.as_u64(),
         past: swarm_proto::past(&later),
-        own: Some(v1::Whereabouts { node: String::new(), addr: of.addr.to_string(), moves: 1 }),
+        own: Some(ManagerAddress { node: String::new(), addr: of.addr.to_string(), moves: 1 }),
         life: 1,
         others: others.iter().map(nowhere).collect(),
     }
@@ -55,7 +56,7 @@ fn assert_epoch_unchanged(host: &Host) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f21_certificate_of_a_removed_manager_is_useless() {
+async fn certificate_of_a_removed_manager_is_useless() {
     let host = Host::first().await;
     let identity = admit(host.addr, &host.token(Role::Manager).await, "m2").await.unwrap();
     let removed = Credentials::new(identity).unwrap();
@@ -71,7 +72,7 @@ async fn f21_certificate_of_a_removed_manager_is_useless() {
     assert_eq!(refused.code(), Code::PermissionDenied);
     assert!(refused.message().contains("not a member"), "{}", refused.message());
     assert_eq!(survey(&removed, &host, 0).await.unwrap_err().code(), Code::PermissionDenied);
-    // A manager from before a restore learns who answers and which epoch to follow, and nothing else.
+    // A manager from before a restore learns who responds and which epoch to follow, and nothing else.
     let told = survey(&removed, &host, Lineage::default().after_recovery(9).epoch.as_u64()).await.unwrap();
     let node = host.node().to_string();
     assert_eq!(told, v1::SurveyResponse { node, ..v1::SurveyResponse::default() });
@@ -79,7 +80,7 @@ async fn f21_certificate_of_a_removed_manager_is_useless() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f21_reported_epochs_and_addresses_need_confirmation() {
+async fn reported_epochs_and_addresses_need_confirmation() {
     let first = Host::first().await;
     let second = Host::joined(&first, "n2").await;
     let third = Host::joined(&second, "n3").await;
@@ -99,7 +100,7 @@ async fn f21_reported_epochs_and_addresses_need_confirmation() {
     assert_epoch_unchanged(&second);
 }
 
-/// Answers surveys. Claims to be `node`, and that the caller's last known address is `found`.
+/// Responds to surveys. Claims to be `node`, and that the caller's last known address is `found`.
 struct FalseAnswers {
     node: NodeId,
     found: SocketAddr,
@@ -111,7 +112,7 @@ impl Recovery for FalseAnswers {
         &self,
         _request: Request<v1::SurveyRequest>,
     ) -> Result<Response<v1::SurveyResponse>, Status> {
-        let caller = v1::Whereabouts { node: String::new(), addr: self.found.to_string(), moves: 99 };
+        let caller = ManagerAddress { node: String::new(), addr: self.found.to_string(), moves: 99 };
         Ok(Response::new(v1::SurveyResponse {
             node: self.node.to_string(),
             caller: Some(caller),
@@ -146,13 +147,13 @@ async fn serve_false_answers(answers: FalseAnswers, credentials: &Credentials) -
     let listener = Listener::bind(anywhere, credentials.clone(), Limits::default()).await.unwrap();
     let addr = listener.local_addr();
     let routes = Routes::new(RecoveryServer::new(answers));
-    let served = Served { members: routes.clone(), strangers: routes };
+    let served = Served { members: routes.clone(), unauthenticated: routes };
     tokio::spawn(swarm_identity::serve(listener, served, CancellationToken::new()));
     addr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f21_only_listed_managers_report_the_last_known_address() {
+async fn only_listed_managers_report_the_last_known_address() {
     let host = Host::first().await;
     let me = Dialler::new(host.credentials.clone());
     let identity = admit(host.addr, &host.token(Role::Manager).await, "m2").await.unwrap();

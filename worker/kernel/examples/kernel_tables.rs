@@ -3,6 +3,7 @@
 //! `fill`: create 100,000 endpoints on two other hosts and two networks. `few`: create only 1,000. `empty`: remove them. `add`, `move`,
 //! `remove`: change one endpoint. `arrive`: add the first endpoint of another host. `raw`: send the messages of `fill`, built beforehand,
 //! as fast as the kernel accepts them.
+#![allow(clippy::restriction, reason = "test code may panic")]
 #![allow(clippy::unwrap_used, reason = "a failed measurement ends the program")]
 
 #[path = "../tests/net/mod.rs"]
@@ -21,7 +22,7 @@ use swarm_overlay::{Desired, IndexedAssignment, PortMemo};
 
 const NETWORKS: u32 = 2;
 /// Endpoints on each network.
-const MOST: u32 = 50_000;
+const MAX_ENTRIES: u32 = 50_000;
 const FEW: u32 = 500;
 
 struct Tables {
@@ -60,7 +61,7 @@ impl Tables {
 
     fn act(&mut self, word: &str) -> String {
         match word {
-            "fill" => self.fill(MOST),
+            "fill" => self.fill(MAX_ENTRIES),
             "few" => self.fill(FEW),
             "empty" => {
                 self.world.assigned.endpoints.retain(|_, e| e.node == self.world.hosts[0].node);
@@ -78,7 +79,7 @@ impl Tables {
                 let id = self.extra.take().unwrap();
                 self.change(Change::DropEndpoint(id))
             }
-            "raw" => raw::fill(NETWORKS, MOST),
+            "raw" => raw::fill(NETWORKS, MAX_ENTRIES),
             other => format!("{{\"error\":\"unknown word {other}\"}}"),
         }
     }

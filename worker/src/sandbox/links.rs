@@ -11,15 +11,16 @@ use swarm_netns::NetNs;
 use swarm_overlay::local::LocalRefusal;
 use swarm_proto::v1;
 
-/// How long to wait for the assignment that a manager's answer refers to. This is long enough for a new session if the manager is lost.
+/// How long to wait for the assignment that a manager's response refers to. This is long enough for a new session if
+/// the manager is lost.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
 /// How long an answer waits until managers have released the endpoints, so that `network rm` works right after it. If no manager is
-/// reached, the sandbox is removed from this host all the same, and its endpoints are released later.
+/// reached, the sandbox is removed from this host anyway, and its endpoints are released later.
 pub(super) const RELEASE_WAIT: Duration = Duration::from_secs(3);
-/// The most endpoints that managers create in one request.
+/// The maximum number of endpoints that managers create in one request.
 const ENDPOINTS_PER_REQUEST: usize = 32;
 /// How many numbers are tried for `ethN`.
-const MOST_NUMBERS: usize = 1_000;
+const MAX_NUMBERS: usize = 1_000;
 
 impl Link {
     pub(crate) fn new(wanted: WantedEndpoint, ifname: String) -> Self {
@@ -63,12 +64,12 @@ pub(crate) fn pick_ifnames(
         let name = match &one.ifname {
             Some(name) if is_taken(&taken, name) => {
                 return Err(WorkerError::Exists(format!(
-                    "the interface name {name} is taken in the sandbox: choose another with --ifname"
+                    "the interface name \"{name}\" is taken in the sandbox; choose another with `--ifname`"
                 )));
             }
             Some(name) => name.clone(),
             None => {
-                let mut names = (0..MOST_NUMBERS).map(|number| format!("eth{number}"));
+                let mut names = (0..MAX_NUMBERS).map(|number| format!("eth{number}"));
                 let free = names.find(|name| !is_taken(&taken, name) && !asked.contains(name));
                 free.ok_or_else(|| WorkerError::Exists("the sandbox has no free interface name".into()))?
             }
@@ -198,12 +199,12 @@ pub(super) fn endpoint_request(sandbox: &Sandbox, link: &Link) -> v1::NewEndpoin
 /// there gets a name that contains the sandbox's id, and the sandbox's own name as an alias.
 fn ingress_name(sandbox: &Sandbox) -> String {
     /// Leaves room for the id within the 63 characters of a DNS label.
-    const MOST_NAME_CHARACTERS: usize = 50;
-    let name: String = sandbox.name.as_str().chars().take(MOST_NAME_CHARACTERS).collect();
+    const MAX_NAME_CHARACTERS: usize = 50;
+    let name: String = sandbox.name.as_str().chars().take(MAX_NAME_CHARACTERS).collect();
     format!("{name}-{}", sandbox.id.short())
 }
 
-/// Waits until the assignment has reached the revision in a manager's answer.
+/// Waits until the assignment has reached the revision in a manager's response.
 pub(crate) async fn await_revision(host: &WorkerContext, revision: Revision) -> Result<(), WorkerError> {
     if revision == 0 || host.cluster.assignments.reached(revision, ASSIGNMENT_WAIT).await {
         return Ok(());

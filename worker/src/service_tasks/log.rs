@@ -9,16 +9,16 @@ use tokio::time::timeout;
 use tonic::Status;
 
 /// Reading stops once an answer has this many bytes.
-const MOST_BYTES: usize = 512 * 1024;
+const MAX_BYTES: usize = 512 * 1024;
 
-/// Returns the container's output. It is cut off at [`MOST_BYTES`], or when reading takes longer than `within`.
+/// Returns the container's output. It is cut off at [`MAX_BYTES`], or when reading takes longer than `within`.
 pub(crate) async fn read_log(
     host: &WorkerContext,
     asked: &v1::ReadLog,
     within: Duration,
 ) -> Result<v1::LogPiece, Status> {
     let engine = host.task_board.engine_client();
-    let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine runs on this node"))?;
+    let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine is running on this node"))?;
     let refused = |e: DockerError| match e {
         DockerError::Refused { status: 404, message } => Status::not_found(message),
         e => Status::unavailable(e.to_string()),
@@ -33,7 +33,7 @@ pub(crate) async fn read_log(
         let mut answer = docker.read_log(&asked.container, &asked.query).await?;
         while let Some(more) = answer.next().await? {
             piece.data.extend_from_slice(&more);
-            if piece.data.len() >= MOST_BYTES {
+            if piece.data.len() >= MAX_BYTES {
                 piece.is_cut = true;
                 break;
             }

@@ -1,7 +1,7 @@
 //! Runs one task: starts its container, watches it, starts it again and stops it.
 
 use super::supervisor::TASK_LABEL;
-use super::{files, networks};
+use super::{networks, secrets_and_configs};
 use crate::WorkerError;
 use crate::concurrency::turns::in_turn;
 use crate::context::WorkerContext;
@@ -33,7 +33,7 @@ const LONGEST_TURN: Duration = Duration::from_secs(5);
 /// The suffix of the name of a task's previous container, which is kept for its output.
 const PREVIOUS: &str = ".previous";
 /// After a container has failed, reading its output stops at this many bytes.
-const MOST_OUTPUT: usize = 64 * 1024;
+const MAX_OUTPUT: usize = 64 * 1024;
 
 pub(super) struct Runner {
     pub(super) host: Arc<WorkerContext>,
@@ -90,7 +90,11 @@ impl Runner {
             let pause = match self.advance(&task).await {
                 Ok(pause) => pause,
                 Err(e) => {
-                    tracing::debug!("task {} of service {} waits: {e}", task.id.short(), task.service_name);
+                    tracing::debug!(
+                        "task {} of service \"{}\" is waiting: {e}",
+                        task.id.short(),
+                        task.service_name
+                    );
                     RETRY
                 }
             };
@@ -156,14 +160,14 @@ impl Runner {
             Ok(None) => tasks.with(task.id, |known| known.history.note_prepared()),
             Err(StartError::Engine(e)) => return Err(e),
             Err(StartError::NotYet(reason)) => {
-                tracing::debug!("a task of service {} waits: {reason}", task.service_name);
+                tracing::debug!("a task of service \"{}\" is waiting: {reason}", task.service_name);
                 tasks.with(task.id, |known| known.history.note_wait(reason, now + RETRY));
             }
             Err(StartError::Refused(failure, message)) => {
                 // The engine's error may quote the command or a password, and the log goes into bug reports.
                 let reason =
                     if failure == FailureReason::StartError { "see `swarmctl service ps`" } else { &message };
-                tracing::info!("a task of service {} cannot start: {reason}", task.service_name);
+                tracing::info!("a task of service \"{}\" cannot start: {reason}", task.service_name);
                 tasks
                     .with(task.id, |known| known.history.note_refusal(task, policy, (failure, message), now));
             }
@@ -234,7 +238,7 @@ async fn read_output_tail(
 ) -> Result<String, DockerError> {
     let mut log = Vec::new();
     let mut pieces = docker.read_log(container, "stdout=1&stderr=1&tail=3").await?;
-    while log.len() < MOST_OUTPUT
+    while log.len() < MAX_OUTPUT
         && let Some(piece) = pieces.next().await?
     {
         log.extend_from_slice(&piece);
@@ -258,12 +262,13 @@ fn warn_of_host_access(host: &WorkerContext, task: &AssignedTask) {
     {
         let service = &task.service_name;
         tracing::warn!(
-            "a running task of service {service} is not unprivileged, and will not restart on this node: {fields}"
+            "a running task of service \"{service}\" needs host access and will not restart on this node, which runs \
+             only unprivileged tasks: {fields}"
         );
     }
 }
 
-/// Gets everything that can be had before the task's predecessor stops.
+/// Prepares everything that is available before the task's predecessor stops.
 async fn prepare(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask) -> Result<(), StartError> {
     check_host_access(host, task)?;
     fetch_image(host, docker, task).await
@@ -300,7 +305,7 @@ async fn start(
     }
     let networks = networks.map_err(StartError::NotYet)?;
     let here = this_host(host, docker);
-    let files = files::provide(host, task, &here).await?;
+    let files = secrets_and_configs::provide(host, task, &here).await?;
     let request = container_request(task, &here, &networks, &files).map_err(StartError::refused)?;
     fetch_image(host, docker, task).await?;
     in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
@@ -456,7 +461,7 @@ mod tests {
     use super::*;
     use serde_json::{from_value, json};
 
-    /// Regression: the plugin refuses a start that no runner waits for, and that refusal paused good updates.
+    /// Regression: the plugin refuses a start that no runner waits for, and that refusal paused healthy updates.
     #[test]
     fn interrupted_start_is_no_failure() {
         let state_of = |status: &str| {

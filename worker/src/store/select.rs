@@ -58,7 +58,7 @@ pub(crate) fn select_link<'a>(
             Err(WorkerError::Ambiguous { what: "network", reference: reference.into(), matches: more + 1 })
         }
         (None, _) => Err(WorkerError::Precondition(format!(
-            "sandbox {} is not connected to a network {reference:?}",
+            "sandbox \"{}\" is not connected to network {reference:?}",
             sandbox.name
         ))),
     }
@@ -87,6 +87,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn sandbox_is_found_by_id_name_or_unique_prefix() {
         let all = [sandbox(1, "one"), sandbox(2, "two"), sandbox(3, "three")];
         let find = |reference: &str| select(all.iter(), reference, Purpose::Show).map(|s| s.name.to_string());
@@ -100,6 +101,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::string_slice, reason = "the text is ASCII")]
     fn few_letters_change_no_sandbox() {
         let all = [sandbox(1, "one")];
         let find =
@@ -108,6 +110,6 @@ mod tests {
             assert_eq!(find(reference).unwrap(), "one");
         }
         let refused = find(&all[0].id.as_str()[..2]).unwrap_err().to_string();
-        assert!(refused.contains("too short for an id"), "{refused}");
+        assert!(refused.contains("too short for an ID"), "{refused}");
     }
 }

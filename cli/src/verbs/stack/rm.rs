@@ -37,11 +37,11 @@ async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
     }
     wait_until_removed(client, stack, &services, DownNodes::Wait).await?;
     if services.is_empty() && networks.is_empty() && files.is_empty() {
-        return Err(CliError::NotFound(format!("there is no stack {stack}: `swarmctl stack ls` lists them")));
+        return Err(super::not_found(stack));
     }
     for (kind, file) in files {
         let request = v1::RemoveFileRequest {
-            kind: v1::FileKind::from(kind).into(),
+            kind: v1::SecretOrConfigKind::from(kind).into(),
             reference: file.id.clone(),
             request_id: request_id()?,
         };

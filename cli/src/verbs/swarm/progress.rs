@@ -37,19 +37,22 @@ impl Progress {
         self.write(format!("Root rotation {}", rotation_progress(rotation)));
         match self.terminal || self.changed_at.elapsed() < max_stall(rotation) {
             true => Ok(()),
-            false => Err(CliError::Unavailable(stall_message(rotation))),
+            false => {
+                Err(CliError::Unavailable(stall_message(rotation))
+                    .with_help("`swarmctl ca` shows its progress"))
+            }
         }
     }
 
     pub fn done(&mut self) {
-        self.write("rotated: every node has a certificate of the new root CA".to_owned());
+        self.write("rotated: every node has a certificate from the new root CA".to_owned());
         self.end_line();
     }
 
     /// Called after Ctrl-C, which ends the wait but not the rotation.
     pub fn interrupted(&self) {
         self.end_line();
-        say("The rotation continues by itself: `swarmctl ca` and `swarmctl info` show its progress.");
+        say("The rotation continues in the background. `swarmctl ca` and `swarmctl info` show its progress.");
     }
 
     fn write(&mut self, line: String) {
@@ -90,8 +93,7 @@ fn stall_message(rotation: &RootRotation) -> String {
         ));
     }
     format!(
-        "the rotation continues by itself, and both root CAs are valid until it ends: {} of {} nodes have a new \
-         certificate; {}. `swarmctl ca` shows its progress",
+        "the rotation continues in the background, and both root CAs are valid until it finishes. {} of {} nodes have a new certificate; {}",
         rotation.renewed,
         rotation.nodes,
         why.join("; ")
@@ -114,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn f24_missing_nodes_are_named() {
+    fn missing_nodes_are_named() {
         assert_eq!(rotation_progress(&rotation(&["h2"], &[])), "in progress: 4 of 5 nodes, missing: h2");
         let both = rotation(&["h2"], &["h4", "h5"]);
         assert_eq!(
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn f24_wait_for_absent_nodes_ends_without_a_terminal() {
+    fn wait_for_absent_nodes_ends_without_a_terminal() {
         let long_ago = Instant::now().checked_sub(MAX_STALL_ALL_AWAY + Duration::from_secs(1)).unwrap();
         let waits = |terminal, rotation: &RootRotation| {
             let renewed = Some(rotation.renewed);

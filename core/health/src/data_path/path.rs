@@ -2,7 +2,7 @@
 //!
 //! A greeting is a series of hellos that ends with the first answer, or with the answer to a full-sized hello if that
 //! is part of it. Nearly always one hello is enough. Without an answer, another hello follows every 150 ms. An
-//! unanswered hello counts as a miss, but only if the node has shown a sign of life meanwhile, so neither a dead nor a
+//! unanswered hello counts as a miss, but only if the node has shown a sign of life in the meantime, so neither a dead nor a
 //! paused node is reported. Ten misses make a fault. Even if every tenth packet is lost, that happens by chance only
 //! once in 16 million greetings.
 
@@ -28,11 +28,11 @@ const WORRYING_MISSES: u8 = 3;
 /// data-path address answers. So the results are known when a fault is reported.
 const MISSES_OF_TESTS: u8 = 2;
 /// A greeting ends after this many hellos in a row without an answer or a miss, because the node shows no sign of life.
-const MOST_QUIET: u8 = 40;
+const MAX_QUIET: u8 = 40;
 /// The same limit during an examination, and the most turns of such a greeting altogether: a node that is cut
 /// off may show a sign of life now and then. An examination takes six seconds at most.
-const MOST_QUIET_EXAMINED: u8 = 20;
-const MOST_TURNS_EXAMINED: u16 = 30;
+const MAX_QUIET_EXAMINED: u8 = 20;
+const MAX_TURNS_EXAMINED: u16 = 30;
 /// Two nodes greet each other about equally often. If hellos of the other node have arrived in this time, its packets
 /// get through.
 const HEARD_MS: u64 = 60_000;
@@ -49,7 +49,7 @@ const COMMON_SIZES_PER_TURN: usize = 6;
 pub struct Life {
     /// When the last message from the node itself arrived.
     pub heard_ms: Option<u64>,
-    /// Since when the node's present run is known.
+    /// When gossip first saw the node's current incarnation.
     pub since_ms: u64,
     /// The node is suspect or down.
     pub is_doubted: bool,
@@ -85,7 +85,7 @@ pub(super) struct Turn {
     pub sizes: Vec<u16>,
     pub number: u8,
     pub unanswered: u8,
-    /// Ask for a sign of life by way of gossip.
+    /// Probe the node through gossip.
     pub ask: bool,
     /// Find out why the hellos are lost.
     pub test: bool,
@@ -106,7 +106,7 @@ pub(super) struct Path {
     pub largest: Option<u16>,
     /// When the last frame arrived from the node.
     pub heard_ms: Option<u64>,
-    /// The number of the present greeting, or of the last one: an answer may be late.
+    /// The number of the current greeting, or of the last one: an answer may be late.
     number: u32,
     greeting: Option<Greeting>,
     /// A setting of this host that loses packets to or from the node, if the last test found one.
@@ -171,7 +171,7 @@ impl Path {
         self.fault.is_none() && self.largest.is_none() && !self.loss.is_known()
     }
 
-    /// The number of the present greeting.
+    /// The number of the current greeting.
     pub fn number(&self) -> u32 {
         self.number
     }
@@ -179,7 +179,7 @@ impl Path {
     /// When `turn` has to be called, or a greeting begun.
     pub fn next_ms(&self) -> u64 {
         let greeting = self.greeting.as_ref().map(Greeting::next_ms);
-        // The other node counts the hellos of one series at a time, so no greeting begins meanwhile.
+        // The other node counts the hellos of one series at a time, so no greeting begins in the meantime.
         greeting.or(self.loss.next_ms()).unwrap_or(self.due_ms)
     }
 
@@ -189,7 +189,7 @@ impl Path {
         self.greeting = Some(Greeting { began_ms: now, full, ..Greeting::default() });
     }
 
-    /// Makes the present greeting one whose result is awaited, with a full-sized hello.
+    /// Makes the current greeting one whose result is awaited, with a full-sized hello.
     pub fn examine(&mut self, full: u16) {
         if let Some(greeting) = &mut self.greeting {
             greeting.full = Some(full);
@@ -240,7 +240,7 @@ impl Path {
             } else {
                 u8::try_from(greeting.turns).unwrap_or(u8::MAX)
             },
-            // One lost packet is no reason to ask.
+            // One lost packet does not justify a gossip probe.
             ask: greeting.turns > 1 && !greeting.is_answered,
             test: greeting.misses == MISSES_OF_TESTS && misses_before < MISSES_OF_TESTS,
             is_worrying,
@@ -260,16 +260,16 @@ impl Path {
             && [life.heard_ms, self.heard_ms].iter().flatten().any(|at| *at >= greeting.sent_ms)
     }
 
-    /// `None` while the greeting goes on.
+    /// `None` while the greeting continues.
     fn result(&self, greeting: &Greeting, life: &Life) -> Option<Missing> {
         let enough = |is_known: bool, misses: u8| if is_known { MISSES_OF_KNOWN } else { misses };
-        let most_quiet = if greeting.is_examination { MOST_QUIET_EXAMINED } else { MOST_QUIET };
+        let most_quiet = if greeting.is_examination { MAX_QUIET_EXAMINED } else { MAX_QUIET };
         let seems_dead = life.is_doubted && greeting.misses == 0 && !greeting.is_answered;
         if greeting.misses >= enough(self.fault.is_some(), MISSES) {
             Some(Missing::All)
         } else if greeting.partly >= enough(self.largest.is_some(), MISSES_OF_LARGE) {
             Some(Missing::Large)
-        } else if greeting.is_examination && greeting.turns >= MOST_TURNS_EXAMINED && greeting.misses > 0 {
+        } else if greeting.is_examination && greeting.turns >= MAX_TURNS_EXAMINED && greeting.misses > 0 {
             Some(Missing::Undecided)
         } else if greeting.quiet >= most_quiet || seems_dead {
             Some(Missing::Unknown)

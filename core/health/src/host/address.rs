@@ -16,8 +16,8 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use ipnet::IpNet;
 
-/// Addresses that are remembered.
-const MOST_SEEN: usize = 16;
+/// The maximum number of remembered addresses.
+const MAX_SEEN: usize = 16;
 
 /// This node's addresses. Often both are the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl AddressCheck {
         interfaces: &[Interface],
     ) -> Vec<Finding> {
         let NodeAddresses { control, data_path } = addresses;
-        if self.seen.len() > MOST_SEEN {
+        if self.seen.len() > MAX_SEEN {
             self.seen.retain(|ip, _| [control, data_path].contains(ip));
         }
         let mut found = Vec::new();
@@ -108,7 +108,7 @@ impl AddressCheck {
                 "Sandboxes on {host} cannot reach those on hosts that have only {}.",
                 version(ip)
             ),
-            cure: add_address(lost.address, &lost.interface, lost.gateway),
+            fix: add_address(lost.address, &lost.interface, lost.gateway),
             ..Finding::on(node, "address-gone", Severity::Broken)
         })
     }
@@ -128,17 +128,17 @@ impl AddressCheck {
             return found.map(|finding| Finding { breaks, ..finding });
         }
         let (host, moved) = (&node.hostname, rejoin_with_address());
-        let moved = format!("If {host} has another address from now on: `{moved}`");
-        let (what, cure) = match self.seen.get(&ip) {
+        let moved = format!("If the address of {host} has changed permanently, run `{moved}`");
+        let (what, fix) = match self.seen.get(&ip) {
             None if used_for == Use::Control => return None,
             None => (
                 format!("{host} does not have its address {ip}."),
-                format!("Give an interface of {host} this address. {moved}"),
+                format!("Add this address to an interface of {host}. {moved}"),
             ),
             Some(seen) => match interfaces.iter().find(|interface| interface.name == seen.interface) {
                 None => (
                     format!("{host} has lost its interface {}, which had the address {ip}.", seen.interface),
-                    format!("Bring {} back. {moved}", seen.interface),
+                    format!("Restore interface {}. {moved}", seen.interface),
                 ),
                 Some(interface) => {
                     // An interface that is set down loses its IPv6 addresses.
@@ -157,7 +157,7 @@ impl AddressCheck {
             object: ip.to_string(),
             what,
             breaks,
-            cure,
+            fix,
             ..Finding::on(node, "address-gone", Severity::Broken)
         })
     }
@@ -185,7 +185,7 @@ impl Use {
 /// `None` if the interface can be used.
 fn unusable(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) -> Option<Finding> {
     let (host, name) = (&node.hostname, &interface.name);
-    let (code, what, cure) = match (interface.is_up, interface.has_carrier) {
+    let (code, what, fix) = match (interface.is_up, interface.has_carrier) {
         (true, true) => {
             let address = interface.address(ip).filter(|_| interface.refused.contains(&ip))?;
             (
@@ -194,7 +194,7 @@ fn unusable(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) 
                     "Another machine had the address {ip} first, so the kernel of {host} does not use it on {name}."
                 ),
                 format!(
-                    "Give the other machine another address. Then run on {host}: `{}`",
+                    "Assign a different address to the other machine. Then run on {host}: `{}`",
                     add_address_again(address, name)
                 ),
             )
@@ -210,7 +210,7 @@ fn unusable(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) 
             set_up(name, Some(seen.address).filter(|_| interface.address(ip).is_none()), seen.gateway),
         ),
     };
-    Some(Finding { object: ip.to_string(), what, cure, ..Finding::on(node, code, Severity::Broken) })
+    Some(Finding { object: ip.to_string(), what, fix, ..Finding::on(node, code, Severity::Broken) })
 }
 
 #[cfg(test)]
@@ -235,7 +235,7 @@ mod tests {
         let gone = Interface { addresses: vec![], ..eth0("10.88.0.1/24") };
         let found = check.check(&node(), one, &[gone]);
         assert_eq!(
-            (codes(&found), found[0].cure.as_str()),
+            (codes(&found), found[0].fix.as_str()),
             (vec!["address-gone"], "ip address add 10.88.0.1/24 dev eth0")
         );
         // The kernel removes the default route with the address, so the command brings it back too.
@@ -243,7 +243,7 @@ mod tests {
         assert!(check.check(&node(), one, &[routed]).is_empty());
         let gone = Interface { addresses: vec![], ..eth0("10.88.0.1/24") };
         assert_eq!(
-            check.check(&node(), one, &[gone])[0].cure,
+            check.check(&node(), one, &[gone])[0].fix,
             "ip address add 10.88.0.1/24 dev eth0 && ip route replace default via 10.88.0.9 dev eth0"
         );
         let found = check.check(&node(), one, &[]);
@@ -258,7 +258,7 @@ mod tests {
         let down = Interface { is_up: false, has_carrier: false, addresses: vec![], ..eth0("fd00::1/64") };
         let found = check.check(&node(), one, &[down]);
         assert_eq!(
-            (codes(&found), found[0].cure.as_str()),
+            (codes(&found), found[0].fix.as_str()),
             (vec!["interface-down"], "ip link set eth0 up && ip address replace fd00::1/64 dev eth0")
         );
         let unplugged = Interface { has_carrier: false, ..eth0("fd00::1/64") };
@@ -270,11 +270,11 @@ mod tests {
         let refused = Interface { refused: vec!["fd00::1".parse().unwrap()], ..eth0("fd00::1/64") };
         let found = AddressCheck::default().check(&node(), addresses("fd00::1", "fd00::1"), &[refused]);
         assert_eq!(codes(&found), [DUPLICATE_ADDRESS]);
-        assert!(found[0].cure.ends_with("; ip address add fd00::1/64 dev eth0`"), "{found:?}");
+        assert!(found[0].fix.ends_with("; ip address add fd00::1/64 dev eth0`"), "{found:?}");
     }
 
     #[test]
-    fn control_address_of_a_nat_gateway_is_no_finding() {
+    fn control_address_of_a_nat_gateway_is_not_reported() {
         let (mut check, nat) = (AddressCheck::default(), addresses("203.0.113.7", "10.88.0.1"));
         assert!(check.check(&node(), nat, &[eth0("10.88.0.1/24")]).is_empty());
         // VXLAN packets cannot leave from an address that the host does not have.
@@ -297,7 +297,7 @@ mod tests {
         let found =
             check.check_replaced(&node(), addresses(six, six), &left, core::slice::from_ref(&peer)).unwrap();
         assert_eq!(
-            found.cure,
+            found.fix,
             "ip address add 10.88.0.1/24 dev eth0 && ip route replace default via 10.88.0.9 dev eth0"
         );
         assert!(check.check_replaced(&node(), addresses(six, six), &[both], &[peer]).is_none());

@@ -5,7 +5,7 @@
 
 use crate::{Finding, NodeRef, Severity};
 use alloc::format;
-use alloc::string::String;
+use swarm_model::duration::approximate_ms;
 
 const FIRES_MS: u64 = 60_000;
 const CLEARS_MS: u64 = 30_000;
@@ -39,11 +39,10 @@ impl ClockCheck {
         let way = if clock.ahead_ms < 0 { "behind" } else { "ahead of" };
         let manager = clock.manager.as_ref().map_or("its manager", |manager| &manager.hostname);
         let (severity, breaks) = match off_ms {
-            HARMFUL_MS.. => (Severity::Broken, "Certificates count as expired, or as not valid yet."),
+            HARMFUL_MS.. => (Severity::Broken, "Certificates are rejected as expired or not yet valid."),
             _ => (
                 Severity::Risk,
-                "Logs and events have wrong times. From half an hour on, certificates count as expired, or as \
-                 not valid yet.",
+                "Logs and events have wrong timestamps. At a skew of 30 minutes or more, certificates are rejected as expired or not yet valid.",
             ),
         };
         let other = match &clock.manager {
@@ -52,21 +51,11 @@ impl ClockCheck {
         };
         Some(Finding {
             other: clock.manager.clone(),
-            what: format!("The clock of {host} is {} {way} that of {manager}.", span(off_ms)),
+            what: format!("The clock of {host} is {} {way} that of {manager}.", approximate_ms(off_ms)),
             breaks: breaks.into(),
-            cure: format!("Let {other} take their time from an NTP server, for example with chrony."),
+            fix: format!("Synchronize the clocks of {other} with NTP, for example with chrony."),
             ..Finding::on(node, "clock", severity)
         })
-    }
-}
-
-/// Formats a duration: `2 h 5 min`, `47 min`, `1 min 30 s`.
-fn span(ms: u64) -> String {
-    let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
-    match (hours, minutes) {
-        (0, 0..10) => format!("{minutes} min {seconds} s"),
-        (0, _) => format!("{minutes} min"),
-        _ => format!("{hours} h {minutes} min"),
     }
 }
 
@@ -91,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_difference_is_no_finding() {
+    fn unknown_difference_is_not_reported() {
         assert_eq!(ClockCheck::default().check(&node(), None), None);
     }
 }

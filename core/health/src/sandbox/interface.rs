@@ -37,11 +37,11 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
     found.extend(read.foreign.iter().map(|ForeignAddress { address, interface, owner }| Finding {
         object: format!("{sandbox} {}", address.addr()),
         what: format!(
-            "{sandbox} on {host} has the address {}, which belongs to {owner}, on its interface {interface}.",
+            "Sandbox \"{sandbox}\" on {host} has the address {}, which belongs to \"{owner}\", on its interface {interface}.",
             address.addr()
         ),
-        breaks: format!("{sandbox} cannot reach {owner}, because it sends packets for {owner} to itself."),
-        cure: remove_foreign_address(read.place(), *address, interface),
+        breaks: format!("\"{sandbox}\" cannot reach \"{owner}\" because it delivers packets for that address to itself."),
+        fix: remove_foreign_address(read.workload(), *address, interface),
         ..Finding::on(node, "foreign-address", Severity::Broken)
     }));
     let has_default = |route: &IpNet| route.prefix_len() == 0 && route.addr().is_ipv4();
@@ -49,9 +49,9 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
     if read.needs_default_route && !leads_outside {
         found.push(Finding {
             object: sandbox.clone(),
-            what: format!("{sandbox} on {host} has no default route, although swarmd has set one."),
-            breaks: format!("{sandbox} cannot reach the outside."),
-            cure: restored(sandbox),
+            what: format!("Sandbox \"{sandbox}\" on {host} has no default route, although swarmd added one."),
+            breaks: format!("\"{sandbox}\" cannot reach external networks."),
+            fix: restored(sandbox),
             ..Finding::on(node, "no-default-route", Severity::Broken)
         });
     }
@@ -72,16 +72,18 @@ fn check_given(node: &NodeRef, read: &SandboxReading, given: &GivenInterface) ->
     let (host, sandbox) = (&node.hostname, &read.name);
     Some(Finding {
         object: format!("{sandbox} {name}"),
-        what: format!("The interface {name} of {sandbox} on {host} {state}, although swarmd has set it up."),
-        breaks: format!("{sandbox} cannot reach others on {network}, and is not reached there."),
-        cure: restored(sandbox),
+        what: format!(
+            "The interface {name} of sandbox \"{sandbox}\" on {host} {state}, although swarmd configured it."
+        ),
+        breaks: format!("\"{sandbox}\" is disconnected from network \"{network}\"."),
+        fix: restored(sandbox),
         ..Finding::on(node, "sandbox-interface", Severity::Broken)
     })
 }
 
 fn restored(sandbox: &str) -> String {
     format!(
-        "Stop the program in {sandbox} that changes its interfaces and routes. swarmd then restores them."
+        "Stop the program in \"{sandbox}\" that changes its interfaces and routes. swarmd then restores them."
     )
 }
 
@@ -111,7 +113,7 @@ mod tests {
         let foreign = [ForeignAddress { address, interface: "lo".into(), owner: "db".into() }].into();
         let found = check(&node(), &SandboxReading { foreign, ..healthy() });
         assert_eq!(codes(&found), ["foreign-address"]);
-        assert_eq!(found[0].cure, "swarmctl exec web -- ip address del 10.0.1.7/32 dev lo");
+        assert_eq!(found[0].fix, "swarmctl exec web -- ip address del 10.0.1.7/32 dev lo");
     }
 
     #[test]

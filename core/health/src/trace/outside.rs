@@ -1,4 +1,4 @@
-//! The steps from a sandbox to an address that no endpoint has: through the host, to the outside or to the host itself.
+//! The steps from a sandbox to an address that no endpoint has: through the host, to external networks or to the host itself.
 
 use super::path::{CapturePoint, HostView, dropped_inside};
 use super::port::Reply;
@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use swarm_model::HostPort;
 
-/// The way to an address outside, and what was seen there.
+/// The path to an external address, and what was seen there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutsidePath<'a> {
     pub from: &'a End,
     pub target: IpAddr,
-    /// The sandbox has a port on the gateway bridge. Containers do not: their engine provides the way out.
+    /// The sandbox has a port on the gateway bridge. Containers do not: their engine provides egress.
     pub has_gateway: bool,
     /// The address belongs to the sandbox's own host.
     pub is_host: bool,
@@ -39,14 +39,14 @@ impl OutsidePath<'_> {
         let has_come_out =
             has_left || self.sender.requests.contains(&CapturePoint::Port) || !self.has_gateway;
         if !is_answered && !has_come_out {
-            let result = format!("no packet comes out of {}", from.name);
+            let result = format!("no packet leaves {}", from.name);
             return Vec::from([dropped_inside(StepName::Sent, result, from, self.sender.rule.as_ref())]);
         }
         let mut steps = Vec::new();
         if self.has_gateway {
             steps.push(Step::passed(
                 StepName::SourceCheck,
-                format!("{} accepts the packets of {}", from.host, from.name),
+                format!("{} accepts packets from {}", from.host, from.name),
             ));
         }
         if !is_answered && !has_left {
@@ -65,7 +65,7 @@ impl OutsidePath<'_> {
                 Step::passed(StepName::Delivered, format!("to {} itself, which has {target}", from.host))
             }
             (Some((interface, source)), false) => {
-                Step::passed(StepName::Leaves, format!("{} by {interface}, from {source}", from.host))
+                Step::passed(StepName::Leaves, format!("{} via {interface}, from {source}", from.host))
             }
             (None, false) => Step::passed(StepName::Leaves, from.host.clone()),
         });
@@ -79,15 +79,15 @@ impl OutsidePath<'_> {
 
     fn not_leaving(&self) -> Step {
         let from = self.from;
-        let failed = |cause, cure| {
-            Step::failed(StepName::Leaves, format!("no packet leaves {}", from.host), cause, cure)
+        let failed = |cause, fix| {
+            Step::failed(StepName::Leaves, format!("no packet leaves {}", from.host), cause, fix)
         };
         match (&self.sender.rule, self.blocked) {
             (Some(rule), _) => failed(
                 format!("the firewall of {} drops them: {}", from.host, rule.describe()),
                 from.on_host(&rule.accept_both_ways(self.target, self.has_gateway)),
             ),
-            (None, [found, ..]) => failed(String::from(found.cause()), from.on_host(&found.cure)),
+            (None, [found, ..]) => failed(String::from(found.cause()), from.on_host(&found.fix)),
             (None, []) => failed(
                 format!("{} does not forward them: a firewall drops them, or there is no route", from.host),
                 from.on_host(&format!("ip route get {}; nft list ruleset", self.target)),
@@ -103,7 +103,9 @@ impl OutsidePath<'_> {
             Reply::Refused => Step::failed(
                 StepName::Port,
                 format!("{port} is refused"),
-                format!("no program at {target} listens on port {port}, or a firewall there refuses it"),
+                format!(
+                    "no program at {target} listens on port {port}, or a firewall there rejects the connection"
+                ),
                 "start the program there, or use another port",
             ),
             Reply::Silent | Reply::Unreachable => self.not_answered(StepName::Port),
@@ -113,49 +115,49 @@ impl OutsidePath<'_> {
     /// The failure if nothing came back.
     fn not_answered(&self, name: StepName) -> Step {
         let (from, target) = (self.from, self.target);
-        let result = format!("{target} does not answer");
+        let result = format!("{target} does not reply");
         if self.is_host {
-            let cause = format!("the firewall of {} drops what its sandboxes send to it", from.host);
+            let cause = format!("the firewall of {} drops traffic from its sandboxes to the host", from.host);
             return match &self.sender.rule {
                 Some(rule) => {
-                    let cure = from.on_host(&rule.accept(&format!("ip daddr {target}")));
-                    Step::failed(name, result, format!("{cause}: {}", rule.describe()), cure)
+                    let fix = from.on_host(&rule.accept(&format!("ip daddr {target}")));
+                    Step::failed(name, result, format!("{cause}: {}", rule.describe()), fix)
                 }
                 None => {
-                    let cure = from.on_host("nft list ruleset (look at the chains for input)");
-                    Step::failed(name, result, cause, cure)
+                    let fix = from.on_host("nft list ruleset (check the input chains)");
+                    Step::failed(name, result, cause, fix)
                 }
             };
         }
         if self.sender.answers.contains(&CapturePoint::Port) {
-            let result = format!("{target} answers, and {} drops the answer", from.name);
+            let result = format!("{target} replies, but {} drops the reply", from.name);
             return dropped_inside(name, result, from, self.sender.rule.as_ref());
         }
         match (self.is_host_answered, &self.sender.rule, self.blocked) {
             (Some(true), Some(rule), _) => Step::failed(
                 name,
                 result,
-                format!("the firewall of {} drops the answers: {}", from.host, rule.describe()),
+                format!("the firewall of {} drops the replies: {}", from.host, rule.describe()),
                 from.on_host(&rule.accept_both_ways(target, self.has_gateway)),
             ),
             (Some(true), None, [found, ..]) => {
-                Step::failed(name, result, found.cause(), from.on_host(&found.cure))
+                Step::failed(name, result, found.cause(), from.on_host(&found.fix))
             }
             (Some(true), None, []) => Step::failed(
                 name,
                 result,
                 format!(
-                    "{0} itself gets an answer, so {0} or the network beyond it drops what sandboxes send or get",
+                    "{0} itself gets a reply, so {0} or the network beyond it drops sandbox traffic",
                     from.host
                 ),
-                from.on_host("nft list ruleset (look at the chains for forwarded packets)"),
+                from.on_host("nft list ruleset (check the forward chains)"),
             ),
             (Some(false), ..) => Step::failed(
                 name,
                 result,
-                format!("{} itself gets no answer either, so this is not about the sandbox", from.host),
+                format!("{} itself gets no reply either, so the sandbox is not the cause", from.host),
                 format!(
-                    "check that {target} is the right address and is up, and the firewalls between {} and it",
+                    "check that {target} is the right address and is up, and check the firewalls between it and {}",
                     from.host
                 ),
             ),
@@ -172,7 +174,7 @@ impl OutsidePath<'_> {
 #[cfg(test)]
 mod tests {
     use super::super::step::Rule;
-    use super::super::tests::{cause, cure, end};
+    use super::super::tests::{cause, end, fix};
     use super::*;
     use crate::NodeRef;
     use crate::host::{Obstacle, WayOut};
@@ -201,7 +203,7 @@ mod tests {
         let from = end("a", "h1");
         let steps = path(&from).steps(true);
         assert!(steps.iter().all(|step| step.failure.is_none()) && steps.len() == 3, "{steps:?}");
-        assert_eq!(steps[1].result, "h1 by eth0, from 10.88.0.1");
+        assert_eq!(steps[1].result, "h1 via eth0, from 10.88.0.1");
         let steps = OutsidePath { is_host: true, ..path(&from) }.steps(true);
         assert!(steps[1].result.contains("h1 itself"), "{steps:?}");
     }
@@ -214,10 +216,10 @@ mod tests {
         let held = OutsidePath { left_by: None, ..path(&from) };
         let step = last(&held);
         assert_eq!(step.name, StepName::Leaves);
-        assert!(cure(&step).contains("on h1: ip route get 192.0.2.9"), "{step:?}");
+        assert!(fix(&step).contains("on h1: ip route get 192.0.2.9"), "{step:?}");
         let blocked = blocked(false, Obstacle::Unreadable { error: "no".into() });
         let step = last(&OutsidePath { blocked: &blocked, ..held });
-        assert!(cure(&step).starts_with("on h1: Find what turns it off"), "{step:?}");
+        assert!(fix(&step).starts_with("on h1: Find what disables IP forwarding"), "{step:?}");
     }
 
     /// What the host knows about the way of packets that leave by eth0.
@@ -235,13 +237,13 @@ mod tests {
         let silent = OutsidePath { is_host_answered: Some(true), ..path(&from) };
         let step = last(&OutsidePath { blocked: &off("eth0"), ..silent.clone() });
         assert_eq!(cause(&step), "Forwarding is off for the interface eth0 of h1");
-        assert_eq!(cure(&step), "on h1: sysctl -w net.ipv4.conf.eth0.forwarding=1");
+        assert_eq!(fix(&step), "on h1: sysctl -w net.ipv4.conf.eth0.forwarding=1");
         assert_eq!(off("eth1"), [], "the packets do not leave by it");
     }
 
-    /// Regression: the cure let only the requests through.
+    /// Regression: the fix let only the requests through.
     #[test]
-    fn cure_of_a_firewall_lets_requests_and_answers_pass() {
+    fn fix_of_a_firewall_lets_requests_and_answers_pass() {
         let from = end("a", "h1");
         let dropped = |text: &str| HostView {
             rule: Some(Rule {
@@ -258,14 +260,14 @@ mod tests {
             let step = last(lost);
             assert!(cause(&step).contains("the policy of chain forward in table ip own"), "{step:?}");
             assert_eq!(
-                cure(&step),
+                fix(&step),
                 "on h1: nft insert rule ip own forward iifname swarm_gwbridge accept && nft insert rule ip own \
                  forward oifname swarm_gwbridge accept"
             );
         }
         let step = last(&OutsidePath { sender: dropped("ip daddr 192.0.2.9 drop"), ..requests });
         for direction in ["ip daddr 192.0.2.9 accept", "ip saddr 192.0.2.9 accept"] {
-            assert!(cure(&step).contains(direction), "{step:?}");
+            assert!(fix(&step).contains(direction), "{step:?}");
         }
     }
 
@@ -274,15 +276,15 @@ mod tests {
         let from = end("a", "h1");
         let sender = HostView { answers: [CapturePoint::Port].into(), ..path(&from).sender };
         let step = last(&OutsidePath { is_host_answered: Some(true), sender, ..path(&from) });
-        assert!(cause(&step).contains("inside of a"), "{step:?}");
+        assert!(cause(&step).contains("inside a"), "{step:?}");
     }
 
     #[test]
     fn silence_outside_is_compared_with_the_host() {
         let from = end("a", "h1");
         for (host, said) in [
-            (Some(true), "h1 itself gets an answer"),
-            (Some(false), "not about the sandbox"),
+            (Some(true), "h1 itself gets a reply"),
+            (Some(false), "the sandbox is not the cause"),
             (None, "is down"),
         ] {
             let step = last(&OutsidePath { is_host_answered: host, ..path(&from) });
@@ -300,6 +302,9 @@ mod tests {
         assert_eq!(path(&from).port(port, Reply::Open).failure, None);
         assert!(cause(&path(&from).port(port, Reply::Refused)).contains("192.0.2.9 listens on port 80/tcp"));
         let step = OutsidePath { is_host_answered: Some(false), ..path(&from) }.port(port, Reply::Silent);
-        assert!(step.name == StepName::Port && cause(&step).contains("not about the sandbox"), "{step:?}");
+        assert!(
+            step.name == StepName::Port && cause(&step).contains("the sandbox is not the cause"),
+            "{step:?}"
+        );
     }
 }

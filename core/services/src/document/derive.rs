@@ -1,10 +1,11 @@
-//! Derives from a spec the values that managers decide by.
+//! Derives from a spec the values that managers base their decisions on.
 
 use super::error::DocumentError;
-use crate::files::read_uses;
+use crate::secrets_and_configs::read_uses;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use swarm_model::typed::yes_or_no;
 use swarm_model::{
     Constraint, Discovery, DnsName, PlacementRules, Platform, Protocol, PublishMode, Resources,
     ServiceNetwork, ServicePort, ServiceSpec as StoredSpec, UpdateRules,
@@ -22,7 +23,10 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
     Ok(StoredSpec {
         name: service_name(&spec.name)?,
         labels: spec.labels.clone().into(),
-        mode: spec.mode.resolve().ok_or_else(|| DocumentError::invalid("it must have one mode"))?,
+        mode: spec
+            .mode
+            .resolve()
+            .ok_or_else(|| DocumentError::invalid("a service must have exactly one mode"))?,
         networks,
         ports: spec.endpoint.ports.iter().map(port).collect::<Result<_, _>>()?,
         discovery: spec.endpoint.mode.unwrap_or(Discovery::VirtualAddress),
@@ -32,7 +36,7 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
         update: update_rules(&spec.update)?,
         rollback: update_rules(&spec.rollback)?,
         local_volumes: task.local_volumes(),
-        leaves_volumes: spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| is_true(value)),
+        leaves_volumes: spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true)),
         has_host_rights: !task.host_access().is_empty(),
         document: document.to_json().to_string().into(),
         template: task.to_json().to_string().into(),
@@ -84,16 +88,12 @@ fn in_millionths(ratio: f64) -> u32 {
     (ratio * 1_000_000.0 + 0.5) as u32
 }
 
-fn is_true(value: &str) -> bool {
-    matches!(value.trim().to_ascii_lowercase().as_str(), "true" | "1" | "yes" | "on")
-}
-
 fn port(port: &Port) -> Result<ServicePort, DocumentError> {
     let protocol = match port.protocol {
         PortProtocol::Tcp => Protocol::Tcp,
         PortProtocol::Udp => Protocol::Udp,
         PortProtocol::Sctp => {
-            return Err(DocumentError::NotSupported("ports can be published with tcp or udp, not with sctp"));
+            return Err(DocumentError::NotSupported("sctp ports cannot be published; use tcp or udp"));
         }
     };
     if port.target == 0 {

@@ -1,13 +1,13 @@
 //! Why a service is rejected.
 
 use crate::container::FieldError;
-use crate::files::FileError;
+use crate::secrets_and_configs::SecretOrConfigError;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use swarm_model::{ConstraintError, DnsName};
 use swarm_spec::{ParseError, SpecTooLarge};
 
-/// The texts are those of Docker where it has one, because scripts look for them. They reach the audit log, so they quote only what
+/// The messages match Docker's where it has one, because scripts look for them. They reach the audit log, so they quote only what
 /// identifies an object: a name, an image, a mount point or a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentError {
@@ -46,7 +46,7 @@ pub enum DocumentError {
     #[error(transparent)]
     Constraint(#[from] Box<ConstraintError>),
     #[error(transparent)]
-    File(#[from] FileError),
+    File(#[from] SecretOrConfigError),
     #[error("invalid template in service {0}: {1}")]
     Placeholder(DnsName, FieldError),
     #[error("{0}")]

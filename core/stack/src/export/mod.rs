@@ -7,18 +7,14 @@ mod verify;
 mod yaml;
 
 use crate::stack::IMAGE;
-use alloc::borrow::ToOwned;
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::{Map, Value as Json, json};
 use service::Keys;
-use swarm_model::{FileKind, STACK_LABEL};
+use std::collections::BTreeMap;
+use swarm_model::{STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
 use unique::{UniqueNames, file_stem};
 
-/// The stack of services that belong to none.
+/// The stack name for services that are not in a stack.
 const OTHERS: &str = "others";
 
 /// The objects of a running swarm, as Docker's API lists them.
@@ -42,7 +38,7 @@ pub struct Exported {
     pub notes: Vec<String>,
 }
 
-/// The stacks by their names.
+/// Exports each stack, in the order of their names in the swarm.
 pub fn export(running: &Running) -> Vec<Exported> {
     let mut stacks: BTreeMap<&str, Vec<&ServiceSpec>> = BTreeMap::new();
     for spec in &running.services {
@@ -90,7 +86,7 @@ fn one_stack(
     config_files: &mut UniqueNames,
 ) -> Exported {
     if stack != names.stack {
-        names.notes.push(format!("the stack {:?} gets the name {stack}", names.stack));
+        names.notes.push(format!("stack {:?} is renamed to \"{stack}\"", names.stack));
     }
     let (mut services, mut by_key) = (Map::new(), BTreeMap::new());
     for spec in specs {
@@ -99,7 +95,7 @@ fn one_stack(
         if format!("{stack}_{key}") != name {
             names
                 .notes
-                .push(format!("service {name} gets the name {stack}_{key}; others still reach it as {key}"));
+                .push(format!("service \"{name}\" is renamed to \"{stack}_{key}\"; other services still reach it as \"{key}\""));
         }
         services.insert(key.clone(), service::describe(&key, spec, &mut names));
         by_key.insert(key, *spec);
@@ -121,7 +117,7 @@ enum Section {
     Services,
     Networks,
     Volumes,
-    Files(FileKind),
+    Files(SecretOrConfigKind),
 }
 
 /// Collects the networks, volumes and files that the services of a stack refer to.
@@ -132,8 +128,8 @@ struct Names<'r> {
     keys: BTreeMap<Section, UniqueNames>,
     networks: Keys,
     volumes: Keys,
-    /// The keys in the file by the names in the swarm.
-    files: BTreeMap<(FileKind, String), String>,
+    /// Maps names in the swarm to keys in the file.
+    files: BTreeMap<(SecretOrConfigKind, String), String>,
     notes: Vec<String>,
 }
 
@@ -158,7 +154,7 @@ impl<'r> Names<'r> {
         self.keys.entry(section).or_default().choose(name, key)
     }
 
-    fn file(&mut self, kind: FileKind, name: &str) -> String {
+    fn file(&mut self, kind: SecretOrConfigKind, name: &str) -> String {
         let key = self.key(Section::Files(kind), name);
         self.files.insert((kind, name.to_owned()), key.clone());
         key
@@ -169,13 +165,13 @@ impl<'r> Names<'r> {
         let (mut secrets, mut configs, mut files) = (Keys::default(), Keys::default(), Vec::new());
         for ((kind, name), key) in &self.files {
             let specs = self.running.configs.iter().map(|config| get(config, "Spec"));
-            let mut specs =
-                specs.filter(|spec| *kind == FileKind::Config && get(spec, "Name") == name.as_str());
+            let mut specs = specs
+                .filter(|spec| *kind == SecretOrConfigKind::Config && get(spec, "Name") == name.as_str());
             let Some((spec, data)) = specs.find_map(|spec| Some((spec, spec.get("Data")?.as_str()?))) else {
-                let list = if *kind == FileKind::Secret { &mut secrets } else { &mut configs };
+                let list = if *kind == SecretOrConfigKind::Secret { &mut secrets } else { &mut configs };
                 list.put(key, json!({ "name": name, "external": true }));
                 let command = format!("swarmctl {kind} create {} FILE", shell_word(name));
-                self.notes.push(format!("{kind} {name} cannot be read: create it with `{command}`"));
+                self.notes.push(format!("{kind} \"{name}\" cannot be exported; create it with `{command}`"));
                 continue;
             };
             let is_new = !config_files.has(name);
@@ -207,7 +203,7 @@ impl<'r> Names<'r> {
         key
     }
 
-    /// Writes the networks of a service. `service`: its key, by which others always find it.
+    /// Writes the networks of a service. `service` is its key, which other services can always resolve.
     fn attach(&mut self, service: &str, attached: &[NetworkAttachment], keys: &mut Keys) {
         let mut networks = Map::new();
         for one in attached {
@@ -244,7 +240,9 @@ impl<'r> Names<'r> {
             let flags: String =
                 flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
             let command = format!("swarmctl network create{flags} {}", shell_word(name));
-            self.notes.push(format!("network {name} belongs to no single stack: create it with `{command}`"));
+            self.notes.push(format!(
+                "network \"{name}\" does not belong to a single stack; create it with `{command}`"
+            ));
             return json!({ "name": name, "external": true });
         }
         let mut network = Keys::default();

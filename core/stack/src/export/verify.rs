@@ -4,14 +4,11 @@ use super::network_name;
 use crate::inputs::{Inputs, Source};
 use crate::load::read_stack;
 use crate::stack::{IMAGE, Stack};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::Value as Json;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::STACK_LABEL;
 use swarm_spec::object::join;
-use swarm_spec::{ContainerSpec, Field, FileTarget, ServiceSpec, Style, capability_name, image};
+use swarm_spec::{ContainerSpec, Field, SecretOrConfigTarget, ServiceSpec, Style, capability_name, image};
 
 /// Returns a note for each difference. `services` are by their keys in the file, `networks` as Docker's API lists them.
 pub fn differences(
@@ -33,7 +30,7 @@ pub fn differences(
         Err((sources, problems)) => {
             return problems
                 .iter()
-                .map(|one| format!("edit the file first: {}", Stack::show(&sources, one)))
+                .map(|one| format!("{} (fix this before deploying)", Stack::show(&sources, one)))
                 .collect();
         }
     };
@@ -48,7 +45,7 @@ pub fn differences(
         let mut paths = Vec::new();
         collect_differences("", &before, &after, &mut paths);
         (!paths.is_empty()).then(|| {
-            format!("service {name} differs in what a stack file cannot express: {}", paths.join(", "))
+            format!("service \"{name}\" has settings that a stack file cannot express: {}", paths.join(", "))
         })
     };
     read.services.into_iter().filter_map(compare).collect()
@@ -72,7 +69,7 @@ fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
     let mut spec = ServiceSpec { name: String::new(), ..spec.with_defaults() };
     remove_own(&mut spec.labels);
     spec.endpoint.ports.sort_by_key(|port| (port.published, port.target));
-    let (legacy, task) = (core::mem::take(&mut spec.legacy_networks), &mut spec.task);
+    let (legacy, task) = (std::mem::take(&mut spec.legacy_networks), &mut spec.task);
     if task.networks.is_empty() {
         task.networks = legacy;
     }
@@ -106,7 +103,7 @@ fn normalize_container(container: &mut ContainerSpec) {
     container.secrets.sort_by(|one, other| one.name.cmp(&other.name));
     container.configs.sort_by(|one, other| one.name.cmp(&other.name));
     let secrets = container.secrets.iter_mut().map(|one| (&mut one.id, &mut one.file));
-    for (id, FileTarget { uid, gid, .. }) in
+    for (id, SecretOrConfigTarget { uid, gid, .. }) in
         secrets.chain(container.configs.iter_mut().map(|one| (&mut one.id, &mut one.file)))
     {
         id.clear();

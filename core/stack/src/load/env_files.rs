@@ -13,10 +13,7 @@ use crate::keys;
 use crate::merge::{merge, pairs_to_map};
 use crate::variables::Expander;
 use crate::yaml::{Entry, Node, Size, Value};
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::BTreeMap;
 
 /// The top-level key that chooses the format. Compose and Docker ignore it.
 pub const FORMAT_KEY: &str = "x-env-file-format";
@@ -63,7 +60,7 @@ impl Loader<'_> {
             for (line, difference) in differences {
                 let help = match Some(line) == last {
                     true => format!(
-                        ". To read env files as Compose does, {USE_COMPOSE}; the format `docker` keeps the values and hides these notes"
+                        ". To read env files as Compose does, {USE_COMPOSE}; the `docker` format keeps the values and hides these notes"
                     ),
                     false => String::new(),
                 };
@@ -100,7 +97,7 @@ impl Loader<'_> {
             fields.read("format", "raw", |text| (text == "raw").then_some(Format::Raw)).unwrap_or(format);
         fields.finish();
         if path.is_none() {
-            self.findings.error(item.at, "env_file needs path");
+            self.findings.error(item.at, "an `env_file` entry requires `path`");
         }
         Some((path.filter(|path| is_required || (self.inputs.exists)(path))?, format))
     }

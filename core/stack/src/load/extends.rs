@@ -8,10 +8,7 @@ use crate::keys;
 use crate::merge::{apply_tags, merge};
 use crate::variables::Lookup;
 use crate::yaml::{Node, Value};
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A service of the file with this path, or of the document that is being resolved.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,10 +40,9 @@ impl Loader<'_> {
         }
         let id = |name: &String| ServiceId { file: None, name: name.clone() };
         for entry in services.iter_mut() {
-            bases.services.insert(
-                id(&entry.key),
-                core::mem::replace(&mut entry.node, Node::new(entry.at, Value::Null)),
-            );
+            bases
+                .services
+                .insert(id(&entry.key), std::mem::replace(&mut entry.node, Node::new(entry.at, Value::Null)));
         }
         let earlier = match earlier.and_then(|root| root.get("services")).map(|node| &node.value) {
             Some(Value::Map(entries)) => {
@@ -79,17 +75,17 @@ impl Loader<'_> {
                 let (name, base) = (&id.name, &base.name);
                 self.findings.error(
                     extends.at,
-                    format!("service {name} cannot extend {base}: they extend each other in a circle"),
+                    format!("service \"{name}\" cannot extend \"{base}\": circular reference"),
                 );
                 return None;
             }
-            chain.push((core::mem::replace(&mut id, base), extends.at));
+            chain.push((std::mem::replace(&mut id, base), extends.at));
         }
         while let Some((child, at)) = chain.pop() {
             let in_earlier = || earlier.get(id.name.as_str()).copied().filter(|_| id.file.is_none());
             let Some(base) = bases.services.get(&id).or_else(in_earlier) else {
-                let place = id.file.map(|file| format!(" in {file}")).unwrap_or_default();
-                self.findings.error(at, format!("there is no service {}{place} to extend", id.name));
+                let place = id.file.map(|file| format!(" in \"{file}\"")).unwrap_or_default();
+                self.findings.error(at, format!("cannot extend service \"{}\": not found{place}", id.name));
                 return None;
             };
             self.spend(at, base.size())?;
@@ -123,7 +119,8 @@ impl Loader<'_> {
             }
         };
         let Some(name) = name else {
-            self.findings.error(extends.at, "extends needs service: the name of the service to extend");
+            self.findings
+                .error(extends.at, "`extends` requires `service`, the name of the service to extend");
             return None;
         };
         let Some(path) = path else { return Some(ServiceId { file: child.file.clone(), name }) };

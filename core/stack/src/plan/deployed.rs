@@ -1,9 +1,7 @@
 //! The cluster's objects before a deploy.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec::Vec;
-use swarm_model::{FileKind, NetworkSpec, SLOTS_LEVEL, STACK_LABEL};
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::{NetworkSpec, SLOTS_LEVEL, STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::{Driver, ServiceSpec};
 
 /// All maps are by name.
@@ -12,7 +10,7 @@ pub struct Deployed {
     pub feature_level: u32,
     pub nodes: u32,
     pub networks: BTreeMap<String, NetworkSpec>,
-    pub files: BTreeMap<(FileKind, String), DeployedFile>,
+    pub files: BTreeMap<(SecretOrConfigKind, String), DeployedSecretOrConfig>,
     pub services: BTreeMap<String, DeployedService>,
     /// The stack's volumes in the engines that were asked.
     pub volumes: Vec<DeployedVolume>,
@@ -20,7 +18,7 @@ pub struct Deployed {
 
 /// A secret or config.
 #[derive(Debug, Clone, Default)]
-pub struct DeployedFile {
+pub struct DeployedSecretOrConfig {
     pub id: String,
     pub labels: BTreeMap<String, String>,
     pub is_template: bool,
@@ -40,7 +38,7 @@ pub struct DeployedService {
     pub is_rollout_paused: bool,
     /// A task has failed, and the restart policy allows no further attempt.
     pub has_given_up: bool,
-    /// No task has ever been stable or completed, none runs, and they wait for their next attempt.
+    /// No task has ever been stable or completed, and all tasks are waiting to be restarted.
     pub is_backing_off: bool,
 }
 
@@ -69,11 +67,11 @@ impl Deployed {
 }
 
 impl DeployedService {
-    pub(super) fn uses(&self, kind: FileKind, id: &str) -> bool {
+    pub(super) fn uses(&self, kind: SecretOrConfigKind, id: &str) -> bool {
         let container = &self.spec.task.container;
         match kind {
-            FileKind::Secret => container.secrets.iter().any(|secret| secret.id == id),
-            FileKind::Config => container.configs.iter().any(|config| config.id == id),
+            SecretOrConfigKind::Secret => container.secrets.iter().any(|secret| secret.id == id),
+            SecretOrConfigKind::Config => container.configs.iter().any(|config| config.id == id),
         }
     }
 

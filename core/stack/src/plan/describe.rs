@@ -1,10 +1,7 @@
 //! The text of a plan: `+` creates an object, `~` updates it, and `-` removes it.
 
 use super::{Action, Change, Comparison, Plan, Removal, Step};
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
-use core::fmt;
+use std::fmt;
 use swarm_spec::image;
 
 impl Plan {
@@ -53,7 +50,7 @@ impl Step {
 }
 
 impl Change {
-    /// As in `image 1.4 → 1.5, environment STAGE`.
+    /// For example, `image 1.4 → 1.5, environment STAGE`.
     pub fn list(changes: &[Self]) -> String {
         join(changes, ", ")
     }
@@ -66,7 +63,7 @@ impl fmt::Display for Change {
             Self::Replicas { from, to } => write!(f, "replicas {from} → {to}"),
             Self::Environment(names) => write!(f, "environment {}", names.join(" ")),
             Self::Setting(name) => f.write_str(name),
-            Self::FileData(kind, name) => write!(f, "{kind} {name}"),
+            Self::SecretOrConfigData(kind, name) => write!(f, "{kind} {name}"),
             Self::RegistryLogin => f.write_str("registry login"),
             Self::ReleasedPorts(ports) => write!(f, "release port {} for another service", join(ports, " ")),
             Self::RetryRollout => f.write_str("retry the paused update"),

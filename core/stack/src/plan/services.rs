@@ -5,12 +5,8 @@ use super::order::{Turn, fixed_port, turns};
 use super::orphans::Pruned;
 use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
 use crate::{Stack, StackService};
-use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec;
-use alloc::vec::Vec;
-use swarm_model::FileKind;
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::SecretOrConfigKind;
 use swarm_spec::ServiceSpec;
 
 pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
@@ -67,7 +63,7 @@ fn update(
     for (kind, name) in files(&service.spec).into_iter().filter(|_| deployed.can_redeploy()) {
         let file = deployed.files.get(&(kind, name.clone())).filter(|file| known.uses(kind, &file.id));
         if file.is_some_and(|file| file.data != Comparison::Same || known.outdated_files.contains(&file.id)) {
-            changes.push(Change::FileData(kind, name.clone()));
+            changes.push(Change::SecretOrConfigData(kind, name.clone()));
         }
     }
     changes.extend((known.registry_login != Comparison::Same).then_some(Change::RegistryLogin));
@@ -81,7 +77,7 @@ fn update(
         return Action::KeepService;
     }
     let mut spec = Box::new(with_existing_values(service.spec.clone(), before));
-    // Only new tasks start without the delay that the old ones have built up.
+    // Only new tasks start without the backoff that the old ones have built up.
     if known.is_backing_off && changes == [Change::RetryTasks] {
         spec.task.force_update = spec.task.force_update.wrapping_add(1);
     }
@@ -89,10 +85,10 @@ fn update(
 }
 
 /// The secrets and configs that the spec uses, by name.
-fn files(spec: &ServiceSpec) -> BTreeSet<(FileKind, &String)> {
+fn files(spec: &ServiceSpec) -> BTreeSet<(SecretOrConfigKind, &String)> {
     let container = &spec.task.container;
-    let secrets = container.secrets.iter().map(|secret| (FileKind::Secret, &secret.name));
-    secrets.chain(container.configs.iter().map(|config| (FileKind::Config, &config.name))).collect()
+    let secrets = container.secrets.iter().map(|secret| (SecretOrConfigKind::Secret, &secret.name));
+    secrets.chain(container.configs.iter().map(|config| (SecretOrConfigKind::Config, &config.name))).collect()
 }
 
 pub fn changes_mode(before: &ServiceSpec, now: &ServiceSpec) -> bool {

@@ -5,8 +5,8 @@ use alloc::collections::BTreeSet;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
-    AssignedTask, DnsName, Endpoint, EndpointId, FileUse, HostBinding, HostPort, NetworkId, NodeId,
-    NodeState, Purpose, Readiness, Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
+    AssignedTask, DnsName, Endpoint, EndpointId, HostBinding, HostPort, NetworkId, NodeId, NodeState,
+    Purpose, Readiness, SecretOrConfigRef, Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
 };
 
 use super::only_prefix_match;
@@ -67,8 +67,9 @@ impl State {
 
     /// True if the networks, secrets and configs of a spec exist. Those of an earlier version may have been removed.
     pub fn has_attachments(&self, spec: &ServiceSpec) -> bool {
-        let has_file =
-            |used: &FileUse| self.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some());
+        let has_file = |used: &SecretOrConfigRef| {
+            self.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some())
+        };
         spec.networks.iter().all(|one| self.open_network(&one.network).is_some())
             && spec.files.iter().all(has_file)
     }
@@ -111,7 +112,7 @@ impl State {
         })
     }
 
-    /// How long a task must run to be good.
+    /// How long a task must run to count as stable.
     pub fn monitor_ms(&self, task: &Task) -> u64 {
         self.service(&task.service).map_or(0, |service| service.update_rules().monitor_ms)
     }
@@ -143,7 +144,7 @@ impl State {
         self.services().filter(move |service| service.spec.fixed_host_ports().any(is_bound))
     }
 
-    /// The virtual address of an alias on a network, with the prefix length of its subnet. An alias keeps it while it has no endpoint.
+    /// The virtual IP of an alias on a network, with the prefix length of its subnet. An alias keeps it while it has no endpoint.
     pub fn virtual_address(&self, network: &NetworkId, alias: &DnsName) -> Option<IpNet> {
         let held = self.indices.virtuals.get(&(*network, alias.clone())).map(|held| held.ip);
         let kept = || self.tables.leases.get(network)?.kept.address_of(alias);

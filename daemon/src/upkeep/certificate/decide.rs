@@ -54,7 +54,7 @@ pub fn next_step(status: &CertificateStatus<'_>) -> Step {
     if status.named_issuing.is_some() && status.named_issuing != status.issuing && !out_of_time {
         return Step::Renew { due: Due::Root };
     }
-    // `u64::MAX` does not mean for ever: the caller limits each wait and then asks again.
+    // `u64::MAX` does not mean forever: the caller limits each wait and then asks again.
     match status.renew_at_ms.saturating_sub(status.now_ms) {
         0 if status.renewed_recently => Step::Wait { for_ms: u64::MAX },
         _ if out_of_time && status.renewed_recently => Step::Wait { for_ms: u64::MAX },
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn s71_certificate_is_renewed_when_due() {
+    fn certificate_is_renewed_when_due() {
         assert_eq!(next_step(&at(10)), Step::Wait { for_ms: 50 });
         assert_eq!(next_step(&at(60)), Step::Renew { due: Due::Age });
         assert_eq!(next_step(&at(100)), Step::Renew { due: Due::OutOfTime });
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn s67_new_root_is_trusted_before_the_renewal() {
+    fn new_root_is_trusted_before_the_renewal() {
         let rotating = |trusted: &str, issuing| CertificateStatus {
             named: "old+new",
             named_issuing: NEW,

@@ -2,6 +2,7 @@
 
 use super::cluster_time_ms;
 use crate::node::running::RunningNode;
+use swarm_model::duration::approximate_ms;
 
 const MINUTE_MS: u64 = 60_000;
 /// The warning begins this long before the root CA expires.
@@ -24,8 +25,8 @@ pub fn warnings(running: &RunningNode) -> Vec<String> {
 
 fn renewal_warning(trouble: &str, until_ms: u64, now_ms: u64) -> Option<String> {
     let valid = match until_ms.checked_sub(now_ms) {
-        Some(left) => format!("it is valid for another {}", format_span(left)),
-        None => format!("it expired {} ago", format_span(now_ms - until_ms)),
+        Some(left) => format!("it is valid for another {}", approximate_ms(left)),
+        None => format!("it expired {} ago", approximate_ms(now_ms - until_ms)),
     };
     (!trouble.is_empty()).then(|| {
         format!("this node's certificate cannot be renewed ({valid}); swarmd keeps trying: {trouble}")
@@ -36,11 +37,11 @@ fn renewal_warning(trouble: &str, until_ms: u64, now_ms: u64) -> Option<String> 
 fn root_warning(until_ms: u64, now_ms: u64) -> Option<String> {
     let when = match until_ms.checked_sub(now_ms) {
         Some(left) if left >= ROOT_WARNING_MS => return None,
-        Some(left) => format!("ends in {}", format_span(left)),
-        None => format!("ended {} ago", format_span(now_ms - until_ms)),
+        Some(left) => format!("expires in {}", approximate_ms(left)),
+        None => format!("expired {} ago", approximate_ms(now_ms - until_ms)),
     };
     Some(format!(
-        "the cluster's root CA {when}, and no certificate outlives it: replace it with `swarmctl ca --rotate`, or \
+        "the cluster's root CA {when}, and no certificate outlives it; replace it with `swarmctl ca --rotate`, or \
          extend your own root CA with `swarmctl ca --rotate --ca-cert FILE --ca-key FILE`"
     ))
 }
@@ -54,9 +55,9 @@ fn unreachable_nodes_warning(nodes: &[String]) -> Option<String> {
     };
     (!nodes.is_empty()).then(|| {
         format!(
-            "sandboxes here cannot reach sandboxes on {named}{more}: the data-path address of those nodes is of another \
-             IP family than this host's, or is no unicast address; give all nodes data-path addresses of the same family \
-             with --data-path-addr"
+            "sandboxes here cannot reach sandboxes on {named}{more}: their data-path address is in a different IP \
+             family than this host's, or is not a unicast address; give all nodes data-path addresses of the same \
+             family with `--data-path-addr`"
         )
     })
 }
@@ -66,21 +67,11 @@ pub fn clock_warning(ahead_ms: i64) -> Option<String> {
     let which = if ahead_ms < 0 { "behind" } else { "ahead of" };
     (ahead_ms.unsigned_abs() > HARMLESS_MS).then(|| {
         format!(
-            "this host's clock is {} {which} its manager's: correct it, because certificates tolerate at most {}",
-            format_span(ahead_ms.unsigned_abs()),
-            format_span(HARMLESS_MS)
+            "this host's clock is {} {which} its manager's; synchronize it, because certificates tolerate at most {}",
+            approximate_ms(ahead_ms.unsigned_abs()),
+            approximate_ms(HARMLESS_MS)
         )
     })
-}
-
-/// `2 d 3 h`, `2 h 5 min`, `47 min`.
-fn format_span(ms: u64) -> String {
-    let minutes = ms / MINUTE_MS;
-    match (minutes / 1_440, minutes / 60 % 24, minutes % 60) {
-        (0, 0, minutes) => format!("{minutes} min"),
-        (0, hours, minutes) => format!("{hours} h {minutes} min"),
-        (days, hours, _) => format!("{days} d {hours} h"),
-    }
 }
 
 #[cfg(test)]
@@ -88,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn b9_clock_off_by_more_than_half_an_hour_is_reported() {
+    fn clock_off_by_more_than_half_an_hour_is_reported() {
         let half = i64::try_from(HARMLESS_MS).unwrap();
         assert_eq!((clock_warning(half), clock_warning(-half)), (None, None));
         let said = clock_warning(2 * 3_600_000 + 5 * 60_000).unwrap();
@@ -98,15 +89,15 @@ mod tests {
     }
 
     #[test]
-    fn s70_root_that_expires_soon_gives_a_warning() {
+    fn root_that_expires_soon_gives_a_warning() {
         assert_eq!(root_warning(ROOT_WARNING_MS, 0), None);
         let said = root_warning(ROOT_WARNING_MS - MINUTE_MS, 0).unwrap();
-        assert!(said.contains("ends in 29 d 23 h") && said.contains("ca --rotate"), "{said}");
-        assert!(root_warning(0, 2 * MINUTE_MS).unwrap().contains("ended 2 min ago"));
+        assert!(said.contains("expires in 29 d 23 h") && said.contains("ca --rotate"), "{said}");
+        assert!(root_warning(0, 2 * MINUTE_MS).unwrap().contains("expired 2 min ago"));
     }
 
     #[test]
-    fn f20_failing_renewal_says_how_long_the_certificate_is_valid() {
+    fn failing_renewal_says_how_long_the_certificate_is_valid() {
         assert_eq!(renewal_warning("", 100, 0), None);
         let said = renewal_warning("nobody answers", 3 * 86_400_000, 0).unwrap();
         assert!(said.contains("valid for another 3 d 0 h") && said.ends_with("nobody answers"), "{said}");

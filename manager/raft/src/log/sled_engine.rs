@@ -39,7 +39,7 @@ pub struct SledEngine {
 impl SledEngine {
     /// Opens or creates the database in `dir`. Removes the last record if a crash has cut it off.
     pub fn open(dir: &Path) -> Result<Self, StorageEngineError> {
-        fs::create_dir_all(dir).map_err(io_error("creating the log folder"))?;
+        fs::create_dir_all(dir).map_err(io_error("creating the log directory"))?;
         remove_files(dir, |name| name.ends_with(".generating"))?;
         let db = open_database(dir)?;
         let log = db.open_tree("log").map_err(sled_error("opening the log"))?;
@@ -237,19 +237,21 @@ fn open_database(dir: &Path) -> Result<sled::Db, StorageEngineError> {
     }
 }
 
-// There is no event to wait for, and this runs on a blocking thread.
-#[allow(clippy::disallowed_methods)]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "There is no event to wait for, and this runs on a blocking thread"
+)]
 fn pause() {
     std::thread::sleep(Duration::from_millis(5));
 }
 
 fn is_locked(error: &sled::Error) -> bool {
-    matches!(error, sled::Error::Io(e) if e.kind() == io::ErrorKind::WouldBlock || e.to_string().contains("lock"))
+    matches!(error, sled::Error::Io(e) if e.kind() == io::ErrorKind::WouldBlock || e.to_string().contains("could not acquire lock"))
 }
 
 fn remove_files(dir: &Path, doomed: impl Fn(&str) -> bool) -> Result<(), StorageEngineError> {
-    for entry in fs::read_dir(dir).map_err(io_error("listing the log folder"))? {
-        let entry = entry.map_err(io_error("listing the log folder"))?;
+    for entry in fs::read_dir(dir).map_err(io_error("listing the log directory"))? {
+        let entry = entry.map_err(io_error("listing the log directory"))?;
         if entry.file_name().to_str().is_some_and(&doomed) {
             fs::remove_file(entry.path()).map_err(io_error("removing a stale snapshot of the log"))?;
         }
@@ -257,10 +259,11 @@ fn remove_files(dir: &Path, doomed: impl Fn(&str) -> bool) -> Result<(), Storage
     Ok(())
 }
 
-/// sled does not sync the folder that holds its files. Without that a power cut can remove the files' names.
+/// sled does not sync the directory that holds its files. Without that a power cut can remove the files' names.
 fn sync_names(dir: &Path) -> Result<(), StorageEngineError> {
-    let sync =
-        |path: &Path| File::open(path).and_then(|f| f.sync_all()).map_err(io_error("syncing the log folder"));
+    let sync = |path: &Path| {
+        File::open(path).and_then(|f| f.sync_all()).map_err(io_error("syncing the log directory"))
+    };
     sync(&dir.join("conf"))?;
     sync(dir)?;
     dir.parent().map_or(Ok(()), sync)

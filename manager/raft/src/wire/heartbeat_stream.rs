@@ -28,7 +28,7 @@ struct OpenStream {
     resets: u64,
 }
 
-/// Records a failure if the heartbeat is dropped before its answer has come.
+/// Records a failure if the heartbeat is dropped before its response has come.
 struct Unanswered<'a>(Option<&'a PeerConnection>);
 
 impl Drop for Unanswered<'_> {
@@ -44,8 +44,8 @@ impl HeartbeatStream {
         Self { connection, open: None }
     }
 
-    /// Sends a heartbeat and waits for its answer. openraft drops this future if it takes too long. Then the stream
-    /// ends, because the next heartbeat must not get a late answer to this one.
+    /// Sends a heartbeat and waits for its response. openraft drops this future if it takes too long. Then the stream
+    /// ends, because the next heartbeat must not get a late response to this one.
     pub async fn send(
         &mut self,
         heartbeat: &Envelope<AppendEntriesRequest<Types>>,
@@ -83,7 +83,7 @@ async fn exchange(
 impl OpenStream {
     async fn new(connection: &PeerConnection, first: RaftPayload) -> Result<Self, Status> {
         let (requests, receiver) = mpsc::channel(1);
-        let closed = |_| Status::internal("a new stream takes no heartbeat");
+        let closed = |_| Status::internal("cannot send a heartbeat on a new stream");
         requests.send(first).await.map_err(closed)?;
         let mut client = connection.client().await.map_err(Status::unavailable)?;
         let resets = connection.resets();
@@ -93,8 +93,7 @@ impl OpenStream {
 
     async fn next_answer(&mut self) -> Result<StreamAppendResult<Types>, Status> {
         let answer = self.answers.message().await?;
-        let answer =
-            answer.ok_or_else(|| Status::unavailable("the peer has ended the stream of heartbeats"))?;
+        let answer = answer.ok_or_else(|| Status::unavailable("the peer closed the heartbeat stream"))?;
         decode(&answer.payload)
     }
 }
@@ -119,7 +118,7 @@ mod tests {
     use crate::api::{Dial, Member};
     use crate::types::Vote;
 
-    /// Counts streams, and answers every heartbeat unless it is silent.
+    /// Counts streams, and responds to every heartbeat unless it is silent.
     #[derive(Default)]
     struct Follower {
         streams: AtomicUsize,

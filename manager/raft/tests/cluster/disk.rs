@@ -5,7 +5,7 @@ use swarm_raft::{ProposeError, Role};
 use crate::rig::Rig;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f08_leader_with_full_disk_hands_over_and_catches_up_later() {
+async fn leader_with_full_disk_hands_over_and_catches_up_later() {
     let rig = Rig::group(3).await;
     rig.propose(&[1], b"before").await;
     rig.full.lock().insert(1);
@@ -23,7 +23,7 @@ async fn f08_leader_with_full_disk_hands_over_and_catches_up_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f08_group_with_full_disks_is_readable_and_recovers() {
+async fn group_with_full_disks_is_readable_and_recovers() {
     let rig = Rig::group(3).await;
     rig.propose(&[1], b"before").await;
     rig.full.lock().extend([1, 2, 3]);
@@ -31,7 +31,7 @@ async fn f08_group_with_full_disks_is_readable_and_recovers() {
         let leader = rig.leader(&[1, 2, 3]).await;
         match rig.nodes[&leader].raft.propose(b"too much".to_vec()).await {
             Err(error @ ProposeError::DiskFull) => break error,
-            // The others may have noticed first that their disks are full, and refused the command.
+            // The others may have noticed first that their disks are full, and rejected the command.
             Ok(_) | Err(ProposeError::NotLeader(_) | ProposeError::Unknown) => {}
             Err(error) => panic!("{error}"),
         }

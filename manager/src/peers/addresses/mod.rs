@@ -3,11 +3,11 @@
 //! Each manager announces its own address to the others in a greeting, which works without a quorum. It counts how
 //! often its address has changed, so the others can tell which address is the newest, in whatever order they hear of
 //! them. Connecting tries the announced address and the one on record at once. The certificate shows which manager
-//! answers, so a wrong address does no harm.
+//! responds, so a wrong address does no harm.
 //!
 //! The leader writes the address of another manager into Raft's membership once it has connected there, and its own
 //! address once another manager has connected to it. The record of nodes is then updated from Raft's membership. A
-//! voter keeps its Raft id when it moves.
+//! voter keeps its Raft ID when it moves.
 
 mod book;
 mod last_known;
@@ -25,18 +25,19 @@ use parking_lot::Mutex;
 use std::net::SocketAddr;
 use swarm_identity::random;
 use swarm_model::NodeId;
+use swarm_proto::ManagerAddress;
 use swarm_proto::v1;
 use tokio::sync::{Notify, watch};
 
-/// The most addresses of other managers that are read from one greeting. A cluster has far fewer managers.
+/// Maximum number of addresses of other managers that are read from one greeting. A cluster has far fewer managers.
 const MAX_HINTS: usize = 64;
 
 pub struct Addresses {
     own: watch::Sender<AdvertisedAddress>,
     /// Addresses (`HOST:PORT`) of other managers that the operator gave, in addition to those on record.
     seeds: Mutex<Vec<String>>,
-    /// A random number that this process has drawn. It differs from that of another process that runs on a copy of
-    /// this manager's files.
+    /// A random number generated at startup. It differs from that of another process that runs on a copy of this
+    /// manager's files.
     run_id: u64,
     /// Set, with the reason, once another process with this manager's identity is the valid one.
     duplicate: watch::Sender<Option<String>>,
@@ -101,7 +102,7 @@ pub fn greeting(peers: &Peers) -> v1::Greeting {
 }
 
 /// The address of another manager: the one it announced, or the one on record.
-pub fn known_address(peers: &Peers, node: NodeId) -> Option<v1::Whereabouts> {
+pub fn known_address(peers: &Peers, node: NodeId) -> Option<ManagerAddress> {
     let recorded = || {
         let addr =
             peers.replica.read(|state| state.node(&node)?.manager.as_ref().map(|manager| manager.addr))?;
@@ -110,13 +111,13 @@ pub fn known_address(peers: &Peers, node: NodeId) -> Option<v1::Whereabouts> {
     peers.links.book().advertised(node).or_else(recorded).map(|address| to_proto(node, address))
 }
 
-fn to_proto(node: NodeId, address: AdvertisedAddress) -> v1::Whereabouts {
-    v1::Whereabouts { node: node.to_string(), addr: address.addr.to_string(), moves: address.moves }
+fn to_proto(node: NodeId, address: AdvertisedAddress) -> ManagerAddress {
+    ManagerAddress { node: node.to_string(), addr: address.addr.to_string(), moves: address.moves }
 }
 
 /// Stores the address that a manager announced itself. The caller must have received it over a connection that was
 /// checked for that manager's certificate.
-fn note_own_address(peers: &Peers, node: NodeId, address: Option<v1::Whereabouts>) {
+fn note_own_address(peers: &Peers, node: NodeId, address: Option<ManagerAddress>) {
     let address = address.and_then(|address| {
         Some(AdvertisedAddress { addr: address.addr.parse().ok()?, moves: address.moves })
     });
@@ -128,7 +129,7 @@ fn note_own_address(peers: &Peers, node: NodeId, address: Option<v1::Whereabouts
 
 /// Stores addresses that a manager reported about others. They are only additional addresses to try. True:
 /// something is new.
-fn note_hints(peers: &Peers, hints: impl IntoIterator<Item = v1::Whereabouts>) -> bool {
+fn note_hints(peers: &Peers, hints: impl IntoIterator<Item = ManagerAddress>) -> bool {
     let mut news = false;
     for one in hints.into_iter().take(MAX_HINTS) {
         // Entries that cannot be parsed are skipped; the rest is still useful.

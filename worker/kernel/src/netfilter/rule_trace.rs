@@ -6,7 +6,7 @@ use std::io::Read;
 use std::process::Child;
 
 /// Reports beyond this are not read, because those about the first packet already show which rule drops it.
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// Runs `nft monitor trace`. Call [`RuleTrace::begin`] and [`RuleTrace::end`] in the same namespace.
 pub struct RuleTrace {
@@ -29,9 +29,9 @@ impl RuleTrace {
         let mut reports = Vec::new();
         if let Some(stdout) = self.monitor.stdout.take() {
             stdout
-                .take(MOST_BYTES)
+                .take(MAX_BYTES)
                 .read_to_end(&mut reports)
-                .map_err(|e| KernelError::io("read what nft reports", e))?;
+                .map_err(|e| KernelError::io("read the output of nft", e))?;
         }
         removed.map(|()| String::from_utf8_lossy(&reports).into_owned())
     }
@@ -39,7 +39,7 @@ impl RuleTrace {
 
 impl Drop for RuleTrace {
     fn drop(&mut self) {
-        // Both fail only if the program has ended already.
+        // Both fail only if the program has already exited.
         let _ = self.monitor.kill();
         let _ = self.monitor.wait();
     }

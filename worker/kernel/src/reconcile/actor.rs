@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 const RETRY_FIRST: Duration = Duration::from_millis(250);
-const RETRY_MOST: Duration = Duration::from_secs(30);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// A pass with this many operations can cause more notifications than the socket's buffer holds. So, for a while after such a pass, lost
 /// notifications and changed rules count as effects of the pass, and large tables are not read again because of them. If another program
 /// made a change in that time, the next periodic audit finds it.
@@ -148,7 +148,7 @@ impl Actor {
         if event == Event::Lost {
             self.config.registry.count(|c| c.lost += 1);
         }
-        tracing::debug!(scope = %self.config.scope, ?event, "something changed");
+        tracing::debug!(scope = %self.config.scope, ?event, "kernel state changed");
         let allowed_at = self.budget.next_allowed();
         tokio::select! {
             () = sleep_until(allowed_at) => self.pass(Cause::Notification).await,
@@ -211,7 +211,8 @@ impl Actor {
                 let shared = &self.config.registry.shared;
                 let (scope, folder) = (self.config.scope, &self.config.netns_dir);
                 self.netlink = Some(NetlinkScope::new(scope, folder, shared, self.inbox.clone()));
-                let sentence = format!("the work on {} ended early: {error}", self.config.scope);
+                let sentence =
+                    format!("the reconciler for {} exited unexpectedly: {error}", self.config.scope);
                 Report { failures: vec![Failure { port: None, sentence }], ..Report::default() }
             }
         }
@@ -253,7 +254,7 @@ impl Actor {
     }
 
     fn plan_retry(&mut self, failed: bool) {
-        let next = |last: Duration| (last * 2).min(RETRY_MOST);
+        let next = |last: Duration| (last * 2).min(MAX_RETRY_PAUSE);
         self.retry = failed.then(|| {
             let wait = self.retry.map_or(RETRY_FIRST, |(_, last)| next(last));
             (Instant::now() + wait, wait)
@@ -268,7 +269,7 @@ impl Actor {
     }
 }
 
-/// Sleeps until the given time; for ever if there is none.
+/// Sleeps until the given time; forever if there is none.
 async fn sleep_until_some(then: Option<Instant>) {
     match then {
         Some(then) => sleep_until(then).await,

@@ -26,8 +26,8 @@ fn three() -> Three {
     Three { endpoints: placed.map(|(.., endpoint)| endpoint), world, network, inside }
 }
 
-/// Pings from the first sandbox to both others. Returns how many packets bypassed the bridge of its host meanwhile: to the other host, from
-/// there, and within the host.
+/// Pings from the first sandbox to both others. Returns how many packets bypassed the bridge of its host in the
+/// meantime: to the other host, from there, and within the host.
 fn ping_others(three: &Three) -> [u64; 3] {
     let counts = || {
         let traffic = three.world.hosts[0].reconciler.fast_path_traffic();
@@ -100,10 +100,10 @@ fn an_endpoint_that_moves_to_another_host_is_reached_there() {
 fn a_network_stays_separate_from_one_with_the_same_addresses() {
     let mut three = three();
     let other = three.world.network(2, &["10.0.1.0/24"], |spec| spec.internal = true);
-    let stranger = three.world.sandbox(0, 20);
-    three.world.attach(0, other, stranger, &["10.0.1.9/24"]);
+    let unauthenticated = three.world.sandbox(0, 20);
+    three.world.attach(0, other, unauthenticated, &["10.0.1.9/24"]);
     three.world.apply_all();
-    let inside = three.world.in_sandbox(0, stranger);
+    let inside = three.world.in_sandbox(0, unauthenticated);
     // It knows the MAC of an endpoint on the first network.
     must(&inside, "ip neigh replace 10.0.1.4 lladdr 02:42:0a:00:01:04 dev eth0");
     assert!(run(&inside, "ping -c 1 -W 0.3 10.0.1.4").is_err());
@@ -128,7 +128,7 @@ fn traffic_counters_include_what_bypassed_the_bridge() {
         let (received_before, sent_before) = read();
         must(&three.inside[0], "ping -c 5 -i 0.01 -s 1000 10.0.1.4");
         let (received_after, sent_after) = read();
-        // There may be neighbour requests too.
+        // There may be neighbor requests too.
         for (before, after) in [(received_before, received_after), (sent_before, sent_after)] {
             let passed = after.since(before);
             assert!((5..10).contains(&passed.packets) && passed.bytes >= 5 * 1042, "{fast_path}: {passed:?}");

@@ -9,8 +9,9 @@ use swarm_model::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The most announcements that wait to be read. Further ones are ignored: the nodes are asked regularly anyway.
-const MOST_ANNOUNCED: usize = 1024;
+/// The maximum number of announcements that wait to be read. Further ones are ignored: the nodes are asked regularly
+/// anyway.
+const MAX_ANNOUNCED: usize = 1024;
 
 /// The last time of each kind of contact with another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -66,13 +67,13 @@ impl Contacts {
         add(&self.to_greet, nodes);
     }
 
-    /// Waits for nodes to greet on the data path.
+    /// Waits for nodes to send a hello frame to on the data path.
     pub(crate) async fn to_greet(&self) -> BTreeSet<NodeId> {
         take(&self.to_greet).await
     }
 
     pub(super) fn note_announced(&self, caller: IpAddr, payload: u32) {
-        if self.announced.borrow().len() < MOST_ANNOUNCED {
+        if self.announced.borrow().len() < MAX_ANNOUNCED {
             add(&self.announced, [(caller, payload)]);
         }
     }

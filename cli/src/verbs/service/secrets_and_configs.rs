@@ -1,0 +1,83 @@
+//! `secret` and `config`: list, create and remove secrets and configs.
+
+use crate::args::service::{
+    SecretOrConfigCommand, SecretOrConfigCreateArgs, SecretOrConfigLsArgs, SecretOrConfigRmArgs,
+};
+use crate::client::{Client, Target, call, request_id};
+use crate::error::CliError;
+use crate::render::service::SecretOrConfigRow;
+use crate::render::words::changed;
+use crate::render::{Printer, sort::natural};
+use crate::stdio::{ErrorReport, print};
+use crate::verbs::input::read_argument;
+use serde_json::json;
+use std::collections::BTreeMap;
+use swarm_proto::v1::{self};
+
+pub async fn dispatch(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    command: SecretOrConfigCommand,
+) -> Result<(), CliError> {
+    match command {
+        SecretOrConfigCommand::Ls(args) => list(target, kind, args).await,
+        SecretOrConfigCommand::Create(args) => create(target, kind, args).await,
+        SecretOrConfigCommand::Rm(args) => remove(target, kind, args).await,
+    }
+}
+
+async fn list(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    args: SecretOrConfigLsArgs,
+) -> Result<(), CliError> {
+    let printer = Printer::<SecretOrConfigRow>::list(&args.output)?;
+    let client = Client::connect(target).await?;
+    let request = v1::ListFilesRequest { kind: kind.into(), reference: String::new() };
+    let files = call(client.control().list_files(request)).await?.files;
+    let mut rows: Vec<SecretOrConfigRow> = files.into_iter().map(SecretOrConfigRow::new).collect();
+    rows.sort_by(|one, other| natural(&one.name, &other.name));
+    print(&printer.rows(&rows, false)?)
+}
+
+async fn create(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    args: SecretOrConfigCreateArgs,
+) -> Result<(), CliError> {
+    let data = read_contents(kind, &args)?;
+    let labels: BTreeMap<String, String> = args.labels.into_iter().collect();
+    let document = json!({ "Name": args.name, "Labels": labels }).to_string();
+    let client = Client::connect(target).await?;
+    let request = v1::CreateFileRequest { kind: kind.into(), document, data, request_id: request_id()? };
+    print(&format!("{}\n", call(client.control().create_file(request)).await?.id))
+}
+
+fn read_contents(kind: v1::SecretOrConfigKind, args: &SecretOrConfigCreateArgs) -> Result<Vec<u8>, CliError> {
+    let kind =
+        swarm_model::SecretOrConfigKind::try_from(kind).map_err(|e| CliError::Failed(e.to_string()))?;
+    let data = read_argument(&args.file, kind.size_limit())
+        .map_err(|e| CliError::Failed(format!("cannot read {}: {e}", args.file.display())))?;
+    kind.check_size(&args.name, &data).map_err(CliError::Failed)?;
+    Ok(data)
+}
+
+async fn remove(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    args: SecretOrConfigRmArgs,
+) -> Result<(), CliError> {
+    let client = Client::connect(target).await?;
+    let mut errors = ErrorReport::default();
+    for reference in &args.names {
+        if errors.should_stop() {
+            break;
+        }
+        let (kind, request_id) = (kind.into(), request_id()?);
+        let request = v1::RemoveFileRequest { kind, reference: reference.clone(), request_id };
+        if let Some(removed) = errors.ok(call(client.control().remove_file(request)).await) {
+            print(&format!("{}\n", changed(&removed.name, &removed.id, reference)))?;
+        }
+    }
+    errors.finish()
+}

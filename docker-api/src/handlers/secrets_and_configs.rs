@@ -1,0 +1,69 @@
+//! `/secrets` and `/configs`.
+
+use super::Api;
+use crate::answer::{self, Answer};
+use crate::asked::Asked;
+use crate::body::parse;
+use crate::error::ApiError;
+use crate::filter::Filters;
+use crate::json_array;
+use crate::secrets_and_configs::{FILTERS, file, is_listed, split};
+use crate::standing::require_manager;
+use hyper::StatusCode;
+use serde_json::{Value, json};
+use swarm_model::SecretOrConfigKind;
+use swarm_proto::v1 as pb;
+
+pub async fn list(api: &Api, kind: SecretOrConfigKind, asked: &Asked) -> Result<Answer, ApiError> {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    require_manager(&api.calls.info().await?)?;
+    let files = api.calls.files(kind, "").await?;
+    json_array::respond(|mut array| async move {
+        for shown in files.into_iter().map(|one| file(kind, &one)).filter(|shown| is_listed(shown, &filters))
+        {
+            array.push(&shown).await?;
+        }
+        Ok(array)
+    })
+    .await
+}
+
+pub async fn inspect(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<Answer, ApiError> {
+    require_manager(&api.calls.info().await?)?;
+    Ok(answer::ok(&file(kind, &api.calls.file(kind, reference).await?)))
+}
+
+pub async fn create(api: &Api, kind: SecretOrConfigKind, asked: &Asked) -> Result<Answer, ApiError> {
+    require_manager(&api.calls.info().await?)?;
+    let (document, data) = split(parse::<Value>(&asked.body)?)?;
+    let kind = pb::SecretOrConfigKind::from(kind).into();
+    let request = pb::CreateFileRequest { kind, document, data, ..Default::default() };
+    let created = api.calls.control().create_file(request).await.map_err(ApiError::of_change)?.into_inner();
+    Ok(answer::json(StatusCode::CREATED, &json!({ "ID": created.id })))
+}
+
+pub async fn update(
+    api: &Api,
+    kind: SecretOrConfigKind,
+    reference: &str,
+    asked: &Asked,
+) -> Result<Answer, ApiError> {
+    let version = asked.query.version()?;
+    require_manager(&api.calls.info().await?)?;
+    let reference = api.calls.file(kind, reference).await?.id;
+    let (document, data) = split(parse::<Value>(&asked.body)?)?;
+    let (kind, if_revision) = (pb::SecretOrConfigKind::from(kind).into(), Some(version));
+    let request =
+        pb::UpdateFileRequest { kind, reference, document, data, if_revision, ..Default::default() };
+    api.calls.control().update_file(request).await.map_err(ApiError::of_change)?;
+    Ok(answer::empty(StatusCode::OK))
+}
+
+pub async fn remove(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<Answer, ApiError> {
+    require_manager(&api.calls.info().await?)?;
+    let reference = api.calls.file(kind, reference).await?.id;
+    let kind = pb::SecretOrConfigKind::from(kind).into();
+    let request = pb::RemoveFileRequest { kind, reference, ..Default::default() };
+    api.calls.control().remove_file(request).await.map_err(ApiError::of_change)?;
+    Ok(answer::empty(StatusCode::NO_CONTENT))
+}

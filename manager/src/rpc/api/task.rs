@@ -1,0 +1,132 @@
+//! Converts tasks to messages, including the tasks that have no record.
+
+use std::collections::BTreeMap;
+use swarm_model::{FailedAttempt, Service, SlotId, SlotResult, Task, TaskId, TaskState};
+use swarm_planner::{Waiting, finished_slots};
+use swarm_proto::v1;
+use swarm_state::State;
+
+/// `held`: why held tasks cannot start.
+pub fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -> v1::Task {
+    let mut status = v1::TaskStatus::from(&task.status);
+    if task.is_held && task.is_live() && status.message.is_empty() {
+        let usual = if status.is_prepared {
+            "waiting for its turn to replace the previous task"
+        } else {
+            "preparing"
+        };
+        status.message = held.get(&task.id).map_or(usual, String::as_str).to_owned();
+    }
+    let endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
+    let addresses = endpoints.flat_map(|endpoint| {
+        let network = endpoint.network.to_string();
+        let address = move |address: &ipnet::IpNet| v1::ServiceAddress {
+            network: network.clone(),
+            address: address.to_string(),
+        };
+        endpoint.addresses.iter().map(address)
+    });
+    v1::Task {
+        id: task.id.to_string(),
+        service: task.service.to_string(),
+        service_name: task.service_name.to_string(),
+        version: task.version,
+        slot: task.slot,
+        node: task.node.to_string(),
+        wanted: task.wanted,
+        status: Some(status),
+        addresses: addresses.collect(),
+        created_ms: task.created_ms,
+        revision: task.revision,
+        is_held: task.is_held,
+    }
+}
+
+/// The attempts that were followed by a restart, as failed tasks. Docker makes a new task for each restart, so its clients look for these.
+pub fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
+    let last = task.status.last_attempt.as_ref().map_or(0, |attempt| attempt.number);
+    // A task that ended without another attempt shows the last one itself.
+    let is_repeated =
+        move |attempt: &&FailedAttempt| task.status.state != TaskState::Failed || attempt.end.number != last;
+    task.failed_attempts.iter().filter(is_repeated).map(move |FailedAttempt { end, exit_code, ended_ms }| {
+        v1::Task {
+            // An ID has 25 characters, and lists show only its beginning.
+            id: format!("{:05x}", end.number % 0x10_0000)
+                .chars()
+                .chain(task.id.as_str().chars().take(20))
+                .collect(),
+            service: task.service.to_string(),
+            service_name: task.service_name.to_string(),
+            version: task.version,
+            slot: task.slot,
+            node: task.node.to_string(),
+            status: Some(v1::TaskStatus {
+                state: v1::TaskState::Failed.into(),
+                message: end.message.clone(),
+                container: if exit_code.is_some() { end.container.clone() } else { String::new() },
+                exit_code: *exit_code,
+                since_ms: *ended_ms,
+                last_attempt: Some(end.into()),
+                ..v1::TaskStatus::default()
+            }),
+            // Clients sort the tasks of a slot by this time, and take the latest for the current one.
+            created_ms: task.created_ms.saturating_sub(u64::from(last.saturating_sub(end.number)) + 1),
+            revision: task.revision,
+            ..v1::Task::default()
+        }
+    })
+}
+
+/// A task that has no record yet, because no node can run it.
+pub fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
+    let status = v1::TaskStatus {
+        state: v1::TaskState::Pending.into(),
+        message: waiting.reason,
+        since_ms: waiting.since_ms,
+        ..v1::TaskStatus::default()
+    };
+    task_without_record(service, waiting.slot, status)
+}
+
+/// A task for each completed slot of a job whose own task is gone with its node. Docker's client counts tasks, not slots.
+pub fn completed_without_task<'s>(
+    state: &'s State,
+    service: &'s Service,
+) -> impl Iterator<Item = v1::Task> + 's {
+    let completed = service.spec.mode.is_job().then(|| finished_slots(state, service, SlotResult::Completed));
+    let has_task = |slot: &SlotId| {
+        state
+            .tasks_in(&service.id, *slot)
+            .any(|task| task.status.state == TaskState::Complete && task.version == service.version)
+    };
+    completed.into_iter().flatten().filter(move |slot| !has_task(slot)).map(|slot| {
+        let status = v1::TaskStatus {
+            state: v1::TaskState::Complete.into(),
+            since_ms: service.updated_ms,
+            ..v1::TaskStatus::default()
+        };
+        task_without_record(service, Some(slot), status)
+    })
+}
+
+/// Its ID depends only on the service and the slot.
+fn task_without_record(service: &Service, slot: Option<SlotId>, status: v1::TaskStatus) -> v1::Task {
+    let number = slot.map_or(0, SlotId::number);
+    // An ID has 25 characters: 6 for the slot, because lists show only the beginning of an ID, and 19 of the service's ID.
+    let prefix = match slot.and_then(SlotId::node) {
+        Some(node) => node.short().chars().take(6).collect(),
+        None => format!("{number:0>6}"),
+    };
+    v1::Task {
+        id: prefix.chars().chain(service.id.as_str().chars().take(19)).collect(),
+        service: service.id.to_string(),
+        service_name: service.spec.name.to_string(),
+        version: service.version,
+        slot: number,
+        wanted: true,
+        created_ms: status.since_ms,
+        status: Some(status),
+        revision: service.revision,
+        ..v1::Task::default()
+    }
+}

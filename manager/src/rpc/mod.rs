@@ -1,0 +1,21 @@
+//! Serves the calls that arrive on TCP 2377 and on the local socket. May import all modules except `leader`, `recovery`
+//! and `lifecycle`.
+
+mod access_control;
+pub mod acknowledgements;
+mod address_hold;
+pub mod api;
+pub mod attachments;
+pub mod ca;
+mod context;
+pub mod dispatcher;
+pub mod failure;
+pub mod health;
+pub mod membership;
+pub mod questions;
+pub mod raft_access;
+pub mod survey;
+mod unhealthy_services;
+
+pub use access_control::{AccessControl, Admitted, calling_node};
+pub use context::{ManagerContext, request_id};

@@ -1,0 +1,151 @@
+//! Finds unhealthy services.
+
+use std::time::Duration;
+use swarm_health::{ServiceFacts, ServiceTrouble};
+use swarm_model::{FailureReason, Service, ServiceMode, SlotResult, Task, TaskState, TaskStatus};
+use swarm_planner::{WaitCause, count_running, count_wanted, finished_slots, is_task_lost, waiting};
+use swarm_services::RESET_FAILURES_AFTER;
+use swarm_state::State;
+
+/// A task that cannot be scheduled is reported after this time. A port or an address that is being released becomes available sooner.
+const UNPLACED_MS: u64 = 1_000;
+/// A task that runs again is reported after this many failures. With fewer, it may only have waited for another service to start.
+const MANY_FAILURES: u32 = 3;
+
+pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
+    let troubles = |service| match [failing(state, service, now_ms), unplaced(state, service, now_ms)] {
+        [None, None] => [paused(service), None],
+        found => found,
+    };
+    let facts = state.services().flat_map(|service| {
+        let troubles = troubles(service).into_iter().flatten();
+        troubles.map(|trouble| ServiceFacts {
+            name: service.spec.name.to_string(),
+            wanted: count_wanted(state, service, now_ms),
+            running: count_running(state, service, now_ms),
+            trouble,
+        })
+    });
+    facts.collect()
+}
+
+fn paused(service: &Service) -> Option<ServiceTrouble> {
+    // A version that has since become stable needs no attention.
+    let update = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)?;
+    Some(ServiceTrouble::RolloutPaused {
+        message: update.split_details().0.to_owned(),
+        has_earlier_version: service.previous.is_some(),
+    })
+}
+
+/// The details of the finding about a service; may be empty. Findings themselves never contain them, because they reach viewers, events and
+/// bug reports.
+pub fn details_of_failure(state: &State, service: &Service, now_ms: u64) -> String {
+    let paused = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good);
+    let Some(Task { status, .. }) = failing_task(state, service, now_ms) else {
+        return paused.map_or("", |update| update.split_details().1).to_owned();
+    };
+    let hidden = Some(status.failure_message())
+        .filter(|message| *message != status.without_details().failure_message());
+    let details = hidden.into_iter().chain([status.output.as_str()]).filter(|text| !text.is_empty());
+    details.collect::<Vec<_>>().join(": ")
+}
+
+/// The task that has failed most often.
+fn failing_task<'s>(state: &'s State, service: &Service, now_ms: u64) -> Option<&'s Task> {
+    let given_up = finished_slots(state, service, SlotResult::GaveUp);
+    let is_unhealthy = |task: &&Task| {
+        let status = &task.status;
+        let is_given_up = status.state.is_final() && given_up.contains(&task.slot_id());
+        task.wanted && (is_given_up || keeps_failing(status, task.earlier_failures, now_ms))
+    };
+    state
+        .tasks_of(&service.id)
+        .filter(is_unhealthy)
+        .max_by_key(|task| (failures(&task.status, task.earlier_failures), task.revision))
+}
+
+fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
+    let task = failing_task(state, service, now_ms)?;
+    let host = state.hostname(task.node);
+    let status = &task.status.without_details();
+    // Docker's prefix would not fit into the sentence of the finding.
+    let why = match status.failure_message().trim_start_matches("task: ") {
+        "" => "no reason was reported".to_owned(),
+        message => message.to_owned(),
+    };
+    Some(match status.failure() {
+        Some(FailureReason::RegistryLogin) => ServiceTrouble::NoLogin { host, why },
+        Some(FailureReason::ImagePull) => {
+            ServiceTrouble::NoImage { host, why, has_earlier_version: service.previous.is_some() }
+        }
+        _ => ServiceTrouble::Fails {
+            host,
+            failures: failures(status, task.earlier_failures).max(1),
+            why,
+            has_earlier_version: service.previous.is_some(),
+        },
+    })
+}
+
+/// The failures of a task. Those of the task that it has replaced count once it has failed too.
+fn failures(status: &TaskStatus, earlier: u32) -> u32 {
+    if status.failures == 0 { 0 } else { status.failures.saturating_add(earlier) }
+}
+
+fn keeps_failing(status: &TaskStatus, earlier_failures: u32, now_ms: u64) -> bool {
+    let threshold = if status.state == TaskState::Starting { 1 } else { MANY_FAILURES };
+    let since = Duration::from_millis(now_ms.saturating_sub(status.since_ms));
+    let has_recovered = status.state == TaskState::Running && since >= RESET_FAILURES_AFTER;
+    !status.state.is_final() && !has_recovered && failures(status, earlier_failures) >= threshold
+}
+
+fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
+    let is_placed = |task: &&Task| {
+        task.is_live()
+            && !task.is_held
+            && task.version == service.version
+            && !is_task_lost(state, task, now_ms)
+    };
+    // Most services have all their tasks, so the planner is skipped for them.
+    if let ServiceMode::Replicated { replicas } = service.spec.mode
+        && state.tasks_of(&service.id).filter(is_placed).count() >= replicas as usize
+    {
+        return None;
+    }
+    let mut lasting = waiting(state, service, now_ms)
+        .into_iter()
+        .filter(|waiting| now_ms.abs_diff(waiting.since_ms) >= UNPLACED_MS);
+    lasting.find_map(|waiting| match waiting.cause {
+        WaitCause::NoSuitableNode | WaitCause::NameOrPort | WaitCause::GaveUp => {
+            Some(ServiceTrouble::Unplaced(waiting.reason))
+        }
+        WaitCause::Volume => Some(ServiceTrouble::VolumeAway(waiting.reason)),
+        WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
+        // The pause has one finding for the whole cluster.
+        WaitCause::SchedulingPaused | WaitCause::Predecessor => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(state: TaskState, failures: u32) -> TaskStatus {
+        TaskStatus { state, failures, ..TaskStatus::default() }
+    }
+
+    #[test]
+    fn task_is_reported_while_it_is_down_or_after_many_failures_on_all_nodes() {
+        assert!(keeps_failing(&status(TaskState::Starting, 1), 0, 0));
+        assert!(!keeps_failing(&status(TaskState::Running, 1), 0, 0));
+        assert!(!keeps_failing(&status(TaskState::Running, 0), 5, 0));
+        assert!(keeps_failing(&status(TaskState::Running, 1), 5, 0));
+    }
+
+    #[test]
+    fn task_that_has_run_for_long_has_recovered() {
+        assert!(keeps_failing(&status(TaskState::Running, 4), 0, 9_000));
+        assert!(!keeps_failing(&status(TaskState::Running, 4), 0, 300_000));
+    }
+}

@@ -1,0 +1,41 @@
+//! Network namespaces: creates, names and enters them, and starts commands inside.
+//!
+//! This is the only crate with unsafe code, so the system calls that need it are here.
+#![deny(unsafe_op_in_unsafe_fn)]
+
+mod bpf_map;
+mod bpf_program;
+mod error;
+mod exec;
+mod fd_info;
+mod host_mounts;
+mod loopback;
+mod mount_changes;
+mod mounts;
+mod namespace;
+mod packet;
+mod passed_descriptor;
+mod process;
+mod processes_inside;
+mod spawn;
+mod steps;
+mod tap;
+mod tcp_info;
+mod thread;
+
+pub use bpf_map::{put_entries, read_entries};
+pub use bpf_program::{BpfProgram, load_classifier};
+pub use error::NsError;
+pub use exec::{ExecSpec, exec_in};
+pub use host_mounts::{make_names_in_mounts_of, viewpoint, with_host_mounts};
+pub use loopback::set_loopback_up;
+pub use mount_changes::MountChanges;
+pub use mounts::remove;
+pub use namespace::{NetNs, NsId};
+pub use packet::{Instruction, network_packet_socket, packet_socket};
+pub use passed_descriptor::passed_descriptor;
+pub use process::{Process, ProcessId};
+pub use processes_inside::processes_inside_any;
+pub use spawn::{BindMount, PreparedSpawn, SpawnError, SpawnSpec, Spawned, spawn_in};
+pub use tap::{make_tap, open_tap};
+pub use tcp_info::largest_payload;
