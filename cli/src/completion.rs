@@ -44,7 +44,7 @@ pub fn script(shell: Shell) -> io::Result<String> {
     };
     completer.write_registration(VARIABLE, NAME, NAME, NAME, &mut script)?;
     if shell == Shell::Zsh {
-        // A file that zsh loads at the first completion must also answer it.
+        // zsh autoloads this file during the first completion, so the file must also run the completer once.
         writeln!(script, "[[ $funcstack[1] = _{NAME} ]] && _clap_dynamic_completer_{NAME} \"$@\"")?;
     }
     Ok(String::from_utf8_lossy(&script).into_owned())
@@ -52,7 +52,7 @@ pub fn script(shell: Shell) -> io::Result<String> {
 
 /// The command line, with functions that find the names for its values.
 fn definition() -> Command {
-    with_names(with_short_names(Cli::command_for_environment()))
+    with_name_completers(with_short_names(Cli::command_for_environment()))
 }
 
 /// Hides the aliases of commands. Otherwise clap_complete would offer `list` and not `ls`.
@@ -64,7 +64,7 @@ fn with_short_names(command: Command) -> Command {
     command.mut_subcommands(with_short_names)
 }
 
-fn with_names(command: Command) -> Command {
+fn with_name_completers(command: Command) -> Command {
     let named = |arg: Arg| {
         let value = arg.get_value_names().and_then(<[_]>::first).map(ToString::to_string);
         let kind = match value.as_deref() {
@@ -80,7 +80,7 @@ fn with_names(command: Command) -> Command {
         };
         arg.add(ArgValueCompleter::new(move |typed: &OsStr| candidates(&kind, &typed.to_string_lossy())))
     };
-    command.mut_args(named).mut_subcommands(with_names)
+    command.mut_args(named).mut_subcommands(with_name_completers)
 }
 
 #[derive(Clone)]
@@ -93,7 +93,7 @@ enum Kind {
     Stacks,
 }
 
-/// The names that begin with what was typed. None if the daemon does not answer.
+/// The names that begin with what was typed. Empty if the daemon does not respond.
 fn candidates(kind: &Kind, typed: &str) -> Vec<CompletionCandidate> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let Ok(runtime) = runtime else { return Vec::new() };
@@ -133,14 +133,14 @@ async fn names(kind: &Kind) -> Result<BTreeSet<String>, CliError> {
 /// The daemon or manager of the command line that is being typed.
 fn target() -> Option<Target> {
     let words: Vec<String> = std::env::args().collect();
-    let typed = |flags: &[&str]| {
+    let flag_value = |flags: &[&str]| {
         let at = words.iter().position(|word| flags.contains(&word.as_str()))?;
         words.get(at + 1).cloned()
     };
-    let set = |variable: &str| std::env::var(variable).ok().filter(|value| !value.trim().is_empty());
-    let given = typed(&["-H", "--host"]).or_else(|| set("SWARM_HOST"));
+    let env_value = |variable: &str| std::env::var(variable).ok().filter(|value| !value.trim().is_empty());
+    let given = flag_value(&["-H", "--host"]).or_else(|| env_value("SWARM_HOST"));
     let host = given.and_then(|given| host(&given).ok()).or_else(|| host(LOCAL_DAEMON).ok())?;
-    let identity = typed(&["--identity"]).or_else(|| set("SWARM_IDENTITY")).map(Into::into);
+    let identity = flag_value(&["--identity"]).or_else(|| env_value("SWARM_IDENTITY")).map(Into::into);
     Some(Target { host, identity })
 }
 
@@ -179,8 +179,8 @@ complete -F _{name} {program}"#
         &self,
         command: &mut Command,
         mut words: Vec<OsString>,
-        folder: Option<&Path>,
-        answer: &mut dyn Write,
+        current_dir: Option<&Path>,
+        out: &mut dyn Write,
     ) -> io::Result<()> {
         let mut last = words.pop().unwrap_or_default().to_string_lossy().into_owned();
         // Bash splits `--flag=value` into three words, and replaces only the last one.
@@ -195,24 +195,24 @@ complete -F _{name} {program}"#
         }
         let quote = last.chars().next().filter(|first| matches!(first, '"' | '\''));
         let at = words.len();
-        words.push(format!("{flag}{}", without_quotes(&last)).into());
-        for candidate in complete(command, words, at, folder)? {
+        words.push(format!("{flag}{}", unquote(&last)).into());
+        for candidate in complete(command, words, at, current_dir)? {
             let value = candidate.get_value().to_string_lossy();
             let value = value.strip_prefix(&flag).unwrap_or(&value);
             match (quote, value.strip_prefix("~/")) {
-                (Some('\''), _) => writeln!(answer, "{}", value.replace('\'', "'\\''"))?,
-                (Some(_), _) => writeln!(answer, "{value}")?,
+                (Some('\''), _) => writeln!(out, "{}", value.replace('\'', "'\\''"))?,
+                (Some(_), _) => writeln!(out, "{value}")?,
                 // The `~` stays unescaped, so that the shell still expands it to the home directory.
-                (None, Some(inside)) => writeln!(answer, "~/{}", with_quotes(inside))?,
-                (None, None) => writeln!(answer, "{}", with_quotes(value))?,
+                (None, Some(inside)) => writeln!(out, "~/{}", escape_for_shell(inside))?,
+                (None, None) => writeln!(out, "{}", escape_for_shell(value))?,
             }
         }
         Ok(())
     }
 }
 
-/// Reads a word that is still being typed as the shell does.
-fn without_quotes(typed: &str) -> String {
+/// Removes quotes and backslashes as the shell does. The word is still being typed, so a quote may be left open.
+fn unquote(typed: &str) -> String {
     let (mut word, mut quote, mut rest) = (String::new(), None, typed.chars());
     while let Some(character) = rest.next() {
         match (quote, character) {
@@ -226,7 +226,7 @@ fn without_quotes(typed: &str) -> String {
 }
 
 /// Puts a backslash before each character that is special to the shell.
-fn with_quotes(word: &str) -> String {
+fn escape_for_shell(word: &str) -> String {
     let quoted = |character: char| {
         let backslash = SPECIAL.contains(character).then_some('\\');
         backslash.into_iter().chain([character])
@@ -255,9 +255,9 @@ mod tests {
         for (typed, word) in
             [("my\\ fi", "my fi"), ("\"my fi", "my fi"), ("'a\\b", "a\\b"), ("a\\", "a"), ("", "")]
         {
-            assert_eq!(without_quotes(typed), word);
+            assert_eq!(unquote(typed), word);
         }
-        assert_eq!(with_quotes("my $1.yml"), "my\\ \\$1.yml");
-        assert_eq!(without_quotes(&with_quotes("a 'b' \"c\" \\d")), "a 'b' \"c\" \\d");
+        assert_eq!(escape_for_shell("my $1.yml"), "my\\ \\$1.yml");
+        assert_eq!(unquote(&escape_for_shell("a 'b' \"c\" \\d")), "a 'b' \"c\" \\d");
     }
 }

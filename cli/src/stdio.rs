@@ -42,8 +42,8 @@ pub fn print_error(error: &CliError) {
 /// code.
 #[derive(Default)]
 pub struct ErrorReport {
-    first: Option<u8>,
-    no_answer: bool,
+    first_exit_code: Option<u8>,
+    is_unavailable: bool,
 }
 
 impl ErrorReport {
@@ -53,8 +53,8 @@ impl ErrorReport {
             Ok(value) => Some(value),
             Err(error) => {
                 print_error(&error);
-                self.no_answer |= error.exit_code() == exit::UNAVAILABLE;
-                self.first.get_or_insert(error.exit_code());
+                self.is_unavailable |= error.exit_code() == exit::UNAVAILABLE;
+                self.first_exit_code.get_or_insert(error.exit_code());
                 None
             }
         }
@@ -62,10 +62,10 @@ impl ErrorReport {
 
     /// True if the daemon or manager did not respond. The remaining objects are then skipped, because each would wait for the deadline.
     pub fn should_stop(&self) -> bool {
-        self.no_answer
+        self.is_unavailable
     }
 
     pub fn finish(self) -> Result<(), CliError> {
-        self.first.map_or(Ok(()), |code| Err(CliError::Reported(code)))
+        self.first_exit_code.map_or(Ok(()), |code| Err(CliError::Reported(code)))
     }
 }

@@ -43,7 +43,7 @@ pub struct AttachmentRequest {
 pub fn check_one_per_family(ips: &[IpAddr]) -> Result<(), String> {
     match ips {
         [] | [_] => Ok(()),
-        [one, other] if one.is_ipv4() != other.is_ipv4() => Ok(()),
+        [first, second] if first.is_ipv4() != second.is_ipv4() => Ok(()),
         several => Err(format!(
             "{} addresses were requested, but a container can have only one IPv4 and one IPv6 address per network",
             several.len()
@@ -84,10 +84,10 @@ impl Container {
 /// Turns a name into a DNS label by replacing other characters with `-`. A changed name gets the beginning of
 /// the id as a suffix, because `db.prod` and `db-prod` are two containers. `None` if no character is left.
 fn dns_label(given: &str, id: &str) -> Option<String> {
-    let edge = |c: char| !c.is_ascii_alphanumeric();
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let replace = |c: char| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' };
     let plain: String = given.chars().map(replace).collect();
-    let plain = plain.trim_matches(edge);
+    let plain = plain.trim_matches(is_separator);
     if plain.is_empty() {
         return None;
     }
@@ -97,7 +97,7 @@ fn dns_label(given: &str, id: &str) -> Option<String> {
     } else {
         let short: String = id.chars().filter(char::is_ascii_alphanumeric).take(SHORT_ID_CHARS).collect();
         let kept: String = plain.chars().take(MAX_LABEL_CHARS - SHORT_ID_CHARS - 1).collect();
-        format!("{}-{short}", kept.trim_end_matches(edge)).trim_end_matches(edge).to_owned()
+        format!("{}-{short}", kept.trim_end_matches(is_separator)).trim_end_matches(is_separator).to_owned()
     };
     label.parse::<DnsName>().ok().map(|_| label)
 }

@@ -109,9 +109,9 @@ impl Daemon {
     /// Returns the sandboxes with this owner prefix, without those that are being removed.
     pub async fn attached(&mut self, owner_prefix: &str) -> Result<Vec<v1::Sandbox>, DaemonError> {
         let listed = call(self.0.list_sandboxes(v1::ListSandboxesRequest { all: true })).await?;
-        let is_theirs = |s: &v1::Sandbox| s.owner.split(' ').next() == Some(owner_prefix);
-        let stays = |s: &v1::Sandbox| s.state() != v1::SandboxState::Exited;
-        Ok(listed.sandboxes.into_iter().filter(|s| is_theirs(s) && stays(s)).collect())
+        let has_owner_prefix = |s: &v1::Sandbox| s.owner.split(' ').next() == Some(owner_prefix);
+        let is_active = |s: &v1::Sandbox| s.state() != v1::SandboxState::Exited;
+        Ok(listed.sandboxes.into_iter().filter(|s| has_owner_prefix(s) && is_active(s)).collect())
     }
 
     pub async fn sandbox_of(&mut self, owner: &str) -> Result<Option<v1::Sandbox>, DaemonError> {
@@ -157,9 +157,9 @@ fn detach_request(sandbox: &v1::Sandbox, ifname: &str) -> Option<v1::DetachReque
     Some(v1::DetachRequest { reference: sandbox.id.clone(), network })
 }
 
-async fn call<T>(answer: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, DaemonError> {
-    match tokio::time::timeout(DEADLINE, answer).await {
-        Ok(answer) => Ok(answer?.into_inner()),
+async fn call<T>(pending: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, DaemonError> {
+    match tokio::time::timeout(DEADLINE, pending).await {
+        Ok(result) => Ok(result?.into_inner()),
         Err(_) => {
             Err(DaemonError::Unreachable(format!("swarmd did not respond within {} s", DEADLINE.as_secs())))
         }

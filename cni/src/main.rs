@@ -27,22 +27,22 @@ fn main() -> ExitCode {
     let mut words = std::env::args().skip(1);
     let invocation = match (std::env::var("CNI_COMMAND"), words.next()) {
         (Ok(command), _) => Invocation::Cni(command),
-        (Err(_), Some(verb)) => Invocation::Netavark(verb, words.next().unwrap_or_default()),
+        (Err(_), Some(verb)) => Invocation::Netavark { verb, netns: words.next().unwrap_or_default() },
         (Err(_), None) => {
             let _ = writeln!(io::stderr(), "{USAGE}");
             return ExitCode::from(2);
         }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let answer = match (invocation, runtime) {
+    let result = match (invocation, runtime) {
         (Invocation::Cni(command), Ok(runtime)) => runtime.block_on(cni::answer(&command, input)),
-        (Invocation::Netavark(verb, netns), Ok(runtime)) => {
+        (Invocation::Netavark { verb, netns }, Ok(runtime)) => {
             runtime.block_on(netavark::answer((&verb, &netns), input))
         }
         (Invocation::Cni(_), Err(e)) => Err(cni::cannot_start(&e)),
-        (Invocation::Netavark(..), Err(e)) => Err(netavark::cannot_start(&e)),
+        (Invocation::Netavark { .. }, Err(e)) => Err(netavark::cannot_start(&e)),
     };
-    let (text, code) = match &answer {
+    let (text, code) = match &result {
         Ok(None) => return ExitCode::SUCCESS,
         Ok(Some(json)) => (json, ExitCode::SUCCESS),
         Err(json) => (json, ExitCode::FAILURE),
@@ -54,8 +54,11 @@ fn main() -> ExitCode {
 
 enum Invocation {
     Cni(String),
-    /// The verb and the path of the network namespace.
-    Netavark(String, String),
+    /// `netns` is the path of the network namespace.
+    Netavark {
+        verb: String,
+        netns: String,
+    },
 }
 
 /// Reads all of standard input.

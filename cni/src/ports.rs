@@ -28,20 +28,20 @@ pub struct Mapping {
 pub fn publications(mappings: &[Mapping]) -> Result<Vec<Publication>, String> {
     // At most one port more than the limit is sent. The daemon then rejects the request with its own error.
     let all = mappings.iter().flat_map(Mapping::publish_texts).take(MAX_PORTS + 1);
-    all.map(|one| one.parse::<Publication>().map_err(|e| e.to_string())).collect()
+    all.map(|text| text.parse::<Publication>().map_err(|e| e.to_string())).collect()
 }
 
 impl Mapping {
     /// Formats each port in the syntax of `swarmctl attach --publish`, so that errors are the same.
     fn publish_texts(&self) -> impl Iterator<Item = String> {
         let protocols = if self.protocol.is_empty() { "tcp" } else { &self.protocol };
-        let at = if self.host_ip.is_empty() { String::new() } else { format!(",ip={}", self.host_ip) };
+        let ip_option = if self.host_ip.is_empty() { String::new() } else { format!(",ip={}", self.host_ip) };
         protocols.split(',').flat_map(move |protocol| {
-            let (protocol, at) = (protocol.to_ascii_lowercase(), at.clone());
-            (0..self.range.max(1)).map(move |more| {
+            let (protocol, ip_option) = (protocol.to_ascii_lowercase(), ip_option.clone());
+            (0..self.range.max(1)).map(move |offset| {
                 let (host, container) =
-                    (self.host_port.saturating_add(more), self.container_port.saturating_add(more));
-                format!("published={host},target={container},protocol={protocol},mode=host{at}")
+                    (self.host_port.saturating_add(offset), self.container_port.saturating_add(offset));
+                format!("published={host},target={container},protocol={protocol},mode=host{ip_option}")
             })
         })
     }

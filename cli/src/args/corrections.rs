@@ -19,7 +19,7 @@ pub fn parse(mut line: Vec<OsString>) -> Result<ArgMatches, Error> {
     }
 }
 
-/// Rewrites the argument that caused the error. Returns `None` if it is ambiguous.
+/// Rewrites the argument that caused the error. Returns `None` if there is no unambiguous correction.
 fn correct(line: &mut Vec<OsString>, error: &Error) -> Option<()> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
@@ -39,12 +39,12 @@ fn correct(line: &mut Vec<OsString>, error: &Error) -> Option<()> {
             }
         }
         ErrorKind::ValueValidation if value.is_empty() => {
-            let is_list = |words: &[OsString]| {
+            let is_list_with_trailing_comma = |words: &[OsString]| {
                 let [before, word] = words else { return false };
                 let word = word.to_string_lossy();
                 word.ends_with(',') && (before == flag || word.starts_with(&format!("{flag}=")))
             };
-            let at = line.windows(2).position(is_list)? + 1;
+            let at = line.windows(2).position(is_list_with_trailing_comma)? + 1;
             let word = line.get_mut(at)?;
             *word = word.to_str()?.strip_suffix(',')?.into();
         }

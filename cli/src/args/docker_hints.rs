@@ -102,9 +102,9 @@ pub fn with_docker_hint(mut error: Error, line: impl Iterator<Item = String>) ->
     let path = command_path(line.skip(1).take_while(|word| word != typed));
     let (path, typed) = (path.as_str(), typed.as_str());
     let exact = hints.iter().find(|(commands, words, _)| commands.contains(&path) && words.contains(&typed));
-    let fallback = FALLBACK_HINTS.iter().find(|(commands, _)| commands.contains(&path));
-    let fallback = fallback.filter(|_| error.get(suggestion).is_none());
-    if let Some(hint) = exact.map(|hint| hint.2).or(fallback.map(|hint| hint.1)) {
+    let has_suggestion = error.get(suggestion).is_some();
+    let fallback = FALLBACK_HINTS.iter().find(|(commands, _)| !has_suggestion && commands.contains(&path));
+    if let Some(hint) = exact.map(|(_, _, text)| *text).or(fallback.map(|(_, text)| *text)) {
         error.remove(suggestion);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
     }

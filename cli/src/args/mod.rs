@@ -58,25 +58,23 @@ pub struct Cli {
 impl Cli {
     /// The clap definition, adjusted so that empty environment variables count as unset.
     pub fn command_for_environment() -> clap::Command {
-        [("host", "SWARM_HOST"), ("identity", "SWARM_IDENTITY")].into_iter().fold(
-            Self::command(),
-            |command, (arg, variable)| {
-                let is_blank = |value: std::ffi::OsString| value.to_string_lossy().trim().is_empty();
-                match std::env::var_os(variable).is_some_and(is_blank) {
-                    true => command.mut_arg(arg, |arg| arg.env(None::<&'static str>)),
-                    false => command,
-                }
-            },
-        )
+        let is_blank = |value: std::ffi::OsString| value.to_string_lossy().trim().is_empty();
+        let mut command = Self::command();
+        for (id, variable) in [("host", "SWARM_HOST"), ("identity", "SWARM_IDENTITY")] {
+            if std::env::var_os(variable).is_some_and(is_blank) {
+                command = command.mut_arg(id, |arg| arg.env(None::<&'static str>));
+            }
+        }
+        command
     }
 
     /// # Errors
     /// `--identity` was passed for the local daemon, which ignores identities, so the request would run with different permissions than the user
     /// expects. An identity from the environment is ignored without an error.
     pub fn check(&self, matches: &ArgMatches) -> Result<(), CliError> {
-        let typed = matches.value_source("identity") == Some(ValueSource::CommandLine);
+        let has_identity_flag = matches.value_source("identity") == Some(ValueSource::CommandLine);
         match self.host {
-            Host::Socket(_) if typed => {
+            Host::Socket(_) if has_identity_flag => {
                 Err(CliError::Usage("`--identity` cannot be used with the local daemon".into())
                     .with_help("add `-H tcp://HOST:PORT` to connect to a manager, or remove `--identity`"))
             }

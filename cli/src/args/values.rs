@@ -56,7 +56,7 @@ pub fn trimmed<T: FromStr>(given: &str) -> Result<T, T::Err> {
     given.trim().parse()
 }
 
-/// Reads a whole number. The error names the limits, which clap's own does not. Only managers enforce them.
+/// Reads a whole number. `limits` only appears in the error message; the range is checked later, with the other cluster settings.
 pub fn count<N: FromStr>(limits: &'static str) -> impl Fn(&str) -> Result<N, String> + Clone {
     move |given| typed::number(given).ok_or_else(|| format!("expected a whole number from {limits}"))
 }
@@ -175,9 +175,9 @@ pub fn address(given: &str) -> Result<String, String> {
 /// A manager as `HOST:PORT` or `HOST`. A name is not looked up here.
 pub fn manager(given: &str) -> Result<String, String> {
     let text = address(given)?;
-    let is_only_ipv6 = text.parse::<Ipv6Addr>().is_ok() || text.ends_with(']');
+    let is_ipv6_without_port = text.parse::<Ipv6Addr>().is_ok() || text.ends_with(']');
     let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) if !is_only_ipv6 => (host, Some(port)),
+        Some((host, port)) if !is_ipv6_without_port => (host, Some(port)),
         _ => (text.as_str(), None),
     };
     if port.is_some_and(|port| port.starts_with('+') || port.parse::<NonZeroU16>().is_err()) {

@@ -22,7 +22,7 @@ pub async fn channel(addr: &str, file: &Path) -> Result<Channel, CliError> {
         static ONCE: Once = Once::new();
         ONCE.call_once(|| say(&warning));
     }
-    identity.channel(addr).await.map_err(|error| failed(addr, &error))
+    identity.channel(addr).await.map_err(|error| dial_error(addr, &error))
 }
 
 /// A warning if the certificate is so old that a node would renew its own at that age. Users' certificates are not renewed automatically.
@@ -54,8 +54,8 @@ fn load(path: &Path) -> Result<UserIdentity, CliError> {
     UserIdentity::from_pem(&pem).map_err(|e| failed(&e))
 }
 
-fn failed(addr: &str, error: &DialError) -> CliError {
-    let said = match error {
+fn dial_error(addr: &str, error: &DialError) -> CliError {
+    let message = match error {
         other if other.has_other_root() => format!(
             "the manager at {addr} and this identity have different root CAs: either the cluster's root CA was replaced since the \
              identity was issued, or the manager belongs to another cluster; ask an admin for a new identity \
@@ -72,9 +72,9 @@ fn failed(addr: &str, error: &DialError) -> CliError {
         other => other.to_string(),
     };
     match error.kind() {
-        DialErrorKind::Usage => CliError::Usage(said),
-        DialErrorKind::Unreachable => CliError::Unavailable(said),
-        DialErrorKind::Untrusted | DialErrorKind::Refused => CliError::NotPermitted(said),
+        DialErrorKind::Usage => CliError::Usage(message),
+        DialErrorKind::Unreachable => CliError::Unavailable(message),
+        DialErrorKind::Untrusted | DialErrorKind::Refused => CliError::NotPermitted(message),
     }
 }
 

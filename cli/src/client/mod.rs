@@ -102,9 +102,10 @@ pub fn local_only_error(addr: &str) -> CliError {
 }
 
 async fn local(socket: &Path) -> Result<Channel, CliError> {
-    let stream = tokio::time::timeout(CONNECT_DEADLINE, UnixStream::connect(socket)).await;
-    let stream = stream.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let stream = Mutex::new(Some(stream.map_err(|e| unreachable(socket, &e))?));
+    let connected = tokio::time::timeout(CONNECT_DEADLINE, UnixStream::connect(socket))
+        .await
+        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let stream = Mutex::new(Some(connected.map_err(|e| unreachable(socket, &e))?));
     // tonic calls the connector again to reconnect. A command uses a single connection, so a second call of the connector fails.
     let connector = tower::service_fn(move |_: http::Uri| {
         let taken = stream.lock().ok().and_then(|mut stream| stream.take());
@@ -128,20 +129,20 @@ fn unreachable(socket: &Path, error: &io::Error) -> CliError {
 
 /// Like [`call`], for a request that contains flags as they were typed. If the daemon finds them invalid, that is a usage error.
 pub async fn call_as_typed<T>(
-    answer: impl Future<Output = Result<Response<T>, Status>>,
+    pending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, CliError> {
-    match tokio::time::timeout(DEADLINE, answer).await {
+    match tokio::time::timeout(DEADLINE, pending).await {
         Ok(Err(status)) if status.code() == Code::InvalidArgument => {
             Err(CliError::from_daemon(CliError::Usage, status.message()))
         }
-        Ok(answer) => Ok(answer.map_err(CliError::from)?.into_inner()),
-        Err(_) => Err(no_answer(DEADLINE)),
+        Ok(result) => Ok(result.map_err(CliError::from)?.into_inner()),
+        Err(_) => Err(timed_out(DEADLINE)),
     }
 }
 
 /// Waits for one response for at most [`DEADLINE`].
-pub async fn call<T>(answer: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, CliError> {
-    within(DEADLINE, answer).await.map(Response::into_inner)
+pub async fn call<T>(pending: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, CliError> {
+    within(DEADLINE, pending).await.map(Response::into_inner)
 }
 
 /// A request that accepts a stale response if the managers have no quorum; see [`call_allowing_stale`].
@@ -153,9 +154,9 @@ pub fn allowing_stale<T>(message: T) -> Request<T> {
 
 /// Like [`call`], for a request made by [`allowing_stale`]. Prints a warning if the response may be stale.
 pub async fn call_allowing_stale<T>(
-    answer: impl Future<Output = Result<Response<T>, Status>>,
+    pending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, CliError> {
-    let response = within(DEADLINE, answer).await?;
+    let response = within(DEADLINE, pending).await?;
     if response.metadata().contains_key(STALE) {
         say(STALE_WARNING);
     }
@@ -165,29 +166,29 @@ pub async fn call_allowing_stale<T>(
 /// Waits for one response for at most `deadline`.
 pub async fn within<T>(
     deadline: Duration,
-    answer: impl Future<Output = Result<T, Status>>,
+    pending: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, CliError> {
-    match tokio::time::timeout(deadline, answer).await {
-        Ok(answer) => answer.map_err(CliError::from),
-        Err(_) => Err(no_answer(deadline)),
+    match tokio::time::timeout(deadline, pending).await {
+        Ok(result) => result.map_err(CliError::from),
+        Err(_) => Err(timed_out(deadline)),
     }
 }
 
 /// Like [`within`], for a method that older releases lack. Returns `None` if the daemon or manager does not know it.
 pub async fn call_if_known<T>(
     deadline: Duration,
-    answer: impl Future<Output = Result<Response<T>, Status>>,
+    pending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<Option<T>, CliError> {
-    let answer = async {
-        match answer.await {
+    let if_known = async {
+        match pending.await {
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
             other => other.map(|response| Some(response.into_inner())),
         }
     };
-    within(deadline, answer).await
+    within(deadline, if_known).await
 }
 
-fn no_answer(deadline: Duration) -> CliError {
+fn timed_out(deadline: Duration) -> CliError {
     CliError::Unavailable(format!(
         "swarmd did not respond within {} s; the result of the request is unknown, so check before you retry",
         deadline.as_secs()

@@ -3,7 +3,7 @@
 //! Node state such as reachability also changes without an event, so nodes are polled as well.
 
 use super::model::{Link, Model};
-use super::questions::{Endpoints, Questions};
+use super::questions::{Endpoints, Refetch};
 use super::shared::SharedModel;
 use crate::client::{Client, DEADLINE, Target, allowing_stale};
 use crate::error::{CliError, exit};
@@ -19,11 +19,11 @@ use tonic::{Code, Response, Status, Streaming};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Events that arrive within this time are batched into one round of requests.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(250);
+const MIN_PAUSE: Duration = Duration::from_millis(250);
 /// A pause lasts this many times as long as the last round took, so that a large cluster is not kept busy.
 const PAUSE_FACTOR: u32 = 10;
 /// Users are told if a request has no response after this time.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SLOW_AFTER: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct Follower {
@@ -37,24 +37,25 @@ impl Follower {
     pub async fn start(target: &Target, model: &Arc<SharedModel>) -> Result<Self, CliError> {
         let client = Client::connect(target).await?;
         // Subscribe to the events before reading the state, so that no change is missed in between.
-        let events =
-            answer(client.control().watch_events(v1::WatchEventsRequest::default())).await?.into_inner();
+        let events = with_deadline(client.control().watch_events(v1::WatchEventsRequest::default()))
+            .await?
+            .into_inner();
         model.set_client(client.clone());
         let follower = Self { client, events, model: model.clone() };
-        follower.ask(Questions::everything()).await?;
+        follower.refetch(Refetch::everything()).await?;
         Ok(follower)
     }
 
     /// Follows the cluster forever. Reconnects whenever the connection fails.
     pub async fn run(mut self, target: &Target) -> Infallible {
         loop {
-            let mut failed = self.follow().await;
+            let mut last_error = self.follow().await;
             self = loop {
-                self.model.change(|model| model.set_link(Link::Lost(failed.to_string())));
+                self.model.change(|model| model.set_link(Link::Lost(last_error.to_string())));
                 sleep(RETRY_INTERVAL).await;
                 match Self::start(target, &self.model).await {
                     Ok(connected) => break connected,
-                    Err(error) => failed = error,
+                    Err(error) => last_error = error,
                 }
             };
         }
@@ -62,7 +63,7 @@ impl Follower {
 
     /// Returns when the connection fails.
     async fn follow(&mut self) -> CliError {
-        let mut pending = Questions::default();
+        let mut pending = Refetch::default();
         let (mut next_round, mut next_poll) = (Instant::now(), Instant::now() + POLL_INTERVAL);
         loop {
             let due = if pending.is_empty() { next_poll } else { next_round };
@@ -70,22 +71,24 @@ impl Follower {
                 received = self.events.message() => match received {
                     Ok(Some(message)) => self.handle_event(message.event, &mut pending),
                     Ok(None) => return CliError::Unavailable("the manager closed the event stream".into()),
-                    Err(status) => return failure(status),
+                    Err(status) => return read_error(status),
                 },
                 () = sleep_until(due) => {
                     let began = Instant::now();
-                    pending.cluster |= began >= next_poll;
-                    // There is no event for a change of a task's state.
-                    pending.services |= began >= next_poll;
-                    let asked_cluster = pending.cluster;
-                    let pause = match self.ask(std::mem::take(&mut pending)).await {
+                    if began >= next_poll {
+                        pending.cluster = true;
+                        // There is no event for a change of a task's state.
+                        pending.services = true;
+                    }
+                    let includes_cluster = pending.cluster;
+                    let pause = match self.refetch(std::mem::take(&mut pending)).await {
                         // Most of the time was spent waiting for a leader, which puts no load on the cluster.
-                        Ok(Link::Stale) => SHORTEST_PAUSE,
+                        Ok(Link::Stale) => MIN_PAUSE,
                         Ok(_) => began.elapsed() * PAUSE_FACTOR,
                         Err(error) => return error,
                     };
-                    next_round = Instant::now() + pause.max(SHORTEST_PAUSE);
-                    if asked_cluster {
+                    next_round = Instant::now() + pause.max(MIN_PAUSE);
+                    if includes_cluster {
                         next_poll = Instant::now() + pause.max(POLL_INTERVAL);
                     }
                 }
@@ -94,9 +97,9 @@ impl Follower {
     }
 
     /// Records an event, and marks what to refetch. `None` means that events were missed, so everything is refetched.
-    fn handle_event(&self, event: Option<v1::ClusterEvent>, pending: &mut Questions) {
+    fn handle_event(&self, event: Option<v1::ClusterEvent>, pending: &mut Refetch) {
         let Some(event) = event else {
-            *pending = Questions::everything();
+            *pending = Refetch::everything();
             return;
         };
         pending.add(&event, |host| self.model.read(|model| model.nodes_named(host)));
@@ -104,13 +107,13 @@ impl Follower {
     }
 
     /// Sends the requests and updates the model. Returns whether the responses are current.
-    async fn ask(&self, questions: Questions) -> Result<Link, CliError> {
-        let mut asking = pin!(self.ask_each(questions));
-        let is_stale = match timeout(PATIENCE, &mut asking).await {
+    async fn refetch(&self, wanted: Refetch) -> Result<Link, CliError> {
+        let mut requests = pin!(self.send_requests(wanted));
+        let is_stale = match timeout(SLOW_AFTER, &mut requests).await {
             Ok(done) => done?,
             Err(_) => {
                 self.model.change(|model| model.set_link(Link::Slow));
-                asking.await?
+                requests.await?
             }
         };
         let link = if is_stale { Link::Stale } else { Link::Live };
@@ -119,37 +122,39 @@ impl Follower {
     }
 
     /// Returns true if a response may be out of date.
-    async fn ask_each(&self, questions: Questions) -> Result<bool, CliError> {
+    async fn send_requests(&self, wanted: Refetch) -> Result<bool, CliError> {
         let (mut control, model) = (self.client.control(), &self.model);
         let mut is_stale = false;
-        if questions.cluster {
+        if wanted.cluster {
             // This request is answered even without a quorum. It comes first, so that users see why the rest is missing.
-            self.ask_cluster().await?;
-            let nodes = answer(control.list_nodes(allowing_stale(v1::ListNodesRequest {}))).await?;
+            self.fetch_cluster().await?;
+            let nodes = with_deadline(control.list_nodes(allowing_stale(v1::ListNodesRequest {}))).await?;
             is_stale |= nodes.metadata().contains_key(STALE);
             model.change(|model| model.set_nodes(nodes.into_inner().nodes));
             if is_stale && model.read(Model::has_leader) {
                 // The first response may be from before the managers noticed that they have no quorum.
-                self.ask_cluster().await?;
+                self.fetch_cluster().await?;
             }
         }
-        if questions.networks {
-            let networks = answer(control.list_networks(allowing_stale(v1::ListNetworksRequest {}))).await?;
+        if wanted.networks {
+            let networks =
+                with_deadline(control.list_networks(allowing_stale(v1::ListNetworksRequest {}))).await?;
             is_stale |= networks.metadata().contains_key(STALE);
             model.change(|model| model.set_networks(networks.into_inner().networks));
         }
-        if questions.services {
-            is_stale |= self.ask_services().await?;
+        if wanted.services {
+            is_stale |= self.fetch_services().await?;
         }
-        match questions.endpoints {
+        match wanted.endpoints {
             Endpoints::All => {
-                let all = answer(control.list_endpoints(allowing_stale(v1::ListEndpointsRequest {}))).await?;
+                let all = with_deadline(control.list_endpoints(allowing_stale(v1::ListEndpointsRequest {})))
+                    .await?;
                 is_stale |= all.metadata().contains_key(STALE);
                 model.change(|model| model.set_endpoints(None, all.into_inner().endpoints));
             }
             Endpoints::Of(nodes) => {
                 for node in nodes {
-                    is_stale |= self.ask_endpoints(&node).await?;
+                    is_stale |= self.fetch_endpoints(&node).await?;
                 }
             }
         }
@@ -157,10 +162,10 @@ impl Follower {
     }
 
     /// Returns true if the response may be out of date.
-    async fn ask_services(&self) -> Result<bool, CliError> {
+    async fn fetch_services(&self) -> Result<bool, CliError> {
         let is_stale = AtomicBool::new(false);
         let services = all_pages(v1::ListServicesRequest::default(), async |page| {
-            let listed = answer(async {
+            let listed = with_deadline(async {
                 match self.client.control().list_services(allowing_stale(page)).await {
                     // Managers of earlier releases have no services, or do not show them to viewers.
                     Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
@@ -176,23 +181,26 @@ impl Follower {
         let services = services.await?.services;
         let request = v1::ListTasksRequest { without_templates: true, ..Default::default() };
         let tasks = all_pages(request, async |page| {
-            answer(self.client.control().list_tasks(allowing_stale(page))).await.map(Response::into_inner)
+            with_deadline(self.client.control().list_tasks(allowing_stale(page)))
+                .await
+                .map(Response::into_inner)
         });
         let tasks = if services.is_empty() { Vec::new() } else { tasks.await?.tasks };
         self.model.change(|model| model.set_services(services, tasks));
         Ok(is_stale.into_inner())
     }
 
-    async fn ask_cluster(&self) -> Result<(), CliError> {
-        let cluster = answer(self.client.control().get_cluster(v1::GetClusterRequest {})).await?.into_inner();
+    async fn fetch_cluster(&self) -> Result<(), CliError> {
+        let cluster =
+            with_deadline(self.client.control().get_cluster(v1::GetClusterRequest {})).await?.into_inner();
         self.model.change(|model| model.set_cluster(cluster));
         Ok(())
     }
 
     /// Returns true if the response may be out of date.
-    async fn ask_endpoints(&self, node: &str) -> Result<bool, CliError> {
+    async fn fetch_endpoints(&self, node: &str) -> Result<bool, CliError> {
         let request = allowing_stale(v1::GetNodeRequest { reference: node.to_owned() });
-        let (endpoints, is_stale) = match answer(self.client.control().get_node(request)).await {
+        let (endpoints, is_stale) = match with_deadline(self.client.control().get_node(request)).await {
             Ok(of_node) => {
                 let is_stale = of_node.metadata().contains_key(STALE);
                 (of_node.into_inner().endpoints, is_stale)
@@ -206,11 +214,11 @@ impl Follower {
     }
 }
 
-async fn answer<T>(
-    asked: impl Future<Output = Result<Response<T>, Status>>,
+async fn with_deadline<T>(
+    request: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<Response<T>, CliError> {
-    match timeout(DEADLINE, asked).await {
-        Ok(answer) => answer.map_err(failure),
+    match timeout(DEADLINE, request).await {
+        Ok(result) => result.map_err(read_error),
         Err(_) => {
             Err(CliError::Unavailable(format!("swarmd did not respond within {} s", DEADLINE.as_secs())))
         }
@@ -218,7 +226,7 @@ async fn answer<T>(
 }
 
 /// Like `CliError::from`, but a broken connection gets no advice to check the outcome, because these requests only read.
-fn failure(status: Status) -> CliError {
+fn read_error(status: Status) -> CliError {
     match status.source() {
         Some(_) => CliError::Unavailable("lost the connection to swarmd".into()),
         None => status.into(),

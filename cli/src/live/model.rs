@@ -125,7 +125,7 @@ impl Model {
     }
 
     /// Everything, for a page that has just been opened.
-    pub fn whole(&self) -> Patch {
+    pub fn snapshot(&self) -> Patch {
         Patch {
             whole: true,
             source: Some(self.source.clone()),
@@ -147,7 +147,7 @@ impl Model {
     }
 
     pub fn set_cluster(&mut self, cluster: v1::GetClusterResponse) -> Option<Patch> {
-        // Raft's counter rises with every change of the cluster, and the page does not show it.
+        // Raft's applied index rises with every change of the cluster, and the page does not show it.
         let quorum = cluster.quorum.map(|quorum| v1::Quorum { applied: 0, ..quorum });
         let cluster = v1::GetClusterResponse { quorum, ..cluster };
         let changed = self.cluster != cluster;
@@ -156,22 +156,22 @@ impl Model {
     }
 
     pub fn set_nodes(&mut self, nodes: Vec<v1::Node>) -> Option<Patch> {
-        let now = nodes.into_iter().map(|node| (node.id.clone(), node)).collect();
-        let nodes = replace(&mut self.nodes, now, |_| true, node_object);
+        let fetched = nodes.into_iter().map(|node| (node.id.clone(), node)).collect();
+        let nodes = replace(&mut self.nodes, fetched, |_| true, node_object);
         (!nodes.is_empty()).then(|| Patch { nodes, ..Patch::default() })
     }
 
     pub fn set_networks(&mut self, networks: Vec<v1::Network>) -> Option<Patch> {
-        let now = networks.into_iter().map(|network| (network.id.clone(), network)).collect();
-        let networks = replace(&mut self.networks, now, |_| true, network_object);
+        let fetched = networks.into_iter().map(|network| (network.id.clone(), network)).collect();
+        let networks = replace(&mut self.networks, fetched, |_| true, network_object);
         (!networks.is_empty()).then(|| Patch { networks, ..Patch::default() })
     }
 
     /// Replaces the endpoints of one node, or of all nodes.
-    pub fn set_endpoints(&mut self, of: Option<&str>, endpoints: Vec<v1::Endpoint>) -> Option<Patch> {
-        let now = endpoints.into_iter().map(|endpoint| (endpoint.id.clone(), endpoint)).collect();
-        let is_replaced = |endpoint: &v1::Endpoint| of.is_none_or(|node| endpoint.node == node);
-        let endpoints = replace(&mut self.endpoints, now, is_replaced, endpoint_object);
+    pub fn set_endpoints(&mut self, only_node: Option<&str>, endpoints: Vec<v1::Endpoint>) -> Option<Patch> {
+        let fetched = endpoints.into_iter().map(|endpoint| (endpoint.id.clone(), endpoint)).collect();
+        let is_replaced = |endpoint: &v1::Endpoint| only_node.is_none_or(|node| endpoint.node == node);
+        let endpoints = replace(&mut self.endpoints, fetched, is_replaced, endpoint_object);
         (!endpoints.is_empty()).then(|| Patch { endpoints, ..Patch::default() })
     }
 
@@ -197,12 +197,12 @@ impl Model {
             let host = self.nodes.get(&task.node).map_or(&task.node, |node| &node.hostname);
             tasks.entry(&task.service).or_default().push(TaskRow::new(task.clone(), host, 0));
         }
-        let object = |service: &v1::Service| {
-            let mut tasks = tasks.remove(service.id.as_str()).unwrap_or_default();
-            tasks.sort_by(|a, b| natural(&a.name, &b.name));
-            ServiceObject { service: ServiceRow::new(service.clone()), tasks }
-        };
-        let mut services: Vec<ServiceObject> = self.services.iter().map(object).collect();
+        let mut services: Vec<ServiceObject> = Vec::new();
+        for service in &self.services {
+            let mut own_tasks = tasks.remove(service.id.as_str()).unwrap_or_default();
+            own_tasks.sort_by(|a, b| natural(&a.name, &b.name));
+            services.push(ServiceObject { service: ServiceRow::new(service.clone()), tasks: own_tasks });
+        }
         services.sort_by(|a, b| natural(&a.service.name, &b.service.name));
         services
     }
@@ -226,32 +226,33 @@ impl Model {
     }
 }
 
-/// Replaces the known objects for which `is_replaced` is true with those in `now`. Returns what is new, different or gone.
+/// Replaces the known objects for which `is_replaced` is true with those in `fetched`. Returns what is new, different or gone.
 fn replace<T: PartialEq, V>(
     known: &mut BTreeMap<String, T>,
-    now: BTreeMap<String, T>,
+    fetched: BTreeMap<String, T>,
     is_replaced: impl Fn(&T) -> bool,
     object: fn(&T) -> V,
 ) -> BTreeMap<String, Option<V>> {
-    let mut changes = BTreeMap::new();
-    known.retain(|id, before| {
-        let stays = !is_replaced(before) || now.contains_key(id);
-        if !stays {
+    let mut changes: BTreeMap<String, Option<V>> = BTreeMap::new();
+    for (id, before) in known.iter() {
+        if is_replaced(before) && !fetched.contains_key(id) {
             changes.insert(id.clone(), None);
         }
-        stays
-    });
-    for (id, object_now) in now {
-        if known.get(&id) != Some(&object_now) {
-            changes.insert(id.clone(), Some(object(&object_now)));
-            known.insert(id, object_now);
+    }
+    for removed in changes.keys() {
+        known.remove(removed);
+    }
+    for (id, value) in fetched {
+        if known.get(&id) != Some(&value) {
+            changes.insert(id.clone(), Some(object(&value)));
+            known.insert(id, value);
         }
     }
     changes
 }
 
 fn all<T, V>(objects: &BTreeMap<String, T>, object: fn(&T) -> V) -> BTreeMap<String, Option<V>> {
-    objects.iter().map(|(id, one)| (id.clone(), Some(object(one)))).collect()
+    objects.iter().map(|(id, value)| (id.clone(), Some(object(value)))).collect()
 }
 
 fn cluster_object(cluster: &v1::GetClusterResponse) -> ClusterObject {
@@ -269,8 +270,8 @@ fn node_object(node: &v1::Node) -> NodeObject {
 }
 
 fn network_object(network: &v1::Network) -> NetworkObject {
-    let answer = v1::GetNetworkResponse { network: Some(network.clone()), ..Default::default() };
-    NetworkObject::of_cluster(answer, None)
+    let response = v1::GetNetworkResponse { network: Some(network.clone()), ..Default::default() };
+    NetworkObject::of_cluster(response, None)
 }
 
 fn endpoint_object(endpoint: &v1::Endpoint) -> EndpointObject {
@@ -284,7 +285,7 @@ fn endpoint_object(endpoint: &v1::Endpoint) -> EndpointObject {
         mac_address: endpoint.mac,
         aliases: endpoint.aliases,
         ports: endpoint.ports.iter().map(words::port).collect(),
-        virtual_addresses: endpoint.virtuals.into_iter().map(|one| (one.alias, one.ip)).collect(),
+        virtual_addresses: endpoint.virtuals.into_iter().map(|vip| (vip.alias, vip.ip)).collect(),
         created_at: rfc3339(endpoint.created_ms),
     }
 }
@@ -312,7 +313,7 @@ mod tests {
         // Endpoints of other nodes stay.
         let changed = model.set_endpoints(Some("n1"), vec![a, endpoint("d", "n1", "new")]);
         assert_eq!(ids(changed), [("b".into(), false), ("d".into(), true)]);
-        assert_eq!(ids(Some(model.whole())), [("a".into(), true), ("c".into(), true), ("d".into(), true)]);
+        assert_eq!(ids(Some(model.snapshot())), [("a".into(), true), ("c".into(), true), ("d".into(), true)]);
         assert_eq!(ids(model.set_endpoints(Some("n2"), Vec::new())), [("c".into(), false)]);
     }
 
@@ -323,7 +324,7 @@ mod tests {
             let event = v1::ClusterEvent { at_ms, id: at_ms.to_string(), ..Default::default() };
             assert_eq!(model.add_event(event).events.len(), 1);
         }
-        let kept = model.whole().events;
+        let kept = model.snapshot().events;
         assert_eq!((kept.len(), kept[0].id.as_str()), (KEPT_EVENTS, "1"));
     }
 

@@ -6,8 +6,9 @@ use swarm_proto::v1;
 /// Above this number of changed nodes, it is cheaper to fetch all endpoints at once.
 const MAX_SINGLE_NODES: usize = 16;
 
+/// The parts of the model to fetch in the next round of requests.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Questions {
+pub struct Refetch {
     /// Quorum, settings, warnings, and the nodes with their states.
     pub cluster: bool,
     pub networks: bool,
@@ -29,7 +30,7 @@ impl Default for Endpoints {
     }
 }
 
-impl Questions {
+impl Refetch {
     pub fn everything() -> Self {
         Self { cluster: true, networks: true, endpoints: Endpoints::All, services: true }
     }
@@ -52,10 +53,10 @@ impl Questions {
     }
 
     fn add_endpoints_of(&mut self, nodes: Vec<String>) {
-        let Endpoints::Of(known) = &mut self.endpoints else { return };
-        let is_unknown = nodes.is_empty();
-        known.extend(nodes);
-        if is_unknown || known.len() > MAX_SINGLE_NODES {
+        let Endpoints::Of(marked) = &mut self.endpoints else { return };
+        let is_node_unknown = nodes.is_empty();
+        marked.extend(nodes);
+        if is_node_unknown || marked.len() > MAX_SINGLE_NODES {
             self.endpoints = Endpoints::All;
         }
     }
@@ -70,8 +71,8 @@ mod tests {
         v1::ClusterEvent { r#type: of.into(), attributes, ..Default::default() }
     }
 
-    fn after(events: &[(&str, &str)]) -> Questions {
-        let mut questions = Questions::default();
+    fn after(events: &[(&str, &str)]) -> Refetch {
+        let mut questions = Refetch::default();
         for (of, node) in events {
             questions.add(&event(of, node), |host| match host {
                 "unknown" => Vec::new(),
@@ -85,12 +86,12 @@ mod tests {
     #[test]
     fn only_affected_objects_are_refetched() {
         assert!(after(&[]).is_empty());
-        assert_eq!(after(&[("network", "")]), Questions { networks: true, ..Questions::default() });
-        assert_eq!(after(&[("service", "")]), Questions { services: true, ..Questions::default() });
-        assert_eq!(after(&[("node", "")]), Questions { cluster: true, ..Questions::default() });
+        assert_eq!(after(&[("network", "")]), Refetch { networks: true, ..Refetch::default() });
+        assert_eq!(after(&[("service", "")]), Refetch { services: true, ..Refetch::default() });
+        assert_eq!(after(&[("node", "")]), Refetch { cluster: true, ..Refetch::default() });
         let both = after(&[("endpoint", "h1"), ("endpoint", "twins"), ("endpoint", "h1")]);
         let ids = ["id-h1", "id-one", "id-two"].map(String::from);
-        assert_eq!(both, Questions { endpoints: Endpoints::Of(ids.into()), ..Questions::default() });
+        assert_eq!(both, Refetch { endpoints: Endpoints::Of(ids.into()), ..Refetch::default() });
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use swarm_proto::v1;
 
-/// The time between two readings is measured twice: by this program's clock and by the node's. If this program measures more than this
-/// much longer, the node's host was restarted, and its clock was reset.
+/// The time between two readings is measured both by the local clock and by the node's. If the local time exceeds the node's by more than
+/// this, the node has rebooted and its clock was reset.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// The last reading of each node, by the node's id.
@@ -56,22 +56,22 @@ impl Rates {
 impl Reading {
     fn rates_since(&self, before: &Self) -> HashMap<String, Rate> {
         let ms_on_node = self.clock_ms.saturating_sub(before.clock_ms);
-        let ms_here = self.read_at.saturating_duration_since(before.read_at);
-        if ms_on_node == 0 || ms_here > Duration::from_millis(ms_on_node) + CLOCK_TOLERANCE {
+        let elapsed_here = self.read_at.saturating_duration_since(before.read_at);
+        if ms_on_node == 0 || elapsed_here > Duration::from_millis(ms_on_node) + CLOCK_TOLERANCE {
             return HashMap::new();
         }
-        let rate = |(endpoint, now): (&String, &Counters)| {
+        let endpoint_rate = |(endpoint, now): (&String, &Counters)| {
             Some((endpoint.clone(), rate(now, before.counters.get(endpoint)?, ms_on_node)?))
         };
-        self.counters.iter().filter_map(rate).collect()
+        self.counters.iter().filter_map(endpoint_rate).collect()
     }
 }
 
 /// `None` if a counter was reset.
 fn rate([received, sent]: &Counters, [received_before, sent_before]: &Counters, ms: u64) -> Option<Rate> {
     let per_second = |now: u64, before: u64| {
-        let passed = u128::from(now.checked_sub(before)?) * 1000;
-        u64::try_from(passed.div_ceil(u128::from(ms))).ok()
+        let delta_times_1000 = u128::from(now.checked_sub(before)?) * 1000;
+        u64::try_from(delta_times_1000.div_ceil(u128::from(ms))).ok()
     };
     Some(Rate {
         bytes_in: per_second(received.bytes, received_before.bytes)?,

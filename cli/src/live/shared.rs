@@ -1,4 +1,4 @@
-//! The model that the follower changes, and that all open pages see.
+//! Shares the model between the follower, which changes it, and the open pages, which receive each change as a patch.
 
 use super::model::{Model, Patch};
 use crate::client::Client;
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{broadcast, watch};
 
 /// How many patches are queued for one slow page.
-const MAX_WAITING: usize = 64;
+const MAX_QUEUED_PATCHES: usize = 64;
 
 pub struct SharedModel {
     model: Mutex<Model>,
@@ -20,7 +20,7 @@ impl SharedModel {
     pub fn new(model: Model) -> Self {
         Self {
             model: Mutex::new(model),
-            patches: broadcast::Sender::new(MAX_WAITING),
+            patches: broadcast::Sender::new(MAX_QUEUED_PATCHES),
             changes: watch::Sender::default(),
             client: Mutex::default(),
         }
@@ -32,7 +32,7 @@ impl SharedModel {
         let mut model = self.lock();
         let Some(patch) = change(&mut model) else { return };
         self.changes.send_replace(());
-        if self.is_seen() {
+        if self.has_subscribers() {
             // Fails if the last page has just been closed.
             let _ = self.patches.send(json(&patch));
         }
@@ -45,7 +45,7 @@ impl SharedModel {
     /// The whole model, and all patches from then on.
     pub fn subscribe(&self) -> (Arc<str>, broadcast::Receiver<Arc<str>>) {
         let model = self.lock();
-        (json(&model.whole()), self.patches.subscribe())
+        (json(&model.snapshot()), self.patches.subscribe())
     }
 
     /// Signals a change, without the patch.
@@ -54,7 +54,7 @@ impl SharedModel {
     }
 
     /// True while a page is open.
-    pub fn is_seen(&self) -> bool {
+    pub fn has_subscribers(&self) -> bool {
         self.patches.receiver_count() > 0
     }
 

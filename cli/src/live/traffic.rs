@@ -15,53 +15,53 @@ pub const INTERVAL: Duration = Duration::from_secs(1);
 const NODE_DEADLINE_MS: u64 = 1_000;
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// Decides which nodes are asked next.
+/// Decides which nodes are polled next.
 #[derive(Default)]
-struct Turns {
+struct PollSchedule {
     round: u64,
-    /// The round in which each node was asked last.
-    asked: BTreeMap<String, u64>,
+    /// The round in which each node was last polled.
+    last_polled: BTreeMap<String, u64>,
     /// The nodes with a request in flight.
-    waiting: BTreeSet<String>,
+    in_flight: BTreeSet<String>,
 }
 
-impl Turns {
-    /// The nodes to ask in this second.
+impl PollSchedule {
+    /// The nodes to poll in this second.
     fn next(&mut self, wanted: BTreeSet<String>) -> Vec<String> {
         self.round += 1;
-        let mut free: Vec<String> = wanted.into_iter().filter(|node| !self.waiting.contains(node)).collect();
-        free.sort_by_key(|node| self.asked.get(node).copied());
-        free.truncate(MAX_PER_SECOND);
-        self.asked.extend(free.iter().map(|node| (node.clone(), self.round)));
-        self.waiting.extend(free.iter().cloned());
-        free
+        let mut due: Vec<String> = wanted.into_iter().filter(|node| !self.in_flight.contains(node)).collect();
+        due.sort_by_key(|node| self.last_polled.get(node).copied());
+        due.truncate(MAX_PER_SECOND);
+        self.last_polled.extend(due.iter().map(|node| (node.clone(), self.round)));
+        self.in_flight.extend(due.iter().cloned());
+        due
     }
 
-    fn answered(&mut self, node: &str) {
-        self.waiting.remove(node);
+    fn mark_responded(&mut self, node: &str) {
+        self.in_flight.remove(node);
     }
 }
 
 #[derive(Default)]
 pub struct TrafficReader {
     pub rates: Rates,
-    turns: Turns,
-    questions: JoinSet<(String, Option<v1::Traffic>)>,
+    schedule: PollSchedule,
+    requests: JoinSet<(String, Option<v1::Traffic>)>,
 }
 
 impl TrafficReader {
-    /// Asks as many of these nodes as may be asked in one second.
-    pub fn ask(&mut self, client: &Client, wanted: BTreeSet<String>) {
-        for node in self.turns.next(wanted) {
-            self.questions.spawn(ask(client.clone(), node));
+    /// Sends requests to as many of these nodes as the limit per second allows.
+    pub fn poll(&mut self, client: &Client, wanted: BTreeSet<String>) {
+        for node in self.schedule.next(wanted) {
+            self.requests.spawn(read_counters(client.clone(), node));
         }
     }
 
     /// Waits for the next response. `None` if no request is in flight.
     pub async fn next(&mut self) -> Option<()> {
         // The polling tasks are never aborted and do not panic.
-        let (node, traffic) = self.questions.join_next().await?.ok()?;
-        self.turns.answered(&node);
+        let (node, traffic) = self.requests.join_next().await?.ok()?;
+        self.schedule.mark_responded(&node);
         self.rates.add(node, traffic, Instant::now());
         Some(())
     }
@@ -74,8 +74,8 @@ impl TrafficReader {
     }
 
     async fn read_all(&mut self, client: &Client, nodes: &BTreeSet<String>) {
-        for some in nodes.iter().collect::<Vec<_>>().chunks(MAX_PER_SECOND) {
-            self.ask(client, some.iter().map(|node| (*node).clone()).collect());
+        for batch in nodes.iter().collect::<Vec<_>>().chunks(MAX_PER_SECOND) {
+            self.poll(client, batch.iter().map(|node| (*node).clone()).collect());
             while self.next().await.is_some() {}
         }
     }
@@ -83,16 +83,16 @@ impl TrafficReader {
     /// Forgets nodes that were removed.
     pub fn retain(&mut self, is_known: impl Fn(&str) -> bool) {
         self.rates.retain(&is_known);
-        self.turns.asked.retain(|node, _| is_known(node));
+        self.schedule.last_polled.retain(|node, _| is_known(node));
     }
 }
 
-async fn ask(client: Client, node: String) -> (String, Option<v1::Traffic>) {
+async fn read_counters(client: Client, node: String) -> (String, Option<v1::Traffic>) {
     let kind = Some(question::Kind::ReadTraffic(v1::ReadTraffic {}));
     let question = Some(v1::Question { number: 0, deadline_ms: NODE_DEADLINE_MS, kind });
     let request = v1::AskNodeRequest { reference: node.clone(), question };
-    let answered = timeout(DEADLINE, client.control().ask_node(request)).await;
-    match answered.ok().and_then(|answer| answer.ok()?.into_inner().answer?.kind) {
+    let result = timeout(DEADLINE, client.control().ask_node(request)).await;
+    match result.ok().and_then(|response| response.ok()?.into_inner().answer?.kind) {
         Some(answer::Kind::Traffic(traffic)) => (node, Some(traffic)),
         _ => (node, None),
     }
@@ -108,23 +108,23 @@ mod tests {
 
     #[test]
     fn every_node_is_polled_in_turn() {
-        let (mut turns, nodes) = (Turns::default(), nodes(300));
-        let mut asked = Vec::new();
+        let (mut schedule, nodes) = (PollSchedule::default(), nodes(300));
+        let mut polled = Vec::new();
         for _ in 0..5 {
-            let next = turns.next(nodes.clone());
+            let next = schedule.next(nodes.clone());
             assert!(next.len() <= MAX_PER_SECOND);
-            next.iter().for_each(|node| turns.answered(node));
-            asked.extend(next);
+            next.iter().for_each(|node| schedule.mark_responded(node));
+            polled.extend(next);
         }
-        assert_eq!(asked.iter().cloned().collect::<BTreeSet<_>>(), nodes);
+        assert_eq!(polled.iter().cloned().collect::<BTreeSet<_>>(), nodes);
     }
 
     #[test]
     fn node_with_a_request_in_flight_is_not_polled() {
-        let mut turns = Turns::default();
-        assert_eq!(turns.next(nodes(2)), ["h000", "h001"]);
-        turns.answered("h001");
-        assert_eq!(turns.next(nodes(2)), ["h001"]);
-        assert_eq!(turns.next(nodes(3)), ["h002"]);
+        let mut schedule = PollSchedule::default();
+        assert_eq!(schedule.next(nodes(2)), ["h000", "h001"]);
+        schedule.mark_responded("h001");
+        assert_eq!(schedule.next(nodes(2)), ["h001"]);
+        assert_eq!(schedule.next(nodes(3)), ["h002"]);
     }
 }

@@ -37,7 +37,8 @@ struct Use {
 
 impl TokenRow {
     pub fn new(token: v1::IssuedToken) -> Self {
-        let one = |by: v1::TokenUse| Use { node_id: by.node, hostname: by.hostname, at: rfc3339(by.at_ms) };
+        let to_use =
+            |by: v1::TokenUse| Use { node_id: by.node, hostname: by.hostname, at: rfc3339(by.at_ms) };
         Self {
             role: words::role(token.role).to_owned(),
             state: words::token_state(token.state).to_owned(),
@@ -46,7 +47,7 @@ impl TokenRow {
             uses: token.uses,
             created_at: rfc3339(token.created_ms),
             expires_at: rfc3339(token.expires_ms),
-            used_by: token.used_by.into_iter().map(one).collect(),
+            used_by: token.used_by.into_iter().map(to_use).collect(),
             labels: token.labels,
         }
     }

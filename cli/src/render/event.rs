@@ -50,7 +50,7 @@ impl EventObject {
     }
 }
 
-/// Quotes a text that could be read as several attributes, or whose end would not be seen.
+/// Quotes a text that could be read as several attributes, or that has leading or trailing whitespace.
 fn quoted(text: &str) -> String {
     let is_plain = !text.contains(", ") && !text.contains('"') && text.trim() == text;
     if is_plain { text.to_owned() } else { format!("{text:?}") }

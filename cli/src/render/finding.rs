@@ -106,8 +106,10 @@ pub fn add_findings(lines: &mut Lines, depth: usize, findings: &[FindingObject])
     for finding in findings.iter().take(MAX_LISTED) {
         lines.indented(depth, &capital(&finding.severity), &finding.what);
     }
+    if findings.is_empty() {
+        return;
+    }
     let fix = match findings.len().saturating_sub(MAX_LISTED) {
-        _ if findings.is_empty() => String::new(),
         0 => "see `swarmctl doctor`".to_owned(),
         more => format!("see `swarmctl doctor`, which also shows {more} more"),
     };

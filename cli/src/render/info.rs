@@ -31,7 +31,7 @@ pub struct InfoObject {
     control_available: bool,
     #[serde(rename = "ClusterID")]
     cluster_id: String,
-    remote_managers: Vec<ManagerAt>,
+    remote_managers: Vec<RemoteManager>,
     /// The manager with which this node has a session; empty if there is no session.
     session_manager: String,
     /// Why there is no session; empty while there is one.
@@ -57,7 +57,7 @@ pub struct InfoObject {
     /// A Docker engine is connected, whose containers can use the cluster's networks.
     docker: bool,
     /// State of encryption with each node that shares an encrypted network with this one.
-    encryption: Vec<EncryptedTo>,
+    encryption: Vec<PeerEncryption>,
     /// The cluster's data, if this node is a manager and the manager responded.
     cluster: Option<ClusterView>,
     /// Why `cluster` is missing, if this node is a manager.
@@ -66,7 +66,7 @@ pub struct InfoObject {
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct EncryptedTo {
+struct PeerEncryption {
     #[serde(rename = "NodeID")]
     node_id: String,
     hostname: String,
@@ -79,7 +79,7 @@ struct EncryptedTo {
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct ManagerAt {
+struct RemoteManager {
     #[serde(rename = "NodeID")]
     node_id: String,
     addr: String,
@@ -102,7 +102,7 @@ struct ClusterView {
     leader: String,
     /// Warnings about failures that the managers would not survive, and what to do about them.
     warnings: Vec<String>,
-    /// The findings of the whole cluster, the worst first. The checks are not run for this.
+    /// The findings of the whole cluster, the worst first. These are what the manager already knows; `info` runs no checks.
     findings: Vec<FindingObject>,
     raft_term: u64,
     raft_applied: u64,
@@ -153,8 +153,8 @@ impl InfoObject {
         let is_member = !info.node.is_empty();
         let only_for_member = |word: &str| if is_member { word.to_owned() } else { String::new() };
         let (cluster, cluster_error) = match cluster {
-            Some(Ok(answer)) => (Some(cluster_view(answer)), String::new()),
-            Some(Err(said)) => (None, said),
+            Some(Ok(response)) => (Some(cluster_view(response)), String::new()),
+            Some(Err(error)) => (None, error),
             None => (None, String::new()),
         };
         Self {
@@ -178,7 +178,7 @@ impl InfoObject {
             remote_managers: info
                 .managers
                 .into_iter()
-                .map(|m| ManagerAt { node_id: m.node, addr: m.addr })
+                .map(|m| RemoteManager { node_id: m.node, addr: m.addr })
                 .collect(),
             session_manager: info.session_manager,
             session_error: info.session_error,
@@ -194,16 +194,16 @@ impl InfoObject {
             gossip_down: info.gossip_down,
             gossip_dropped: info.gossip_dropped,
             docker: info.docker,
-            encryption: info.tunnels.into_iter().map(encrypted_to).collect(),
+            encryption: info.tunnels.into_iter().map(peer_encryption).collect(),
             cluster,
             cluster_error,
         }
     }
 }
 
-fn encrypted_to(tunnel: v1::Tunnel) -> EncryptedTo {
+fn peer_encryption(tunnel: v1::Tunnel) -> PeerEncryption {
     let v1::Tunnel { node, hostname, state, reason, generation } = tunnel;
-    EncryptedTo { node_id: node, hostname, state, reason, generation }
+    PeerEncryption { node_id: node, hostname, state, reason, generation }
 }
 
 /// Whether the node is an active manager.
@@ -211,22 +211,22 @@ pub fn is_manager(state: i32, role: i32) -> bool {
     state == i32::from(v1::MembershipState::Active) && role == i32::from(v1::Role::Manager)
 }
 
-fn cluster_view(answer: v1::GetClusterResponse) -> ClusterView {
-    let cluster = answer.cluster.unwrap_or_default();
+fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
+    let cluster = response.cluster.unwrap_or_default();
     let settings = cluster.settings.unwrap_or_default();
-    let quorum = answer.quorum.unwrap_or_default();
+    let quorum = response.quorum.unwrap_or_default();
     ClusterView {
         id: cluster.id,
         created_at: rfc3339(cluster.created_ms),
-        nodes: answer.nodes,
-        networks: answer.networks,
-        endpoints: answer.endpoints,
+        nodes: response.nodes,
+        networks: response.networks,
+        endpoints: response.endpoints,
         managers: quorum.managers,
         reachable_managers: quorum.reachable,
         survives: quorum.survives,
         leader: quorum.leader,
-        warnings: answer.warnings,
-        findings: FindingObject::all(answer.findings),
+        warnings: response.warnings,
+        findings: FindingObject::all(response.findings),
         raft_term: quorum.term,
         raft_applied: quorum.applied,
         default_addr_pool: settings.default_addr_pools,
@@ -240,8 +240,8 @@ fn cluster_view(answer: v1::GetClusterResponse) -> ClusterView {
         scheduling_paused: settings.is_scheduling_paused,
         autolock: settings.autolock,
         cert_grace: settings.cert_grace_ms.map(duration::exact_ms).unwrap_or_default(),
-        root_rotation_in_progress: answer.rotation.is_some(),
-        root_rotation: answer.rotation.map(rotation_view),
+        root_rotation_in_progress: response.rotation.is_some(),
+        root_rotation: response.rotation.map(rotation_view),
     }
 }
 
@@ -261,7 +261,7 @@ impl View for InfoObject {
         let root_rotation = Some(RotationView::default());
         let findings = vec![FindingObject::default()];
         let cluster = Some(ClusterView { root_rotation, findings, ..ClusterView::default() });
-        Self { cluster, encryption: vec![EncryptedTo::default()], ..Self::default() }
+        Self { cluster, encryption: vec![PeerEncryption::default()], ..Self::default() }
     }
 }
 
@@ -327,9 +327,9 @@ impl InfoObject {
         lines
             .put("Suspect peers", self.gossip_suspects.join(", "))
             .put("Down peers", self.gossip_down.join(", "));
-        for to in &self.encryption {
-            let name = if to.hostname.is_empty() { &to.node_id } else { &to.hostname };
-            lines.put("Encryption", format!("{name}: {}", words::encryption(&to.state, &to.reason)));
+        for peer in &self.encryption {
+            let name = if peer.hostname.is_empty() { &peer.node_id } else { &peer.hostname };
+            lines.put("Encryption", format!("{name}: {}", words::encryption(&peer.state, &peer.reason)));
         }
         lines.put("Reconcile error", &self.reconcile_error);
         for warning in &self.warnings {

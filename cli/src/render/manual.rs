@@ -15,9 +15,9 @@ const NO_DATE: &str = "\"\"";
 pub fn pages() -> io::Result<Vec<(String, String)>> {
     let mut command = Cli::command();
     command.build();
-    let (mut pages, mut open) = (Vec::new(), vec![command]);
-    while let Some(command) = open.pop() {
-        open.extend(command.get_subcommands().filter(|command| !command.is_hide_set()).cloned());
+    let (mut pages, mut unvisited) = (Vec::new(), vec![command]);
+    while let Some(command) = unvisited.pop() {
+        unvisited.extend(command.get_subcommands().filter(|command| !command.is_hide_set()).cloned());
         pages.push(page(command)?);
     }
     Ok(pages)

@@ -52,11 +52,11 @@ pub trait Object: View {
 
 /// Prints one kind of object in the chosen format. Creating it checks the template.
 pub struct Printer<V> {
-    wanted: Wanted,
+    style: Style,
     kind: PhantomData<V>,
 }
 
-enum Wanted {
+enum Style {
     Default,
     Quiet,
     Table,
@@ -86,29 +86,29 @@ impl<V: View> Printer<V> {
             template.check(&example).map_err(|e| CliError::Usage(e.to_string()))?;
             Ok::<_, CliError>(template)
         };
-        let wanted = match format {
-            _ if quiet => Wanted::Quiet,
-            None => Wanted::Default,
-            Some(Format::Table) => Wanted::Table,
-            Some(Format::Json) => Wanted::Json,
-            Some(Format::Template(text)) => Wanted::Template(parse(text)?),
-            Some(Format::TableTemplate(text)) => Wanted::TableTemplate(parse(text)?),
+        let style = match format {
+            _ if quiet => Style::Quiet,
+            None => Style::Default,
+            Some(Format::Table) => Style::Table,
+            Some(Format::Json) => Style::Json,
+            Some(Format::Template(text)) => Style::Template(parse(text)?),
+            Some(Format::TableTemplate(text)) => Style::TableTemplate(parse(text)?),
         };
-        Ok(Self { wanted, kind: PhantomData })
+        Ok(Self { style, kind: PhantomData })
     }
 }
 
 impl<R: Row> Printer<R> {
     /// The rows, as a table by default. `full_ids` applies to the table and to `-q`.
     pub fn rows(&self, rows: &[R], full_ids: bool) -> Result<Rendered, CliError> {
-        let text = match &self.wanted {
-            Wanted::Quiet => Ok(ids(rows.iter().map(|row| row.id(full_ids)))),
-            Wanted::Default | Wanted::Table => {
+        let text = match &self.style {
+            Style::Quiet => Ok(ids(rows.iter().map(|row| row.id(full_ids)))),
+            Style::Default | Style::Table => {
                 Ok(table::grid(R::HEADERS, rows.iter().map(|row| row.cells(full_ids))))
             }
-            Wanted::Json => rows.iter().map(json_line).collect(),
-            Wanted::Template(template) => templated(template, rows),
-            Wanted::TableTemplate(template) => tabled(template, rows),
+            Style::Json => rows.iter().map(json_line).collect(),
+            Style::Template(template) => template_lines(template, rows),
+            Style::TableTemplate(template) => template_table(template, rows),
         };
         text.map(Rendered)
     }
@@ -117,31 +117,29 @@ impl<R: Row> Printer<R> {
 impl<O: Object> Printer<O> {
     /// The objects, as an indented JSON array by default.
     pub fn objects(&self, objects: &[O]) -> Result<Rendered, CliError> {
-        match &self.wanted {
-            Wanted::Default => indented(objects).map(Rendered),
-            _ => self.shown(objects),
+        match &self.style {
+            Style::Default => indented(objects).map(Rendered),
+            _ => self.render(objects),
         }
     }
 
     /// The objects, each as key-value lines by default.
     pub fn each(&self, objects: &[O]) -> Result<Rendered, CliError> {
-        self.shown(objects)
+        self.render(objects)
     }
 
     /// The object, as key-value lines by default.
     pub fn object(&self, object: O) -> Result<Rendered, CliError> {
-        self.shown(&[object])
+        self.render(&[object])
     }
 
-    fn shown(&self, objects: &[O]) -> Result<Rendered, CliError> {
-        let text = match &self.wanted {
-            Wanted::Quiet => Ok(ids(objects.iter().map(O::id))),
-            Wanted::Default | Wanted::Table => {
-                Ok(objects.iter().map(O::pretty).collect::<Vec<_>>().join("\n"))
-            }
-            Wanted::Json => objects.iter().map(json_line).collect(),
-            Wanted::Template(template) => templated(template, objects),
-            Wanted::TableTemplate(template) => tabled(template, objects),
+    fn render(&self, objects: &[O]) -> Result<Rendered, CliError> {
+        let text = match &self.style {
+            Style::Quiet => Ok(ids(objects.iter().map(O::id))),
+            Style::Default | Style::Table => Ok(objects.iter().map(O::pretty).collect::<Vec<_>>().join("\n")),
+            Style::Json => objects.iter().map(json_line).collect(),
+            Style::Template(template) => template_lines(template, objects),
+            Style::TableTemplate(template) => template_table(template, objects),
         };
         text.map(Rendered)
     }
@@ -151,18 +149,19 @@ fn ids<'a>(ids: impl Iterator<Item = &'a str>) -> String {
     ids.map(|id| plain::line(id) + "\n").collect()
 }
 
-fn templated<V: View>(template: &Template, views: &[V]) -> Result<String, CliError> {
-    views.iter().map(|view| Ok(filled(template, view)? + "\n")).collect()
+fn template_lines<V: View>(template: &Template, views: &[V]) -> Result<String, CliError> {
+    views.iter().map(|view| Ok(fill_template(template, view)? + "\n")).collect()
 }
 
-fn tabled<V: View>(template: &Template, views: &[V]) -> Result<String, CliError> {
+fn template_table<V: View>(template: &Template, views: &[V]) -> Result<String, CliError> {
     let headers = template.headers();
     let headers: Vec<&str> = headers.split('\t').collect();
-    let lines: Vec<String> = views.iter().map(|view| filled(template, view)).collect::<Result<_, _>>()?;
+    let lines: Vec<String> =
+        views.iter().map(|view| fill_template(template, view)).collect::<Result<_, _>>()?;
     Ok(table::grid(&headers, lines.iter().map(|line| line.split('\t').map(str::to_owned).collect())))
 }
 
-fn filled<V: View>(template: &Template, view: &V) -> Result<String, CliError> {
+fn fill_template<V: View>(template: &Template, view: &V) -> Result<String, CliError> {
     Ok(template.fill(&to_value(view)?, &to_json(view)?))
 }
 
@@ -181,8 +180,8 @@ fn to_value<V: View>(view: &V) -> Result<serde_json::Value, CliError> {
 /// JSON indented by four spaces, as in `docker inspect`.
 fn indented<V: View>(views: &[V]) -> Result<String, CliError> {
     let mut bytes = Vec::new();
-    let style = serde_json::ser::PrettyFormatter::with_indent(b"    ");
-    views.serialize(&mut serde_json::Serializer::with_formatter(&mut bytes, style)).map_err(not_json)?;
+    let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
+    views.serialize(&mut serde_json::Serializer::with_formatter(&mut bytes, formatter)).map_err(not_json)?;
     bytes.push(b'\n');
     Ok(escape_json(&String::from_utf8_lossy(&bytes)))
 }

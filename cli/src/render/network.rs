@@ -152,19 +152,19 @@ struct Peer {
 
 impl NetworkObject {
     /// A network of the cluster. If `only_on` names a node, the endpoints of other nodes are left out.
-    pub fn of_cluster(answer: v1::GetNetworkResponse, only_on: Option<&str>) -> Self {
-        let network = answer.network.unwrap_or_default();
+    pub fn of_cluster(response: v1::GetNetworkResponse, only_on: Option<&str>) -> Self {
+        let network = response.network.unwrap_or_default();
         let spec = network.spec.unwrap_or_default();
         let driver = words::driver(spec.driver);
         let hostnames: BTreeMap<&str, &str> =
-            answer.peers.iter().map(|peer| (peer.node.as_str(), peer.hostname.as_str())).collect();
-        let virtuals = answer.endpoints.iter().flat_map(|endpoint| &endpoint.virtuals);
-        let virtuals = virtuals.map(|one| (one.alias.to_lowercase(), one.ip.clone())).collect();
+            response.peers.iter().map(|peer| (peer.node.as_str(), peer.hostname.as_str())).collect();
+        let virtuals = response.endpoints.iter().flat_map(|endpoint| &endpoint.virtuals);
+        let virtuals = virtuals.map(|vip| (vip.alias.to_lowercase(), vip.ip.clone())).collect();
         // Endpoints with published ports are always shown, because every node forwards connections to them.
-        let shown = |endpoint: &v1::Endpoint| {
+        let is_shown = |endpoint: &v1::Endpoint| {
             only_on.is_none_or(|node| endpoint.node == node) || !endpoint.ports.is_empty()
         };
-        let containers = answer.endpoints.into_iter().filter(shown).map(|endpoint| {
+        let containers = response.endpoints.into_iter().filter(is_shown).map(|endpoint| {
             let host = hostnames.get(endpoint.node.as_str()).copied().unwrap_or_default().to_owned();
             (endpoint.sandbox.clone(), container(endpoint, host))
         });
@@ -185,7 +185,7 @@ impl NetworkObject {
             virtual_addresses: virtuals,
             options: spec.options,
             labels: spec.labels,
-            peers: answer.peers.iter().map(peer).collect(),
+            peers: response.peers.iter().map(peer).collect(),
         }
     }
 
@@ -213,9 +213,9 @@ impl NetworkObject {
         match network {
             None => Self { id, name, driver, scope, ..Self::default() },
             Some(network) => {
-                let answer =
+                let response =
                     v1::GetNetworkResponse { network: Some(network), endpoints, ..Default::default() };
-                Self { scope, ingress: false, ..Self::of_cluster(answer, None) }
+                Self { scope, ingress: false, ..Self::of_cluster(response, None) }
             }
         }
     }
@@ -280,7 +280,7 @@ impl Object for NetworkObject {
             lines.heading("Endpoints");
         }
         for container in self.containers.values() {
-            let on = if container.node.is_empty() { &container.node_id } else { &container.node };
+            let host = if container.node.is_empty() { &container.node_id } else { &container.node };
             let ports = match container.ports.as_slice() {
                 [] => String::new(),
                 ports => format!(", publishes {}", ports.join(", ")),
@@ -290,7 +290,7 @@ impl Object for NetworkObject {
                 other => format!(", {other}"),
             };
             let addresses = container.addresses();
-            lines.indented(1, &container.name, format!("{addresses} on {on}{ports}{readiness}"));
+            lines.indented(1, &container.name, format!("{addresses} on {host}{ports}{readiness}"));
         }
         if !self.virtual_addresses.is_empty() {
             lines.heading("Virtual IPs");
@@ -304,7 +304,7 @@ impl Object for NetworkObject {
         for peer in &self.peers {
             let encryption = match peer.encryption.as_str() {
                 "" => String::new(),
-                said => format!(", {said}"),
+                state => format!(", {state}"),
             };
             lines.indented(1, &peer.name, format!("{}{encryption}", peer.ip));
         }

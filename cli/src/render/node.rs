@@ -79,7 +79,7 @@ impl Row for NodeRow {
             self.hostname.clone(),
             self.status.clone(),
             self.availability.clone(),
-            with_trouble(&self.manager_status, &self.trouble),
+            with_problem(&self.manager_status, &self.trouble),
             self.version.clone(),
         ]
     }
@@ -270,9 +270,9 @@ fn signs(liveness: v1::Liveness) -> LivenessSigns {
     }
 }
 
-/// `Unreachable (disk full)`.
-fn with_trouble(status: &str, trouble: &str) -> String {
-    if trouble.is_empty() { status.to_owned() } else { format!("{status} ({trouble})") }
+/// Appends the problem, if there is one: `Unreachable (disk full)`.
+fn with_problem(status: &str, problem: &str) -> String {
+    if problem.is_empty() { status.to_owned() } else { format!("{status} ({problem})") }
 }
 
 fn manager_status(manager: v1::ManagerInfo) -> ManagerStatus {
@@ -337,7 +337,7 @@ impl Object for NodeObject {
         if let Some(manager) = &self.manager_status {
             lines.heading("Manager");
             lines.indented(1, "Address", &manager.addr).indented(1, "Raft member", capital(&manager.member));
-            let reachability = with_trouble(&capital(&manager.reachability), &manager.trouble);
+            let reachability = with_problem(&capital(&manager.reachability), &manager.trouble);
             lines.indented(1, "Reachability", reachability);
             lines.indented(1, "Leader", if manager.leader { "Yes" } else { "No" });
         }

@@ -271,9 +271,9 @@ impl Add for Rate {
 
 /// A number in at most five characters: `999`, `1.2k`, `340M`.
 pub fn short(number: u64) -> String {
-    let (mut tenths, mut units) = (u128::from(number) * 10, ["", "k", "M", "G", "T", "P", "E"].into_iter());
-    let mut unit = units.next().unwrap_or_default();
-    for larger in units {
+    let mut tenths = u128::from(number) * 10;
+    let mut unit = "";
+    for larger in ["k", "M", "G", "T", "P", "E"] {
         // The number is counted in tenths of the unit, so this means less than 1000 units.
         if tenths < 10_000 {
             break;
@@ -310,22 +310,22 @@ impl EndpointEntry {
 impl OverviewObject {
     /// The cluster in one line.
     pub fn summary(&self) -> String {
-        let count = |number: usize, one: &str| {
-            let many = if number == 1 { "" } else { "s" };
-            format!("{number} {one}{many}")
+        let count = |number: usize, noun: &str| {
+            let plural = if number == 1 { "" } else { "s" };
+            format!("{number} {noun}{plural}")
         };
         // A disconnected node has left the cluster, so it is not counted as "not ready".
-        let is_away = |node: &&NodeEntry| !["ready", "disconnected"].contains(&node.status.as_str());
-        let away = match self.nodes.iter().filter(is_away).count() {
+        let is_not_ready = |node: &&NodeEntry| !["ready", "disconnected"].contains(&node.status.as_str());
+        let not_ready = match self.nodes.iter().filter(is_not_ready).count() {
             0 => String::new(),
-            away => format!(" ({away} not ready)"),
+            not_ready => format!(" ({not_ready} not ready)"),
         };
         let leader = match self.leader.as_str() {
             "" => "no leader".to_owned(),
             name => format!("leader {name}"),
         };
         plain::line(&format!(
-            "{}{away}, {}, {}; {} of {} managers, {leader}",
+            "{}{not_ready}, {}, {}; {} of {} managers, {leader}",
             count(self.nodes.len(), "node"),
             count(self.networks.len(), "network"),
             count(self.endpoints.len(), "endpoint"),

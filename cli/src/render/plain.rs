@@ -14,7 +14,7 @@ fn lines(text: &str) -> Cow<'_, str> {
     if !text.contains(|c: char| is_control_character(c) && !matches!(c, '\n' | '\t')) {
         return text.into();
     }
-    let with_tabs = |one: &str| one.split('\t').map(line).collect::<Vec<_>>().join("\t");
+    let with_tabs = |row: &str| row.split('\t').map(line).collect::<Vec<_>>().join("\t");
     text.split('\n').map(with_tabs).collect::<Vec<_>>().join("\n").into()
 }
 

@@ -6,8 +6,14 @@ use std::collections::BTreeMap;
 /// Collects lines. Empty values are left out.
 #[derive(Default)]
 pub struct Lines {
-    /// Depth, name and value of each line. A heading has an empty value.
-    lines: Vec<(usize, String, String)>,
+    lines: Vec<Line>,
+}
+
+struct Line {
+    depth: usize,
+    name: String,
+    /// Empty for a heading.
+    value: String,
 }
 
 impl Lines {
@@ -18,14 +24,14 @@ impl Lines {
     pub fn indented(&mut self, depth: usize, name: &str, value: impl ToString) -> &mut Self {
         let value = plain::line(&value.to_string());
         if !value.is_empty() {
-            self.lines.push((depth, plain::line(name), value));
+            self.lines.push(Line { depth, name: plain::line(name), value });
         }
         self
     }
 
     /// A heading over the lines that follow at depth 1.
     pub fn heading(&mut self, name: &str) -> &mut Self {
-        self.lines.push((0, name.to_owned(), String::new()));
+        self.lines.push(Line { depth: 0, name: name.to_owned(), value: String::new() });
         self
     }
 
@@ -46,13 +52,13 @@ impl Lines {
         let width = |depth: usize| {
             self.lines
                 .iter()
-                .filter(|(line_depth, _, value)| *line_depth == depth && !value.is_empty())
-                .map(|(_, name, _)| name.chars().count())
+                .filter(|line| line.depth == depth && !line.value.is_empty())
+                .map(|line| line.name.chars().count())
                 .max()
                 .unwrap_or(0)
         };
         let widths = [width(0), width(1)];
-        let line = |(depth, name, value): &(usize, String, String)| {
+        let line = |Line { depth, name, value }: &Line| {
             let indent = depth * 2;
             let width = widths.get(*depth).copied().unwrap_or(0) + 1;
             let text = format!("{:indent$}{:<width$} {value}", "", format!("{name}:"));

@@ -68,13 +68,13 @@ impl ServiceRow {
 
 /// As in `127.0.0.1:5432->5432/tcp`, with `any` as the first number if the engine chooses it. `None` for a port on every node.
 fn host_port(port: &Port) -> Option<String> {
-    let at = match port.bound_ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into()) {
+    let address = match port.bound_ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into()) {
         IpAddr::V4(ip) => ip.to_string(),
         IpAddr::V6(ip) => format!("[{ip}]"),
     };
     let published = if port.published == 0 { "any".to_owned() } else { port.published.to_string() };
     (port.mode == Some(PublishMode::Host))
-        .then(|| format!("{at}:{published}->{}/{}", port.target, port.protocol.as_str()))
+        .then(|| format!("{address}:{published}->{}/{}", port.target, port.protocol.as_str()))
 }
 
 impl View for ServiceRow {
@@ -128,7 +128,7 @@ pub struct TaskRow {
     /// The last output of the task's container before it failed.
     output: String,
     container: String,
-    /// How often its container has failed on this node since one last ran for five minutes.
+    /// The number of container failures on this node. It is reset when a container has run for five minutes.
     failures: u32,
     #[serde(skip)]
     age_ms: u64,
@@ -162,7 +162,7 @@ impl TaskRow {
     }
 
     /// Says why the task does not run, or that it runs only after failures. Empty if nothing went wrong.
-    fn trouble(&self) -> String {
+    fn problem(&self) -> String {
         let message = match (self.message.as_str(), self.state.as_str(), self.failures) {
             ("", "running", 1) => "restarted after a failure".to_owned(),
             ("", "running", failures @ 2..) => format!("restarted after {failures} failures"),
@@ -192,7 +192,7 @@ impl Row for TaskRow {
             self.node.clone(),
             self.state.clone(),
             duration::age_ms(self.age_ms),
-            self.trouble(),
+            self.problem(),
         ]
     }
 
@@ -280,7 +280,7 @@ mod tests {
     fn trouble(state: TaskState, message: &str, failures: u32) -> String {
         let (state, message, output) = (state.into(), message.into(), "no licence".into());
         let status = v1::TaskStatus { state, message, failures, output, ..Default::default() };
-        TaskRow::new(v1::Task { wanted: true, status: Some(status), ..Default::default() }, "h1", 0).trouble()
+        TaskRow::new(v1::Task { wanted: true, status: Some(status), ..Default::default() }, "h1", 0).problem()
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 
 /// Compares two names in natural order. Case and leading zeros count only if the names are equal otherwise.
-pub fn natural(one: &str, other: &str) -> Ordering {
-    let (mut left, mut right) = (one, other);
+pub fn natural(first: &str, second: &str) -> Ordering {
+    let (mut left, mut right) = (first, second);
     loop {
         let (left_part, left_rest) = part(left);
         let (right_part, right_rest) = part(right);
@@ -18,13 +18,13 @@ pub fn natural(one: &str, other: &str) -> Ordering {
             return order;
         }
         if left_part.is_empty() {
-            return one.cmp(other);
+            return first.cmp(second);
         }
         (left, right) = (left_rest, right_rest);
     }
 }
 
-/// Splits off the digits, or the other characters, at the beginning.
+/// Splits off the leading run of digits or of non-digits.
 fn part(text: &str) -> (&str, &str) {
     let digits = text.starts_with(|c: char| c.is_ascii_digit());
     let end = text.find(|c: char| c.is_ascii_digit() != digits).unwrap_or(text.len());

@@ -93,20 +93,21 @@ impl Template {
 }
 
 fn parse_action(action: &str) -> Result<Part, TemplateError> {
-    let not_known = || TemplateError::NotKnown { action: action.to_owned() };
+    let unsupported = || TemplateError::NotKnown { action: action.to_owned() };
     if let Some((path, key)) =
         action.strip_prefix("index ").and_then(|rest| rest.trim().split_once(char::is_whitespace))
     {
-        let key = key.trim().strip_prefix('"').and_then(|key| key.strip_suffix('"')).ok_or_else(not_known)?;
-        let mut path = parse_path(path).ok_or_else(not_known)?;
+        let key =
+            key.trim().strip_prefix('"').and_then(|key| key.strip_suffix('"')).ok_or_else(unsupported)?;
+        let mut path = parse_path(path).ok_or_else(unsupported)?;
         path.push(key.to_owned());
         return Ok(Part::Field(path));
     }
     let mut words = action.split_whitespace();
     match (words.next(), words.next(), words.next(), words.next()) {
-        (Some(path), None, ..) => parse_path(path).map(Part::Field).ok_or_else(not_known),
-        (Some("json"), Some(path), None, _) => parse_path(path).map(Part::Json).ok_or_else(not_known),
-        _ => Err(not_known()),
+        (Some(path), None, ..) => parse_path(path).map(Part::Field).ok_or_else(unsupported),
+        (Some("json"), Some(path), None, _) => parse_path(path).map(Part::Json).ok_or_else(unsupported),
+        _ => Err(unsupported()),
     }
 }
 
@@ -119,13 +120,13 @@ fn parse_path(text: &str) -> Option<Vec<String>> {
 }
 
 fn check_path(path: &[String], example: &Value) -> Result<(), TemplateError> {
-    let mut at = example;
+    let mut current = example;
     for (depth, name) in path.iter().enumerate() {
         let so_far = || format!(".{}", path.iter().take(depth + 1).cloned().collect::<Vec<_>>().join("."));
-        let Value::Object(fields) = at else {
+        let Value::Object(fields) = current else {
             return Err(TemplateError::NoFieldsInside { field: so_far() });
         };
-        at = match fields.get(name) {
+        current = match fields.get(name) {
             Some(value) => value,
             None => {
                 let known = fields.keys().map(|key| format!(".{key}")).collect();
@@ -140,17 +141,17 @@ fn check_path(path: &[String], example: &Value) -> Result<(), TemplateError> {
 }
 
 fn find<'a>(path: &[String], value: &'a Value) -> &'a Value {
-    let mut at = value;
+    let mut current = value;
     for (depth, name) in path.iter().enumerate() {
-        let Some(found) = at.get(name) else { return &Value::Null };
-        at = found;
+        let Some(found) = current.get(name) else { return &Value::Null };
+        current = found;
         // The keys of these maps may have dots.
         let rest = path.get(depth + 1..).unwrap_or_default();
         if MAPS.contains(&name.as_str()) && !rest.is_empty() {
-            return at.get(rest.join(".")).unwrap_or(&Value::Null);
+            return current.get(rest.join(".")).unwrap_or(&Value::Null);
         }
     }
-    at
+    current
 }
 
 /// A value as Go prints it: text without quotes, lists as `[a b]`, objects as `map[k:v]`. A missing value gives an empty text.
@@ -160,9 +161,9 @@ fn go_text(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Array(values) => format!("[{}]", values.iter().map(go_text).collect::<Vec<_>>().join(" ")),
         Value::Object(fields) => {
-            let each: Vec<_> =
+            let entries: Vec<_> =
                 fields.iter().map(|(key, value)| format!("{key}:{}", go_text(value))).collect();
-            format!("map[{}]", each.join(" "))
+            format!("map[{}]", entries.join(" "))
         }
         Value::Bool(_) | Value::Number(_) => value.to_string(),
     }
@@ -176,12 +177,12 @@ fn unescape(text: &str) -> String {
 /// `ManagerStatus` → `MANAGER STATUS`, `NodeID` → `NODE ID`.
 fn spaced(name: &str) -> String {
     let mut text = String::new();
-    let mut before_lower = false;
+    let mut follows_lowercase = false;
     for c in name.chars() {
-        if c.is_uppercase() && before_lower {
+        if c.is_uppercase() && follows_lowercase {
             text.push(' ');
         }
-        before_lower = c.is_lowercase();
+        follows_lowercase = c.is_lowercase();
         text.extend(c.to_uppercase());
     }
     text

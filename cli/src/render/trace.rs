@@ -21,7 +21,7 @@ pub struct StepView {
     name: String,
     passed: bool,
     result: String,
-    /// Empty unless the step failed, like `fix`.
+    /// `cause` and `fix` are empty unless the step failed.
     cause: String,
     #[serde(rename = "Cure")]
     fix: String,

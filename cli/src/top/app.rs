@@ -7,7 +7,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::BTreeSet;
 
 /// The length limit of a filter.
-const MAX_CHARACTERS: usize = 200;
+const MAX_FILTER_CHARS: usize = 200;
 
 #[derive(Default)]
 pub struct App {
@@ -17,7 +17,7 @@ pub struct App {
     list: Page,
     /// The endpoints of a node, service or network that was opened, with its name.
     opened: Option<(String, Page)>,
-    /// Lines for the list on the screen.
+    /// The number of screen lines that the list may use.
     height: usize,
 }
 
@@ -36,7 +36,7 @@ pub enum Mode {
 #[derive(Debug, Default)]
 pub struct Page {
     pub query: Query,
-    /// The id of the selected entry. `None`: the first one, whichever that is.
+    /// The id of the selected entry. With `None`, the selection stays on the top row even if the order changes.
     chosen: Option<String>,
     /// The position of the selected entry in the list.
     pub at: usize,
@@ -87,19 +87,20 @@ impl App {
         (self.overview, self.link) = (overview, link);
     }
 
-    /// Finds the selected entry again, and scrolls to it. `height`: lines for the list.
+    /// Finds the selected entry in the current list, and scrolls to it. The list may use `height` lines.
     pub fn settle(&mut self, height: usize) {
         self.height = height;
         let (page, items) = (self.page(), self.items());
         let last = items.len().saturating_sub(1);
-        // `None`: no entry is selected. `Some(None)`: the selected entry is no longer in the list.
-        let found = page.chosen.as_ref().map(|id| items.iter().position(|item| item.id() == id.as_str()));
-        let (at, chosen) = match found {
-            None => (0, None),
-            Some(Some(at)) => (at, page.chosen.clone()),
+        let position =
+            page.chosen.as_ref().and_then(|id| items.iter().position(|item| item.id() == id.as_str()));
+        let (at, chosen) = match position {
+            Some(at) => (at, page.chosen.clone()),
+            None if page.chosen.is_none() => (0, None),
             // The details of a removed entry stay open, and say that it is gone.
-            Some(None) if self.mode == Mode::Details => (page.at.min(last), page.chosen.clone()),
-            Some(None) => {
+            None if self.mode == Mode::Details => (page.at.min(last), page.chosen.clone()),
+            // The selection moves to the entry that has taken the removed entry's row.
+            None => {
                 let at = page.at.min(last);
                 (at, items.get(at).map(|item| item.id().into_owned()))
             }
@@ -127,7 +128,7 @@ impl App {
     fn edit_filter(&mut self, code: KeyCode) {
         let filter = &mut self.page_mut().query.filter;
         match code {
-            KeyCode::Char(character) if filter.chars().count() < MAX_CHARACTERS => filter.push(character),
+            KeyCode::Char(character) if filter.chars().count() < MAX_FILTER_CHARS => filter.push(character),
             KeyCode::Backspace => {
                 filter.pop();
             }
@@ -176,7 +177,7 @@ impl App {
     }
 
     fn open(&mut self) {
-        let opened = match self.chosen() {
+        let (name, id) = match self.chosen() {
             Some(Item::Node(node)) => (node.hostname.clone(), node.id.clone()),
             Some(Item::Service(service)) => (service.name.clone(), service.id.clone()),
             Some(Item::Network(network)) => (network.name.clone(), network.id.clone()),
@@ -188,7 +189,6 @@ impl App {
             }
             None => return,
         };
-        let (name, id) = opened;
         let query = Query { list: List::Endpoints, of: Some(id), ..Query::default() };
         self.opened = Some((name, Page { query, ..Page::default() }));
     }
@@ -236,8 +236,7 @@ impl App {
             owners.contains(&endpoint.network_id) || owners.contains(&endpoint.service_id)
         });
         nodes.extend(owned.map(|endpoint| &endpoint.node_id));
-        let can_answer =
-            self.overview.nodes.iter().filter(|node| node.endpoints > 0 && node.status != "down");
-        can_answer.map(|node| &node.id).filter(|id| nodes.contains(id)).cloned().collect()
+        let pollable = self.overview.nodes.iter().filter(|node| node.endpoints > 0 && node.status != "down");
+        pollable.map(|node| &node.id).filter(|id| nodes.contains(id)).cloned().collect()
     }
 }

@@ -16,7 +16,7 @@ use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
 const WIDEST_NAME: u16 = 40;
 /// Characters of an opened node's or network's name.
 const TITLE_WIDTH: usize = 30;
-/// The events below the list get one in this many lines of the screen.
+/// The screen's height divided by this is the height of the events below the list.
 const EVENTS_SHARE: u16 = 6;
 const KEYS: &str = "q quit  ? help  / filter  s sort  Enter open  Esc back  Tab next list";
 const HELP: &str = "\
@@ -64,16 +64,16 @@ pub fn draw(frame: &mut Frame<'_>, app: &mut App, theme: Theme) {
         Constraint::Length(events_height),
         keys_height,
     ];
-    let [summary, trouble, tabs, body, events, keys] = Layout::vertical(rows).areas(area);
+    let [summary, problem, tabs, body, events, keys] = Layout::vertical(rows).areas(area);
     // The first line of the body holds the titles of the columns.
     app.settle(usize::from(body.height.saturating_sub(1)));
 
     let bold = Style::new().add_modifier(Modifier::BOLD);
     frame.render_widget(Span::styled(app.overview.summary(), bold), summary);
-    let (text, condition) = trouble_line(app);
+    let (text, condition) = problem_line(app);
     frame.render_widget(
-        Span::styled(shortened(&text, usize::from(trouble.width)), theme.severity(condition)),
-        trouble,
+        Span::styled(shortened(&text, usize::from(problem.width)), theme.severity(condition)),
+        problem,
     );
     frame.render_widget(tabs_line(app), tabs);
     match app.mode {
@@ -96,7 +96,7 @@ pub fn draw(frame: &mut Frame<'_>, app: &mut App, theme: Theme) {
 }
 
 /// Says why the screen is not up to date, or names the worst problem.
-fn trouble_line(app: &App) -> (String, Condition) {
+fn problem_line(app: &App) -> (String, Condition) {
     match &app.link {
         Link::Live => {}
         Link::Slow => return ("Waiting for the managers to respond.".into(), Condition::AtRisk),
@@ -166,12 +166,15 @@ fn draw_list(frame: &mut Frame<'_>, app: &App, theme: Theme, area: Rect) {
 /// The first columns that fit into the width, and at least one. A `Text` column always counts as fitting, because its text is cut off.
 fn fitting(columns: &[Column], total: u16) -> &[Column] {
     let mut used = 0;
-    let fits = |column: &&Column| {
+    let mut count: usize = 0;
+    for column in columns {
         // Each column is counted with a space after it. The last one needs none, hence `total + 1`.
         used += column.width + 1;
-        used <= total + 1 || column.kind == ColumnKind::Text
-    };
-    let count = columns.iter().take_while(fits).count();
+        if used > total + 1 && column.kind != ColumnKind::Text {
+            break;
+        }
+        count += 1;
+    }
     columns.get(..count.max(1)).unwrap_or(columns)
 }
 
@@ -204,6 +207,9 @@ fn shortened(text: &str, width: usize) -> String {
         return text.to_owned();
     }
     let mut start: String = text.chars().take(width).collect();
-    while is_too_wide(&start, width.saturating_sub(1)) && start.pop().is_some() {}
+    // A character may be two columns wide, and the ellipsis needs one column.
+    while !start.is_empty() && is_too_wide(&start, width.saturating_sub(1)) {
+        start.pop();
+    }
     start + "…"
 }

@@ -119,7 +119,7 @@ impl Order {
 impl Query {
     /// Entries with equal traffic stay in the order of their names.
     pub fn items<'a>(&self, overview: &'a OverviewObject) -> Vec<Item<'a>> {
-        let is_of = |endpoint: &&EndpointEntry| match &self.of {
+        let belongs_to_owner = |endpoint: &&EndpointEntry| match &self.of {
             Some(id) => [&endpoint.node_id, &endpoint.network_id, &endpoint.service_id].contains(&id),
             None => true,
         };
@@ -127,7 +127,9 @@ impl Query {
             List::Nodes => overview.nodes.iter().map(Item::Node).collect(),
             List::Services => overview.services.iter().map(Item::Service).collect(),
             List::Networks => overview.networks.iter().map(Item::Network).collect(),
-            List::Endpoints => overview.endpoints.iter().filter(is_of).map(Item::Endpoint).collect(),
+            List::Endpoints => {
+                overview.endpoints.iter().filter(belongs_to_owner).map(Item::Endpoint).collect()
+            }
             List::Problems => overview.problems.iter().map(Item::Problem).collect(),
             List::Events => overview.events.iter().map(Item::Event).collect(),
         };

@@ -95,7 +95,7 @@ async fn show(model: &SharedModel) -> Result<(), CliError> {
                 }
                 _ = signals.next() => return Err(CliError::Ended(INTERRUPTED)),
                 _ = seconds.tick() => if let Some(client) = model.client() {
-                    traffic.ask(&client, app.nodes_with_traffic());
+                    traffic.poll(&client, app.nodes_with_traffic());
                 },
                 Some(()) = traffic.next() => is_outdated = true,
                 Ok(()) = changes.changed() => is_outdated = true,

@@ -16,9 +16,9 @@ pub fn overview(model: &Model, rates: &Rates) -> OverviewObject {
     let mut endpoints: Vec<EndpointEntry> =
         model.endpoints.values().map(|endpoint| endpoint_entry(endpoint, model, rates)).collect();
     endpoints.sort_by(|a, b| natural(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
-    let of_nodes = sums(&endpoints, |one| &one.node_id);
-    let of_services = sums(&endpoints, |one| &one.service_id);
-    let of_networks = sums(&endpoints, |one| &one.network_id);
+    let of_nodes = sums(&endpoints, |entry| &entry.node_id);
+    let of_services = sums(&endpoints, |entry| &entry.service_id);
+    let of_networks = sums(&endpoints, |entry| &entry.network_id);
     let mut hosts: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for task in model.tasks.values() {
         hosts.entry(&task.service).or_default().insert(&task.node);

@@ -11,12 +11,12 @@ use tokio::sync::mpsc;
 /// How many keys are queued while the screen is drawn.
 const MAX_WAITING: usize = 64;
 
-/// The whole terminal, until this is dropped.
+/// Keeps the terminal in full-screen raw mode until this value is dropped.
 pub struct Screen(DefaultTerminal);
 
 impl Screen {
     /// # Errors
-    /// The terminal cannot show it.
+    /// The terminal does not support a full-screen view.
     pub fn check() -> Result<(), CliError> {
         let kind = std::env::var("TERM").unwrap_or_default();
         if ["", "dumb", "unknown"].contains(&kind.as_str()) {
@@ -56,10 +56,10 @@ fn broken(error: &Error) -> CliError {
     CliError::Failed(format!("cannot use the terminal: {error}"))
 }
 
-/// Starts to read keys and changes of the terminal's size. The stream ends if the terminal does.
+/// Starts to read keys and changes of the terminal's size. The stream ends when the terminal is closed.
 pub fn read_events() -> mpsc::Receiver<Event> {
     let (send, events) = mpsc::channel(MAX_WAITING);
-    // Ends with the program, because reading cannot be interrupted.
+    // The thread runs until the process exits, because the read cannot be interrupted.
     std::thread::spawn(move || {
         while let Ok(event) = read() {
             if send.blocking_send(event).is_err() {

@@ -16,14 +16,14 @@ const FROM_ANOTHER_PAGE: &str = "Cross-site requests are not allowed. Enter the 
 
 pub struct Gate {
     /// The first part of every path.
-    folder: String,
+    secret_dir: String,
     cookie: String,
     /// The last part of the one-time URL.
     key: String,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Access {
     /// The address was opened for the first time. The browser gets this cookie, and goes to the page.
     Admitted {
         cookie: String,
@@ -37,56 +37,56 @@ pub enum Verdict {
 
 impl Gate {
     pub fn new() -> Self {
-        Self { folder: random::secret(), cookie: random::secret(), key: random::secret() }
+        Self { secret_dir: random::secret(), cookie: random::secret(), key: random::secret() }
     }
 
     /// The path of the one-time URL.
     pub fn path(&self) -> String {
-        format!("{}{}", self.folder(), self.key)
+        format!("{}{}", self.base_path(), self.key)
     }
 
     /// The path of the page.
-    pub fn folder(&self) -> String {
-        format!("/{}/", self.folder)
+    pub fn base_path(&self) -> String {
+        format!("/{}/", self.secret_dir)
     }
 
-    pub fn judge(&mut self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Verdict {
+    pub fn authorize(&mut self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Access {
         if !names_this_host(headers) {
-            return Verdict::Refused(StatusCode::FORBIDDEN, "This page is only available at 127.0.0.1.");
+            return Access::Refused(StatusCode::FORBIDDEN, "This page is only available at 127.0.0.1.");
         }
         if method != Method::GET {
-            return Verdict::Refused(StatusCode::METHOD_NOT_ALLOWED, "This page is read-only.");
+            return Access::Refused(StatusCode::METHOD_NOT_ALLOWED, "This page is read-only.");
         }
-        let folder = self.folder();
-        let Some(rest) = uri.path().strip_prefix(&folder) else {
-            return Verdict::Refused(StatusCode::NOT_FOUND, "Open the URL that `swarmctl ui` printed.");
+        let base = self.base_path();
+        let Some(rest) = uri.path().strip_prefix(&base) else {
+            return Access::Refused(StatusCode::NOT_FOUND, "Open the URL that `swarmctl ui` printed.");
         };
         let has_cookie = self.has_cookie(headers);
         if secrets_equal(rest, &self.key) {
             // Another page may link to the address. An image or a frame there must not use it up.
             let is_embedded = headers.get("sec-fetch-dest").is_some_and(|dest| dest != "document");
             if is_from_another_page(headers) && is_embedded {
-                return Verdict::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
+                return Access::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
             }
             if has_cookie {
-                return Verdict::Known;
+                return Access::Known;
             }
             self.key = random::secret();
-            let cookie = format!("{COOKIE_NAME}={}; Path={folder}; HttpOnly; SameSite=Strict", self.cookie);
-            return Verdict::Admitted { cookie };
+            let cookie = format!("{COOKIE_NAME}={}; Path={base}; HttpOnly; SameSite=Strict", self.cookie);
+            return Access::Admitted { cookie };
         }
         // Browsers do not send the cookie if another site links to the page. So a request for the page itself (an empty `rest`) gets this
         // refusal even without the cookie.
         if is_from_another_page(headers) && (has_cookie || rest.is_empty()) {
-            return Verdict::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
+            return Access::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
         }
         if !has_cookie {
-            return Verdict::Refused(
+            return Access::Refused(
                 StatusCode::FORBIDDEN,
                 "This URL has already been used. `swarmctl ui` has printed a new one.",
             );
         }
-        Verdict::Permitted(rest.to_owned())
+        Access::Permitted(rest.to_owned())
     }
 
     fn has_cookie(&self, headers: &HeaderMap) -> bool {
@@ -119,21 +119,21 @@ mod tests {
         all.map(|(name, value)| (http::HeaderName::from_static(name), value.parse().unwrap())).collect()
     }
 
-    fn get(gate: &mut Gate, path: &str, pairs: &[(&'static str, &str)]) -> Verdict {
-        gate.judge(&Method::GET, &path.parse().unwrap(), &headers(pairs))
+    fn get(gate: &mut Gate, path: &str, pairs: &[(&'static str, &str)]) -> Access {
+        gate.authorize(&Method::GET, &path.parse().unwrap(), &headers(pairs))
     }
 
     fn admit(gate: &mut Gate) -> String {
         let path = gate.path();
         match get(gate, &path, &[]) {
-            Verdict::Admitted { cookie } => cookie,
+            Access::Admitted { cookie } => cookie,
             other => panic!("{other:?}"),
         }
     }
 
-    fn code(verdict: Verdict) -> u16 {
+    fn code(verdict: Access) -> u16 {
         match verdict {
-            Verdict::Refused(status, _) => status.as_u16(),
+            Access::Refused(status, _) => status.as_u16(),
             _ => 200,
         }
     }
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn address_works_once_and_its_cookie_opens_the_page() {
         let mut gate = Gate::new();
-        let (path, folder) = (gate.path(), gate.folder());
+        let (path, folder) = (gate.path(), gate.base_path());
         let cookie = admit(&mut gate);
         assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
         assert!(cookie.contains(&format!("Path={folder};")), "{cookie}");
@@ -152,11 +152,11 @@ mod tests {
         assert_eq!(code(get(&mut gate, &folder, &[])), 403);
         assert_eq!(code(get(&mut gate, &folder, &[("cookie", "swarmctl=0")])), 403);
         let both = format!("other=1; {cookie}");
-        assert_eq!(get(&mut gate, &folder, &[("cookie", &both)]), Verdict::Permitted(String::new()));
+        assert_eq!(get(&mut gate, &folder, &[("cookie", &both)]), Access::Permitted(String::new()));
         let live = format!("{folder}live");
-        assert_eq!(get(&mut gate, &live, &[("cookie", cookie)]), Verdict::Permitted("live".into()));
+        assert_eq!(get(&mut gate, &live, &[("cookie", cookie)]), Access::Permitted("live".into()));
         let next = gate.path();
-        assert_eq!(get(&mut gate, &next, &[("cookie", cookie)]), Verdict::Known);
+        assert_eq!(get(&mut gate, &next, &[("cookie", cookie)]), Access::Known);
         assert_eq!(gate.path(), next, "a browser that is known used up an address");
     }
 
@@ -174,7 +174,7 @@ mod tests {
         ] {
             assert_eq!(code(get(&mut gate, &path, &[("host", host)])), 403, "{host}");
         }
-        assert_eq!(code(gate.judge(&Method::GET, &path.parse().unwrap(), &HeaderMap::new())), 403);
+        assert_eq!(code(gate.authorize(&Method::GET, &path.parse().unwrap(), &HeaderMap::new())), 403);
         assert_eq!(gate.path(), path, "a refused request used up the address");
         assert_eq!(code(get(&mut gate, &path, &[("host", "localhost:8080")])), 200);
     }
@@ -184,7 +184,7 @@ mod tests {
         let mut gate = Gate::new();
         let cookie = admit(&mut gate);
         let cookie = cookie.split(';').next().unwrap();
-        let live = format!("{}live", gate.folder());
+        let live = format!("{}live", gate.base_path());
         for (site, expected) in [("same-origin", 200), ("none", 200), ("same-site", 403), ("cross-site", 403)]
         {
             let verdict = get(&mut gate, &live, &[("cookie", cookie), ("sec-fetch-site", site)]);
@@ -195,12 +195,12 @@ mod tests {
     #[test]
     fn another_page_may_link_to_the_address_but_not_embed_it() {
         let mut gate = Gate::new();
-        let (path, folder) = (gate.path(), gate.folder());
-        let refused = Verdict::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
+        let (path, folder) = (gate.path(), gate.base_path());
+        let refused = Access::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
         let as_a = |dest| [("sec-fetch-site", "cross-site"), ("sec-fetch-dest", dest)];
         assert_eq!(get(&mut gate, &path, &as_a("image")), refused);
         assert_eq!(get(&mut gate, &path, &as_a("iframe")), refused);
-        assert!(matches!(get(&mut gate, &path, &as_a("document")), Verdict::Admitted { .. }));
+        assert!(matches!(get(&mut gate, &path, &as_a("document")), Access::Admitted { .. }));
         assert_eq!(get(&mut gate, &folder, &as_a("document")), refused);
     }
 
@@ -209,7 +209,7 @@ mod tests {
         let mut gate = Gate::new();
         let path = gate.path().parse().unwrap();
         for method in [Method::POST, Method::PUT, Method::DELETE, Method::OPTIONS, Method::HEAD] {
-            assert_eq!(code(gate.judge(&method, &path, &headers(&[]))), 405, "{method}");
+            assert_eq!(code(gate.authorize(&method, &path, &headers(&[]))), 405, "{method}");
         }
         assert_eq!(code(get(&mut gate, "/", &[])), 404);
     }

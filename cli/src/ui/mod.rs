@@ -41,11 +41,11 @@ async fn read_traffic(model: &SharedModel) -> Infallible {
             Some(()) = traffic.next() => {}
             _ = seconds.tick() => {
                 // While no page is open, nothing is polled, and earlier readings are dropped.
-                let Some(client) = model.client().filter(|_| model.is_seen()) else {
+                let Some(client) = model.client().filter(|_| model.has_subscribers()) else {
                     traffic = TrafficReader::default();
                     continue;
                 };
-                let rate = |(id, endpoint): (&String, &Endpoint)| {
+                let active_rate = |(id, endpoint): (&String, &Endpoint)| {
                     let rate = traffic.rates.of(&endpoint.node, id).filter(|rate| rate.bytes() > 0)?;
                     Some((id.clone(), [rate.bytes_in, rate.bytes_out]))
                 };
@@ -55,10 +55,10 @@ async fn read_traffic(model: &SharedModel) -> Infallible {
                         status.is_some_and(|status| status.state() == NodeState::Ready)
                     };
                     let nodes = model.endpoints.values().map(|endpoint| &endpoint.node).filter(is_ready);
-                    (nodes.cloned().collect(), model.endpoints.iter().filter_map(rate).collect())
+                    (nodes.cloned().collect(), model.endpoints.iter().filter_map(active_rate).collect())
                 });
                 model.change(|model| model.set_traffic(rates));
-                traffic.ask(&client, nodes);
+                traffic.poll(&client, nodes);
             }
         }
     }

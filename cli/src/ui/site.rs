@@ -1,7 +1,7 @@
 //! Serves the page on 127.0.0.1: its files, and the model (what the page knows of the cluster) as a stream of
 //! server-sent events.
 
-use super::gate::{Gate, Verdict, is_from_another_page};
+use super::gate::{Access, Gate, is_from_another_page};
 use crate::error::CliError;
 use crate::live::SharedModel;
 use crate::stdio::print;
@@ -48,7 +48,7 @@ const FILES: [(&str, &str, &str); 9] = [
     ("layout.js", JAVASCRIPT, include_str!("page/layout.js")),
     ("map.js", JAVASCRIPT, include_str!("page/map.js")),
 ];
-const LEADS_TO_PAGE: &str = "<!doctype html><meta http-equiv=refresh content='0; url=./'><link rel=icon href=icon.svg>\
+const FORWARDING_PAGE: &str = "<!doctype html><meta http-equiv=refresh content='0; url=./'><link rel=icon href=icon.svg>\
                              <title>swarmctl</title><a href=./>Show the cluster</a>";
 /// The browser requests the stream by this name, from the same directory as the files.
 const LIVE: &str = "live";
@@ -67,7 +67,7 @@ const SAFETY_HEADERS: [(HeaderName, HeaderValue); 6] = [
     (HeaderName::from_static("cross-origin-opener-policy"), HeaderValue::from_static("same-origin")),
 ];
 
-type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
+type PageResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
 pub struct Site {
     listener: TcpListener,
@@ -112,10 +112,10 @@ impl Site {
 
 async fn serve_connection(stream: TcpStream, shared: Arc<Shared>, slot: PendingConnection<()>) {
     let service = service_fn(|request: Request<Incoming>| {
-        let (answer, is_permitted) = shared.answer(&request);
+        let (response, is_permitted) = shared.handle(&request);
         // A connection with a permitted request is not closed to make space for a new one.
         slot.spare(is_permitted);
-        async move { Ok::<_, Infallible>(answer) }
+        async move { Ok::<_, Infallible>(response) }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(REQUEST_DEADLINE).max_buf_size(MAX_REQUEST_BYTES);
@@ -130,73 +130,75 @@ impl Shared {
     }
 
     /// The response, and whether the caller is permitted to use the page.
-    fn answer<B>(&self, request: &Request<B>) -> (Answer, bool) {
+    fn handle<B>(&self, request: &Request<B>) -> (PageResponse, bool) {
         let mut gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
-        let verdict = gate.judge(request.method(), request.uri(), request.headers());
-        let is_permitted = !matches!(verdict, Verdict::Refused(..));
-        let mut answer = match verdict {
-            Verdict::Admitted { cookie } => {
-                // Without a terminal nobody needs the next address.
+        let access = gate.authorize(request.method(), request.uri(), request.headers());
+        let is_permitted = !matches!(access, Access::Refused(..));
+        let mut response = match access {
+            Access::Admitted { cookie } => {
+                // The next one-time URL is only a convenience, so a failure to print it is ignored.
                 let _ = print(&format!("Opened. For another browser:\n    {}\n", self.url(&gate.path())));
-                let mut answer = go_to_page(&gate, request.headers());
-                answer.headers_mut().extend(HeaderValue::try_from(cookie).map(|cookie| (SET_COOKIE, cookie)));
-                answer
+                let mut response = go_to_page(&gate, request.headers());
+                response
+                    .headers_mut()
+                    .extend(HeaderValue::try_from(cookie).map(|cookie| (SET_COOKIE, cookie)));
+                response
             }
-            Verdict::Known => go_to_page(&gate, request.headers()),
-            Verdict::Permitted(path) if path == LIVE => self.live(),
-            Verdict::Permitted(path) => file(&path),
-            Verdict::Refused(status, reason) => text(status, reason),
+            Access::Known => go_to_page(&gate, request.headers()),
+            Access::Permitted(path) if path == LIVE => self.live(),
+            Access::Permitted(path) => file(&path),
+            Access::Refused(status, reason) => text(status, reason),
         };
-        answer.headers_mut().extend(SAFETY_HEADERS);
-        (answer, is_permitted)
+        response.headers_mut().extend(SAFETY_HEADERS);
+        (response, is_permitted)
     }
 
     /// Sends the whole model, and then each change.
-    fn live(&self) -> Answer {
-        let (whole, patches) = self.model.subscribe();
+    fn live(&self) -> PageResponse {
+        let (snapshot, patches) = self.model.subscribe();
         // Ends if the page was too slow and has missed a patch. The browser connects again, and gets the whole model.
         let patches = BroadcastStream::new(patches).map_while(Result::ok);
-        let messages = tokio_stream::once(whole).chain(patches).map(|json| {
+        let messages = tokio_stream::once(snapshot).chain(patches).map(|json| {
             let message = Bytes::from(format!("data: {json}\n\n"));
             Ok::<_, Infallible>(Frame::data(message))
         });
-        response(StatusCode::OK, "text/event-stream", StreamBody::new(messages))
+        new_response(StatusCode::OK, "text/event-stream", StreamBody::new(messages))
     }
 }
 
-fn file(path: &str) -> Answer {
+fn file(path: &str) -> PageResponse {
     match FILES.iter().find(|(name, ..)| *name == path) {
-        Some((_, kind, content)) => response(StatusCode::OK, kind, Full::<Bytes>::from(*content)),
+        Some((_, kind, content)) => new_response(StatusCode::OK, kind, Full::<Bytes>::from(*content)),
         None => text(StatusCode::NOT_FOUND, "Not found."),
     }
 }
 
 /// Sends the browser to the page. If a link on another site led here, the browser would mark a redirected request as cross-site too, and
 /// the gate would reject it. So such a browser gets a document of ours instead of a redirect, and that document forwards it.
-fn go_to_page(gate: &Gate, headers: &HeaderMap) -> Answer {
+fn go_to_page(gate: &Gate, headers: &HeaderMap) -> PageResponse {
     if is_from_another_page(headers) {
-        return response(StatusCode::OK, HTML, Full::<Bytes>::from(LEADS_TO_PAGE));
+        return new_response(StatusCode::OK, HTML, Full::<Bytes>::from(FORWARDING_PAGE));
     }
-    let mut answer = text(StatusCode::SEE_OTHER, "");
-    answer.headers_mut().extend(HeaderValue::try_from(gate.folder()).map(|path| (LOCATION, path)));
-    answer
+    let mut response = text(StatusCode::SEE_OTHER, "");
+    response.headers_mut().extend(HeaderValue::try_from(gate.base_path()).map(|path| (LOCATION, path)));
+    response
 }
 
-fn text(status: StatusCode, reason: &'static str) -> Answer {
-    let mut answer = response(status, "text/plain; charset=utf-8", Full::<Bytes>::from(reason));
+fn text(status: StatusCode, reason: &'static str) -> PageResponse {
+    let mut response = new_response(status, "text/plain; charset=utf-8", Full::<Bytes>::from(reason));
     if status == StatusCode::METHOD_NOT_ALLOWED {
-        answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
     }
-    answer
+    response
 }
 
-fn response(
+fn new_response(
     status: StatusCode,
     kind: &'static str,
     body: impl Body<Data = Bytes, Error = Infallible> + Send + 'static,
-) -> Answer {
-    let mut answer = Response::new(body.boxed_unsync());
-    *answer.status_mut() = status;
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    answer
+) -> PageResponse {
+    let mut response = Response::new(body.boxed_unsync());
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
 }

@@ -118,10 +118,11 @@ pub fn event(row: &EventObject, filters: &Filters) -> bool {
 /// Whether an object matches the filters: for each key, one of the given values must match. Labels are an exception: an object can have
 /// many labels, so it must have all that are given.
 fn all_keys(filters: &Filters, matches: impl Fn(&str, &str) -> bool) -> bool {
-    filters.iter().all(|(key, value)| {
-        let is_alternative = |(other_key, _): &&(String, String)| other_key == key && key != "label";
-        matches(key, value) || filters.iter().filter(is_alternative).any(|(_, other)| matches(key, other))
-    })
+    let any_value_matches =
+        |wanted_key: &str| filters.iter().any(|(key, value)| key == wanted_key && matches(key, value));
+    filters.iter().all(
+        |(key, value)| if key == "label" { matches(key, value) } else { any_value_matches(key.as_str()) },
+    )
 }
 
 fn contains(name: &str, part: &str) -> bool {
@@ -129,10 +130,10 @@ fn contains(name: &str, part: &str) -> bool {
 }
 
 /// `key` or `key=value`.
-fn label(labels: &BTreeMap<String, String>, asked: &str) -> bool {
-    match asked.split_once('=') {
+fn label(labels: &BTreeMap<String, String>, wanted: &str) -> bool {
+    match wanted.split_once('=') {
         Some((key, value)) => labels.get(key).is_some_and(|given| is_same_text(given, value)),
-        None => labels.contains_key(asked),
+        None => labels.contains_key(wanted),
     }
 }
 

@@ -51,7 +51,9 @@ fn needs_local_daemon(command: &Command) -> bool {
 
 pub async fn dispatch(target: &Target, command: Command) -> Result<(), CliError> {
     // Checked first, so that no file is read for a command that cannot work.
-    if let (Host::Manager(addr), true) = (&target.host, needs_local_daemon(&command)) {
+    if let Host::Manager(addr) = &target.host
+        && needs_local_daemon(&command)
+    {
         return Err(local_only_error(addr));
     }
     match command {

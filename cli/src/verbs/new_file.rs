@@ -22,7 +22,7 @@ impl NewFile {
     pub fn create(path: &Path, replace: bool) -> Result<Self, CliError> {
         let failed = |e: io::Error| CliError::Failed(format!("cannot write {}: {e}", path.display()));
         match fs::symlink_metadata(path) {
-            Ok(there) if !there.is_file() => {
+            Ok(existing) if !existing.is_file() => {
                 return Err(failed(io::Error::other("it exists and is not a regular file")));
             }
             Ok(_) if !replace => return Err(already_exists(path)),

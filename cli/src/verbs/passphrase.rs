@@ -19,7 +19,7 @@ const MAX_TYPED: u64 = 4096;
 /// Describes the secret that is read.
 pub struct Prompt {
     name: &'static str,
-    question: &'static str,
+    label: &'static str,
     /// The flag that names a file with the secret.
     flag: &'static str,
     /// Finds the secret in the text that was read.
@@ -28,20 +28,20 @@ pub struct Prompt {
 
 pub const NEW_PASSPHRASE: Prompt = Prompt {
     name: "passphrase",
-    question: "Passphrase for the backup: ",
+    label: "Passphrase for the backup: ",
     flag: "--passphrase-file",
     find: line,
 };
-pub const PASSPHRASE: Prompt = Prompt { question: "Passphrase of the backup: ", ..NEW_PASSPHRASE };
+pub const PASSPHRASE: Prompt = Prompt { label: "Passphrase of the backup: ", ..NEW_PASSPHRASE };
 pub const UNLOCK_KEY: Prompt =
-    Prompt { name: "unlock key", question: "Unlock key: ", flag: "--key-file", find: unlock_key };
+    Prompt { name: "unlock key", label: "Unlock key: ", flag: "--key-file", find: unlock_key };
 
 /// Reads a new secret. At a terminal it must be typed twice.
 pub async fn new(secret: &Prompt, file: Option<&Path>) -> Result<String, CliError> {
     if let Some(path) = file {
         return from_file(secret, path);
     }
-    let first = ask(secret, secret.question).await?;
+    let first = ask(secret, secret.label).await?;
     match ask(secret, "Repeat the passphrase: ").await? == first {
         true => Ok(first),
         false => Err(CliError::Failed(format!("the {}s do not match", secret.name))),
@@ -52,7 +52,7 @@ pub async fn new(secret: &Prompt, file: Option<&Path>) -> Result<String, CliErro
 pub async fn given(secret: &Prompt, file: Option<&Path>) -> Result<String, CliError> {
     match file {
         Some(path) => from_file(secret, path),
-        None => ask(secret, secret.question).await,
+        None => ask(secret, secret.label).await,
     }
 }
 
@@ -87,7 +87,7 @@ fn unlock_key(text: &str) -> Result<String, CliError> {
     pasted::UNLOCK_KEY.find(text).map_err(|e| CliError::NotPermitted(format!("not an unlock key: {e}")))
 }
 
-async fn ask(secret: &Prompt, question: &str) -> Result<String, CliError> {
+async fn ask(secret: &Prompt, label: &str) -> Result<String, CliError> {
     let Prompt { name, flag, .. } = secret;
     let no_terminal = |_| {
         CliError::Usage(format!("cannot prompt for the {name}: no terminal"))
@@ -97,7 +97,7 @@ async fn ask(secret: &Prompt, question: &str) -> Result<String, CliError> {
     let mut terminal = File::options().read(true).write(true).open("/dev/tty").map_err(no_terminal)?;
     let reader = terminal.try_clone().map_err(failed)?;
     let _hidden = HiddenInput::new(terminal.try_clone().map_err(failed)?).map_err(failed)?;
-    terminal.write_all(question.as_bytes()).map_err(failed)?;
+    terminal.write_all(label.as_bytes()).map_err(failed)?;
     let (send, receive) = oneshot::channel();
     // This must not be a thread of tokio's runtime. The program would wait for that thread before it exits, and the read may never return.
     std::thread::spawn(move || {
@@ -105,15 +105,15 @@ async fn ask(secret: &Prompt, question: &str) -> Result<String, CliError> {
         let read = BufReader::new(reader).take(MAX_TYPED).read_line(&mut text);
         let _ = send.send(read.map(|_| text));
     });
-    let answer = tokio::select! {
-        answer = receive => answer.unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into())),
+    let typed = tokio::select! {
+        received = receive => received.unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into())),
         _ = tokio::signal::ctrl_c() => {
             say("");
             return Err(CliError::Ended(INTERRUPTED));
         }
     };
     let _ = terminal.write_all(b"\n");
-    (secret.find)(&answer.map_err(failed)?)
+    (secret.find)(&typed.map_err(failed)?)
 }
 
 /// Turns off the terminal's echo until this value is dropped.

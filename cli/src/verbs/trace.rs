@@ -19,11 +19,11 @@ use tokio::net::{TcpSocket, UdpSocket};
 use tokio::time::timeout;
 
 /// The time that a host may take for a trace. Most traces take less than a second, but each step may wait for a reply.
-const TRACE_WITHIN: Duration = Duration::from_secs(20);
+const TRACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than the 1 s after which the kernel retransmits a SYN.
-const CONNECT_WITHIN: Duration = Duration::from_millis(2500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Programs that get this datagram may write it to their logs.
-const GREETING: &[u8] = b"swarmctl trace\n";
+const UDP_PROBE: &[u8] = b"swarmctl trace\n";
 
 pub async fn run(target: &Target, args: TraceArgs) -> Result<(), CliError> {
     let printer = Printer::<TraceObject>::one(&args.output)?;
@@ -40,43 +40,47 @@ pub async fn run(target: &Target, args: TraceArgs) -> Result<(), CliError> {
     if passed { Ok(()) } else { Err(CliError::Reported(exit::FAILED)) }
 }
 
-/// The node that a request is sent to.
-enum Asked {
+/// The node that runs the trace.
+enum Tracer {
     /// The host of the local daemon.
-    Here,
-    /// A node by name or id, asked through a manager.
+    Local,
+    /// A node by name or id, reached through a manager.
     Node(String),
 }
 
-async fn ask(client: &Client, asked: &Asked, kind: question::Kind) -> Result<answer::Kind, CliError> {
-    let deadline_ms = u64::try_from(TRACE_WITHIN.as_millis()).unwrap_or_default();
+async fn send_request(
+    client: &Client,
+    tracer: &Tracer,
+    kind: question::Kind,
+) -> Result<answer::Kind, CliError> {
+    let deadline_ms = u64::try_from(TRACE_TIMEOUT.as_millis()).unwrap_or_default();
     let question = Some(v1::Question { deadline_ms, kind: Some(kind), ..v1::Question::default() });
-    let answer = match asked {
-        Asked::Here => call(client.local()?.ask_host(v1::AskHostRequest { question })).await?.answer,
-        Asked::Node(node) => {
+    let response = match tracer {
+        Tracer::Local => call(client.local()?.ask_host(v1::AskHostRequest { question })).await?.answer,
+        Tracer::Node(node) => {
             let request = v1::AskNodeRequest { reference: node.clone(), question };
             call(client.control().ask_node(request)).await?.answer
         }
     };
-    Ok(answer.unwrap_or_default().into_result()?)
+    Ok(response.unwrap_or_default().into_result()?)
 }
 
 fn unexpected() -> CliError {
     CliError::Failed("the node does not support this request: its swarmd is older than swarmctl".into())
 }
 
-fn steps(answer: answer::Kind) -> Result<Vec<v1::TraceStep>, CliError> {
-    match answer {
+fn steps(response: answer::Kind) -> Result<Vec<v1::TraceStep>, CliError> {
+    match response {
         answer::Kind::TraceSteps(v1::TraceSteps { steps }) => Ok(steps),
         _ => Err(unexpected()),
     }
 }
 
 async fn from_sandbox(client: &Client, from: String, to: TracedTo) -> Result<TraceObject, CliError> {
-    let (asked, sandbox) = locate(client, &from).await?;
+    let (tracer, sandbox) = locate(client, &from).await?;
     let (port, udp) = (to.port.map_or(0, |port| port.port.into()), is_udp(to.port));
     let trace = v1::Trace { from: sandbox.clone(), to: to.host.clone(), port, udp };
-    let mut steps = steps(ask(client, &asked, question::Kind::Trace(trace)).await?)?;
+    let mut steps = steps(send_request(client, &tracer, question::Kind::Trace(trace)).await?)?;
     if let Some(last) = steps.last_mut().filter(|step| step.failed)
         && let Some(network) = missing_network(client, &sandbox, &to.host).await
     {
@@ -93,22 +97,22 @@ fn is_udp(port: Option<HostPort>) -> bool {
 /// 1. as a name or full id, first on the local daemon's host, then on all nodes;
 /// 2. as the name of a service or task;
 /// 3. as an id prefix, first on the local daemon's host, then on all nodes.
-async fn locate(client: &Client, reference: &str) -> Result<(Asked, String), CliError> {
-    let here = match client.manager() {
+async fn locate(client: &Client, reference: &str) -> Result<(Tracer, String), CliError> {
+    let local_result = match client.manager() {
         Some(_) => None,
         None => {
             let request = v1::GetSandboxRequest { reference: reference.to_owned(), only_shown: true };
-            let answer = call(client.local()?.get_sandbox(request)).await;
-            Some(answer.map(|found| found.sandbox.unwrap_or_default()))
+            let response = call(client.local()?.get_sandbox(request)).await;
+            Some(response.map(|found| found.sandbox.unwrap_or_default()))
         }
     };
-    if let Some(Ok(sandbox)) = &here
+    if let Some(Ok(sandbox)) = &local_result
         && (sandbox.id == reference || sandbox.name.eq_ignore_ascii_case(reference))
     {
-        return Ok((Asked::Here, sandbox.id.clone()));
+        return Ok((Tracer::Local, sandbox.id.clone()));
     }
     let listed = call(client.control().list_endpoints(v1::ListEndpointsRequest {})).await;
-    let endpoints = listed.as_ref().map(|answer| answer.endpoints.as_slice()).unwrap_or_default();
+    let endpoints = listed.as_ref().map(|response| response.endpoints.as_slice()).unwrap_or_default();
     let mut found = sandboxes(endpoints, |endpoint| is_named(endpoint, reference));
     if found.is_empty()
         && let Some(container) = container_of_service(client, reference).await
@@ -117,14 +121,14 @@ async fn locate(client: &Client, reference: &str) -> Result<(Asked, String), Cli
     }
     if found.is_empty() {
         let is_not_found = |error: &CliError| error.exit_code() == exit::NOT_FOUND;
-        match (here, listed.as_ref().err()) {
-            (Some(Ok(sandbox)), _) => return Ok((Asked::Here, sandbox.id)),
+        match (local_result, listed.as_ref().err()) {
+            (Some(Ok(sandbox)), _) => return Ok((Tracer::Local, sandbox.id)),
             // A worker knows its own sandboxes only.
-            (Some(Err(local)), Some(said))
-                if is_not_found(&local) && said.exit_code() == exit::UNAVAILABLE =>
+            (Some(Err(local)), Some(manager_error))
+                if is_not_found(&local) && manager_error.exit_code() == exit::UNAVAILABLE =>
             {
                 return Err(CliError::NotFound(format!(
-                    "sandbox \"{reference}\" is not on this host, and {said}"
+                    "sandbox \"{reference}\" is not on this host, and {manager_error}"
                 )));
             }
             (Some(Err(error)), _) if !is_not_found(&error) => return Err(error),
@@ -138,7 +142,7 @@ async fn locate(client: &Client, reference: &str) -> Result<(Asked, String), Cli
             CliError::NotFound(format!("sandbox {reference:?} not found on any node"))
                 .with_help("`swarmctl node ps NODE` lists the sandboxes of a node")
         })),
-        [(node, sandbox)] => Ok((Asked::Node((*node).to_owned()), (*sandbox).to_owned())),
+        [(node, sandbox)] => Ok((Tracer::Node((*node).to_owned()), (*sandbox).to_owned())),
         several => {
             let ids = several.iter().map(|(_, sandbox)| *sandbox).collect::<Vec<_>>().join(", ");
             Err(CliError::Failed(format!("sandbox {reference:?} is ambiguous"))
@@ -148,19 +152,19 @@ async fn locate(client: &Client, reference: &str) -> Result<(Asked, String), Cli
 }
 
 /// Finds a running task by its service's name, or by its own name as `service ps` shows it. `None` also if no manager can be asked.
-async fn container_of_service(client: &Client, reference: &str) -> Option<(Asked, String)> {
+async fn container_of_service(client: &Client, reference: &str) -> Option<(Tracer, String)> {
     let tasks = client.tasks("").await.ok()?;
     if tasks.is_empty() {
         return None;
     }
     let hosts = hosts(client).await.ok()?;
-    let is_meant = |task: &&v1::Task| {
+    let is_match = |task: &&v1::Task| {
         let host = hosts.get(&task.node).map(String::as_str).unwrap_or_default();
         let runs = task.status.as_ref().is_some_and(|status| status.state() == v1::TaskState::Running);
-        runs && task.wanted && [&task.service_name, &task_name(task, host)].contains(&&reference.to_owned())
+        runs && task.wanted && (task.service_name == reference || task_name(task, host) == reference)
     };
-    let task = tasks.iter().filter(is_meant).min_by_key(|task| task.slot)?;
-    Some((Asked::Node(task.node.clone()), task.id.clone()))
+    let task = tasks.iter().filter(is_match).min_by_key(|task| task.slot)?;
+    Some((Tracer::Node(task.node.clone()), task.id.clone()))
 }
 
 fn is_named(endpoint: &v1::Endpoint, reference: &str) -> bool {
@@ -173,9 +177,9 @@ fn is_named(endpoint: &v1::Endpoint, reference: &str) -> bool {
 }
 
 /// The sandboxes that have such an endpoint, each with its node.
-fn sandboxes(endpoints: &[v1::Endpoint], is_meant: impl Fn(&v1::Endpoint) -> bool) -> BTreeSet<(&str, &str)> {
-    let meant = endpoints.iter().filter(|endpoint| is_meant(endpoint));
-    meant.map(|endpoint| (endpoint.node.as_str(), endpoint.sandbox.as_str())).collect()
+fn sandboxes(endpoints: &[v1::Endpoint], is_match: impl Fn(&v1::Endpoint) -> bool) -> BTreeSet<(&str, &str)> {
+    let matching = endpoints.iter().filter(|endpoint| is_match(endpoint));
+    matching.map(|endpoint| (endpoint.node.as_str(), endpoint.sandbox.as_str())).collect()
 }
 
 /// The cause and the fix if the destination is on this network, and the sandbox is not.
@@ -203,71 +207,75 @@ async fn missing_network(client: &Client, sandbox: &str, to: &str) -> Option<v1:
 
 /// The id of a network that has the destination and not the sandbox. `None` if they share a network.
 fn unshared_network<'a>(endpoints: &'a [v1::Endpoint], sandbox: &str, to: &str) -> Option<&'a str> {
-    let own: BTreeSet<&str> =
-        endpoints.iter().filter(|one| one.sandbox == sandbox).map(|one| one.network.as_str()).collect();
+    let own_networks: BTreeSet<&str> = endpoints
+        .iter()
+        .filter(|endpoint| endpoint.sandbox == sandbox)
+        .map(|endpoint| endpoint.network.as_str())
+        .collect();
     let address: Option<IpAddr> = to.parse().ok();
     let has_address = |cidr: &String| cidr.split('/').next().and_then(|ip| ip.parse().ok()) == address;
-    let is_meant = |one: &&v1::Endpoint| match address {
-        Some(_) => one.addresses.iter().any(has_address),
-        None => one.aliases.iter().chain([&one.name]).any(|name| name.eq_ignore_ascii_case(to)),
+    let is_match = |endpoint: &&v1::Endpoint| match address {
+        Some(_) => endpoint.addresses.iter().any(has_address),
+        None => endpoint.aliases.iter().chain([&endpoint.name]).any(|name| name.eq_ignore_ascii_case(to)),
     };
     // A published port gives no access to the network `ingress`.
-    let meant = || endpoints.iter().filter(is_meant).filter(|one| one.ports.is_empty());
-    match meant().any(|one| own.contains(one.network.as_str())) {
+    let matching = || endpoints.iter().filter(is_match).filter(|endpoint| endpoint.ports.is_empty());
+    match matching().any(|endpoint| own_networks.contains(endpoint.network.as_str())) {
         true => None,
-        false => meant().next().map(|one| one.network.as_str()),
+        false => matching().next().map(|endpoint| endpoint.network.as_str()),
     }
 }
 
 /// Asks the node to watch for packets to a published port, connects to that port from this host, and then asks the node what it saw.
 async fn from_outside(client: &Client, to: TracedTo) -> Result<TraceObject, CliError> {
     let Some(port) = to.port else { return Err(CliError::Usage("expected a port, as in h2:8080".into())) };
-    let asked = find_node(client, &to.host).await?;
-    let caller = Caller::open(port.protocol).await?;
+    let tracer = find_node(client, &to.host).await?;
+    let probe = ProbeSocket::open(port.protocol).await?;
     let id = u64::from_ne_bytes(random::bytes());
-    let (udp, from_port) = (is_udp(to.port), caller.port()?.into());
+    let (udp, from_port) = (is_udp(to.port), probe.port()?.into());
     let watch = v1::WatchEntry { id, port: port.port.into(), udp, from_port };
-    let answer::Kind::EntryWatched(watched) = ask(client, &asked, question::Kind::WatchEntry(watch)).await?
+    let answer::Kind::EntryWatched(watched) =
+        send_request(client, &tracer, question::Kind::WatchEntry(watch)).await?
     else {
         return Err(unexpected());
     };
     let address =
         to.host.parse().ok().or_else(|| watched.addresses.iter().find_map(|address| address.parse().ok()));
     let address: IpAddr = address.ok_or_else(unexpected)?;
-    let reply = caller.call(SocketAddr::new(address, port.port)).await;
+    let reply = probe.connect(SocketAddr::new(address, port.port)).await;
     let trace = v1::TraceEntry { id, reply: reply.into() };
-    let steps = steps(ask(client, &asked, question::Kind::TraceEntry(trace)).await?)?;
+    let steps = steps(send_request(client, &tracer, question::Kind::TraceEntry(trace)).await?)?;
     Ok(TraceObject::new(String::new(), to.to_string(), steps))
 }
 
 /// Finds the node with this name, id or address.
-async fn find_node(client: &Client, host: &str) -> Result<Asked, CliError> {
+async fn find_node(client: &Client, host: &str) -> Result<Tracer, CliError> {
     let host = &resolve(client, host).await?;
-    let is_it = |known: &&String| known.eq_ignore_ascii_case(host);
+    let is_host = |known: &&String| known.eq_ignore_ascii_case(host);
     if client.manager().is_none() {
         let info = call(client.local()?.info(v1::InfoRequest {})).await?;
-        if [&info.hostname, &info.node, &info.node_addr, &info.data_path_addr].iter().any(is_it) {
-            return Ok(Asked::Here);
+        if [&info.hostname, &info.node, &info.node_addr, &info.data_path_addr].iter().any(is_host) {
+            return Ok(Tracer::Local);
         }
     }
     let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
     let is_node =
-        |node: &&v1::Node| [&node.hostname, &node.id, &node.addr, &node.data_path_addr].iter().any(is_it);
+        |node: &&v1::Node| [&node.hostname, &node.id, &node.addr, &node.data_path_addr].iter().any(is_host);
     match nodes.iter().find(is_node) {
-        Some(node) => Ok(Asked::Node(node.id.clone())),
+        Some(node) => Ok(Tracer::Node(node.id.clone())),
         None => Err(CliError::NotFound(format!("node \"{host}\" not found")).with_help(
             "use a node's name or address, as `swarmctl node ls` and `swarmctl node inspect` show them",
         )),
     }
 }
 
-/// A socket of this host whose port is known before it sends anything.
-enum Caller {
+/// A socket on this host. It is bound before it connects, so that the node can be told which source port to watch for.
+enum ProbeSocket {
     Tcp(TcpSocket),
     Udp(UdpSocket),
 }
 
-impl Caller {
+impl ProbeSocket {
     async fn open(protocol: Protocol) -> Result<Self, CliError> {
         let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let opened = match protocol {
@@ -289,18 +297,18 @@ impl Caller {
             .map_err(|e| CliError::Failed(format!("cannot open a socket: {e}")))
     }
 
-    async fn call(self, to: SocketAddr) -> v1::Reply {
+    async fn connect(self, to: SocketAddr) -> v1::Reply {
         let called = async {
             match self {
                 Self::Tcp(socket) => socket.connect(to).await.map(drop),
                 Self::Udp(socket) => {
                     socket.connect(to).await?;
-                    socket.send(GREETING).await?;
+                    socket.send(UDP_PROBE).await?;
                     socket.recv(&mut [0; 64]).await.map(drop)
                 }
             }
         };
-        match timeout(CONNECT_WITHIN, called).await.map(|called| called.map_err(|e| e.kind())) {
+        match timeout(CONNECT_TIMEOUT, called).await.map(|called| called.map_err(|e| e.kind())) {
             Ok(Ok(())) => v1::Reply::Open,
             Ok(Err(ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset)) => v1::Reply::Refused,
             Ok(Err(ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)) => v1::Reply::Unreachable,

@@ -31,22 +31,23 @@ pub async fn check(config: &Config, environment: &Environment) -> Result<(), Cni
             config.network
         ))
     })?;
-    let held: BTreeSet<IpAddr> = endpoint.addresses.iter().filter_map(|text| address(text)).collect();
+    let recorded: BTreeSet<IpAddr> = endpoint.addresses.iter().filter_map(|text| address(text)).collect();
     let expected = expected(previous, ifname);
-    if let Some(lost) = expected.iter().find(|ip| !held.contains(ip)) {
+    if let Some(lost) = expected.iter().find(|ip| !recorded.contains(ip)) {
         return Err(changed(format!(
-            "ADD gave {ifname} the address {lost}, but the cluster has {held:?} for it"
+            "ADD gave {ifname} the address {lost}, but the cluster has {recorded:?} for it"
         )));
     }
     let netns =
         NetNs::open(Path::new(&environment.netns)).map_err(|e| DaemonError::NoNamespace(e.to_string()))?;
-    let there = netns.run(|| addresses_of(ifname)).map_err(|e| DaemonError::NoNamespace(e.to_string()))?;
-    match (there, held) {
-        (None, _) => Err(changed(format!("interface {ifname} is missing or down"))),
-        (Some(there), held) => match held.iter().find(|ip| !there.contains(ip)) {
-            Some(lost) => Err(changed(format!("interface {ifname} has lost its address {lost}"))),
-            None => Ok(()),
-        },
+    let in_namespace =
+        netns.run(|| addresses_of(ifname)).map_err(|e| DaemonError::NoNamespace(e.to_string()))?;
+    let Some(configured) = in_namespace else {
+        return Err(changed(format!("interface {ifname} is missing or down")));
+    };
+    match recorded.iter().find(|ip| !configured.contains(ip)) {
+        Some(lost) => Err(changed(format!("interface {ifname} has lost its address {lost}"))),
+        None => Ok(()),
     }
 }
 
@@ -61,9 +62,9 @@ fn address(text: &str) -> Option<IpAddr> {
 /// Returns the addresses that a result gives to this interface of the container.
 fn expected(result: &Map<String, Value>, ifname: &str) -> BTreeSet<IpAddr> {
     let list = |name: &str| result.get(name).and_then(Value::as_array).into_iter().flatten();
-    let is_interface = |one: &Value| {
-        one.get("name").and_then(Value::as_str) == Some(ifname)
-            && one.get("sandbox").and_then(Value::as_str).is_some_and(|sandbox| !sandbox.is_empty())
+    let is_interface = |entry: &Value| {
+        entry.get("name").and_then(Value::as_str) == Some(ifname)
+            && entry.get("sandbox").and_then(Value::as_str).is_some_and(|sandbox| !sandbox.is_empty())
     };
     let Some(index) = list("interfaces").position(is_interface) else { return BTreeSet::new() };
     let is_on_interface = |ip: &&Value| ip.get("interface").and_then(Value::as_u64) == Some(index as u64);
@@ -73,8 +74,8 @@ fn expected(result: &Map<String, Value>, ifname: &str) -> BTreeSet<IpAddr> {
 /// Reads the interface in the calling thread's namespace. `None` if it does not exist or is down.
 fn addresses_of(ifname: &str) -> Option<BTreeSet<IpAddr>> {
     let all = nix::ifaddrs::getifaddrs().ok()?;
-    let entries: Vec<_> = all.filter(|one| one.interface_name == ifname).collect();
-    let is_up = entries.iter().any(|one| one.flags.contains(InterfaceFlags::IFF_UP));
+    let entries: Vec<_> = all.filter(|entry| entry.interface_name == ifname).collect();
+    let is_up = entries.iter().any(|entry| entry.flags.contains(InterfaceFlags::IFF_UP));
     if !is_up {
         return None;
     }
@@ -82,7 +83,7 @@ fn addresses_of(ifname: &str) -> Option<BTreeSet<IpAddr>> {
         let v4 = storage.as_sockaddr_in().map(|v4| IpAddr::from(v4.ip()));
         v4.or_else(|| storage.as_sockaddr_in6().map(|v6| IpAddr::from(v6.ip())))
     };
-    Some(entries.iter().filter_map(|one| ip(one.address.as_ref()?)).collect())
+    Some(entries.iter().filter_map(|entry| ip(entry.address.as_ref()?)).collect())
 }
 
 #[cfg(test)]

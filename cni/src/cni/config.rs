@@ -174,11 +174,11 @@ impl Config {
             Aliases::OfThisNetwork(all) => all.clone(),
             Aliases::ByNetwork(_) => Vec::new(),
         });
-        from_args.chain(from_settings).for_each(|alias| {
+        for alias in from_args.chain(from_settings) {
             if !aliases.contains(&alias) {
-                aliases.push(alias)
+                aliases.push(alias);
             }
-        });
+        }
         Ok(AttachmentRequest {
             network: self.network.clone(),
             ifname: String::new(),

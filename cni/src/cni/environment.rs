@@ -39,18 +39,19 @@ impl Environment {
             ifname: variable("CNI_IFNAME"),
             args: variable("CNI_ARGS"),
         };
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
-        let is_id = |id: &str| id.starts_with(|c: char| c.is_ascii_alphanumeric()) && id.chars().all(plain);
-        let wrong: Vec<&str> = [
+        let is_id_character = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
+        let is_id =
+            |id: &str| id.starts_with(|c: char| c.is_ascii_alphanumeric()) && id.chars().all(is_id_character);
+        let invalid: Vec<&str> = [
             ("CNI_CONTAINERID", is_id(&environment.container_id)),
             ("CNI_IFNAME", !environment.ifname.is_empty()),
             ("CNI_NETNS", !needs_netns || !environment.netns.is_empty()),
         ]
         .iter()
-        .filter(|(_, right)| !right)
+        .filter(|(_, is_valid)| !is_valid)
         .map(|(name, _)| *name)
         .collect();
-        match wrong.as_slice() {
+        match invalid.as_slice() {
             [] => Ok(environment),
             names => Err(CniError::new(
                 Code::Environment,
@@ -60,18 +61,18 @@ impl Environment {
     }
 
     pub fn args(&self) -> Result<Args, CniError> {
-        let wrong =
+        let invalid_args =
             |message: String| CniError::new(Code::Environment, format!("invalid CNI_ARGS: {message}"));
         let mut args = Args::new();
         for pair in self.args.split(';').filter(|pair| !pair.is_empty()) {
             let (key, value) =
-                pair.split_once('=').ok_or_else(|| wrong(format!("{pair:?} is not KEY=VALUE")))?;
+                pair.split_once('=').ok_or_else(|| invalid_args(format!("{pair:?} is not KEY=VALUE")))?;
             args.insert(key.to_owned(), value.to_owned());
         }
-        let ignores = args.get("IgnoreUnknown").is_some_and(|value| yes_or_no(value) == Some(true));
+        let ignores_unknown = args.get("IgnoreUnknown").is_some_and(|value| yes_or_no(value) == Some(true));
         let is_known = |key: &str| KNOWN.contains(&key) || key.starts_with(KUBERNETES);
         match args.keys().find(|key| !is_known(key)) {
-            Some(unknown) if !ignores => Err(wrong(format!(
+            Some(unknown) if !ignores_unknown => Err(invalid_args(format!(
                 "unknown key \"{unknown}\"; use `IP`, `MAC`, `NAME` or `ALIASES`, or add `IgnoreUnknown=1`"
             ))),
             _ => Ok(args),

@@ -92,8 +92,9 @@ async fn gc(config: &Config) -> Result<(), CniError> {
         )
     })?;
     let is_valid = |owner: &str, ifname: &str| {
-        valid.iter().any(|one| {
-            Container::new(OWNER_PREFIX, &one.container_id, None, None).owner == owner && one.ifname == ifname
+        valid.iter().any(|attachment| {
+            Container::new(OWNER_PREFIX, &attachment.container_id, None, None).owner == owner
+                && attachment.ifname == ifname
         })
     };
     let mut daemon = Daemon::connect(&config.socket).await?;
@@ -112,8 +113,8 @@ async fn gc(config: &Config) -> Result<(), CniError> {
 /// Succeeds if the daemon runs and is a member of a cluster.
 async fn status(config: &Config) -> Result<(), CniError> {
     let unavailable = |why: String| CniError::new(Code::Unavailable, why);
-    let asked = async { Daemon::connect(&config.socket).await?.info().await };
-    let info = asked.await.map_err(|error| unavailable(error.to_string()))?;
+    let request = async { Daemon::connect(&config.socket).await?.info().await };
+    let info = request.await.map_err(|error| unavailable(error.to_string()))?;
     match info.state() {
         v1::MembershipState::Active => Ok(()),
         v1::MembershipState::Inactive => Err(unavailable(

@@ -22,7 +22,9 @@ pub fn add_endpoint(
     let mut result = previous.cloned().unwrap_or_default();
     result.insert("cniVersion".into(), version.text().into());
     let mut interface = json!({ "name": endpoint.ifname, "mac": endpoint.mac, "sandbox": netns });
-    if let (true, Value::Object(fields)) = (version.has_mtu(), &mut interface) {
+    if version.has_mtu()
+        && let Value::Object(fields) = &mut interface
+    {
         fields.insert("mtu".into(), endpoint.mtu.into());
     }
     if !endpoint.host_ifname.is_empty() {
@@ -31,7 +33,9 @@ pub fn add_endpoint(
     let index = push(&mut result, "interfaces", interface);
     for address in endpoint.addresses.iter().filter_map(|address| address.parse::<IpNet>().ok()) {
         let mut ip = json!({ "address": address, "interface": index });
-        if let (true, Value::Object(fields)) = (version.has_family_of_ips(), &mut ip) {
+        if version.has_family_of_ips()
+            && let Value::Object(fields) = &mut ip
+        {
             fields.insert("version".into(), if address.addr().is_ipv4() { "4" } else { "6" }.into());
         }
         push(&mut result, "ips", ip);
@@ -44,14 +48,14 @@ pub fn add_endpoint(
 
 /// Appends to a list of the result and returns the index.
 fn push(result: &mut Map<String, Value>, list: &str, value: Value) -> usize {
-    let held = result.entry(list).or_insert_with(|| json!([]));
+    let entry = result.entry(list).or_insert_with(|| json!([]));
     // Some plugins write `null` for an empty list.
-    if !held.is_array() {
-        *held = json!([]);
+    if !entry.is_array() {
+        *entry = json!([]);
     }
-    let Value::Array(all) = held else { return 0 };
-    all.push(value);
-    all.len() - 1
+    let Value::Array(items) = entry else { return 0 };
+    items.push(value);
+    items.len() - 1
 }
 
 #[cfg(test)]

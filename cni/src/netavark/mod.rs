@@ -58,12 +58,12 @@ async fn create(mut network: Map<String, Value>) -> Result<Value, String> {
     options.check()?;
     let wanted = options.network.as_deref().unwrap_or(&name);
     let socket = options.socket.as_deref().unwrap_or(Path::new(SOCKET));
-    let asked = async {
+    let lookup = async {
         let mut daemon = Daemon::connect(socket).await?;
         Ok((daemon.networks().await?, daemon.info().await?.role()))
     };
-    let (known, role) = asked.await.map_err(|error: DaemonError| error.to_string())?;
-    let found = known.into_iter().find(|one| one.id == wanted || one.name.eq_ignore_ascii_case(wanted));
+    let (known, role) = lookup.await.map_err(|error: DaemonError| error.to_string())?;
+    let found = known.into_iter().find(|local| local.id == wanted || local.name.eq_ignore_ascii_case(wanted));
     match &found {
         Some(local) if local.network.is_none() => {
             return Err(format!(
@@ -81,11 +81,12 @@ async fn create(mut network: Map<String, Value>) -> Result<Value, String> {
             "network \"{wanted}\" is unknown on this host; containers will fail to start if it does not exist in the cluster"
         )),
     }
-    let cluster = found.and_then(|one| one.network).unwrap_or_default();
-    let subnets: Vec<Value> = cluster.subnets.iter().map(|one| json!({ "subnet": one.cidr })).collect();
-    let is_v6 = cluster.subnets.iter().any(|one| one.cidr.contains(':'));
+    let cluster_network = found.and_then(|local| local.network).unwrap_or_default();
+    let subnets: Vec<Value> =
+        cluster_network.subnets.iter().map(|subnet| json!({ "subnet": subnet.cidr })).collect();
+    let is_v6 = cluster_network.subnets.iter().any(|subnet| subnet.cidr.contains(':'));
     network.insert("ipv6_enabled".into(), is_v6.into());
-    network.insert("internal".into(), cluster.spec.is_some_and(|spec| spec.internal).into());
+    network.insert("internal".into(), cluster_network.spec.is_some_and(|spec| spec.internal).into());
     network.insert("dns_enabled".into(), false.into());
     network.insert("ipam_options".into(), json!({ "driver": "none" }));
     network.insert("subnets".into(), subnets.into());

@@ -115,10 +115,10 @@ export function shortage({ Mode, Running, Wanted }) {
 }
 
 // The worst severity of each node, by ID: `broken` or `risk`. Healthy nodes are omitted.
-export function illness(cluster) {
-  const ill = new Map();
+export function severities(cluster) {
+  const unhealthy = new Map();
   const note = (id, severity) => {
-    if (id && ill.get(id) !== 'broken') ill.set(id, severity);
+    if (id && unhealthy.get(id) !== 'broken') unhealthy.set(id, severity);
   };
   for (const [id, node] of cluster.nodes) {
     if (node.Status.State === 'down') note(id, 'broken');
@@ -127,11 +127,11 @@ export function illness(cluster) {
   }
   // Mark only the node that needs the fix, so that it stands out.
   for (const { NodeID, Severity } of cluster.findings) note(NodeID, Severity);
-  return ill;
+  return unhealthy;
 }
 
 // Pairs of nodes between which something is wrong, as [id, id, severity].
-export const illPaths = cluster => cluster.findings.filter(({ OtherID }) => OtherID).flatMap(finding => {
+export const brokenPaths = cluster => cluster.findings.filter(({ OtherID }) => OtherID).flatMap(finding => {
   const [node, ...others] = cluster.concerned(finding);
   return others.map(other => [node, other, finding.Severity]);
 });

@@ -3,9 +3,9 @@
 import { byName, hostname } from './cluster.js';
 import { h, perSecond } from './dom.js';
 
-const MOST_LISTED = 100;
+const MAX_LISTED = 100;
 // Hosts that are named beside a problem.
-const MOST_HOSTS = 4;
+const MAX_HOSTS = 4;
 
 const when = time => time && h('time', { datetime: time, title: time }, local(time));
 
@@ -34,10 +34,10 @@ const copier = line => h('button', { type: 'button', 'data-copy': line, title: '
 
 function list(title, links) {
   if (!links.length) return null;
-  const rest = links.length - MOST_LISTED;
+  const rest = links.length - MAX_LISTED;
   return [
     h('h3', {}, title, ' ', h('small', {}, links.length)),
-    h('ul', { class: 'links' }, links.slice(0, MOST_LISTED).map(link => h('li', {}, link)),
+    h('ul', { class: 'links' }, links.slice(0, MAX_LISTED).map(link => h('li', {}, link)),
       rest > 0 && h('li', {}, `and ${rest} more; use the search to find them`)),
   ];
 }
@@ -213,7 +213,7 @@ export function quorum({ Managers, ReachableManagers, Survives }) {
 
 export function problem(cluster, finding) {
   const { Severity, What, Breaks, Cure, Since } = finding;
-  const hosts = cluster.concerned(finding).slice(0, MOST_HOSTS)
+  const hosts = cluster.concerned(finding).slice(0, MAX_HOSTS)
     .map(id => [h('a', { href: `#host/${id}` }, cluster.hostnameOf(id)), ' ']);
   return h('li', { class: Severity },
     h('p', { class: 'where' }, hosts, Since && ['since ', when(Since)]),

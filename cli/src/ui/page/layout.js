@@ -1,15 +1,15 @@
 // Decides what the map shows, and where: a row for each host, a column for each network. Does not touch the DOM.
 
-import { byName, folded, hostname, illness, searchText } from './cluster.js';
+import { byName, folded, hostname, severities, searchText } from './cluster.js';
 
 const HOST_WIDTH = 216;
 const NARROW_HOST_WIDTH = 160;
 const NARROW = 520;
 // With more hosts than this, a cell shows how many endpoints it has, not their names.
-const MOST_NAMED_HOSTS = 24;
+const MAX_NAMED_HOSTS = 24;
 // With more hosts than this, they are in groups, and those with problems come first.
-const MOST_UNGROUPED_HOSTS = 40;
-const MOST_NAMED_IN_CELL = 8;
+const MAX_UNGROUPED_HOSTS = 40;
+const MAX_NAMED_IN_CELL = 8;
 // The width of a host's column that is not available for its address, and the width of one character.
 const BESIDE_ADDRESS = 34;
 const LETTER = 7.3;
@@ -18,21 +18,21 @@ const COUNTS = { column: 38, widest: 38, head: 132, row: 28, line: 0, margin: 0 
 const GROUP_HEIGHT = 30;
 // Narrower columns have no room for addresses.
 const ADDRESS_WIDTH = 200;
-const ILL = 'Hosts with problems';
+const PROBLEM_GROUP = 'Hosts with problems';
 
 // view: { search, group, names, toggled, width }. An empty `group` and `names: null` leave the choice to this file.
 export function layout(cluster, view) {
   const words = folded(view.search).split(/\s+/).filter(Boolean);
   const shown = select(cluster, words);
-  const names = view.names ?? shown.hosts.length <= MOST_NAMED_HOSTS;
+  const names = view.names ?? shown.hosts.length <= MAX_NAMED_HOSTS;
   const size = names ? NAMES : COUNTS;
-  const ill = illness(cluster);
+  const unhealthy = severities(cluster);
   const hostWidth = view.width < NARROW ? NARROW_HOST_WIDTH : HOST_WIDTH;
   const letters = Math.floor((hostWidth - BESIDE_ADDRESS) / LETTER);
-  const rows = stack(groups(shown.hosts, view, ill, words), size, letters);
+  const rows = stack(groups(shown.hosts, view, unhealthy, words), size, letters);
   const columns = columnsOf(shown.networks, size, { hostWidth, width: view.width }, rows);
   return {
-    names, size, rows, columns, ill, hostWidth,
+    names, size, rows, columns, unhealthy, hostWidth,
     addresses: columns.every(({ width }) => width >= ADDRESS_WIDTH),
     hosts: shown.hosts.length,
     endpoints: shown.endpoints,
@@ -70,22 +70,22 @@ function select(cluster, words) {
   };
 }
 
-function groups(hosts, { group, toggled }, ill, words) {
+function groups(hosts, { group, toggled }, unhealthy, words) {
   hosts.sort((a, b) => byName(hostname(a.node), hostname(b.node)));
-  const isLarge = hosts.length > MOST_UNGROUPED_HOSTS;
+  const isLarge = hosts.length > MAX_UNGROUPED_HOSTS;
   if (!group && !isLarge) return [{ hosts, open: true }];
   const by = group || (hosts.some(({ node }) => Object.hasOwn(node.Spec.Labels, 'zone')) ? 'label zone' : 'role');
   const found = new Map();
   for (const host of hosts) {
-    const own = isLarge && ill.has(host.id) ? ILL : groupOf(host.node, by);
+    const own = isLarge && unhealthy.has(host.id) ? PROBLEM_GROUP : groupOf(host.node, by);
     const title = [...found.keys()].find(known => folded(known) === folded(own)) ?? own;
     if (!found.has(title)) found.set(title, []);
     found.get(title).push(host);
   }
-  const titles = [...found.keys()].sort((a, b) => (b === ILL) - (a === ILL) || byName(a, b));
+  const titles = [...found.keys()].sort((a, b) => (b === PROBLEM_GROUP) - (a === PROBLEM_GROUP) || byName(a, b));
   return titles.map(title => {
     // A large cluster begins with an overview. What was searched for is always visible.
-    const open = !isLarge || title === ILL || words.length > 0;
+    const open = !isLarge || title === PROBLEM_GROUP || words.length > 0;
     return { title, hosts: found.get(title), open: toggled.has(title) ? !open : open };
   });
 }
@@ -108,7 +108,7 @@ function stack(groups, size, letters) {
     if (title) put({ kind: 'group', key: title, title, open, hosts: hosts.length, cells: sums(hosts) }, GROUP_HEIGHT);
     if (!open) continue;
     for (const { id, node, cells } of hosts) {
-      const most = Math.max(0, ...[...cells.values()].map(cell => Math.min(cell.length, MOST_NAMED_IN_CELL + 1)));
+      const most = Math.max(0, ...[...cells.values()].map(cell => Math.min(cell.length, MAX_NAMED_IN_CELL + 1)));
       const more = Math.max(0, Math.ceil((node.Status.Addr ?? '').length / letters) - 1);
       put({ kind: 'host', key: id, node, cells }, Math.max(size.row + more * size.line, most * size.line + size.margin));
     }
@@ -141,6 +141,6 @@ function columnsOf(networks, size, { hostWidth, width }, rows) {
 // What a cell shows with names: its endpoints, and how many there are beyond the last one.
 export function namedIn(cell) {
   const named = [...cell].sort((a, b) => byName(a.endpoint.Name, b.endpoint.Name));
-  if (named.length <= MOST_NAMED_IN_CELL + 1) return { named, more: 0 };
-  return { named: named.slice(0, MOST_NAMED_IN_CELL), more: named.length - MOST_NAMED_IN_CELL };
+  if (named.length <= MAX_NAMED_IN_CELL + 1) return { named, more: 0 };
+  return { named: named.slice(0, MAX_NAMED_IN_CELL), more: named.length - MAX_NAMED_IN_CELL };
 }

@@ -1,6 +1,6 @@
 // Draws the map. Only the rows and columns that can be seen are in the document, however large the cluster is.
 
-import { hostname, illPaths } from './cluster.js';
+import { hostname, brokenPaths } from './cluster.js';
 import { count, h, perSecond, place, replace, show } from './dom.js';
 import { layout, namedIn } from './layout.js';
 
@@ -8,7 +8,7 @@ import { layout, namedIn } from './layout.js';
 const MARGIN = 300;
 // Where the first endpoint of a cell is, below the row's top.
 const FIRST_ITEM = 23;
-const MOST_PATHS = 200;
+const MAX_PATHS = 200;
 const STATES = { ready: 'Ready', pending: 'Pending', unknown: 'Unknown', down: 'Down', disconnected: 'Disconnected' };
 
 export class HostMap {
@@ -60,7 +60,7 @@ export class HostMap {
       const { NodeID, NetworkID } = cluster.endpoints.get(id) ?? {};
       for (const key of [NodeID, NetworkID]) this.traffic.set(key, (this.traffic.get(key) ?? 0) + rate[0] + rate[1]);
     }
-    this.drawPaths(illPaths(cluster));
+    this.drawPaths(brokenPaths(cluster));
     this.draw(true);
   }
 
@@ -68,24 +68,24 @@ export class HostMap {
   draw(isChanged = false) {
     const { rows, columns, size } = this.plan;
     const { scrollTop, clientHeight, scrollLeft, clientWidth } = this.box;
-    const columnsThere = columns.filter(({ key, left, width }) => key === this.at.column
+    const visibleColumns = columns.filter(({ key, left, width }) => key === this.at.column
       || left + width > scrollLeft - MARGIN && left < scrollLeft + clientWidth + MARGIN);
     const [from, to] = [scrollTop - size.head - MARGIN, scrollTop + clientHeight + MARGIN];
-    const rowsThere = [];
+    const visibleRows = [];
     for (let index = firstBelow(rows, from); index < rows.length && rows[index].top < to; index += 1) {
-      rowsThere.push(rows[index].key);
+      visibleRows.push(rows[index].key);
     }
     // The row with the focus stays, so that the focus is not lost by scrolling.
     const focused = this.byKey.get(this.at.row);
-    if (focused && !rowsThere.includes(focused.key)) {
-      if (focused.top < from) rowsThere.unshift(focused.key);
-      else rowsThere.push(focused.key);
+    if (focused && !visibleRows.includes(focused.key)) {
+      if (focused.top < from) visibleRows.unshift(focused.key);
+      else visibleRows.push(focused.key);
     }
-    const range = columnsThere.map(({ key }) => key).join(' ');
+    const range = visibleColumns.map(({ key }) => key).join(' ');
     const isSame = !isChanged && range === this.range;
     this.range = range;
-    this.drawRows(rowsThere, columnsThere, isSame);
-    if (!isSame) this.drawHeads(columnsThere);
+    this.drawRows(visibleRows, visibleColumns, isSame);
+    if (!isSame) this.drawHeads(visibleColumns);
   }
 
   drawRows(keys, columns, isSame) {
@@ -150,16 +150,16 @@ export class HostMap {
 
   hostHead({ key, node }) {
     const { Status, Spec, ManagerStatus } = node;
-    const ill = this.plan.ill.get(key);
+    const unhealthy = this.plan.unhealthy.get(key);
     const role = ManagerStatus?.Leader ? 'leader' : Spec.Role === 'manager' && 'manager';
     const notes = [
       Status.State !== 'ready' && h('em', {}, STATES[Status.State] ?? Status.State),
       role && h('small', {}, role),
       Spec.Availability !== 'active' && h('small', {}, Spec.Availability),
-      ill && h('span', { class: 'hidden' }, 'has problems'),
+      unhealthy && h('span', { class: 'hidden' }, 'has problems'),
     ];
     const link = this.stop({ row: key, column: 'host', item: 0 }, `#host/${key}`, { title: hostname(node) },
-      h('i', { class: `state ${Status.State} ${ill ?? ''}` }), h('b', {}, hostname(node)), notes,
+      h('i', { class: `state ${Status.State} ${unhealthy ?? ''}` }), h('b', {}, hostname(node)), notes,
       this.plan.names && [h('small', { class: 'rate' }, this.rate(key)), h('small', { class: 'address' }, Status.Addr)]);
     return h('div', { class: 'head', role: 'rowheader' }, link);
   }
@@ -208,7 +208,7 @@ export class HostMap {
       const row = this.byKey.get(id);
       return row && this.plan.size.head + row.top + (this.plan.names ? FIRST_ITEM : row.height / 2);
     };
-    for (const [one, other, severity] of paths.slice(0, MOST_PATHS)) {
+    for (const [one, other, severity] of paths.slice(0, MAX_PATHS)) {
       const [from, to] = [middle(one), middle(other)];
       if (!from || !to) continue;
       const path = document.createElementNS('http://www.w3.org/2000/svg', 'path');

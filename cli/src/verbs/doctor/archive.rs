@@ -19,9 +19,9 @@ impl Archive {
         Self { file, now_s: now.as_secs() }
     }
 
-    /// `folder`: at most 154 bytes, may be empty. `name`: at most 99 bytes.
-    pub fn add(&mut self, folder: &str, name: &str, text: &str) -> Result<(), CliError> {
-        self.file.write(&header(folder, name, text.len(), self.now_s))?;
+    /// `directory`: at most 154 bytes, may be empty. `name`: at most 99 bytes.
+    pub fn add(&mut self, directory: &str, name: &str, text: &str) -> Result<(), CliError> {
+        self.file.write(&header(directory, name, text.len(), self.now_s))?;
         self.file.write(text.as_bytes())?;
         self.file.write(&vec![0; text.len().next_multiple_of(BLOCK) - text.len()])
     }
@@ -34,13 +34,13 @@ impl Archive {
 }
 
 /// The header of one file: the fields `before` the checksum, the checksum, and the fields `after` it. The numbers are widths in bytes.
-fn header(folder: &str, name: &str, size: usize, time_s: u64) -> Vec<u8> {
+fn header(directory: &str, name: &str, size: usize, time_s: u64) -> Vec<u8> {
     let (root, mode) = (octal(0, 8), octal(0o600, 8));
     let size = octal(u64::try_from(size).unwrap_or(u64::MAX), 12);
     // Name, mode, UID, GID, size and modification time.
     let before = [text(name, 100), mode, root.clone(), root, size, octal(time_s, 12)].concat();
     // Type flag (regular file) and empty link name; magic and version; empty owner, group and device fields; path prefix.
-    let after = [text("0", 101), b"ustar\x0000".to_vec(), text("", 80), text(folder, 167)].concat();
+    let after = [text("0", 101), b"ustar\x0000".to_vec(), text("", 80), text(directory, 167)].concat();
     // The checksum field itself counts as eight spaces.
     let sum = before.iter().chain(&after).map(|byte| u32::from(*byte)).sum::<u32>() + 8 * u32::from(b' ');
     [before, format!("{sum:06o}\0 ").into_bytes(), after].concat()

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 /// Time for a node to describe itself. Reading large kernel tables is slow.
 const DEADLINE_MS: u64 = 10_000;
 /// How many nodes are queried concurrently.
-const AT_ONCE: usize = 16;
+const MAX_IN_FLIGHT: usize = 16;
 
 pub struct Bundle(Archive);
 
@@ -46,30 +46,31 @@ impl Bundle {
         let networks: Vec<NetworkRow> = networks(client).await?.into_iter().map(NetworkRow::new).collect();
         self.add_views("networks.json", &networks)?;
         let nodes = super::nodes(client).await?;
-        let asked = nodes.iter().map(|node| (node.hostname.clone(), node.id.clone())).collect();
+        let hostnames_and_ids = nodes.iter().map(|node| (node.hostname.clone(), node.id.clone())).collect();
         let shown: Vec<NodeObject> =
             nodes.into_iter().map(|node| NodeObject::new(node, Vec::new())).collect();
         self.add_views("nodes.json", &shown)?;
-        self.add_nodes(client, asked).await
+        self.add_nodes(client, hostnames_and_ids).await
     }
 
+    /// Requests the report of each node, given as hostname and ID. Returns the number of nodes that responded.
     async fn add_nodes(&mut self, client: &Client, nodes: Vec<(String, String)>) -> Result<usize, CliError> {
-        let mut waiting = nodes.into_iter();
-        let (mut asked, mut answered) = (JoinSet::new(), 0);
+        let mut queued = nodes.into_iter();
+        let (mut in_flight, mut responded) = (JoinSet::new(), 0);
         loop {
-            while asked.len() < AT_ONCE
-                && let Some((hostname, id)) = waiting.next()
+            while in_flight.len() < MAX_IN_FLIGHT
+                && let Some((hostname, id)) = queued.next()
             {
                 let mut control = client.control();
-                asked.spawn(async move {
+                in_flight.spawn(async move {
                     let request = v1::AskNodeRequest { reference: id.clone(), question: Some(describe()) };
-                    let answer = call(control.ask_node(request)).await;
-                    (hostname, id, answer.map(|answer| answer.answer.unwrap_or_default()))
+                    let response = call(control.ask_node(request)).await;
+                    (hostname, id, response.map(|body| body.answer.unwrap_or_default()))
                 });
             }
-            let Some(done) = asked.join_next().await else { return Ok(answered) };
-            let (hostname, id, answer) = done.map_err(|e| CliError::Failed(e.to_string()))?;
-            answered += usize::from(self.add_node(&hostname, &id, answer)?);
+            let Some(done) = in_flight.join_next().await else { return Ok(responded) };
+            let (hostname, id, response) = done.map_err(|e| CliError::Failed(e.to_string()))?;
+            responded += usize::from(self.add_node(&hostname, &id, response)?);
         }
     }
 
@@ -78,14 +79,14 @@ impl Bundle {
         &mut self,
         hostname: &str,
         id: &str,
-        answer: Result<v1::Answer, CliError>,
+        response: Result<v1::Answer, CliError>,
     ) -> Result<bool, CliError> {
-        let folder = format!("{}-{}", plain_name(hostname), plain_name(id));
-        let described = answer.and_then(|answer| Ok(answer.into_result()?));
+        let directory = format!("{}-{}", plain_name(hostname), plain_name(id));
+        let described = response.and_then(|body| Ok(body.into_result()?));
         let error = match described {
             Ok(answer::Kind::Description(description)) => {
                 for file in description.files {
-                    self.0.add(&folder, &plain_name(&file.name), &file.text)?;
+                    self.0.add(&directory, &plain_name(&file.name), &file.text)?;
                 }
                 return Ok(true);
             }
@@ -94,7 +95,7 @@ impl Bundle {
             Err(error) if error.exit_code() == exit::NOT_PERMITTED => return Err(error),
             Err(error) => error.to_string(),
         };
-        self.0.add(&folder, "error.txt", &(error + "\n"))?;
+        self.0.add(&directory, "error.txt", &(error + "\n"))?;
         Ok(false)
     }
 

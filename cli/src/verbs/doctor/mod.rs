@@ -24,7 +24,7 @@ struct Examination {
     findings: Vec<v1::Finding>,
     notes: Vec<String>,
     /// The examined hosts, to follow "on" in a sentence: "3 nodes", or a host name.
-    place: String,
+    scope: String,
 }
 
 pub async fn run(target: &Target, args: DoctorArgs) -> Result<(), CliError> {
@@ -37,10 +37,10 @@ pub async fn run(target: &Target, args: DoctorArgs) -> Result<(), CliError> {
     for node in &args.nodes {
         references.push(resolve(&client, node).await?);
     }
-    let Examination { findings, notes, place } = examine(&client, references).await?;
+    let Examination { findings, notes, scope } = examine(&client, references).await?;
     notes.iter().for_each(|note| say(&format!("note: {note}")));
     if findings.is_empty() {
-        say(&format!("No problems found on {place}. {HINT}"));
+        say(&format!("No problems found on {scope}. {HINT}"));
         return Ok(());
     }
     print(&printer.each(&FindingObject::all(findings))?)?;
@@ -64,8 +64,8 @@ async fn write_bundle(target: &Target, path: &Path, force: bool) -> Result<(), C
     let count = match local_info.filter(|info| !is_manager(info.state, info.role)) {
         None => bundle.add_cluster(&client).await?,
         Some(info) => {
-            let answer = ask_host(&client, describe()).await;
-            usize::from(bundle.add_node(&info.hostname, &info.node, answer)?)
+            let response = ask_host(&client, describe()).await;
+            usize::from(bundle.add_node(&info.hostname, &info.node, response)?)
         }
     };
     let nodes = if count == 1 { "node" } else { "nodes" };
@@ -101,18 +101,18 @@ async fn examine(client: &Client, references: Vec<String>) -> Result<Examination
         }
     }
     let examined = call(client.control().examine(v1::ExamineRequest { references })).await?;
-    let place = match examined.examined {
+    let scope = match examined.examined {
         1 => "1 node".to_owned(),
         count => format!("{count} nodes"),
     };
-    Ok(Examination { findings: examined.findings, notes: examined.notes, place })
+    Ok(Examination { findings: examined.findings, notes: examined.notes, scope })
 }
 
 /// Without a manager on this host, only the host itself can be examined.
 async fn examine_host(client: &Client, info: v1::InfoResponse) -> Result<Examination, CliError> {
     let question = v1::Question { kind: Some(question::Kind::Examine(v1::Examine {})), ..Default::default() };
-    let answer = ask_host(client, question).await?;
-    let answer::Kind::Findings(v1::Findings { findings }) = answer.into_result()? else {
+    let response = ask_host(client, question).await?;
+    let answer::Kind::Findings(v1::Findings { findings }) = response.into_result()? else {
         return Err(
             CliError::Failed("unexpected response from swarmd".into()).with_help("check the swarmd log")
         );
@@ -126,5 +126,5 @@ async fn examine_host(client: &Client, info: v1::InfoResponse) -> Result<Examina
             managers.join(", ")
         ),
     };
-    Ok(Examination { findings, notes: vec![note], place: info.hostname })
+    Ok(Examination { findings, notes: vec![note], scope: info.hostname })
 }

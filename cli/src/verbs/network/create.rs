@@ -26,18 +26,18 @@ pub async fn run(target: &Target, args: NetworkCreateArgs) -> Result<(), CliErro
     let client = Client::connect(target).await?;
     let request =
         v1::CreateNetworkRequest { spec: Some((&spec).into()), request_id: request_id()?, is_ingress: false };
-    let answer = call(client.control().create_network(request)).await?;
-    print_warnings(&answer.warnings);
-    print(&format!("{}\n", answer.network.unwrap_or_default().id))
+    let response = call(client.control().create_network(request)).await?;
+    print_warnings(&response.warnings);
+    print(&format!("{}\n", response.network.unwrap_or_default().id))
 }
 
 /// Creates a network that is local to this host.
 async fn create_on_host(target: &Target, spec: &NetworkSpec) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let request = v1::CreateLocalNetworkRequest { spec: Some(spec.into()) };
-    let answer = call(client.local()?.create_local_network(request)).await?;
-    print_warnings(&answer.warnings);
-    print(&format!("{}\n", answer.network.unwrap_or_default().id))
+    let response = call(client.local()?.create_local_network(request)).await?;
+    print_warnings(&response.warnings);
+    print(&format!("{}\n", response.network.unwrap_or_default().id))
 }
 
 fn spec(args: NetworkCreateArgs) -> Result<NetworkSpec, CliError> {
@@ -51,20 +51,21 @@ fn spec(args: NetworkCreateArgs) -> Result<NetworkSpec, CliError> {
         ..NetworkSpec::new(args.name, args.driver)
     };
     for (nth, (option, value)) in args.options.iter().enumerate() {
-        spec.set_option(option, value).map_err(refused)?;
-        // The number of options does not grow if this one was set before. It would be unclear which of its two values counts.
-        if spec.options.len() == nth {
+        spec.set_option(option, value).map_err(rejected)?;
+        // Each earlier option has added one entry. If this option has added none, it has replaced an earlier value.
+        let is_duplicate = spec.options.len() == nth;
+        if is_duplicate {
             return Err(CliError::Usage(format!("option `{option}` is given twice")));
         }
     }
     if args.vip {
-        spec.set_option("vip", "").map_err(refused)?;
+        spec.set_option("vip", "").map_err(rejected)?;
     }
-    spec.check().map_err(refused)?;
+    spec.check().map_err(rejected)?;
     Ok(spec)
 }
 
-fn refused(error: SpecError) -> CliError {
+fn rejected(error: SpecError) -> CliError {
     CliError::Failed(error.to_string())
 }
 
@@ -84,17 +85,17 @@ impl Ipam {
     fn gateways(mut self, gateways: &[IpAddr]) -> Result<Self, CliError> {
         for gateway in gateways {
             // With a single subnet the error can name it.
-            let only = match self.0.as_slice() {
+            let single_subnet = match self.0.as_slice() {
                 [IpamConfig { subnet: Some(subnet), .. }] => Some(*subnet),
                 _ => None,
             };
             let config = self.subnet_containing(*gateway).ok_or_else(|| {
-                refused(match only {
+                rejected(match single_subnet {
                     Some(subnet) => SpecError::GatewayOutside { gateway: *gateway, subnet },
                     None => SpecError::GatewayWithoutSubnet { gateway: *gateway },
                 })
             })?;
-            only_one(config.gateway.replace(*gateway), "`--gateway`")?;
+            reject_duplicate(config.gateway.replace(*gateway), "`--gateway`")?;
         }
         Ok(self)
     }
@@ -102,8 +103,8 @@ impl Ipam {
     fn ranges(mut self, ranges: &[IpNet]) -> Result<Self, CliError> {
         for range in ranges {
             let config = self.subnet_containing(range.network());
-            let config = config.ok_or_else(|| refused(SpecError::RangeWithoutSubnet { range: *range }))?;
-            only_one(config.ip_range.replace(*range), "`--ip-range`")?;
+            let config = config.ok_or_else(|| rejected(SpecError::RangeWithoutSubnet { range: *range }))?;
+            reject_duplicate(config.ip_range.replace(*range), "`--ip-range`")?;
         }
         Ok(self)
     }
@@ -111,8 +112,8 @@ impl Ipam {
     fn aux(mut self, addresses: &[(String, IpAddr)]) -> Result<Vec<IpamConfig>, CliError> {
         for (name, address) in addresses {
             let outside = || SpecError::AuxOutside { name: name.clone(), address: *address };
-            let config = self.subnet_containing(*address).ok_or_else(|| refused(outside()))?;
-            only_one(
+            let config = self.subnet_containing(*address).ok_or_else(|| rejected(outside()))?;
+            reject_duplicate(
                 config.aux_addresses.insert(name.clone(), *address),
                 &format!("`--aux-address` named \"{name}\""),
             )?;
@@ -121,7 +122,7 @@ impl Ipam {
     }
 }
 
-fn only_one<T: ToString>(before: Option<T>, flag: &str) -> Result<(), CliError> {
+fn reject_duplicate<T: ToString>(before: Option<T>, flag: &str) -> Result<(), CliError> {
     match before {
         Some(before) => {
             let before = before.to_string();

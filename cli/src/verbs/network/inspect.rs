@@ -25,21 +25,21 @@ async fn get(client: &Client, reference: String, verbose: bool) -> Result<Networ
     let mut control = client.control();
     let request = v1::GetNetworkRequest { reference: reference.clone() };
     if client.manager().is_some() {
-        let answer = call(control.get_network(request)).await?;
-        return Ok(NetworkObject::of_cluster(answer, None));
+        let response = call(control.get_network(request)).await?;
+        return Ok(NetworkObject::of_cluster(response, None));
     }
     let mut local = client.local()?;
     // A network of this host takes precedence over one of the cluster with the same name.
     let only_own = v1::ListLocalNetworksRequest { own: true };
-    let mut own = known_networks(client, only_own).await.into_iter();
-    if let Some(own) = own.find(|n| is_exactly(&n.id, &n.name, &reference)) {
+    let host_networks = known_networks(client, only_own).await;
+    if let Some(own) = host_networks.into_iter().find(|n| is_exactly(&n.id, &n.name, &reference)) {
         return host_network(client, own).await;
     }
     let (network, info) = tokio::join!(
         call_allowing_stale(control.get_network(allowing_stale(request))),
         call(local.info(v1::InfoRequest {}))
     );
-    if may_be_of_host(&network, &reference) {
+    if may_be_host_network(&network, &reference) {
         let all = v1::ListLocalNetworksRequest { own: false };
         match match_network(known_networks(client, all).await, &reference) {
             Match::Host(own) => return host_network(client, *own).await,
@@ -47,9 +47,9 @@ async fn get(client: &Client, reference: String, verbose: bool) -> Result<Networ
             Match::Cluster(known) if network.as_ref().is_err_and(|e| e.exit_code() == exit::UNAVAILABLE) => {
                 let info = info?;
                 let endpoints = endpoints_on_host(client, &known.id, &info.node).await?;
-                let answer =
+                let response =
                     v1::GetNetworkResponse { network: known.network, endpoints, ..Default::default() };
-                return Ok(NetworkObject::of_cluster(answer, None).with_hostname(&info.hostname));
+                return Ok(NetworkObject::of_cluster(response, None).with_hostname(&info.hostname));
             }
             Match::Cluster(_) => {}
             Match::Ambiguous(matches) => return Err(ambiguous(&reference, matches)),
@@ -58,15 +58,16 @@ async fn get(client: &Client, reference: String, verbose: bool) -> Result<Networ
     }
     let tunnels = info.as_ref().map(|info| info.tunnels.clone()).unwrap_or_default();
     let only_on_node = if verbose { None } else { Some(info?.node) };
-    network.map(|answer| NetworkObject::of_cluster(answer, only_on_node.as_deref()).with_tunnels(&tunnels))
+    network
+        .map(|response| NetworkObject::of_cluster(response, only_on_node.as_deref()).with_tunnels(&tunnels))
 }
 
 /// Whether the reference may mean a network of this host, which managers do not know. False if the cluster has a network with exactly
 /// this id or name.
-fn may_be_of_host(answer: &Result<v1::GetNetworkResponse, CliError>, reference: &str) -> bool {
-    match answer {
-        Ok(answer) => {
-            let network = answer.network.as_ref();
+fn may_be_host_network(response: &Result<v1::GetNetworkResponse, CliError>, reference: &str) -> bool {
+    match response {
+        Ok(response) => {
+            let network = response.network.as_ref();
             let name = network.and_then(|n| n.spec.as_ref()).map(|spec| spec.name.as_str());
             !is_exactly(network.map_or("", |n| &n.id), name.unwrap_or_default(), reference)
         }
@@ -90,8 +91,8 @@ pub(super) async fn known_networks(
     request: v1::ListLocalNetworksRequest,
 ) -> Vec<v1::LocalNetwork> {
     let Ok(mut local) = client.local() else { return Vec::new() };
-    let answer = call(local.list_local_networks(request)).await;
-    answer.map(|answer| answer.networks).unwrap_or_default()
+    let response = call(local.list_local_networks(request)).await;
+    response.map(|response| response.networks).unwrap_or_default()
 }
 
 /// This host's endpoints on a network. A worker knows the other endpoints too, but does not list them.
@@ -103,19 +104,20 @@ async fn endpoints_on_host(
     let listed = call(client.local()?.list_sandboxes(v1::ListSandboxesRequest::default())).await?;
     let of_sandbox = |sandbox: v1::Sandbox| {
         let v1::Sandbox { id, name, endpoints, .. } = sandbox;
-        let here = endpoints.into_iter().filter(|endpoint| endpoint.network == network);
-        here.map(|here| v1::Endpoint {
-            id: here.id,
-            network: here.network,
-            node: node.to_owned(),
-            sandbox: id.clone(),
-            name: name.clone(),
-            aliases: here.aliases,
-            addresses: here.addresses,
-            mac: here.mac,
-            ..v1::Endpoint::default()
-        })
-        .collect::<Vec<_>>()
+        let on_network = endpoints.into_iter().filter(|endpoint| endpoint.network == network);
+        on_network
+            .map(|local| v1::Endpoint {
+                id: local.id,
+                network: local.network,
+                node: node.to_owned(),
+                sandbox: id.clone(),
+                name: name.clone(),
+                aliases: local.aliases,
+                addresses: local.addresses,
+                mac: local.mac,
+                ..v1::Endpoint::default()
+            })
+            .collect::<Vec<_>>()
     };
     Ok(listed.sandboxes.into_iter().flat_map(of_sandbox).collect())
 }
@@ -133,10 +135,10 @@ pub(super) enum Match {
 
 /// Finds a network by full id or exact name, or else by a unique prefix of its id.
 pub(super) fn match_network(networks: Vec<v1::LocalNetwork>, reference: &str) -> Match {
-    let exact = |n: &v1::LocalNetwork| is_exactly(&n.id, &n.name, reference);
-    let begins = |n: &v1::LocalNetwork| n.id.starts_with(reference);
-    let (exact, others): (Vec<_>, Vec<_>) = networks.into_iter().partition(exact);
-    let matching = if exact.is_empty() { others.into_iter().filter(begins).collect() } else { exact };
+    let is_exact = |n: &v1::LocalNetwork| is_exactly(&n.id, &n.name, reference);
+    let has_id_prefix = |n: &v1::LocalNetwork| n.id.starts_with(reference);
+    let (exact, others): (Vec<_>, Vec<_>) = networks.into_iter().partition(is_exact);
+    let matching = if exact.is_empty() { others.into_iter().filter(has_id_prefix).collect() } else { exact };
     match matching.len() {
         0 | 1 => match matching.into_iter().next() {
             None => Match::None,

@@ -25,8 +25,8 @@ pub async fn networks(client: &Client) -> Result<Vec<v1::LocalNetwork>, CliError
         let request = allowing_stale(v1::ListLocalNetworksRequest::default());
         return Ok(call_allowing_stale(client.local()?.list_local_networks(request)).await?.networks);
     }
-    let answer = call(client.control().list_networks(v1::ListNetworksRequest {})).await?;
-    Ok(answer.networks.into_iter().map(of_cluster).collect())
+    let response = call(client.control().list_networks(v1::ListNetworksRequest {})).await?;
+    Ok(response.networks.into_iter().map(of_cluster).collect())
 }
 
 fn of_cluster(network: v1::Network) -> v1::LocalNetwork {

@@ -14,13 +14,15 @@ pub async fn run(target: &Target, args: NetworkPruneArgs) -> Result<(), CliError
     let client = Client::connect(target).await?;
     let (mut names, is_worker) = prune_host(&client).await?;
     let request = v1::PruneNetworksRequest { request_id: request_id()? };
-    let answer = if is_worker { Ok(Vec::new()) } else { prune_cluster(&client, request).await };
+    let from_cluster = if is_worker { Ok(Vec::new()) } else { prune_cluster(&client, request).await };
     // This host's networks are gone even if the request to the cluster failed, so they are printed before the error is returned.
-    names.extend(answer.iter().flatten().cloned());
+    if let Ok(removed) = &from_cluster {
+        names.extend_from_slice(removed);
+    }
     if !names.is_empty() {
         print(&format!("Deleted Networks:\n{}\n", names.join("\n")))?;
     }
-    answer.map(drop)
+    from_cluster.map(drop)
 }
 
 /// Removes unused networks of this host. Returns their names, and whether the host is a worker, which cannot remove networks of the
@@ -31,8 +33,8 @@ async fn prune_host(client: &Client) -> Result<(Vec<String>, bool), CliError> {
     }
     let mut local = client.local()?;
     let info = call(local.info(v1::InfoRequest {})).await?;
-    let answer = call(local.prune_local_networks(v1::PruneLocalNetworksRequest {})).await?;
-    Ok((answer.names, info.role() == v1::Role::Worker))
+    let response = call(local.prune_local_networks(v1::PruneLocalNetworksRequest {})).await?;
+    Ok((response.names, info.role() == v1::Role::Worker))
 }
 
 async fn prune_cluster(client: &Client, request: v1::PruneNetworksRequest) -> Result<Vec<String>, CliError> {

@@ -34,7 +34,7 @@ async fn remove(client: &Client, reference: &str) -> Result<(String, String), Cl
         let request = v1::RemoveLocalNetworkRequest { reference: reference.to_owned() };
         match call(client.local()?.remove_local_network(request)).await {
             Err(error) if error.exit_code() == exit::NOT_FOUND => {}
-            answer => return answer.map(|removed| (removed.name, removed.id)),
+            result => return result.map(|removed| (removed.name, removed.id)),
         }
     }
     let request = v1::RemoveNetworkRequest {

@@ -24,8 +24,8 @@ pub async fn run(target: &Target, args: NodeInspectArgs) -> Result<(), CliError>
 
 async fn get(client: &Client, reference: String) -> Result<NodeObject, CliError> {
     let reference = resolve(client, &reference).await?;
-    let answer =
+    let response =
         call_allowing_stale(client.control().get_node(allowing_stale(v1::GetNodeRequest { reference })))
             .await?;
-    Ok(NodeObject::new(answer.node.unwrap_or_default(), answer.endpoints))
+    Ok(NodeObject::new(response.node.unwrap_or_default(), response.endpoints))
 }

@@ -46,12 +46,12 @@ async fn own_id(client: &Client) -> Result<String, CliError> {
 
 /// A warning for each data-path address that several running nodes use.
 fn shared_address_warnings(nodes: &[v1::Node]) -> Vec<String> {
-    let up = |node: &&v1::Node| {
+    let is_ready_with_address = |node: &&v1::Node| {
         let state = node.status.as_ref().map(v1::NodeStatus::state);
         state == Some(v1::NodeState::Ready) && !node.data_path_addr.is_empty()
     };
     let mut owners: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for node in nodes.iter().filter(up) {
+    for node in nodes.iter().filter(is_ready_with_address) {
         owners.entry(&node.data_path_addr).or_default().push(&node.hostname);
     }
     owners.retain(|_, owners| owners.len() > 1);

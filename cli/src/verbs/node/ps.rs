@@ -21,9 +21,9 @@ pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> 
         if errors.should_stop() {
             break;
         }
-        if let Some(answer) = errors.ok(get(&client, reference).await) {
-            let host = answer.node.map(|node| node.hostname).unwrap_or_default();
-            let of_node = answer.endpoints.into_iter();
+        if let Some(response) = errors.ok(get(&client, reference).await) {
+            let host = response.node.map(|node| node.hostname).unwrap_or_default();
+            let of_node = response.endpoints.into_iter();
             rows.extend(of_node.map(|endpoint| EndpointRow::new(endpoint, &host, &networks)));
         }
     }

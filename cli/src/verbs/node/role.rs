@@ -12,8 +12,8 @@ use swarm_proto::v1;
 use tokio::time::Instant;
 
 /// Time for a node to be Ready again after its daemon was restarted.
-const BACK_WITHIN: Duration = Duration::from_secs(4);
-const POLL: Duration = Duration::from_millis(100);
+const READY_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub async fn run(target: &Target, args: NodesArgs, role: Role) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
@@ -73,16 +73,16 @@ async fn change(client: &Client, reference: &str, role: Role) -> Result<String, 
     })
 }
 
-/// Whether the node is ready, or becomes ready within `BACK_WITHIN`.
+/// Whether the node is ready, or becomes ready within `READY_TIMEOUT`.
 async fn becomes_ready(client: &Client, mut node: v1::Node) -> bool {
-    let until = Instant::now() + BACK_WITHIN;
+    let until = Instant::now() + READY_TIMEOUT;
     loop {
         match node.status.as_ref().map(v1::NodeStatus::state) {
             Some(v1::NodeState::Ready) => return true,
             Some(v1::NodeState::Unknown | v1::NodeState::Pending) if Instant::now() < until => {}
             _ => return false,
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let request = v1::GetNodeRequest { reference: node.id.clone() };
         match call(client.control().get_node(request)).await {
             Ok(v1::GetNodeResponse { node: Some(now), .. }) => node = now,

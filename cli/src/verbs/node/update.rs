@@ -24,14 +24,15 @@ pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> 
         if_revision: args.if_revision,
         request_id: request_id()?,
     };
-    let answer = call(client.control().update_node(request)).await?;
-    let node = answer.node.unwrap_or_default();
+    let response = call(client.control().update_node(request)).await?;
+    let node = response.node.unwrap_or_default();
     print(&format!("{}\n", changed(&node.hostname, &node.id, &args.node)))?;
     if args.availability.is_some_and(|availability| availability != AvailabilityArg::Active) {
-        warn_about_remaining_endpoints(&answer.endpoints);
+        warn_about_remaining_endpoints(&response.endpoints);
     }
-    if args.availability == Some(AvailabilityArg::Drain) && answer.tasks > 0 {
-        let what = if answer.tasks == 1 { "1 task".to_owned() } else { format!("{} tasks", answer.tasks) };
+    if args.availability == Some(AvailabilityArg::Drain) && response.tasks > 0 {
+        let what =
+            if response.tasks == 1 { "1 task".to_owned() } else { format!("{} tasks", response.tasks) };
         say(&format!(
             "{what} will be drained from this node; `docker node ps {}` shows the remaining tasks",
             node.hostname

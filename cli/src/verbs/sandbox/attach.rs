@@ -12,11 +12,11 @@ use swarm_netns::{NetNs, NsError};
 use swarm_proto::v1;
 
 /// The directory in which `ip netns add` creates named namespaces.
-const NAMED: &str = "/run/netns";
+const NAMED_NETNS_DIR: &str = "/run/netns";
 
 pub async fn run(target: &Target, args: AttachArgs) -> Result<(), CliError> {
     if let Some(tap) = args.namespace.tap.clone() {
-        let sandbox = ask(target, v1::AttachRequest { tap, ..request(args) }).await?;
+        let sandbox = send_attach(target, v1::AttachRequest { tap, ..request(args) }).await?;
         return print(&render::sandbox::tap(&sandbox));
     }
     let path = path(&args.namespace)?;
@@ -29,7 +29,7 @@ pub async fn run(target: &Target, args: AttachArgs) -> Result<(), CliError> {
         netns_fd: format!("/proc/{}/fd/{}", std::process::id(), namespace.as_raw_fd()),
         ..request(args)
     };
-    print(&format!("{}\n", ask(target, request).await?.id))
+    print(&format!("{}\n", send_attach(target, request).await?.id))
 }
 
 /// The request without the namespace or tap device.
@@ -50,7 +50,7 @@ fn request(args: AttachArgs) -> v1::AttachRequest {
     }
 }
 
-async fn ask(target: &Target, request: v1::AttachRequest) -> Result<v1::Sandbox, CliError> {
+async fn send_attach(target: &Target, request: v1::AttachRequest) -> Result<v1::Sandbox, CliError> {
     let client = Client::connect(target).await?;
     Ok(call(client.local()?.attach(request)).await?.sandbox.unwrap_or_default())
 }
@@ -64,8 +64,8 @@ fn path(args: &NamespaceArgs) -> Result<PathBuf, CliError> {
         return Err(CliError::Usage("`--netns` must not be empty".into())
             .with_help("specify a path, or a name under /run/netns"));
     }
-    let bare = netns.components().count() == 1 && netns.file_name() == Some(netns.as_os_str());
-    let path = if bare { Path::new(NAMED).join(netns) } else { netns.clone() };
+    let is_bare_name = netns.components().count() == 1 && netns.file_name() == Some(netns.as_os_str());
+    let path = if is_bare_name { Path::new(NAMED_NETNS_DIR).join(netns) } else { netns.clone() };
     std::path::absolute(&path)
         .map_err(|e| CliError::Failed(format!("invalid path \"{}\": {e}", path.display())))
 }

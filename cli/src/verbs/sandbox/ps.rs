@@ -10,9 +10,9 @@ use swarm_proto::v1;
 pub async fn run(target: &Target, args: PsArgs) -> Result<(), CliError> {
     let printer = Printer::<SandboxRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
-    let answer = call(client.local()?.list_sandboxes(v1::ListSandboxesRequest { all: args.all })).await?;
-    print_warnings(&answer.warnings);
-    let mut rows: Vec<_> = answer.sandboxes.into_iter().map(SandboxRow::new).collect();
+    let response = call(client.local()?.list_sandboxes(v1::ListSandboxesRequest { all: args.all })).await?;
+    print_warnings(&response.warnings);
+    let mut rows: Vec<_> = response.sandboxes.into_iter().map(SandboxRow::new).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
     print(&printer.rows(&rows, args.no_trunc)?)
 }

@@ -75,8 +75,8 @@ impl RunCall {
         // Only two steps are ever sent, so the channel is never full.
         let (steps, outgoing) = mpsc::channel(2);
         send(&steps, Step::Create(create))?;
-        let answer = within(RUN_DEADLINE, client.local()?.run(ReceiverStream::new(outgoing))).await?;
-        let mut events = answer.into_inner();
+        let response = within(RUN_DEADLINE, client.local()?.run(ReceiverStream::new(outgoing))).await?;
+        let mut events = response.into_inner();
         match next(&mut events).await? {
             Some(Event::Ready(sandbox)) => Ok(Self { steps, events, sandbox }),
             Some(Event::Running(_)) | None => Err(ended_early()),

@@ -68,7 +68,9 @@ impl Images {
             say(&format!(
                 "warning: {problem}; each node uses its local image of that name, or tries to pull it"
             ));
-            login_help.inspect(|help| say(&format!("help: {help}")));
+            if let Some(help) = login_help {
+                say(&format!("help: {help}"));
+            }
         }
         Ok(Self(resolved))
     }
@@ -83,8 +85,9 @@ impl Images {
     }
 }
 
-/// True if continuing could report success without shipping the image that the user means. Otherwise the image may have been built or
-/// loaded on the nodes. A remote client has not done that for an image that names a registry or an account.
+/// Whether a failed lookup is an error. It is if continuing could report success without deploying the intended image: a pinned service
+/// would keep its old digest, and a remote client's image that names a registry or an account is expected to come from the registry.
+/// Any other image may have been built or loaded on the nodes.
 fn must_resolve(image: &str, lookup: &Lookup, is_remote: bool) -> bool {
     lookup.is_pinned || (is_remote && image.contains('/'))
 }
@@ -124,8 +127,8 @@ async fn resolve_on_this_host(socket: &Transport, request: &v1::ResolveImageRequ
     match resolve_image(socket, &request.image, login).await {
         Ok(found) => {
             let platforms = found.platforms.into_iter();
-            let platforms =
-                platforms.map(|one| v1::ImagePlatform { os: one.os, architecture: one.architecture });
+            let platforms = platforms
+                .map(|platform| v1::ImagePlatform { os: platform.os, architecture: platform.architecture });
             v1::ImageResolution { digest: found.digest, platforms: platforms.collect(), ..Default::default() }
         }
         Err(error) => unresolved(error.to_string(), error.needs_registry_login()),
@@ -138,7 +141,7 @@ fn unresolved(error: String, needs_login: bool) -> v1::ImageResolution {
 
 /// The platform as services describe it. The architecture `arm` is left out, because nodes name it more exactly than images do.
 fn platform(found: &v1::ImagePlatform) -> Platform {
-    let architecture = Some(found.architecture.clone()).filter(|one| one != "arm").unwrap_or_default();
+    let architecture = if found.architecture == "arm" { String::new() } else { found.architecture.clone() };
     Platform { architecture, os: found.os.clone(), ..Platform::showing(&["Architecture", "OS"]) }
 }
 

@@ -15,9 +15,10 @@ pub struct Logins(Value);
 
 impl Logins {
     pub fn read() -> Result<Self, CliError> {
-        let folder = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
-        let folder = folder.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker")));
-        let file = folder.unwrap_or_default().join("config.json");
+        let config_dir = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
+        let config_dir =
+            config_dir.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker")));
+        let file = config_dir.unwrap_or_default().join("config.json");
         let failed = |error: &dyn ToString| {
             CliError::Failed(format!(
                 "cannot read registry logins from {}: {}",
@@ -36,12 +37,12 @@ impl Logins {
         let registry = registry.unwrap_or(DOCKER_HUB);
         let helpers = self.0.get("credHelpers").and_then(|helpers| helpers.get(registry));
         match helpers.or_else(|| self.0.get("credsStore")).and_then(Value::as_str) {
-            Some(store) if !store.is_empty() => stored_login(store, registry),
-            _ => Ok(self.written_login(registry)),
+            Some(store) if !store.is_empty() => login_from_helper(store, registry),
+            _ => Ok(self.login_from_file(registry)),
         }
     }
 
-    fn written_login(&self, registry: &str) -> String {
+    fn login_from_file(&self, registry: &str) -> String {
         let known = self.0.get("auths").and_then(Value::as_object).into_iter().flatten();
         let found = known.filter(|(name, _)| Registry::of_server(name) == Registry::of_server(registry));
         // Docker's client also keeps tokens under longer URLs of Docker Hub, so the exact name goes first.
@@ -65,7 +66,7 @@ impl Logins {
 }
 
 /// Runs the credential helper, as the Docker client does.
-fn stored_login(store: &str, registry: &str) -> Result<String, CliError> {
+fn login_from_helper(store: &str, registry: &str) -> Result<String, CliError> {
     let program = format!("docker-credential-{store}");
     let failed = |error: &dyn ToString| {
         CliError::Failed(format!(
@@ -73,17 +74,21 @@ fn stored_login(store: &str, registry: &str) -> Result<String, CliError> {
             error.to_string().trim()
         ))
     };
-    let asked = Command::new(&program).arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-    let mut asked = asked.map_err(|e| failed(&e))?;
-    if let Some(mut input) = asked.stdin.take() {
+    let spawned = Command::new(&program).arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+    let mut helper = spawned.map_err(|e| failed(&e))?;
+    if let Some(mut input) = helper.stdin.take() {
         input.write_all(registry.as_bytes()).map_err(|e| failed(&e))?;
     }
-    let answer = asked.wait_with_output().map_err(|e| failed(&e))?;
-    let said = String::from_utf8_lossy(&answer.stdout);
-    if !answer.status.success() {
-        return if said.contains("credentials not found") { Ok(String::new()) } else { Err(failed(&said)) };
+    let output = helper.wait_with_output().map_err(|e| failed(&e))?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() {
+        return if stdout.contains("credentials not found") {
+            Ok(String::new())
+        } else {
+            Err(failed(&stdout))
+        };
     }
-    let found: Value = serde_json::from_str(&said).map_err(|e| failed(&e))?;
+    let found: Value = serde_json::from_str(&stdout).map_err(|e| failed(&e))?;
     let [user, secret] = ["Username", "Secret"].map(|key| found.get(key).cloned().unwrap_or_default());
     // A special user name marks a token that is exchanged at the registry.
     let login = match user.as_str() {

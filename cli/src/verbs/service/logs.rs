@@ -34,11 +34,11 @@ pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
         u8::from(args.timestamps),
         args.tail.map_or_else(|| "all".to_owned(), |lines| lines.to_string())
     );
-    let mut pieces = transport.pieces(&path).await.map_err(failed)?;
+    let mut chunks = transport.pieces(&path).await.map_err(failed)?;
     let mut lines = Splitter::new(has_terminal);
     let mut names = Names { client: &client, service: service.id, known: BTreeMap::new() };
-    while let Some(piece) = pieces.next().await.map_err(failed)? {
-        lines.add(&piece);
+    while let Some(chunk) = chunks.next().await.map_err(failed)? {
+        lines.add(&chunk);
         while let Some((channel, line)) = lines.next_entry() {
             if !print_line(channel, &names.with_name(&line, args.timestamps).await?, args.raw)? {
                 return Ok(());
@@ -81,8 +81,8 @@ impl Names<'_> {
             self.refresh().await?;
         }
         let name = self.known.get(task).map_or(task, String::as_str);
-        let blank: &[u8] = if has_time { b" " } else { b"" };
-        Ok([format!("{name} | ").as_bytes(), time, blank, text].concat())
+        let separator: &[u8] = if has_time { b" " } else { b"" };
+        Ok([format!("{name} | ").as_bytes(), time, separator, text].concat())
     }
 
     async fn refresh(&mut self) -> Result<(), CliError> {

@@ -12,6 +12,6 @@ pub async fn run(target: &Target, args: ServiceLsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let services = client.services("").await?;
     let mut rows: Vec<ServiceRow> = services.into_iter().map(ServiceRow::new).collect();
-    rows.sort_by(|one, other| natural(&one.name, &other.name));
+    rows.sort_by(|a, b| natural(&a.name, &b.name));
     print(&printer.rows(&rows, false)?)
 }

@@ -40,7 +40,7 @@ pub async fn print_tasks(
             TaskRow::new(task, &host, now_ms)
         }));
     }
-    rows.sort_by(|one, other| natural(&one.name, &other.name));
+    rows.sort_by(|a, b| natural(&a.name, &b.name));
     print(&printer.rows(&rows, false)?)
 }
 
@@ -54,7 +54,7 @@ fn paused_version(service: &v1::Service) -> Option<u64> {
     matches!(phase, v1::RolloutPhase::Paused | v1::RolloutPhase::RollbackPaused).then_some(service.version)
 }
 
-/// True if the task runs, will run, has done its work, or shows why the rollout of the version `paused` has stopped.
+/// True if the task is wanted or still active, or if its failure explains a paused rollout. `paused` is the version of that rollout.
 fn is_listed_by_default(task: &v1::Task, paused: Option<u64>) -> bool {
     match state(task) {
         v1::TaskState::Running | v1::TaskState::Starting => true,

@@ -74,8 +74,11 @@ pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliEr
 
 /// Waits until the services have converged, unless `detach` is set.
 pub async fn wait(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
+    if detach {
+        return Ok(());
+    }
     let mut all_converged = true;
-    for service in services.iter().filter(|_| !detach) {
+    for service in services {
         all_converged &= matches!(watch.until(&service.name, false).await?, Outcome::Converged);
     }
     if all_converged { Ok(()) } else { Err(CliError::Reported(exit::FAILED)) }

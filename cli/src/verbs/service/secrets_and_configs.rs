@@ -36,7 +36,7 @@ async fn list(
     let request = v1::ListFilesRequest { kind: kind.into(), reference: String::new() };
     let files = call(client.control().list_files(request)).await?.files;
     let mut rows: Vec<SecretOrConfigRow> = files.into_iter().map(SecretOrConfigRow::new).collect();
-    rows.sort_by(|one, other| natural(&one.name, &other.name));
+    rows.sort_by(|a, b| natural(&a.name, &b.name));
     print(&printer.rows(&rows, false)?)
 }
 

@@ -82,7 +82,7 @@ pub enum DownNodes {
 }
 
 /// Waits until the containers of a stack's removed services have exited: those of `services`, and those that an earlier command has left.
-/// `down` applies to `services`; for the others there is only a warning.
+/// `down` applies only to `services`. Leftover containers on nodes that are down cause a warning and no wait.
 pub async fn wait_until_removed(
     client: &Client,
     stack: &str,
@@ -93,7 +93,7 @@ pub async fn wait_until_removed(
         client.services("").await?.into_iter().map(|service| service.id).collect();
     // A task keeps its service's name, but not its labels.
     let prefix = format!("{stack}_");
-    let ids: BTreeSet<&str> = services.iter().map(|service| service.id.as_str()).collect();
+    let removed_ids: BTreeSet<&str> = services.iter().map(|service| service.id.as_str()).collect();
     let timeout =
         STOP_TIMEOUT + services.iter().map(|service| grace_period(service)).max().unwrap_or_default();
     let (begun, mut next_report) = (Instant::now(), Duration::ZERO);
@@ -101,30 +101,35 @@ pub async fn wait_until_removed(
     loop {
         let mut tasks = client.tasks("").await?;
         nodes.refresh(client).await?;
-        // Services that are created during the wait have tasks that are wanted.
+        // A service that is created during the wait is not in `existing`, but its tasks are wanted, so they are no leftovers.
         let is_leftover = |task: &v1::Task| {
             !task.wanted && !existing.contains(&task.service) && task.service_name.starts_with(&prefix)
         };
-        tasks.retain(|task| ids.contains(task.service.as_str()) || (is_active(task) && is_leftover(task)));
+        tasks.retain(|task| {
+            removed_ids.contains(task.service.as_str()) || (is_active(task) && is_leftover(task))
+        });
         let is_awaited = |task: &&v1::Task| {
-            nodes.can_report(&task.node) || (down == DownNodes::Wait && ids.contains(task.service.as_str()))
+            nodes.can_report(&task.node)
+                || (down == DownNodes::Wait && removed_ids.contains(task.service.as_str()))
         };
-        let (left, unknown): (Vec<_>, Vec<_>) = tasks.iter().partition(is_awaited);
-        if left.is_empty() {
-            warn_unconfirmed(&nodes, &unknown);
+        let (awaited, unconfirmable): (Vec<_>, Vec<_>) = tasks.iter().partition(is_awaited);
+        if awaited.is_empty() {
+            warn_unconfirmed(&nodes, &unconfirmable);
             return Ok(());
         }
-        let left = nodes.describe(&left);
+        let remaining = nodes.describe(&awaited);
         if begun.elapsed() > timeout {
-            let error =
-                CliError::Unavailable(format!("{left} did not exit within {} min", timeout.as_secs() / 60));
+            let error = CliError::Unavailable(format!(
+                "{remaining} did not exit within {} min",
+                timeout.as_secs() / 60
+            ));
             return Err(error.with_help(
                 "containers exit when their node and its Docker engine are back; then run this command again",
             ));
         }
         if begun.elapsed() >= next_report {
             next_report += REPORT_INTERVAL;
-            say(&format!("waiting for {left} to exit"));
+            say(&format!("waiting for {remaining} to exit"));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -14,8 +14,9 @@ use swarm_proto::v1;
 use swarm_spec::{ServiceSpec, image};
 
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
-    let has_changes = args.image.is_some() || args.replicas.is_some() || args.force;
-    if !has_changes && args.env.is_empty() && args.env_rm.is_empty() {
+    let changes_env = !args.env.is_empty() || !args.env_rm.is_empty();
+    let has_changes = args.image.is_some() || args.replicas.is_some() || args.force || changes_env;
+    if !has_changes {
         return Err(CliError::Usage("nothing to change".into())
             .with_help("use `--image`, `--replicas`, `--env`, `--env-rm` or `--force`"));
     }
@@ -27,18 +28,18 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let service = find(&client, &args.service).await?;
     let mut spec = spec_of(&service)?;
-    let running = spec.task.container.image.clone();
+    let old_image = spec.task.container.image.clone();
     change(&mut spec, &args)
         .map_err(|reason| CliError::Failed(format!("service \"{}\" {reason}", service.name)))?;
     let mut login = None;
     if let Some(image) = &args.image {
         login = args.with_registry_auth.then(|| Logins::read()?.of(image)).transpose()?;
         // The platforms were resolved together with the old image's digest.
-        if image::digest(&running).is_some() {
+        if image::digest(&old_image).is_some() {
             spec.task.placement.platforms.clear();
         }
         if !args.no_resolve_image {
-            let is_pinned = image::digest(&running).is_some() && image::has_same_tag(&running, image);
+            let is_pinned = image::digest(&old_image).is_some() && image::has_same_tag(&old_image, image);
             let lookup = Lookup { login: login.clone(), service: service.id.clone(), is_pinned };
             let wanted = BTreeMap::from([(image.clone(), lookup)]);
             Images::look_up(&client, wanted, "--no-resolve-image").await?.pin(&mut spec.task);

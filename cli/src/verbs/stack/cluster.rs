@@ -11,7 +11,7 @@ use swarm_proto::v1;
 pub struct Cluster {
     /// By name.
     pub networks: BTreeMap<String, v1::Network>,
-    /// By kind and name.
+    /// Secrets and configs, by kind and name.
     pub files: BTreeMap<(SecretOrConfigKind, String), v1::ServiceFile>,
     /// By name.
     pub services: BTreeMap<String, v1::Service>,

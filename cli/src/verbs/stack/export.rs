@@ -26,8 +26,9 @@ pub async fn run(args: &ExportArgs) -> Result<(), CliError> {
     if stacks.is_empty() {
         return Err(CliError::NotFound(format!("the swarm at {} has no services", args.from)));
     }
-    let made = std::fs::create_dir_all(&args.folder);
-    made.map_err(|e| CliError::Failed(format!("cannot create directory {}: {e}", args.folder.display())))?;
+    let created = std::fs::create_dir_all(&args.folder);
+    created
+        .map_err(|e| CliError::Failed(format!("cannot create directory {}: {e}", args.folder.display())))?;
     for stack in stacks {
         for (name, data) in &stack.files {
             let data = BASE64_STANDARD.decode(data);
@@ -41,12 +42,12 @@ pub async fn run(args: &ExportArgs) -> Result<(), CliError> {
 }
 
 async fn list(transport: &Transport, path: &str) -> Result<Vec<Value>, CliError> {
-    let answer = transport.request(Method::GET, path, String::new()).await.map_err(|e| match e {
+    let response = transport.request(Method::GET, path, String::new()).await.map_err(|e| match e {
         DockerError::Refused { message, .. } => CliError::Failed(message),
         DockerError::Connect(e) => CliError::Unavailable(format!("cannot reach Docker: {e}")),
         other => CliError::Unavailable(other.to_string()),
     })?;
-    serde_json::from_slice(&answer)
+    serde_json::from_slice(&response)
         .map_err(|e| CliError::Failed(format!("invalid JSON in the response to {path}: {e}")))
 }
 

@@ -9,7 +9,8 @@ use crate::verbs::service::ps::print_tasks;
 pub async fn run(target: &Target, args: StackPsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let services = client.services("").await?;
-    let of_stack = services.iter().filter(|one| stack_of(&one.document).as_ref() == Some(&args.stack));
+    let of_stack =
+        services.iter().filter(|service| stack_of(&service.document).as_ref() == Some(&args.stack));
     let ids: Vec<String> = of_stack.map(|service| service.id.clone()).collect();
     if ids.is_empty() {
         return Err(super::not_found(&args.stack));

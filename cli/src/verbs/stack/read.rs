@@ -15,7 +15,7 @@ use swarm_stack::{
     read_stack_with,
 };
 
-/// Both in Compose's order of preference.
+/// The default file names and the override file names are both in Compose's order of preference.
 const DEFAULT_NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 const OVERRIDE_NAMES: [&str; 4] = [
     "compose.override.yml",
@@ -37,8 +37,9 @@ pub fn read(args: &FileArgs, stack: &str, is_remote: bool) -> Result<Stack, CliE
         variables: &|name| variables.get(name).cloned(),
         read: &|path| read_file(&resolve(path), MAX_FILE_BYTES).map_err(|e| e.to_string()),
         // A file that cannot be examined is not missing: reading it reports the cause.
-        exists: &|path| {
-            resolve(path).metadata().err().is_none_or(|e| e.kind() == ErrorKind::PermissionDenied)
+        exists: &|path| match resolve(path).metadata() {
+            Ok(_) => true,
+            Err(error) => error.kind() == ErrorKind::PermissionDenied,
         },
         absolute: &|path| {
             let path = resolve(path);
@@ -77,17 +78,18 @@ fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, EnvVariables), 
     let is_disabled =
         values.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|value| yes_or_no(value) == Some(true));
     let uses_default = named.is_empty() && !is_disabled;
-    // A directory with this name is a Python virtual environment.
-    let default_in = |directory: &Path| {
+    // A directory named `.env` is usually a Python virtual environment.
+    let default_env_file = |directory: &Path| {
         Some(directory.join(".env")).filter(|path| uses_default && path.exists() && !path.is_dir())
     };
     let mut variables = EnvVariables { values, ..EnvVariables::default() };
     add_env_files(&named, &mut variables)?;
     let first_directory = directory_of(&args.files);
-    add_env_files(default_in(first_directory).as_slice(), &mut variables)?;
+    add_env_files(default_env_file(first_directory).as_slice(), &mut variables)?;
     let paths = if args.files.is_empty() { default_paths(&variables.values)? } else { args.files.clone() };
+    // `COMPOSE_FILE` may name a file in another directory, which can have its own `.env`.
     if directory_of(&paths) != first_directory {
-        add_env_files(default_in(directory_of(&paths)).as_slice(), &mut variables)?;
+        add_env_files(default_env_file(directory_of(&paths)).as_slice(), &mut variables)?;
     }
     Ok((paths, variables))
 }
@@ -172,10 +174,12 @@ fn expand_home(path: &str) -> PathBuf {
 /// Prints the services, networks, secrets and configs that the files describe, without the contents of secrets.
 pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
     let stack = read(&args.files, &args.stack, false)?;
-    let networks =
-        stack.networks.iter().map(|one| json!({ "Name": one.name, "External": one.spec.is_none() }));
+    let networks = stack
+        .networks
+        .iter()
+        .map(|network| json!({ "Name": network.name, "External": network.spec.is_none() }));
     let files = stack.files.iter().map(
-        |one| json!({ "Kind": one.kind.as_str(), "Name": one.name, "External": one.contents.is_none() }),
+        |file| json!({ "Kind": file.kind.as_str(), "Name": file.name, "External": file.contents.is_none() }),
     );
     let shown = json!({
         "Services": stack.services.iter().map(|service| service.spec.to_json()).collect::<Vec<_>>(),

@@ -39,7 +39,7 @@ async fn receive(
     let (mut summary, mut written) = (v1::BackupSummary::default(), 0);
     while let Some(part) = within(DEADLINE, parts.message()).await? {
         match part.part {
-            Some(Part::Summary(said)) => summary = said,
+            Some(Part::Summary(announced)) => summary = announced,
             Some(Part::Piece(piece)) => {
                 out.write(&piece)?;
                 written += piece.len() as u64;
@@ -57,7 +57,7 @@ async fn receive(
 }
 
 fn report(path: Option<PathBuf>, summary: &v1::BackupSummary) -> Result<(), CliError> {
-    let of = format!(
+    let description = format!(
         "Backup of swarm {} at revision {}: {}, {} bytes",
         summary.cluster,
         summary.revision,
@@ -65,9 +65,9 @@ fn report(path: Option<PathBuf>, summary: &v1::BackupSummary) -> Result<(), CliE
         summary.file_bytes
     );
     match path {
-        Some(path) => print(&format!("{of}, in {}.\n", path.display())),
+        Some(path) => print(&format!("{description}, in {}.\n", path.display())),
         None => {
-            say(&format!("{of}."));
+            say(&format!("{description}."));
             Ok(())
         }
     }

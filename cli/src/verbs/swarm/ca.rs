@@ -38,12 +38,12 @@ pub async fn run(target: &Target, args: CaArgs) -> Result<(), CliError> {
         follow(&client, args.quiet).await?;
         describe_invalidated(&client).await?.lines().for_each(say);
     }
-    let answer = get_cluster(&client).await?;
-    if let Some(rotation) = &answer.rotation {
+    let response = get_cluster(&client).await?;
+    if let Some(rotation) = &response.rotation {
         say(&format!("Root rotation {}", words::rotation_progress(rotation)));
     }
     // A manager of an older release may send the key too. Only the certificates are printed.
-    print(&certificates(&answer.cluster.unwrap_or_default().root_ca_cert))
+    print(&certificates(&response.cluster.unwrap_or_default().root_ca_cert))
 }
 
 /// Describes the join tokens and users that became invalid with the old root CA.
@@ -57,20 +57,20 @@ async fn describe_invalidated(client: &Client) -> Result<String, CliError> {
 }
 
 fn invalidated_message(tokens: usize, users: usize) -> String {
-    let all = "The old root CA was removed, so earlier join commands no longer work. Run `swarmctl join-token` to print new ones.";
-    let made = match tokens {
+    let join_commands_line = "The old root CA was removed, so earlier join commands no longer work. Run `swarmctl join-token` to print new ones.";
+    let tokens_line = match tokens {
         0 => String::new(),
         count => format!(
             "\nJoin tokens that no longer work: {count}; see `join-token ls`, then replace them with `join-token revoke` and `join-token create`."
         ),
     };
-    let known = match users {
+    let users_line = match users {
         0 => String::new(),
         count => format!(
             "\nUsers whose identities are rejected from now on: {count}; see `user ls`, then recreate them with `user rm` and `user create`."
         ),
     };
-    format!("{all}{made}{known}")
+    format!("{join_commands_line}{tokens_line}{users_line}")
 }
 
 async fn get_cluster(client: &Client) -> Result<v1::GetClusterResponse, CliError> {
@@ -114,12 +114,12 @@ fn key(path: &Path) -> Result<String, CliError> {
     key.map(|pem| pem.to_string()).map_err(|e| unusable(path, &e))
 }
 
-fn unreadable(path: &Path, why: &FileError) -> CliError {
-    CliError::Failed(format!("cannot read {}: {why}", path.display()))
+fn unreadable(path: &Path, error: &FileError) -> CliError {
+    CliError::Failed(format!("cannot read {}: {error}", path.display()))
 }
 
-fn unusable(path: &Path, why: &dyn std::fmt::Display) -> CliError {
-    CliError::Failed(format!("cannot use {}: {why}", path.display()))
+fn unusable(path: &Path, error: &dyn std::fmt::Display) -> CliError {
+    CliError::Failed(format!("cannot use {}: {error}", path.display()))
 }
 
 #[cfg(test)]

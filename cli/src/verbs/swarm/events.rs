@@ -46,22 +46,22 @@ async fn with_names(
 ) -> Result<Vec<(String, String)>, CliError> {
     let mut named = Vec::new();
     for (key, value) in &filters {
-        let is_meant = |id: &str| !value.is_empty() && id.starts_with(&value.to_ascii_lowercase());
+        let has_id_prefix = |id: &str| !value.is_empty() && id.starts_with(&value.to_ascii_lowercase());
         match key.as_str() {
             "node" => {
-                let own = match value.as_str() {
+                let own_id = match value.as_str() {
                     "self" => call(client.local()?.info(v1::InfoRequest {})).await?.node,
                     _ => String::new(),
                 };
                 let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
-                let meant = nodes.into_iter().filter(|node| is_meant(&node.id) || node.id == own);
-                named.extend(meant.map(|node| (key.clone(), node.hostname)));
+                let matching = nodes.into_iter().filter(|node| has_id_prefix(&node.id) || node.id == own_id);
+                named.extend(matching.map(|node| (key.clone(), node.hostname)));
             }
             "network" => {
                 let networks =
                     call(client.control().list_networks(v1::ListNetworksRequest {})).await?.networks;
-                let meant = networks.into_iter().filter(|network| is_meant(&network.id));
-                named.extend(meant.filter_map(|network| Some((key.clone(), network.spec?.name))));
+                let matching = networks.into_iter().filter(|network| has_id_prefix(&network.id));
+                named.extend(matching.filter_map(|network| Some((key.clone(), network.spec?.name))));
             }
             _ => {}
         }

@@ -23,9 +23,9 @@ pub async fn run(target: &Target, args: InfoArgs) -> Result<(), CliError> {
     let cluster = match is_manager(info.state, info.role) {
         true => {
             let mut control = client.control();
-            let asked = control.get_cluster(v1::GetClusterRequest {});
-            let answer = within(CLUSTER_DEADLINE, asked).await;
-            Some(answer.map(tonic::Response::into_inner).map_err(|e| e.to_string()))
+            let request = control.get_cluster(v1::GetClusterRequest {});
+            let response = within(CLUSTER_DEADLINE, request).await;
+            Some(response.map(tonic::Response::into_inner).map_err(|e| e.to_string()))
         }
         false => None,
     };

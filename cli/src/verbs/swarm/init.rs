@@ -13,32 +13,32 @@ pub async fn run(target: &Target, args: InitArgs) -> Result<(), CliError> {
     let (recovering, autolock) = (args.force_new_cluster, args.autolock);
     let request = request(args)?;
     let client = Client::connect(target).await?;
-    let answer = call_as_typed(client.local()?.init(request)).await?;
-    print_warnings(&answer.warnings);
-    print(&if recovering { recovery_message(&answer) } else { init_message(&answer) })?;
+    let response = call_as_typed(client.local()?.init(request)).await?;
+    print_warnings(&response.warnings);
+    print(&if recovering { recovery_message(&response) } else { init_message(&response) })?;
     if autolock {
         unlock_key::lock(&client, |key| format!("\n{}", instructions(key))).await?;
     }
     Ok(())
 }
 
-fn recovery_message(answer: &v1::InitResponse) -> String {
+fn recovery_message(response: &v1::InitResponse) -> String {
     format!(
         "Swarm recovered: current node ({}) is now its only manager, with all nodes, networks and tokens that it knew.\n\n\
          Former managers become workers when they reconnect. To make one a manager again, run `swarmctl node promote`.\n\
          To add a worker to this swarm, run the following command:\n\n{}",
-        answer.node,
-        join_command(&answer.join_token_worker, &answer.advertise_addr),
+        response.node,
+        join_command(&response.join_token_worker, &response.advertise_addr),
     )
 }
 
-fn init_message(answer: &v1::InitResponse) -> String {
+fn init_message(response: &v1::InitResponse) -> String {
     format!(
         "Swarm initialized: current node ({}) is now a manager.\n\n\
          To add a worker to this swarm, run the following command:\n\n{}\n\
          To add a manager to this swarm, run 'swarmctl join-token manager' and follow the instructions.\n",
-        answer.node,
-        join_command(&answer.join_token_worker, &answer.advertise_addr),
+        response.node,
+        join_command(&response.join_token_worker, &response.advertise_addr),
     )
 }
 

@@ -26,19 +26,20 @@ pub async fn run(target: &Target, args: JoinArgs) -> Result<(), CliError> {
     };
     let client = Client::connect(target).await?;
     let mut local = client.local()?;
-    let answer = wait_with_notice(call_as_typed(local.join(request))).await?;
-    if answer.pending {
-        return Err(pending(&answer.message));
+    let response = wait_with_notice(call_as_typed(local.join(request))).await?;
+    if response.pending {
+        return Err(pending(&response.message));
     }
-    print_warnings(&answer.warnings);
-    match v1::Role::try_from(answer.role) {
+    print_warnings(&response.warnings);
+    match v1::Role::try_from(response.role) {
         Ok(v1::Role::Manager) => print("This node joined a swarm as a manager.\n"),
         _ => print("This node joined a swarm as a worker.\n"),
     }
 }
 
-fn pending(so_far: &str) -> CliError {
-    let why = if so_far.is_empty() { "no manager responded in time" } else { so_far.trim_end_matches('.') };
+fn pending(last_error: &str) -> CliError {
+    let why =
+        if last_error.is_empty() { "no manager responded in time" } else { last_error.trim_end_matches('.') };
     CliError::Unavailable(format!("{why}. The attempt to join continues in the background"))
         .with_help("`swarmctl info` shows its status, and `swarmctl leave` cancels it")
 }
@@ -74,15 +75,15 @@ fn exposed(path: &Path, mode: u32) -> String {
 }
 
 /// Waits for the response, and prints a message at a terminal if that takes more than a second.
-async fn wait_with_notice<T>(answer: impl Future<Output = T>) -> T {
-    let mut answer = std::pin::pin!(answer);
+async fn wait_with_notice<T>(request: impl Future<Output = T>) -> T {
+    let mut request = std::pin::pin!(request);
     if std::io::stderr().is_terminal() {
-        match tokio::time::timeout(Duration::from_secs(1), &mut answer).await {
-            Ok(answer) => return answer,
+        match tokio::time::timeout(Duration::from_secs(1), &mut request).await {
+            Ok(response) => return response,
             Err(_) => say("waiting for a manager to respond…"),
         }
     }
-    answer.await
+    request.await
 }
 
 #[cfg(test)]

@@ -37,13 +37,13 @@ async fn show_role_token(target: &Target, role: RoleArg, args: &JoinTokenArgs) -
 async fn token(client: &Client, role: RoleArg, rotate: bool) -> Result<String, CliError> {
     let role = v1::Role::from(role).into();
     let mut control = client.control();
-    let answer = if rotate {
+    let response = if rotate {
         let request = v1::RotateJoinTokenRequest { role, request_id: request_id()? };
         call(control.rotate_join_token(request)).await?
     } else {
         call(control.get_join_token(v1::GetJoinTokenRequest { role })).await?
     };
-    Ok(answer.token)
+    Ok(response.token)
 }
 
 /// The address for the `join` command: that of the manager that serves this request.
@@ -80,12 +80,12 @@ async fn create(target: &Target, args: TokenCreateArgs) -> Result<(), CliError> 
         labels: args.labels.into_iter().collect(),
         request_id: request_id()?,
     };
-    let answer = call(client.control().create_join_token(request)).await?;
+    let response = call(client.control().create_join_token(request)).await?;
     if args.quiet {
-        return print(&format!("{}\n", answer.token));
+        return print(&format!("{}\n", response.token));
     }
-    let id = answer.record.map(|record| record.id).unwrap_or_default();
-    let text = instructions(args.role, &answer.token, &address(&client).await?);
+    let id = response.record.map(|record| record.id).unwrap_or_default();
+    let text = instructions(args.role, &response.token, &address(&client).await?);
     print(&format!("Created join token {id}.\n\n{text}"))?;
     say("The token is shown only once.");
     Ok(())
@@ -94,10 +94,10 @@ async fn create(target: &Target, args: TokenCreateArgs) -> Result<(), CliError> 
 async fn list(target: &Target, args: TokenLsArgs) -> Result<(), CliError> {
     let printer = Printer::<TokenRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
-    let answer =
+    let response =
         call_allowing_stale(client.control().list_join_tokens(allowing_stale(v1::ListJoinTokensRequest {})))
             .await?;
-    let rows: Vec<_> = answer.tokens.into_iter().map(TokenRow::new).collect();
+    let rows: Vec<_> = response.tokens.into_iter().map(TokenRow::new).collect();
     print(&printer.rows(&rows, true)?)
 }
 

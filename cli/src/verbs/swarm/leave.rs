@@ -10,41 +10,41 @@ use swarm_proto::{LeaveNotice, v1};
 pub async fn run(target: &Target, args: LeaveArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let request = v1::LeaveRequest { force: args.force };
-    let left = within(LEAVE_DEADLINE, client.local()?.leave(request)).await?.into_inner();
-    if left.farewell() == LeaveNotice::NotTold {
+    let response = within(LEAVE_DEADLINE, client.local()?.leave(request)).await?.into_inner();
+    if response.farewell() == LeaveNotice::NotTold {
         say(&format!(
             "warning: could not notify the cluster ({}); it lists this node as Down until you remove it with `swarmctl node rm`",
-            left.reason
+            response.reason
         ));
     }
-    let ended = ended_sandboxes(&left.sandboxes);
-    let disconnected = disconnected_containers(&left.containers);
-    print(&format!("{ended}{disconnected}{}\n", sentence(left.farewell())))
+    let ended = ended_sandboxes(&response.sandboxes);
+    let disconnected = disconnected_containers(&response.containers);
+    print(&format!("{ended}{disconnected}{}\n", result_message(response.farewell())))
 }
 
 fn ended_sandboxes(sandboxes: &[String]) -> String {
     match sandboxes {
         [] => String::new(),
-        [one] => format!("Removed 1 sandbox: {one}\n"),
-        more => format!("Removed {} sandboxes: {}\n", more.len(), some_of(more)),
+        [name] => format!("Removed 1 sandbox: {name}\n"),
+        names => format!("Removed {} sandboxes: {}\n", names.len(), some_of(names)),
     }
 }
 
 fn disconnected_containers(containers: &[String]) -> String {
     match containers {
         [] => String::new(),
-        [one] => format!("Disconnected 1 Docker container from the cluster's networks: {one}\n"),
-        more => {
+        [name] => format!("Disconnected 1 Docker container from the cluster's networks: {name}\n"),
+        names => {
             format!(
                 "Disconnected {} Docker containers from the cluster's networks: {}\n",
-                more.len(),
-                some_of(more)
+                names.len(),
+                some_of(names)
             )
         }
     }
 }
 
-fn sentence(notice: LeaveNotice) -> &'static str {
+fn result_message(notice: LeaveNotice) -> &'static str {
     match notice {
         LeaveNotice::Unspecified | LeaveNotice::Told | LeaveNotice::NotTold => "Node left the swarm.",
         LeaveNotice::RemovedBefore => "Node left the swarm, which had already removed it.",

@@ -35,13 +35,10 @@ impl Progress {
             (self.renewed, self.changed_at) = (Some(rotation.renewed), Instant::now());
         }
         self.write(format!("Root rotation {}", rotation_progress(rotation)));
-        match self.terminal || self.changed_at.elapsed() < max_stall(rotation) {
-            true => Ok(()),
-            false => {
-                Err(CliError::Unavailable(stall_message(rotation))
-                    .with_help("`swarmctl ca` shows its progress"))
-            }
+        if self.terminal || self.changed_at.elapsed() < max_stall(rotation) {
+            return Ok(());
         }
+        Err(CliError::Unavailable(stall_message(rotation)).with_help("`swarmctl ca` shows its progress"))
     }
 
     pub fn done(&mut self) {
@@ -78,16 +75,16 @@ fn max_stall(rotation: &RootRotation) -> Duration {
 }
 
 fn stall_message(rotation: &RootRotation) -> String {
-    let mut why = Vec::new();
+    let mut reasons = Vec::new();
     let (them, away) = (if rotation.away.len() == 1 { "it" } else { "them" }, &rotation.away);
     if !away.is_empty() {
-        why.push(format!(
+        reasons.push(format!(
             "not connected: {} (start {them} again, or remove {them} with `swarmctl node rm`)",
             some_of(away)
         ));
     }
     if !rotation.waiting.is_empty() {
-        why.push(format!(
+        reasons.push(format!(
             "connected, but without a new certificate: {} (see `swarmctl info` there)",
             some_of(&rotation.waiting)
         ));
@@ -96,7 +93,7 @@ fn stall_message(rotation: &RootRotation) -> String {
         "the rotation continues in the background, and both root CAs are valid until it finishes. {} of {} nodes have a new certificate; {}",
         rotation.renewed,
         rotation.nodes,
-        why.join("; ")
+        reasons.join("; ")
     )
 }
 

@@ -19,11 +19,11 @@ const DEADLINE: Duration = Duration::from_secs(180);
 /// The read limit for a backup. It exceeds the daemon's limit, so the daemon rejects a longer file.
 const MAX_BYTES: u64 = (1 << 30) + (2 << 20);
 /// Every backup begins with this.
-const BEGIN: &[u8] = b"SWARMBAK";
+const MAGIC: &[u8] = b"SWARMBAK";
 /// The bytes of the backup in one message.
-const PIECE: usize = 1 << 20;
-/// How many pieces are read ahead.
-const AHEAD: usize = 2;
+const CHUNK_BYTES: usize = 1 << 20;
+/// How many chunks are read ahead.
+const CHUNKS_AHEAD: usize = 2;
 
 pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     let file = open(&args)?;
@@ -39,7 +39,7 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     };
     let client = Client::connect(target).await?;
     let (parts, read_error) = parts(begin, file);
-    let answer = within(DEADLINE, client.local()?.restore(parts)).await;
+    let response = within(DEADLINE, client.local()?.restore(parts)).await;
     // If reading the file failed, that is the error to report, not the daemon's about an incomplete backup.
     if let Ok(error) = read_error.try_recv() {
         return Err(CliError::Failed(format!(
@@ -47,24 +47,24 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
             args.file.display()
         )));
     }
-    let answer = answer?.into_inner();
-    print(&restore_message(&answer))?;
-    if answer.is_scheduling_paused {
+    let response = response?.into_inner();
+    print(&restore_message(&response))?;
+    if response.is_scheduling_paused {
         print(
             "\nScheduling is paused: no containers will start. When no other cluster runs these services and the nodes with \
              their volumes have rejoined, resume it:\n\n    swarmctl update --scheduling resume\n",
         )?;
     }
-    if answer.autolock {
+    if response.autolock {
         say(
             "Autolock is on, as it was when the backup was made. After a restart this manager needs the unlock key, which `swarmctl unlock-key` \
              shows while it runs.",
         );
     }
-    if !answer.still_there.is_empty() {
+    if !response.still_there.is_empty() {
         say(&format!(
             "warning: managers of this swarm are still running: {}. There are now two independent swarms with the same identity",
-            answer.still_there.join(", ")
+            response.still_there.join(", ")
         ));
         say(
             "help: stop swarmd on those hosts, or run `swarmctl leave --force` there; to discard the restored swarm instead, run `swarmctl leave \
@@ -81,11 +81,11 @@ fn open(args: &RestoreArgs) -> Result<Box<dyn Read + Send>, CliError> {
             .with_help("read one of them from a file"));
     }
     if stdin {
-        // Standard input is read completely first. It may be slow, and the daemon waits only 30 s for each piece.
+        // Standard input is read completely first. It may be slow, and the daemon waits only 30 s for each chunk.
         let mut bytes = Vec::new();
-        let mut read = std::io::stdin().take(BEGIN.len() as u64).read_to_end(&mut bytes);
+        let mut read = std::io::stdin().take(MAGIC.len() as u64).read_to_end(&mut bytes);
         // The daemon rejects any other input by its first bytes, so the rest is not read.
-        if bytes == BEGIN {
+        if bytes == MAGIC {
             read = std::io::stdin().take(MAX_BYTES).read_to_end(&mut bytes);
         }
         read.map_err(|e| CliError::Failed(format!("cannot read standard input: {e}")))?;
@@ -100,43 +100,43 @@ fn open(args: &RestoreArgs) -> Result<Box<dyn Read + Send>, CliError> {
     }
 }
 
-/// Sends the file in pieces while it is read, so that the daemon can reject it after the first piece. If reading fails, the returned
+/// Sends the file in chunks while it is read, so that the daemon can reject it after the first chunk. If reading fails, the returned
 /// `Receiver` gets the error.
 fn parts(
     begin: v1::RestoreBegin,
     file: impl Read + Send + 'static,
 ) -> (ReceiverStream<v1::RestorePart>, std::sync::mpsc::Receiver<std::io::Error>) {
-    let (send, parts) = mpsc::channel(AHEAD);
-    let (fail, failed) = std::sync::mpsc::channel();
+    let (send, parts) = mpsc::channel(CHUNKS_AHEAD);
+    let (error_sender, error_receiver) = std::sync::mpsc::channel();
     // This must not be a thread of tokio's runtime. The program would wait for that thread before it exits, and the read may never return.
     std::thread::spawn(move || {
         let mut file = file.take(MAX_BYTES);
         let mut part = Part::Begin(begin);
         while send.blocking_send(v1::RestorePart { part: Some(part) }).is_ok() {
-            let mut piece = Vec::with_capacity(PIECE);
-            match Read::by_ref(&mut file).take(PIECE as u64).read_to_end(&mut piece) {
+            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+            match Read::by_ref(&mut file).take(CHUNK_BYTES as u64).read_to_end(&mut chunk) {
                 Ok(0) => return,
-                Ok(_) => part = Part::Piece(piece),
+                Ok(_) => part = Part::Piece(chunk),
                 Err(error) => {
-                    let _ = fail.send(error);
+                    let _ = error_sender.send(error);
                     return;
                 }
             }
         }
     });
-    (ReceiverStream::new(parts), failed)
+    (ReceiverStream::new(parts), error_receiver)
 }
 
-fn restore_message(answer: &v1::RestoreResponse) -> String {
-    let backup = answer.backup.clone().unwrap_or_default();
+fn restore_message(response: &v1::RestoreResponse) -> String {
+    let backup = response.backup.clone().unwrap_or_default();
     format!(
         "Swarm restored: current node ({}) is now its only manager, with {} as of {}.\n\nEarlier nodes keep their \
          names, addresses and certificates, and are Down until they connect to this manager. Run `swarmctl rejoin {}` on each.\n\
          To add a worker to this swarm, run the following command:\n\n{}",
-        answer.node,
+        response.node,
         contents(&backup),
         rfc3339(backup.made_ms),
-        answer.advertise_addr,
-        join_command(&answer.join_token_worker, &answer.advertise_addr),
+        response.advertise_addr,
+        join_command(&response.join_token_worker, &response.advertise_addr),
     )
 }

@@ -25,11 +25,11 @@ pub async fn run(target: &Target, args: UnlockKeyArgs) -> Result<(), CliError> {
 }
 
 async fn rotate(client: &Client, quiet: bool) -> Result<(), CliError> {
-    let shown = |key: &str| match quiet {
+    let format_key = |key: &str| match quiet {
         true => format!("{key}\n"),
         false => instructions(key),
     };
-    lock_with(client, v1::Lock::Rotate, shown).await?;
+    lock_with(client, v1::Lock::Rotate, format_key).await?;
     if quiet { Ok(()) } else { print("\nSuccessfully rotated manager unlock key.\n") }
 }
 
@@ -39,25 +39,29 @@ async fn current(client: &Client) -> Result<String, CliError> {
 }
 
 /// Turns autolock on and prints the unlock key. If autolock is already on, the key does not change.
-pub async fn lock(client: &Client, shown: impl Fn(&str) -> String) -> Result<(), CliError> {
+pub async fn lock(client: &Client, format_key: impl Fn(&str) -> String) -> Result<(), CliError> {
     match current(client).await?.as_str() {
-        "" => lock_with(client, v1::Lock::On, shown).await,
-        key => print(&shown(key)),
+        "" => lock_with(client, v1::Lock::On, format_key).await,
+        key => print(&format_key(key)),
     }
 }
 
 /// Locks the managers with a new key. The key is printed before any manager uses it, so an interruption cannot lock you out.
-async fn lock_with(client: &Client, lock: v1::Lock, shown: impl Fn(&str) -> String) -> Result<(), CliError> {
-    let offered = UnlockKey::generate().to_text();
-    print(&shown(&offered))?;
+async fn lock_with(
+    client: &Client,
+    lock: v1::Lock,
+    format_key: impl Fn(&str) -> String,
+) -> Result<(), CliError> {
+    let new_key = UnlockKey::generate().to_text();
+    print(&format_key(&new_key))?;
     let request =
-        v1::SetLockRequest { lock: lock.into(), request_id: request_id()?, key: offered.to_string() };
+        v1::SetLockRequest { lock: lock.into(), request_id: request_id()?, key: new_key.to_string() };
     match call(client.control().set_lock(request)).await {
-        Ok(answer) if answer.key == *offered => Ok(()),
+        Ok(response) if response.key == *new_key => Ok(()),
         // Another request set a key first, or a manager of an older release created its own.
-        Ok(answer) => {
+        Ok(response) => {
             say("warning: the key above is not in use; the managers have this one:");
-            print(&shown(&answer.key))
+            print(&format_key(&response.key))
         }
         Err(error) => {
             say(

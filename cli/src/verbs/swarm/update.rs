@@ -29,12 +29,12 @@ async fn disable_autolock(client: &Client) -> Result<(), CliError> {
         v1::SetLockRequest { lock: v1::Lock::Off.into(), request_id: request_id()?, key: String::new() };
     call(client.control().set_lock(request)).await?;
     let nodes = call(client.control().list_nodes(v1::ListNodesRequest::default())).await?.nodes;
-    let away: Vec<String> =
+    let unreachable: Vec<String> =
         nodes.into_iter().filter(is_unreachable_manager).map(|node| node.hostname).collect();
-    if !away.is_empty() {
+    if !unreachable.is_empty() {
         say(&format!(
             "warning: managers that are down stay locked, and need the current unlock key to start; keep it for {}",
-            away.join(", ")
+            unreachable.join(", ")
         ));
     }
     Ok(())

@@ -27,12 +27,12 @@ pub async fn run(target: &Target, args: UserCreateArgs) -> Result<(), CliError> 
         csr_der,
         request_id: request_id()?,
     };
-    let answer = call(client.control().create_user(request)).await?;
+    let response = call(client.control().create_user(request)).await?;
     let unusable =
         |e: &dyn std::fmt::Display| CliError::Failed(format!("invalid response from the manager: {e}"));
-    let identity = UserIdentity::new(key, &answer.certificate_chain).map_err(|e| unusable(&e))?;
+    let identity = UserIdentity::new(key, &response.certificate_chain).map_err(|e| unusable(&e))?;
     let pem = identity.to_pem().map_err(|e| unusable(&e))?;
-    out.put(&pem, &answer.user.map(|user| user.id).unwrap_or_default())
+    out.put(&pem, &response.user.map(|user| user.id).unwrap_or_default())
 }
 
 enum Output {

@@ -10,8 +10,8 @@ use swarm_proto::v1;
 pub async fn run(target: &Target, args: UserLsArgs) -> Result<(), CliError> {
     let printer = Printer::<UserRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
-    let answer =
+    let response =
         call_allowing_stale(client.control().list_users(allowing_stale(v1::ListUsersRequest {}))).await?;
-    let rows: Vec<_> = answer.users.into_iter().map(UserRow::new).collect();
+    let rows: Vec<_> = response.users.into_iter().map(UserRow::new).collect();
     print(&printer.rows(&rows, true)?)
 }

@@ -12,6 +12,7 @@ pub async fn run(target: &Target, args: VolumeLsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let request = allowing_stale(v1::ListVolumesRequest {});
     let mut volumes = call_allowing_stale(client.control().list_volumes(request)).await?.volumes;
+    // A volume has one record for each node that holds a copy. `-q` prints its name once.
     if args.output.quiet {
         volumes.dedup_by(|a, b| a.name == b.name);
     }

@@ -4,11 +4,11 @@ use crate::verbs::service::stopping::is_active;
 use std::collections::BTreeMap;
 use swarm_proto::v1::{self, TaskState};
 
-/// The default is for a new service.
+/// The state of a service before the command. A service that the command creates gets the default.
 #[derive(Default)]
 pub struct Baseline {
     update: Option<v1::ServiceUpdate>,
-    /// If the command leaves the service with 0 replicas, an exit that cannot be confirmed is a failure.
+    /// Whether the command fails if it leaves the service with 0 replicas and a node cannot confirm that its container has exited.
     pub must_confirm_stop: bool,
     /// The state and the number of failures of each task, by its ID. Empty for a stable service.
     tasks: BTreeMap<String, (TaskState, u32)>,
@@ -32,7 +32,9 @@ impl Baseline {
     pub fn forget(&self, service: &mut v1::Service, tasks: &mut [v1::Task]) {
         service.update.take_if(|update| Some(&*update) == self.update.as_ref());
         for task in tasks.iter_mut().filter(|task| is_active(task) && self.is_unchanged(task)) {
-            task.status.iter_mut().for_each(|status| status.failures = 0);
+            if let Some(status) = &mut task.status {
+                status.failures = 0;
+            }
         }
     }
 

@@ -26,11 +26,11 @@ pub enum Outcome {
 pub struct Watch<'c> {
     client: &'c Client,
     /// The last line printed for each service.
-    said: BTreeMap<String, String>,
+    last_printed: BTreeMap<String, String>,
     /// The services that have failed, so that each failure is reported once.
     failed: BTreeSet<String>,
     nodes: Nodes,
-    /// By the name of the service.
+    /// The state of each service before the command, by service name.
     before: BTreeMap<String, Baseline>,
     /// The cause that is assumed for a rollback if the manager is too old to send one.
     rollback_cause: RolloutCause,
@@ -50,7 +50,7 @@ impl<'c> Watch<'c> {
         }
         Ok(Self {
             client,
-            said: BTreeMap::new(),
+            last_printed: BTreeMap::new(),
             failed: BTreeSet::new(),
             nodes: Nodes::read(client).await?,
             before,
@@ -123,11 +123,11 @@ impl<'c> Watch<'c> {
 
     /// Prints the text if it differs from the last one for this service. Returns true if it was printed.
     fn print_if_changed(&mut self, name: &str, text: String) -> Result<bool, CliError> {
-        if self.said.get(name) == Some(&text) {
+        if self.last_printed.get(name) == Some(&text) {
             return Ok(false);
         }
         print(&format!("{name}   {text}\n"))?;
-        self.said.insert(name.to_owned(), text);
+        self.last_printed.insert(name.to_owned(), text);
         Ok(true)
     }
 }

@@ -9,7 +9,7 @@ use swarm_proto::v1::{self, RolloutCause, RolloutPhase, TaskState};
 /// A service that is not stable yet counts as failed once one of its tasks has failed this many times.
 pub const MAX_FAILURES: u32 = 4;
 
-/// With the text that operators see.
+/// How far a service has converged. Each variant holds the text to print.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Status {
     Waiting(String),
@@ -46,14 +46,14 @@ fn after_stopping(
     // Right after scaling down, the scheduler has not yet chosen the tasks to stop. Global services have no slot numbers.
     let slots: BTreeSet<u32> =
         active().filter(|task| task.wanted && task.slot > 0).map(|task| task.slot).collect();
-    let stopping =
-        active().filter(|task| !task.wanted).count() + slots.len().saturating_sub(service.wanted as usize);
+    let surplus_slots = slots.len().saturating_sub(service.wanted as usize);
+    let stopping = active().filter(|task| !task.wanted).count() + surplus_slots;
     if stopping > 0 {
         return Status::Waiting(format!("{text}, {stopping} stopping"));
     }
     let lost: Vec<&v1::Task> =
         tasks.iter().filter(|task| is_active(task) && !nodes.can_report(&task.node)).collect();
-    // Operators scale to 0 in order to work on a volume.
+    // Operators scale to 0 in order to work on a volume, so a container that may still be writing to it is a failure.
     match service.wanted == 0 && before.must_confirm_stop && !lost.is_empty() {
         true => Status::Failed(unconfirmed(nodes, &lost)),
         false => Status::Converged(text),
@@ -78,12 +78,14 @@ fn is_job(service: &v1::Service) -> bool {
 
 /// Considers only the tasks of the current version.
 fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> Status {
+    // If the manager has given up on no slot, a failed task is only history: its slot gets another attempt.
+    let is_retried_failure =
+        |status: &v1::TaskStatus| status.state() == TaskState::Failed && service.given_up == Some(0);
     let current: Vec<(&v1::Task, &v1::TaskStatus)> = tasks
         .iter()
         .filter(|task| task.wanted && task.version == service.version)
         .filter_map(|task| Some((task, task.status.as_ref()?)))
-        // The task of a slot that is tried again stays in the history.
-        .filter(|(_, status)| status.state() != TaskState::Failed || service.given_up != Some(0))
+        .filter(|(_, status)| !is_retried_failure(status))
         .collect();
     let running = current.iter().filter(|(_, status)| status.state() == TaskState::Running).count();
     let between_runs = current.iter().filter(|(_, status)| is_between_runs(status)).count();
@@ -129,7 +131,7 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
         );
     }
     if is_job(service) {
-        // A global job that no node can run has a pending task.
+        // A global job that no node can run wants 0 completions but has a pending task, so it is not done.
         let is_done = service.completed >= service.wanted && (service.wanted > 0 || current.is_empty());
         let text = format!("{} of {} completed", service.completed, service.wanted);
         return match is_done {

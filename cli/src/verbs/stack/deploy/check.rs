@@ -51,19 +51,18 @@ pub async fn validate(
         rejected.retain(|(step, _)| !is_service(step));
     }
     if !rejected.is_empty() {
-        rejected
-            .iter()
-            .for_each(|(step, result)| say(&format!("error: {}", locate(sources, step, &result.error))));
+        for (step, result) in &rejected {
+            say(&format!("error: {}", locate(sources, step, &result.error)));
+        }
         say("note: nothing was changed");
         return Err(CliError::Reported(exit::FAILED));
     }
     response.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
     let mut warnings: BTreeSet<String> = response.warnings.iter().cloned().collect();
     for (step, result) in results() {
-        result
-            .warnings
-            .iter()
-            .for_each(|warning| say(&format!("warning: {}", locate(sources, step, warning))));
+        for warning in &result.warnings {
+            say(&format!("warning: {}", locate(sources, step, warning)));
+        }
         warnings.extend(result.warnings.iter().cloned());
     }
     Ok(warnings)

@@ -17,7 +17,7 @@ use swarm_stack::plan::{
 };
 use tokio::task::JoinSet;
 
-/// In larger clusters, the plan also sees changed volume options in the specs of services.
+/// Limits the requests in a large cluster. The plan also detects changed volume options from the specs of the deployed services.
 const MAX_NODES_ASKED_FOR_VOLUMES: usize = 64;
 
 pub async fn read(
@@ -213,6 +213,6 @@ async fn find_volumes(client: &Client, stack: &Stack) -> Result<Vec<DeployedVolu
             driver: Driver { name: volume.driver, options: volume.options, ..Driver::default() },
         }));
     }
-    volumes.sort_by(|one, other| one.hostname.cmp(&other.hostname));
+    volumes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     Ok(volumes)
 }

@@ -22,7 +22,7 @@ pub struct Execution<'e> {
     printed: BTreeSet<String>,
     /// The services whose steps were skipped, each with the service that failed first.
     skipped: BTreeMap<&'e str, &'e str>,
-    /// The versions of the services that later steps wait for, right after their own steps.
+    /// For each service that a later step waits for: its version right after this deploy changed it. Detects concurrent deploys.
     versions: BTreeMap<&'e str, Option<u64>>,
     /// The services that have released ports and not yet had their update.
     released: BTreeSet<&'e str>,
@@ -147,7 +147,8 @@ impl<'e> Execution<'e> {
     }
 
     fn skip(&mut self, step: &'e Step, failed: &'e str) {
-        if self.skipped.insert(&step.name, failed).is_none() && step.action != Action::KeepService {
+        let is_first_skip = self.skipped.insert(&step.name, failed).is_none();
+        if is_first_skip && step.action != Action::KeepService {
             let verb = if self.released.contains(step.name.as_str()) { "updated further" } else { "changed" };
             say(&format!("\"{}\" was not {verb}, because service \"{failed}\" failed", step.name));
         }
@@ -199,7 +200,8 @@ impl<'e> Execution<'e> {
 
     async fn wait_for_removals(&mut self) -> Result<(), CliError> {
         let services = take(&mut self.stopping);
-        if take(&mut self.may_have_leftovers) || !services.is_empty() {
+        let may_have_leftovers = take(&mut self.may_have_leftovers);
+        if may_have_leftovers || !services.is_empty() {
             wait_until_removed(self.client, &self.plan.stack, &services, DownNodes::Warn).await?;
         }
         Ok(())
@@ -212,5 +214,11 @@ fn services(plan: &Plan) -> Vec<&str> {
         matches!(step.action, Action::CreateService(_) | Action::UpdateService { .. } | Action::KeepService)
     };
     let mut seen = BTreeSet::new();
-    plan.steps.iter().filter(stays).map(|step| step.name.as_str()).filter(|name| seen.insert(*name)).collect()
+    let mut names = Vec::new();
+    for step in plan.steps.iter().filter(stays) {
+        if seen.insert(step.name.as_str()) {
+            names.push(step.name.as_str());
+        }
+    }
+    names
 }

@@ -73,7 +73,10 @@ fn read_logins(stack: &Stack) -> Result<ServiceLogins, CliError> {
     let mut by_image: BTreeMap<&str, String> = BTreeMap::new();
     let mut by_service = ServiceLogins::new();
     for service in &stack.services {
-        let login = by_image.remove(service.image.as_str()).map_or_else(|| logins.of(&service.image), Ok)?;
+        let login = match by_image.get(service.image.as_str()) {
+            Some(cached) => cached.clone(),
+            None => logins.of(&service.image)?,
+        };
         by_service.insert(service.name.clone(), login.clone());
         by_image.insert(&service.image, login);
     }
@@ -97,7 +100,9 @@ fn image_lookups(
         let lookup = lookups.entry(service.image.clone()).or_default();
         lookup.login = logins.get(&service.name).cloned();
         lookup.is_pinned |= same_tag.is_some_and(|running| image::digest(&running).is_some());
-        if let Some(known) = known.filter(|_| lookup.service.is_empty()) {
+        if lookup.service.is_empty()
+            && let Some(known) = known
+        {
             lookup.service.clone_from(&known.id);
         }
     }

@@ -86,19 +86,17 @@ impl<'d> Requests<'d> {
         let mut spec = spec.clone();
         let id = |kind, name: &str| self.file_ids.get(&(kind, name.to_owned())).cloned().unwrap_or_default();
         let container = &mut spec.task.container;
-        container
-            .secrets
-            .iter_mut()
-            .for_each(|secret| secret.id = id(SecretOrConfigKind::Secret, &secret.name));
-        container
-            .configs
-            .iter_mut()
-            .for_each(|config| config.id = id(SecretOrConfigKind::Config, &config.name));
+        for secret in &mut container.secrets {
+            secret.id = id(SecretOrConfigKind::Secret, &secret.name);
+        }
+        for config in &mut container.configs {
+            config.id = id(SecretOrConfigKind::Config, &config.name);
+        }
         spec.to_json().to_string()
     }
 }
 
-/// The request has no request ID.
+/// Builds the request that updates a secret or config. The caller adds the request ID if it needs one.
 pub fn update_file(
     kind: SecretOrConfigKind,
     id: &str,
