@@ -31,7 +31,7 @@ pub struct Exchange {
     own_digest: Digest,
     is_initiator: bool,
     awaited: Awaited,
-    /// How many messages with all that the other side knows have come so far.
+    /// How many `AllKnown` messages have arrived so far.
     messages: u32,
 }
 
@@ -74,10 +74,10 @@ impl Exchange {
             return Err(Malformed);
         }
         match (&message.kind, self.awaited) {
-            (Kind::Digest(theirs), Awaited::Digest) if message.updates.is_empty() => {
-                let same = *theirs == self.own_digest;
-                self.awaited = if same { Awaited::Nothing } else { Awaited::AllKnown };
-                Ok(if self.is_initiator && !same { ToSend::AllKnown } else { ToSend::Nothing })
+            (Kind::Digest(peer_digest), Awaited::Digest) if message.updates.is_empty() => {
+                let digests_match = *peer_digest == self.own_digest;
+                self.awaited = if digests_match { Awaited::Nothing } else { Awaited::AllKnown };
+                Ok(if self.is_initiator && !digests_match { ToSend::AllKnown } else { ToSend::Nothing })
             }
             (Kind::AllKnown, Awaited::AllKnown) if self.messages < MAX_MESSAGES => {
                 self.messages += 1;

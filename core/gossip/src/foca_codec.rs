@@ -122,8 +122,9 @@ fn put_relay(code: u8, probe: u8, id: &MemberId, buf: &mut impl BufMut) {
 }
 
 fn get_id(buf: &mut impl Buf) -> Result<MemberId, Malformed> {
-    let mut number = || buf.try_get_u32().map_err(|_| Malformed);
-    Ok(MemberId { slot: number()?, run: number()? })
+    let slot = buf.try_get_u32().map_err(|_| Malformed)?;
+    let run = buf.try_get_u32().map_err(|_| Malformed)?;
+    Ok(MemberId { slot, run })
 }
 
 fn get_message(buf: &mut impl Buf) -> Result<Message<MemberId>, Malformed> {

@@ -47,8 +47,8 @@ pub struct Header {
     /// The last byte of the key's generation. That is enough to tell the keys apart: at most three are in use.
     pub key: u8,
     pub sender: Number,
-    /// The number of the run that the sender's daemon began last. The run in the sender's messages also rises when the
-    /// sender learns that it was declared dead; this number does not.
+    /// The run in which the sender's daemon started. Unlike the run in its messages, this number does not rise when
+    /// the sender learns that it was declared dead.
     pub boot: u32,
     pub counter: u64,
 }

@@ -87,8 +87,11 @@ impl Inbox {
     /// Sets the members whose frames are accepted. Members that stay keep their replay windows.
     pub fn admit(&mut self, members: impl IntoIterator<Item = Number>) {
         let mut known = core::mem::take(&mut self.senders);
-        let mut frames = |number: &Number| known.remove(number).unwrap_or_default();
-        self.senders = members.into_iter().filter(|n| *n != self.me).map(|n| (n, frames(&n))).collect();
+        for number in members {
+            if number != self.me {
+                self.senders.insert(number, known.remove(&number).unwrap_or_default());
+            }
+        }
     }
 
     /// # Errors
@@ -119,11 +122,15 @@ impl Inbox {
         // Counters begin at 1.
         let is_of_later_boot = header.boot > frames.boot && header.counter > 0;
         let is_new_in_this_boot = header.boot == frames.boot && frames.window.is_new(header.counter);
-        match (aead.knows(header.key), is_of_later_boot || is_new_in_this_boot) {
-            (false, _) => Err(Dropped::UnknownKey),
-            (true, false) => Err(Dropped::Replayed),
-            (true, true) if header.boot > self.latest_boot => Err(Dropped::BootInFuture),
-            (true, true) => Ok((header, sealed)),
+        let is_fresh = is_of_later_boot || is_new_in_this_boot;
+        if !aead.knows(header.key) {
+            Err(Dropped::UnknownKey)
+        } else if !is_fresh {
+            Err(Dropped::Replayed)
+        } else if header.boot > self.latest_boot {
+            Err(Dropped::BootInFuture)
+        } else {
+            Ok((header, sealed))
         }
     }
 }

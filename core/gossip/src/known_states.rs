@@ -39,12 +39,14 @@ impl KnownState {
     /// A later run wins. Within a run, "down" is final. Otherwise the higher incarnation wins, and in the same
     /// incarnation "suspect" wins over "alive".
     fn supersedes(&self, other: &Self) -> bool {
-        let within_run = |known: &Self| (known.incarnation, known.suspect);
-        match (self.run.cmp(&other.run), self.down, other.down) {
-            (order, ..) if order.is_ne() => order.is_gt(),
-            (_, _, true) => false,
-            (_, true, false) => true,
-            (_, false, false) => within_run(self) > within_run(other),
+        if self.run != other.run {
+            self.run > other.run
+        } else if other.down {
+            false
+        } else if self.down {
+            true
+        } else {
+            (self.incarnation, self.suspect) > (other.incarnation, other.suspect)
         }
     }
 
@@ -82,16 +84,16 @@ impl KnownStates {
     }
 
     /// True if foca does not know this yet.
-    pub(crate) fn is_news(&self, member: &Member<MemberId>) -> bool {
+    pub(crate) fn is_newer(&self, member: &Member<MemberId>) -> bool {
         self.get(member.id().slot).is_some_and(|known| KnownState::from_foca(member).supersedes(&known))
     }
 
     /// Updates the copy with an update that foca also gets, or already has.
     pub(crate) fn record(&mut self, member: &Member<MemberId>) {
         let known = KnownState::from_foca(member);
-        let place = usize::try_from(member.id().slot).ok().and_then(|slot| self.0.get_mut(slot));
-        if let Some(place) = place.filter(|place| known.supersedes(place)) {
-            *place = known;
+        let entry = usize::try_from(member.id().slot).ok().and_then(|slot| self.0.get_mut(slot));
+        if let Some(entry) = entry.filter(|entry| known.supersedes(entry)) {
+            *entry = known;
         }
     }
 }

@@ -115,12 +115,15 @@ impl Message {
         out.extend(self.incarnation.to_be_bytes());
         self.kind.encode(&mut out);
         // If there are more items than the count can express, the message does not fit into a frame either.
-        let updates = u16::try_from(self.updates.len()).unwrap_or(u16::MAX);
-        out.extend(updates.to_be_bytes());
-        self.updates.iter().take(updates.into()).for_each(|update| update.encode(&mut out));
-        let accusations = u8::try_from(self.accusations.len()).unwrap_or(u8::MAX);
-        out.push(accusations);
-        self.accusations.iter().take(accusations.into()).for_each(|accusation| accusation.encode(&mut out));
+        let update_count = u16::try_from(self.updates.len()).unwrap_or(u16::MAX);
+        out.extend(update_count.to_be_bytes());
+        self.updates.iter().take(update_count.into()).for_each(|update| update.encode(&mut out));
+        let accusation_count = u8::try_from(self.accusations.len()).unwrap_or(u8::MAX);
+        out.push(accusation_count);
+        self.accusations
+            .iter()
+            .take(accusation_count.into())
+            .for_each(|accusation| accusation.encode(&mut out));
         out
     }
 
@@ -131,10 +134,10 @@ impl Message {
         let code = rest.byte()?;
         let (run, incarnation) = (rest.u32()?, rest.u16()?);
         let kind = Kind::decode(code, &mut rest)?;
-        let updates = rest.u16()?;
-        let updates = rest.list(updates.into(), UPDATE_BYTES, Reader::update)?;
-        let accusations = rest.byte()?;
-        let accusations = rest.list(accusations.into(), ACCUSATION_BYTES, Reader::accusation)?;
+        let update_count = rest.u16()?;
+        let updates = rest.list(update_count.into(), UPDATE_BYTES, Reader::update)?;
+        let accusation_count = rest.byte()?;
+        let accusations = rest.list(accusation_count.into(), ACCUSATION_BYTES, Reader::accusation)?;
         if rest.0.is_empty() {
             Ok(Self { kind, run, incarnation, updates, accusations })
         } else {
@@ -283,10 +286,10 @@ impl Reader<'_> {
     fn list<T>(
         &mut self,
         count: usize,
-        each: usize,
+        item_bytes: usize,
         read: fn(&mut Self) -> Result<T, Malformed>,
     ) -> Result<Vec<T>, Malformed> {
-        if count.saturating_mul(each) > self.0.len() {
+        if count.saturating_mul(item_bytes) > self.0.len() {
             return Err(Malformed);
         }
         (0..count).map(|_| read(self)).collect()

@@ -64,15 +64,15 @@ impl Roster {
         let known = self.slot(&member.number);
         let Some(slot) = known.or_else(|| Slot::try_from(self.slots.len()).ok()) else { return };
         match usize::try_from(slot).ok().and_then(|slot| self.slots.get_mut(slot)) {
-            Some(place) => *place = Some(member),
+            Some(entry) => *entry = Some(member),
             None => self.slots.push(Some(member)),
         }
         self.by_number.insert(member.number, slot);
     }
 
     fn remove(&mut self, slot: Slot) {
-        let place = usize::try_from(slot).ok().and_then(|slot| self.slots.get_mut(slot));
-        if let Some(member) = place.and_then(Option::take) {
+        let entry = usize::try_from(slot).ok().and_then(|slot| self.slots.get_mut(slot));
+        if let Some(member) = entry.and_then(Option::take) {
             self.by_number.remove(&member.number);
         }
     }

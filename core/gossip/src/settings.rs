@@ -52,11 +52,11 @@ impl Default for Settings {
 
 /// The decimal logarithm, in thousandths.
 fn log10_milli(number: u64) -> u64 {
-    // The binary logarithm is `whole` plus `fraction`, which is in units of 2^-32.
-    // `rest` is the number divided by 2^whole: between 1 and 2, in units of 2^-64. Squaring it doubles its logarithm,
+    // The binary logarithm is `integer` plus `fraction`, which is in units of 2^-32.
+    // `rest` is the number divided by 2^integer: between 1 and 2, in units of 2^-64. Squaring it doubles its logarithm,
     // so the next bit of `fraction` is 1 if the square reaches 2.
-    let Some(whole) = number.checked_ilog2() else { return 0 };
-    let mut rest = (u128::from(number) << 64) >> whole;
+    let Some(integer) = number.checked_ilog2() else { return 0 };
+    let mut rest = (u128::from(number) << 64) >> integer;
     let mut fraction = 0_u64;
     for bit in 1..=20 {
         rest = (rest >> 32) * (rest >> 32);
@@ -65,7 +65,7 @@ fn log10_milli(number: u64) -> u64 {
             fraction |= 1 << (32 - bit);
         }
     }
-    let binary = (u64::from(whole) << 32) | fraction;
+    let binary = (u64::from(integer) << 32) | fraction;
     // log10(2) = 0.30103
     ((u128::from(binary) * 30_103 / 100) >> 32) as u64
 }
@@ -107,15 +107,15 @@ impl Settings {
     /// The timeout of a suspect that `others` members accuse besides this one.
     pub(crate) fn suspect_timeout_ms(&self, members: usize, others: usize) -> u64 {
         let scale = log10_milli(members as u64).max(1000);
-        let least = self.suspicion_factor * self.probe_period_ms * scale / 1000;
+        let shortest_ms = self.suspicion_factor * self.probe_period_ms * scale / 1000;
         let wanted = self.confirmations(members);
         if self.is_plain_swim() || others >= wanted {
-            return least;
+            return shortest_ms;
         }
-        let most = least * self.suspicion_max_factor;
-        // The timeout falls from `most` to `least` by log(others + 1) / log(wanted + 1). `part` is that, in thousandths.
+        let longest_ms = shortest_ms * self.suspicion_max_factor;
+        // The timeout falls from `longest_ms` to `shortest_ms` by log(others + 1) / log(wanted + 1). `part` is that, in thousandths.
         let part = log10_milli(others as u64 + 1) * 1000 / log10_milli(wanted as u64 + 1).max(1);
-        (most - (most - least) * part.min(1000) / 1000).max(least)
+        (longest_ms - (longest_ms - shortest_ms) * part.min(1000) / 1000).max(shortest_ms)
     }
 }
 

@@ -52,18 +52,18 @@ impl Suspicions {
     }
 
     fn sort_queue(&mut self) {
-        self.queue.sort_by_key(|(_, left)| core::cmp::Reverse(*left));
+        self.queue.sort_by_key(|(_, sends_left)| core::cmp::Reverse(*sends_left));
     }
 
-    /// Takes up to `most` accusations for one message. Those sent least often come first.
-    pub(crate) fn take_accusations(&mut self, most: usize) -> Vec<Accusation> {
+    /// Takes up to `limit` accusations for one message. Those sent least often come first.
+    pub(crate) fn take_accusations(&mut self, limit: usize) -> Vec<Accusation> {
         self.sort_queue();
-        let taken = self.queue.iter_mut().take(most).map(|(accusation, left)| {
-            *left = left.saturating_sub(1);
-            *accusation
-        });
-        let taken = taken.collect();
-        self.queue.retain(|(_, left)| *left > 0);
+        let mut taken = Vec::new();
+        for (accusation, sends_left) in self.queue.iter_mut().take(limit) {
+            *sends_left = sends_left.saturating_sub(1);
+            taken.push(*accusation);
+        }
+        self.queue.retain(|(_, sends_left)| *sends_left > 0);
         taken
     }
 

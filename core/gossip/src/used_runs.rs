@@ -34,7 +34,11 @@ impl UsedRuns {
         // If the limit is not known, assume a day after the last run, or after `least` if that is higher.
         let latest = latest.unwrap_or_else(|| last.max(least).saturating_add(MAX_AHEAD_S));
         let highest = self.0.iter().filter(|used| **used <= latest).max();
-        let mut run = highest.map_or(Some(0), |used| used.checked_add(1))?.max(least);
+        let next = match highest {
+            Some(used) => used.checked_add(1)?,
+            None => 0,
+        };
+        let mut run = next.max(least);
         while self.0.contains(&run) {
             run = run.checked_add(1)?;
         }

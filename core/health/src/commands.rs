@@ -1,7 +1,7 @@
-//! The commands that fixes name, each in a function of its own.
+//! Builds the shell commands that findings suggest as fixes, one function for each.
 //!
-//! `scripts/fixes.py` checks that an end-to-end test runs each of them, as `doctor` prints it, on the fault that it is for. So no other
-//! file of the checks writes a command into a fix. A word in capitals, such as MANAGER, is for the operator to replace.
+//! `scripts/fixes.py` checks that an end-to-end test runs each command, as `doctor` prints it, against the fault that it fixes.
+//! So no other file may write a command into a fix. A word in capitals, such as MANAGER, is for the operator to replace.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -68,11 +68,11 @@ pub fn forward_from(interface: &str) -> String {
 }
 
 pub fn loosen_reverse_path(interface: &str) -> String {
-    set_for_good(&setting(interface, "rp_filter"), 2)
+    set_persistently(&setting(interface, "rp_filter"), 2)
 }
 
 pub fn track_more_connections(limit: u64) -> String {
-    set_for_good("net.netfilter.nf_conntrack_max", limit)
+    set_persistently("net.netfilter.nf_conntrack_max", limit)
 }
 
 fn setting(interface: &str, name: &str) -> String {
@@ -83,13 +83,13 @@ fn setting(interface: &str, name: &str) -> String {
 
 /// `sysctl -w` prints what it has set in the form of the files that are read at boot. The files are read in
 /// the order of their names, and the last value applies.
-fn set_for_good(setting: &str, value: u64) -> String {
+fn set_persistently(setting: &str, value: u64) -> String {
     let file = format!("/etc/sysctl.d/zz-{}.conf", setting.replace('/', "."));
     format!("sysctl -w {}={value} >{}", quote(setting), quote(&file))
 }
 
-pub fn remount_writable(folder: &str) -> String {
-    format!("mount -o remount,rw \"$(findmnt -n -o TARGET -T {})\"", quote(folder))
+pub fn remount_writable(directory: &str) -> String {
+    format!("mount -o remount,rw \"$(findmnt -n -o TARGET -T {})\"", quote(directory))
 }
 
 pub fn share_mounts() -> String {
@@ -127,20 +127,20 @@ pub fn firewalld_accept(traffic: Traffic, addresses: &[IpNet]) -> String {
         }
         Traffic::Esp => Vec::from(["protocol value=esp".to_string()]),
     };
-    let one_family = |is_ipv4: bool| {
-        let addresses: Vec<IpNet> =
+    let mut rules = Vec::new();
+    for (family, is_ipv4) in [("ipv4", true), ("ipv6", false)] {
+        let of_family: Vec<IpNet> =
             addresses.iter().filter(|address| address.addr().is_ipv4() == is_ipv4).copied().collect();
-        let family = if is_ipv4 { "ipv4" } else { "ipv6" };
-        (!addresses.is_empty()).then(|| {
-            for_each(&addresses, |address| {
+        if of_family.is_empty() {
+            continue;
+        }
+        rules.push(for_each(&of_family, |address| {
                 let rule = |matches: &String| {
                     format!(" --add-rich-rule=\"rule priority=-1 family={family} source address={address} {matches} accept\"")
                 };
                 format!("firewall-cmd $o{}", matches.iter().map(rule).collect::<String>())
-            })
-        })
-    };
-    let rules: Vec<String> = [true, false].into_iter().filter_map(one_family).collect();
+}));
+    }
     format!("for o in '' --permanent; do {}; done", rules.join("; "))
 }
 

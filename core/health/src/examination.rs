@@ -8,8 +8,8 @@ use swarm_model::NodeState;
 
 /// The pause between two attempts.
 pub const ATTEMPT_PAUSE_MS: u64 = 300;
-/// Time for a node to show that it is there. It runs its checks only after that, so they may take longer than anybody
-/// should wait for a dead host.
+/// The time in which a node must acknowledge a request. Its checks run afterward and have their own, longer limit,
+/// so that nobody waits that long for a dead host.
 pub const PRESENCE_MS: u64 = 2_000;
 /// Time for the checks of a node. They need less than two seconds if nothing is wrong, and about four to tell packets
 /// that are lost from a busy host.
@@ -17,7 +17,8 @@ pub const CHECKS_MS: u64 = 6_000;
 /// How long the manager keeps asking a node that gossip also suspects or considers dead. The restart of a
 /// daemon takes less. An attempt to ask a dead host takes longer, so there is no second one.
 const DOUBTED_MS: u64 = 2_300;
-/// How long other nodes are asked. They find another manager within this time.
+/// How long the manager keeps asking a node that gossip considers alive.
+/// Such a node finds another manager within this time.
 const ALIVE_MS: u64 = 6_000;
 
 /// The facts about a node that did not answer an attempt.
@@ -58,12 +59,12 @@ impl Unanswered {
             Some(NodeState::Down) => self.is_known_dead,
             Some(NodeState::Pending | NodeState::Disconnected) | None => return AfterSilence::Absent,
         };
-        let patience_ms = if self.is_doubted { DOUBTED_MS } else { ALIVE_MS };
+        let timeout_ms = if self.is_doubted { DOUBTED_MS } else { ALIVE_MS };
         if is_dead {
             AfterSilence::Dead
         } else if self.lacks_quorum && !self.is_manager {
             AfterSilence::WithoutManager
-        } else if self.asked_ms >= patience_ms {
+        } else if self.asked_ms >= timeout_ms {
             AfterSilence::Silent
         } else {
             AfterSilence::AskAgain

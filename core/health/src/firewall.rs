@@ -16,7 +16,7 @@ use core::net::IpAddr;
 use ipnet::IpNet;
 
 /// A text names at most this many nodes. Its commands have the addresses of all.
-const NAMED: usize = 4;
+const MAX_NAMED: usize = 4;
 /// The maximum number of addresses in a command. Once these are let through, the next examination names the others.
 const MAX_ADDRESSES: usize = 32;
 
@@ -45,14 +45,14 @@ pub(crate) fn let_out(on: &str, port: u16, (to, addr): (&str, IpAddr)) -> String
 }
 
 /// The fix if a firewall drops encrypted packets between two hosts, or the pings in them that test the keys.
-pub(crate) fn accept_esp(one: (&str, IpAddr), two: (&str, IpAddr)) -> String {
+pub(crate) fn accept_esp(first: (&str, IpAddr), second: (&str, IpAddr)) -> String {
     let accept = |(on, _): (&str, IpAddr), (from, from_addr): (&str, IpAddr)| Opening {
         direction: Direction::In,
         traffic: Traffic::Esp,
         on: on.into(),
         peer: (from.into(), from_addr),
     };
-    fix(&[accept(one, two), accept(two, one)])
+    fix(&[accept(first, second), accept(second, first)])
 }
 
 /// Joins these fixes into one that lets the same packets through. `None` if one of them is not about a firewall.
@@ -77,9 +77,9 @@ fn fix(openings: &[Opening]) -> String {
     }
     let sentence =
         |((direction, traffic, peers), on): (&(Direction, Traffic, BTreeSet<&Peer>), &Vec<&str>)| {
-            let on = name_some(on.iter().copied(), NAMED);
+            let on = name_some(on.iter().copied(), MAX_NAMED);
             let names: Vec<String> = peers.iter().map(|peer| name(peer)).collect();
-            let names = name_some(names.iter().map(String::as_str), NAMED);
+            let names = name_some(names.iter().map(String::as_str), MAX_NAMED);
             let addresses = exact_subnets(peers.iter().map(|(_, addr)| *addr));
             let commands =
                 commands(*direction, *traffic, addresses.get(..MAX_ADDRESSES).unwrap_or(&addresses));
@@ -88,7 +88,7 @@ fn fix(openings: &[Opening]) -> String {
                 Direction::Out => format!("Let {traffic} out on {on} to {names}: {commands}"),
             }
         };
-    let mut sentences: Vec<String> = hosts.iter().take(NAMED).map(sentence).collect();
+    let mut sentences: Vec<String> = hosts.iter().take(MAX_NAMED).map(sentence).collect();
     if openings.iter().any(|opening| opening.direction == Direction::In) {
         sentences
             .push("If that does not help, the sending host or something between the hosts drops them".into());
@@ -133,17 +133,20 @@ fn exact_subnets(addresses: impl Iterator<Item = IpAddr>) -> Vec<IpNet> {
 }
 
 impl Opening {
-    /// Reads what a fix lets through. `None` if the fix is about something else, or names some hosts by their number only.
+    /// Reads what a fix lets through. `None` if the fix is about something else, or abbreviates a list of hosts ("and 5 more").
     fn parse_all(fix: &str) -> Option<Vec<Self>> {
-        let begins =
-            [("Accept ", Direction::In, " on ", " from "), ("Let ", Direction::Out, " out on ", " to ")];
-        let begun = begins.iter().find(|(begin, ..)| fix.starts_with(begin))?;
-        let (begin, direction, on, peers) = *begun;
+        let (prefix, direction, before_hosts, before_peers) = if fix.starts_with("Accept ") {
+            ("Accept ", Direction::In, " on ", " from ")
+        } else if fix.starts_with("Let ") {
+            ("Let ", Direction::Out, " out on ", " to ")
+        } else {
+            return None;
+        };
         let mut all = Vec::new();
-        for sentence in fix.split(begin).skip(1) {
+        for sentence in fix.split(prefix).skip(1) {
             let (head, _) = sentence.split_once(": ")?;
             let (traffic, rest) = Traffic::parse(head)?;
-            let (hosts, others) = rest.strip_prefix(on)?.split_once(peers)?;
+            let (hosts, others) = rest.strip_prefix(before_hosts)?.split_once(before_peers)?;
             for host in names(hosts) {
                 for other in names(others) {
                     all.push(Self { direction, traffic, on: host.into(), peer: parse_peer(other)? });

@@ -27,14 +27,18 @@ pub struct NoSession<'a> {
     pub is_refused: bool,
 }
 
-/// `trouble`: why the node cannot renew its certificate, as it tells its managers. Empty if it can.
-pub fn check_membership(node: &NodeRef, no_session: Option<&NoSession<'_>>, trouble: &str) -> Vec<Finding> {
+/// `renewal_error`: why the node cannot renew its certificate, as it tells its managers. Empty if it can.
+pub fn check_membership(
+    node: &NodeRef,
+    no_session: Option<&NoSession<'_>>,
+    renewal_error: &str,
+) -> Vec<Finding> {
     let is_certain = |missing: &&NoSession<'_>| missing.is_confirmed || missing.lasts_ms >= SESSION_MS;
     let lasting = no_session.filter(is_certain);
     lasting
         .map(|missing| without_session(node, missing))
         .into_iter()
-        .chain(node_trouble(node, trouble))
+        .chain(renewal_failure(node, renewal_error))
         .collect()
 }
 
@@ -58,7 +62,7 @@ fn without_session(node: &NodeRef, missing: &NoSession<'_>) -> Finding {
 }
 
 /// The finding for a node that cannot renew its certificate. `sentence` is the reason that it reports; empty: no finding.
-pub(crate) fn node_trouble(node: &NodeRef, sentence: &str) -> Option<Finding> {
+pub(crate) fn renewal_failure(node: &NodeRef, sentence: &str) -> Option<Finding> {
     let host = &node.hostname;
     (!sentence.is_empty()).then(|| Finding {
         what: format!("{host} reports: {}.", sentence.trim_end_matches('.')),

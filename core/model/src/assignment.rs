@@ -164,7 +164,7 @@ impl NodeAssignment {
     /// Applies the next message. On a gap nothing is changed.
     pub fn apply(&mut self, assignment: Assignment) -> Result<(), RevisionGapError> {
         match assignment {
-            Assignment::Complete(whole) => *self = whole,
+            Assignment::Complete(complete) => *self = complete,
             Assignment::Incremental { applies_to, results_in, changes } => {
                 if applies_to != self.revision || results_in <= applies_to {
                     return Err(RevisionGapError { held: self.revision, applies_to, results_in });

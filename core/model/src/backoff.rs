@@ -6,7 +6,7 @@ const FIRST: Duration = Duration::from_millis(50);
 const LONGEST: Duration = Duration::from_millis(1000);
 /// In a large cluster, the maximum wait is this much per node. Managers can do about a thousand handshakes a second. With more
 /// attempts than that, none would succeed.
-const LONGEST_FOR_EACH: Duration = Duration::from_millis(1);
+const LONGEST_PER_NODE: Duration = Duration::from_millis(1);
 
 /// The wait grows from 50 ms to 1 s, or longer in clusters of over a thousand nodes. The actual wait is a random time between half of that and
 /// the whole, so that workers that have lost a manager together do not all come back at once. After a session that worked, the next manager
@@ -28,11 +28,11 @@ impl Backoff {
 
     /// The wait after a failed attempt. `nodes`: the size of the cluster. `random` is any number.
     pub fn next_wait(&mut self, nodes: usize, random: u32) -> Duration {
-        let longest = LONGEST_FOR_EACH.saturating_mul(u32::try_from(nodes).unwrap_or(u32::MAX)).max(LONGEST);
+        let longest = LONGEST_PER_NODE.saturating_mul(u32::try_from(nodes).unwrap_or(u32::MAX)).max(LONGEST);
         // The wait doubles with each failure, at most ten times.
-        let whole = FIRST.saturating_mul(1 << self.failures.min(10)).min(longest);
+        let ceiling = FIRST.saturating_mul(1 << self.failures.min(10)).min(longest);
         self.failures = self.failures.saturating_add(1);
-        whole / 2 + (whole / 2).mul_f64(f64::from(random) / f64::from(u32::MAX))
+        ceiling / 2 + (ceiling / 2).mul_f64(f64::from(random) / f64::from(u32::MAX))
     }
 }
 

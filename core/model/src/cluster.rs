@@ -149,8 +149,8 @@ impl ClusterSettings {
         self.heartbeat_ms.max(nodes as u64 * 1_000 / MAX_IN_A_SECOND)
     }
 
-    /// Checks settings that an operator asks for. Stricter than `check`, which `apply` uses because existing clusters may have values
-    /// beyond these bounds and it must decide as older managers do.
+    /// Checks settings that an operator asks for. This is stricter than `check`. `apply` uses only `check`, because it must
+    /// decide as older managers do, and existing clusters may have values beyond these bounds.
     pub fn check_requested(&self) -> Result<(), SettingsError> {
         if self.snapshot_interval > 1_000_000 {
             return Err(SettingsError::SnapshotInterval);

@@ -122,12 +122,12 @@ impl Endpoint {
 
     /// True if both have a name or alias in common. Such endpoints belong to one service.
     pub fn shares_name(&self, other: &Self) -> bool {
-        self.names().any(|name| other.names().any(|theirs| theirs == name))
+        self.names().any(|name| other.names().any(|other_name| other_name == name))
     }
 
     /// True for its own addresses and for those of its aliases.
     pub fn has_address(&self, ip: IpAddr) -> bool {
-        self.ips().any(|held| held == ip) || self.virtuals.iter().any(|one| one.ip == ip)
+        self.ips().any(|held| held == ip) || self.virtuals.iter().any(|address| address.ip == ip)
     }
 
     pub fn ipv4(&self) -> Option<IpAddr> {

@@ -120,14 +120,14 @@ impl Lineage {
 
     /// Why a node of this lineage must ignore a node of the lineage `other`; `None` if it need not.
     pub fn refusal(&self, other: &Self) -> Option<String> {
-        let (own, theirs) = (self.epoch, other.epoch);
+        let (own, other_epoch) = (self.epoch, other.epoch);
         match self.relation_to(other) {
             LineageRelation::Same | LineageRelation::Later => None,
             LineageRelation::Past => Some(format!(
-                "it belongs to an earlier epoch of this cluster: it is at epoch {theirs}, the cluster is at {own}"
+                "it belongs to an earlier epoch of this cluster: it is at epoch {other_epoch}, the cluster is at {own}"
             )),
             LineageRelation::OtherBranch => Some(format!(
-                "it belongs to another branch of this cluster: it is at epoch {theirs}, this node is at {own}, and \
+                "it belongs to another branch of this cluster: it is at epoch {other_epoch}, this node is at {own}, and \
                  each continued without the other. {BRANCH_ADVICE}"
             )),
         }

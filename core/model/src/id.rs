@@ -35,8 +35,8 @@ impl<K> Id<K> {
         let mut text = [b'0'; ID_LEN];
         for digit in text.iter_mut().rev() {
             *digit = match (number % 36) as u8 {
-                ten_or_more @ 10.. => b'a' + (ten_or_more - 10),
-                less => b'0' + less,
+                value @ 10.. => b'a' + (value - 10),
+                value => b'0' + value,
             };
             number /= 36;
         }
@@ -59,7 +59,7 @@ impl<K> Id<K> {
 
     /// The first characters as a number that is ordered like them. Ids are random, so it nearly always decides which of two is
     /// greater, and costs much less than comparing texts.
-    fn beginning(&self) -> u64 {
+    fn prefix_key(&self) -> u64 {
         self.text.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
     }
 
@@ -100,7 +100,7 @@ impl<K> PartialOrd for Id<K> {
 }
 impl<K> Ord for Id<K> {
     fn cmp(&self, other: &Self) -> core::cmp::Ordering {
-        self.beginning().cmp(&other.beginning()).then_with(|| self.text.cmp(&other.text))
+        self.prefix_key().cmp(&other.prefix_key()).then_with(|| self.text.cmp(&other.text))
     }
 }
 impl<K> core::hash::Hash for Id<K> {

@@ -19,10 +19,12 @@ pub fn log_line_for_terminal(line: &[u8]) -> String {
     for chunk in line.utf8_chunks() {
         let mut rest = chunk.valid().chars();
         while let Some(character) = rest.next() {
-            match (character == '\u{1b}').then(|| split_sgr(rest.as_str())).flatten() {
+            let sgr = if character == '\u{1b}' { split_sgr(rest.as_str()) } else { None };
+            match sgr {
                 Some((parameters, after)) => {
                     shown.extend(["\u{1b}[", parameters, "m"]);
-                    (rest, has_style) = (after.chars(), true);
+                    rest = after.chars();
+                    has_style = true;
                 }
                 None if character != '\t' && is_control_character(character) => {
                     shown.extend(character.escape_default());

@@ -58,9 +58,9 @@ impl SecretForm {
 
     /// All secrets of this kind in the text, each once.
     fn find_all(&self, text: &str) -> Vec<String> {
-        let places = text.match_indices(self.prefix).filter_map(|(at, _)| text.get(at..));
+        let starts = text.match_indices(self.prefix).filter_map(|(at, _)| text.get(at..));
         let mut found = Vec::new();
-        for secret in places.map(|text| self.read_secret(text)) {
+        for secret in starts.map(|text| self.read_secret(text)) {
             if !found.contains(&secret) {
                 found.push(secret);
             }
@@ -84,20 +84,21 @@ impl SecretForm {
     /// length.
     fn read_secret(&self, text: &str) -> String {
         let (first, mut rest) = self.split_secret(text);
-        let mut whole = String::with_capacity(self.length);
-        whole.push_str(first);
-        while whole.len() < self.length {
+        let mut secret = String::with_capacity(self.length);
+        secret.push_str(first);
+        while secret.len() < self.length {
             let next_line = rest.trim_start();
-            let is_broken = rest.strip_suffix(next_line).is_some_and(|blanks| blanks.contains(['\n', '\r']));
+            let is_on_new_line =
+                rest.strip_suffix(next_line).is_some_and(|blanks| blanks.contains(['\n', '\r']));
             let (next, after) = self.split_secret(next_line);
             let is_word = after.chars().next().is_none_or(|c| c.is_whitespace() || is_quote(c));
-            if !is_broken || !is_word || next.is_empty() || whole.len() + next.len() > self.length {
+            if !is_on_new_line || !is_word || next.is_empty() || secret.len() + next.len() > self.length {
                 return first.to_string();
             }
-            whole.push_str(next);
+            secret.push_str(next);
             rest = after;
         }
-        whole
+        secret
     }
 
     /// Splits a text before the first character that such a secret cannot have.

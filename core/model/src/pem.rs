@@ -36,17 +36,21 @@ pub fn blocks(pem: &str) -> impl Iterator<Item = Result<Block<'_>, UnterminatedB
         let (label, after) = begun.split_once("-----").unwrap_or((begun, ""));
         // Neither base64 nor the headers of an encrypted key contain five dashes.
         let body = after.find("-----").and_then(|at| after.split_at_checked(at));
-        let ended = body.and_then(|(body, tail)| {
+        let terminated = body.and_then(|(body, tail)| {
             let tail = tail.strip_prefix("-----END ")?.strip_prefix(label)?.strip_prefix("-----")?;
             Some((body, tail))
         });
-        let (block, left) = match ended {
-            Some((body, tail)) => (Ok(Block { label, body }), tail),
-            // Continue right after the `BEGIN` line: the next block may begin before this one has ended.
-            None => (Err(UnterminatedBlock { label }), after),
-        };
-        rest = left;
-        Some(block)
+        match terminated {
+            Some((body, tail)) => {
+                rest = tail;
+                Some(Ok(Block { label, body }))
+            }
+            None => {
+                // Continue right after the `BEGIN` line: the next block may begin before this one has ended.
+                rest = after;
+                Some(Err(UnterminatedBlock { label }))
+            }
+        }
     })
 }
 

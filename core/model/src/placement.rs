@@ -145,9 +145,9 @@ impl FromStr for Constraint {
 
     fn from_str(given: &str) -> Result<Self, ConstraintError> {
         let error = |expected| ConstraintError { given: shorten(given), expected };
-        let at = |sign: &str| given.find(sign).map(|at| (at, sign.len()));
+        let find = |sign: &str| given.find(sign).map(|at| (at, sign.len()));
         // If the text contains both operators, the first one is the comparison.
-        let (comparison, (at, length)) = match (at("=="), at("!=")) {
+        let (comparison, (at, length)) = match (find("=="), find("!=")) {
             (Some(equal), Some(not_equal)) if not_equal.0 < equal.0 => (Comparison::NotEqual, not_equal),
             (Some(equal), _) => (Comparison::Equal, equal),
             (None, Some(not_equal)) => (Comparison::NotEqual, not_equal),

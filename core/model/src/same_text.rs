@@ -5,23 +5,23 @@ use core::cmp::Ordering;
 use unicode_normalization::UnicodeNormalization;
 
 /// Orders two texts. Case, spaces at the ends and the way in which letters with accents are encoded make no difference.
-pub fn compare_texts(one: &str, other: &str) -> Ordering {
-    let (one, other) = (one.trim(), other.trim());
-    if one.is_ascii() && other.is_ascii() {
-        return one
+pub fn compare_texts(left: &str, right: &str) -> Ordering {
+    let (left, right) = (left.trim(), right.trim());
+    if left.is_ascii() && right.is_ascii() {
+        return left
             .bytes()
             .map(|c| c.to_ascii_lowercase())
-            .cmp(other.bytes().map(|c| c.to_ascii_lowercase()));
+            .cmp(right.bytes().map(|c| c.to_ascii_lowercase()));
     }
     // Converting to upper case first makes ß equal to ss.
     let folded = |text: &str| {
         text.nfkc().flat_map(char::to_uppercase).flat_map(char::to_lowercase).nfkc().collect::<String>()
     };
-    folded(one).cmp(&folded(other))
+    folded(left).cmp(&folded(right))
 }
 
-pub fn is_same_text(one: &str, other: &str) -> bool {
-    compare_texts(one, other) == Ordering::Equal
+pub fn is_same_text(left: &str, right: &str) -> bool {
+    compare_texts(left, right) == Ordering::Equal
 }
 
 #[cfg(test)]

@@ -28,9 +28,8 @@ pub fn is_reserved(subnet: &Subnet, ip: IpAddr) -> bool {
 pub fn first_free(subnet: &Subnet, last: Option<IpAddr>, free: &dyn Fn(IpAddr) -> bool) -> Option<IpAddr> {
     let (first, end) = bounds(&subnet.ip_range.unwrap_or(subnet.cidr));
     let ipv4 = subnet.cidr.addr().is_ipv4();
-    let behind =
-        last.map(number_of).filter(|last| (first..end).contains(last)).map_or(first, |last| last + 1);
-    let candidates = (behind..=end).chain(first..behind);
+    let start = last.map(number_of).filter(|last| (first..end).contains(last)).map_or(first, |last| last + 1);
+    let candidates = (start..=end).chain(first..start);
     candidates.filter_map(|number| address(number, ipv4)).find(|ip| free(*ip))
 }
 

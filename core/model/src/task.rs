@@ -52,7 +52,7 @@ pub struct Task {
     /// `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_held: bool,
-    /// True if it was placed to replace a server with another container. It then has to keep running too.
+    /// True if it replaces a long-running task (a server) that had another container. It must then keep running too.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub replaces_server: bool,
     /// The attempts of earlier tasks in its slot that count against the limit of the restart policy.

@@ -19,12 +19,15 @@ impl Gossip {
     pub fn ask(&mut self, now: u64, of: &Number) -> Vec<Effect> {
         self.advance_clock(now);
         let member = self.roster.other_slot(of).and_then(|slot| self.roster.member(slot)).copied();
-        member.into_iter().for_each(|member| self.send_message(&member, Kind::Ping(OUT_OF_TURN), Vec::new()));
+        if let Some(member) = member {
+            self.send_message(&member, Kind::Ping(OUT_OF_TURN), Vec::new());
+        }
         core::mem::take(&mut self.effects)
     }
 
     pub(super) fn report_contact(&mut self, of: Number, kind: &Kind) {
-        let (asks, answers) = (*kind == Kind::Ping(OUT_OF_TURN), *kind == Kind::Ack(OUT_OF_TURN));
+        let asks = *kind == Kind::Ping(OUT_OF_TURN);
+        let answers = *kind == Kind::Ack(OUT_OF_TURN);
         self.effects.push(Effect::Heard { of, asks, answers });
     }
 }

@@ -50,25 +50,25 @@ impl Gossip {
 
     pub(super) fn record_answer(&mut self, message: &FocaMessage<MemberId>, src: Slot) {
         let Some(probe) = self.probe.as_mut().filter(|probe| !probe.answered) else { return };
-        let (number, of) = match message {
+        let (number, responder) = match message {
             FocaMessage::Ack(number) => (*number, src),
             FocaMessage::ForwardedAck { origin, probe_number } => (*probe_number, origin.slot),
             _ => return,
         };
-        if (number, of) == (probe.number, probe.slot) {
+        if (number, responder) == (probe.number, probe.slot) {
             probe.answered = true;
-            if let (FocaMessage::Ack(_), Some(member)) = (message, self.roster.member(of)) {
+            if let (FocaMessage::Ack(_), Some(member)) = (message, self.roster.member(responder)) {
                 self.effects.push(Effect::Answer { of: member.number });
             }
         }
     }
 
-    /// If another member suspects this one, this one was slow to respond. That raises `awareness` once for each
-    /// incarnation: `counted_suspicions` is the first incarnation that has not raised it yet.
+    /// If another member suspects this one, this one was slow to respond. That raises `awareness` at most once for
+    /// each incarnation.
     pub(super) fn count_own_suspicion(&mut self, member: &Member<MemberId>) {
         let is_self_suspected = member.id() == self.foca.identity() && member.state() == State::Suspect;
-        if is_self_suspected && member.incarnation() >= self.counted_suspicions {
-            self.counted_suspicions = member.incarnation().saturating_add(1);
+        if is_self_suspected && member.incarnation() >= self.first_uncounted_incarnation {
+            self.first_uncounted_incarnation = member.incarnation().saturating_add(1);
             self.change_awareness(1);
         }
     }

@@ -42,7 +42,7 @@ struct Watched {
     /// Fires when the next heartbeat, or the response to a probe, is overdue.
     timer: TimerKey,
     /// A probe waits for its response.
-    is_asked: bool,
+    is_probed: bool,
     /// How many probes the member has answered since its last heartbeat.
     answers: u8,
 }
@@ -81,13 +81,13 @@ impl Gossip {
         let watched = self.heartbeats.watched.get(&slot);
         let answers = match watched {
             _ if is_heartbeat => 0,
-            Some(watched) if watched.is_asked => watched.answers + 1,
+            Some(watched) if watched.is_probed => watched.answers + 1,
             Some(_) | None => return,
         };
         self.stop_watching(slot);
         if answers < MAX_ANSWERS && !self.settings.is_plain_swim() {
             let timer = self.start_timer(PERIOD_MS + LATE_MS, TimerEvent::HeartbeatOverdue(slot));
-            self.heartbeats.watched.insert(slot, Watched { timer, is_asked: false, answers });
+            self.heartbeats.watched.insert(slot, Watched { timer, is_probed: false, answers });
         }
     }
 
@@ -103,12 +103,15 @@ impl Gossip {
         let (Some(member), Some(known)) = (self.roster.member(slot).copied(), self.known.get(slot)) else {
             return;
         };
-        let warning = Member::new(MemberId { slot, run: known.run }, known.incarnation, known.state());
-        let warning = self.roster.wire_update(&warning).filter(|_| known.state() == State::Suspect);
-        self.send_message(&member, Kind::Ping(OUT_OF_TURN), warning.into_iter().collect());
+        let mut updates = Vec::new();
+        if known.state() == State::Suspect {
+            let suspect = Member::new(MemberId { slot, run: known.run }, known.incarnation, State::Suspect);
+            updates.extend(self.roster.wire_update(&suspect));
+        }
+        self.send_message(&member, Kind::Ping(OUT_OF_TURN), updates);
         let answers = self.heartbeats.watched.get(&slot).map_or(0, |watched| watched.answers);
         let timer = self.start_timer(ANSWER_MS, TimerEvent::AnswerOverdue(slot));
-        self.heartbeats.watched.insert(slot, Watched { timer, is_asked: true, answers });
+        self.heartbeats.watched.insert(slot, Watched { timer, is_probed: true, answers });
     }
 
     /// Tells everybody that a silent member is suspected. If another update has cleared the member since the last time,
@@ -120,7 +123,7 @@ impl Gossip {
         };
         if known.state() == State::Alive {
             let suspect = Member::new(MemberId { slot, run: known.run }, known.incarnation, State::Suspect);
-            self.apply_news(suspect, output);
+            self.apply_update(suspect, output);
             self.update_suspicion(slot);
             let _ = self.foca.gossip(&mut *output);
         }

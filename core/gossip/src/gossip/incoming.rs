@@ -24,12 +24,12 @@ impl Gossip {
     /// If it is not a valid message, or not one that is sent as a datagram. An error changes nothing.
     pub fn receive(&mut self, now: u64, from: Number, bytes: &[u8]) -> Result<Vec<Effect>, Malformed> {
         let message = Message::decode(bytes)?;
-        let src =
+        let slot =
             self.roster.other_slot(&from).filter(|_| self.is_plausible_run(message.run)).ok_or(Malformed)?;
         let foca_message = self.roster.foca_message(&message.kind).ok_or(Malformed)?;
         self.advance_clock(now);
         self.report_contact(from, &message.kind);
-        let src = MemberId { slot: src, run: message.run };
+        let src = MemberId { slot, run: message.run };
         self.record_answer(&foca_message, src.slot);
         self.watch_heartbeat(src.slot, message.kind == Kind::Heartbeat);
         self.report_later_run(&message);
@@ -41,10 +41,10 @@ impl Gossip {
         };
         let is_for_current_run = run_declared_dead.is_none_or(|run| run == self.foca.identity().run);
         let members = match is_for_current_run {
-            true => self.accepted_news(&message.updates, src),
+            true => self.accepted_updates(&message.updates, src),
             false => Vec::new(),
         };
-        members.iter().for_each(|member| self.apply_news(member.clone(), &mut output));
+        members.iter().for_each(|member| self.apply_update(member.clone(), &mut output));
         // A message for an earlier run of this member is answered as if it were for the current run. An update about this
         // member's death applies only to the run that it names.
         let dst = run_declared_dead.map_or(*self.foca.identity(), |run| MemberId { slot: ME, run });
@@ -53,15 +53,15 @@ impl Gossip {
         let _ = self.foca.handle_data(&foca_codec::encode_packet(&header, &[])?, &mut output);
         let suspected =
             members.iter().filter(|member| member.state() == State::Suspect).map(|member| member.id().slot);
-        let heard = members.iter().map(|member| member.id().slot).chain([src.slot]);
-        self.update_suspicions(suspected, heard);
+        let mentioned = members.iter().map(|member| member.id().slot).chain([src.slot]);
+        self.update_suspicions(suspected, mentioned);
         message.accusations.iter().for_each(|accusation| self.receive_accusation(accusation, &mut output));
-        Ok(self.carry_out(output))
+        Ok(self.apply_foca_output(output))
     }
 
     /// The updates in a message that this member takes into account. Updates from a member that it considers dead, or from an
     /// earlier run of a member, are ignored. An update saying that this member itself is suspected raises its `awareness`.
-    pub(super) fn accepted_news(&mut self, updates: &[Update], src: MemberId) -> Vec<Member<MemberId>> {
+    pub(super) fn accepted_updates(&mut self, updates: &[Update], src: MemberId) -> Vec<Member<MemberId>> {
         let is_current = |known: &KnownState| known.run == src.run && known.state() != State::Down;
         if !self.known.get(src.slot).is_some_and(|known| is_current(&known)) {
             return Vec::new();
@@ -74,23 +74,23 @@ impl Gossip {
 
     /// Notes that the sender of a message is alive, in the run it names.
     pub(super) fn record_sender_alive(&mut self, src: MemberId, incarnation: u16, output: &mut FocaOutput) {
-        let news = Member::new(src, incarnation, State::Alive);
+        let update = Member::new(src, incarnation, State::Alive);
         // Run 0 means that the member is known only from the roster.
         match self.known.get(src.slot).is_some_and(|known| known.run == 0) {
-            true => self.apply_first_news(news, output),
-            false => self.apply_news(news, output),
+            true => self.apply_first_update(update, output),
+            false => self.apply_update(update, output),
         }
     }
 
-    /// Updates the suspicions after a message: of the members that it called suspect (`suspected`), and of those
-    /// already suspected that it came from or mentioned (`heard`).
+    /// Updates the suspicions after a message. `suspected`: the members that the message calls suspect. `mentioned`:
+    /// its sender and all members in its updates; these are updated only if they are suspected already.
     pub(super) fn update_suspicions(
         &mut self,
         suspected: impl Iterator<Item = Slot>,
-        heard: impl Iterator<Item = Slot>,
+        mentioned: impl Iterator<Item = Slot>,
     ) {
-        let watched = heard.filter(|slot| self.suspicions.by_slot.contains_key(slot));
-        let slots: BTreeSet<Slot> = suspected.chain(watched).filter(|slot| *slot != ME).collect();
+        let already_suspected = mentioned.filter(|slot| self.suspicions.by_slot.contains_key(slot));
+        let slots: BTreeSet<Slot> = suspected.chain(already_suspected).filter(|slot| *slot != ME).collect();
         slots.into_iter().for_each(|slot| self.update_suspicion(slot));
     }
 }

@@ -14,14 +14,15 @@ impl Gossip {
     /// address that the managers list for this node, so a copy at another address gets none, and does not begin a
     /// later run in its turn.
     pub(super) fn report_later_run(&mut self, message: &Message) {
-        let own = self.foca.identity().run;
-        let of_us =
+        let own_run = self.foca.identity().run;
+        let own_updates =
             message.updates.iter().filter(|update| self.roster.slot(&update.member.number) == Some(ME));
-        let reported = of_us.map(|update| update.member.run).chain(match message.kind {
+        let run_declared_dead = match message.kind {
             Kind::TurnUndead(run) => Some(run),
             _ => None,
-        });
-        let latest = reported.filter(|run| *run > own && self.is_plausible_run(*run)).max();
+        };
+        let reported_runs = own_updates.map(|update| update.member.run).chain(run_declared_dead);
+        let latest = reported_runs.filter(|run| *run > own_run && self.is_plausible_run(*run)).max();
         self.effects.extend(latest.map(|run| Effect::LaterRun { run }));
     }
 
@@ -33,7 +34,7 @@ impl Gossip {
         let _ = self.foca.change_identity(MemberId { slot: ME, run }, &mut output);
         // foca now considers itself disconnected. Without this call it would probe nobody until a message arrives.
         let _ = self.foca.apply_many(core::iter::empty(), false, &mut output);
-        (self.counted_suspicions, self.incarnation) = (0, 0);
-        self.carry_out(output)
+        (self.first_uncounted_incarnation, self.incarnation) = (0, 0);
+        self.apply_foca_output(output)
     }
 }

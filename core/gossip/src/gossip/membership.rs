@@ -30,15 +30,15 @@ impl Gossip {
         gone.into_iter().for_each(|(_, slot)| self.remove_member(slot, &before, &mut output));
         self.known.grow(roster.slot_count());
         let is_new = |slot: &Slot| before.member(*slot).is_none();
-        let new: Vec<Slot> = self.roster.others().map(|(_, slot)| slot).filter(is_new).collect();
-        self.unheard_members += new.len();
+        let new_slots: Vec<Slot> = self.roster.others().map(|(_, slot)| slot).filter(is_new).collect();
+        self.unheard_members += new_slots.len();
         let _ = self.foca.set_config(self.settings.foca_config(roster.member_count().max(1)));
-        let new = new.into_iter().map(|slot| Member::alive(MemberId { slot, run: 0 }));
-        let _ = self.foca.apply_many(new, false, &mut output);
+        let new_members = new_slots.into_iter().map(|slot| Member::alive(MemberId { slot, run: 0 }));
+        let _ = self.foca.apply_many(new_members, false, &mut output);
         if !self.knows_most_members() {
             self.exchange_soon();
         }
-        self.carry_out(output)
+        self.apply_foca_output(output)
     }
 
     fn remove_member(&mut self, slot: Slot, before: &Roster, output: &mut FocaOutput) {
@@ -59,24 +59,26 @@ impl Gossip {
         if let Some(key) = self.reported_dead.remove(&slot) {
             self.timers.remove(&key);
         }
-        self.unheard_members = self.unheard_members.saturating_sub(usize::from(known.run == 0));
+        if known.run == 0 {
+            self.unheard_members = self.unheard_members.saturating_sub(1);
+        }
     }
 
     /// Gives an update to foca, which passes it on to other members. Does nothing if foca knows the update already.
-    pub(super) fn apply_news(&mut self, news: Member<MemberId>, output: &mut FocaOutput) {
-        self.give_to_foca(news, true, output);
+    pub(super) fn apply_update(&mut self, update: Member<MemberId>, output: &mut FocaOutput) {
+        self.give_to_foca(update, true, output);
     }
 
-    /// Like `apply_news`, for the first update about a member. While this member knows few others, it does not pass the update
+    /// Like `apply_update`, for the first update about a member. While this member knows few others, it does not pass the update
     /// on: the others hear it anyway, and in a large cluster updates about all members at once would keep everybody busy.
-    pub(super) fn apply_first_news(&mut self, news: Member<MemberId>, output: &mut FocaOutput) {
-        self.give_to_foca(news, self.knows_most_members(), output);
+    pub(super) fn apply_first_update(&mut self, update: Member<MemberId>, output: &mut FocaOutput) {
+        self.give_to_foca(update, self.knows_most_members(), output);
     }
 
-    fn give_to_foca(&mut self, news: Member<MemberId>, passed_on: bool, output: &mut FocaOutput) {
-        if news.id().slot == ME || self.known.is_news(&news) {
-            self.known.record(&news);
-            let _ = self.foca.apply_many(core::iter::once(news), passed_on, &mut *output);
+    fn give_to_foca(&mut self, update: Member<MemberId>, broadcast: bool, output: &mut FocaOutput) {
+        if update.id().slot == ME || self.known.is_newer(&update) {
+            self.known.record(&update);
+            let _ = self.foca.apply_many(core::iter::once(update), broadcast, &mut *output);
         }
     }
 
@@ -114,12 +116,11 @@ impl Gossip {
 
     pub(super) fn contact_dead(&mut self, output: &mut FocaOutput) {
         for _ in 0..DEAD_CONTACTED.min(self.down.len()) {
-            let at = self.rng.random_range(0..self.down.len());
-            let slot = self.down.iter().nth(at).copied();
-            if let Some((slot, known)) = slot.and_then(|slot| Some((slot, self.known.get(slot)?))) {
-                let _ = self.foca.announce(MemberId { slot, run: known.run }, &mut *output);
-                self.send_death_notice(slot, known.run);
-            }
+            let index = self.rng.random_range(0..self.down.len());
+            let Some(slot) = self.down.iter().nth(index).copied() else { continue };
+            let Some(known) = self.known.get(slot) else { continue };
+            let _ = self.foca.announce(MemberId { slot, run: known.run }, &mut *output);
+            self.send_death_notice(slot, known.run);
         }
         self.start_timer(self.settings.contact_dead_ms, TimerEvent::ContactDead);
     }

@@ -77,7 +77,7 @@ pub struct Gossip {
     incarnation: u16,
     /// The lowest incarnation in which a suspicion of this member still raises `awareness`. So each incarnation does
     /// that at most once.
-    counted_suspicions: u16,
+    first_uncounted_incarnation: u16,
     suspicions: Suspicions,
     heartbeats: Heartbeats,
     down: BTreeSet<Slot>,
@@ -87,7 +87,7 @@ pub struct Gossip {
     latest_run: u32,
     /// The number of members of which nothing has been heard yet.
     unheard_members: usize,
-    /// The pause after the next exchange, as long as members are unknown. `None`: the usual pause.
+    /// The shortened pause between exchanges while members are unknown. `None`: the usual period applies.
     quick_exchange_ms: Option<u64>,
     /// The timer of the next exchange.
     exchange_timer: Option<TimerKey>,
@@ -119,7 +119,7 @@ impl Gossip {
             probe: None,
             awareness: 0,
             incarnation: 0,
-            counted_suspicions: 0,
+            first_uncounted_incarnation: 0,
             suspicions: Suspicions::default(),
             heartbeats: Heartbeats::default(),
             down: BTreeSet::new(),
@@ -167,7 +167,7 @@ impl Gossip {
                     let _ = self.foca.handle_timer(timer, &mut output);
                 }
             }
-            out.extend(self.carry_out(output));
+            out.extend(self.apply_foca_output(output));
         }
         debug_assert!(self.known_matches_foca(), "the copy of foca's member states differs from foca");
         out
@@ -215,19 +215,18 @@ impl Gossip {
     }
 
     /// Carries out what foca asked for, and returns the effects.
-    fn carry_out(&mut self, output: FocaOutput) -> Vec<Effect> {
+    fn apply_foca_output(&mut self, output: FocaOutput) -> Vec<Effect> {
         output.notifications.into_iter().for_each(|note| self.handle_notification(note));
         let mut new_suspects = Vec::new();
-        output
-            .timers
-            .into_iter()
-            .for_each(|(timer, after)| new_suspects.extend(self.start_foca_timer(timer, after)));
+        for (timer, after) in output.timers {
+            new_suspects.extend(self.start_foca_timer(timer, after));
+        }
         output.sent.iter().for_each(|packet| self.send_foca_packet(packet));
         if !new_suspects.is_empty() {
             // The accusation of a new suspect travels with the next messages, so send some now.
-            let mut output = FocaOutput::default();
-            let _ = self.foca.gossip(&mut output);
-            output.sent.iter().for_each(|packet| self.send_foca_packet(packet));
+            let mut extra_output = FocaOutput::default();
+            let _ = self.foca.gossip(&mut extra_output);
+            extra_output.sent.iter().for_each(|packet| self.send_foca_packet(packet));
         }
         for slot in core::mem::take(&mut self.changed) {
             self.report_verdict(slot);
@@ -246,7 +245,7 @@ impl Gossip {
                 self.report_new_run(&before, &id);
                 self.update_suspicion(id.slot);
             }
-            OwnedNotification::Rejoin(_) => (self.counted_suspicions, self.incarnation) = (0, 0),
+            OwnedNotification::Rejoin(_) => (self.first_uncounted_incarnation, self.incarnation) = (0, 0),
             OwnedNotification::Active | OwnedNotification::Idle | OwnedNotification::Defunct => {}
         }
     }
@@ -281,7 +280,7 @@ impl Gossip {
             Verdict::Suspect | Verdict::Down => self.reported.insert(slot, verdict),
         };
         let changed = before.unwrap_or(Verdict::Alive) != verdict;
-        if let (true, Some(member)) = (changed, self.roster.member(slot)) {
+        if changed && let Some(member) = self.roster.member(slot) {
             self.effects.push(Effect::Verdict { of: member.number, verdict });
         }
     }

@@ -26,16 +26,16 @@ use rand::RngExt;
 /// The pause after an exchange that brought the first update about a member. While members are unknown, the pause doubles
 /// after each exchange without such an update.
 pub(super) const QUICK_EXCHANGE_MS: u64 = 1000;
-/// Much is unknown if more than one in this many members is known only from the roster.
-const MUCH_UNKNOWN: usize = 16;
+/// This member knows most members if at most one in this many is known only from the roster.
+const MEMBERS_PER_UNHEARD: usize = 16;
 /// Attempts to pick a living member at random.
 const MAX_TRIES: usize = 8;
 
 impl Gossip {
     /// Returns the first message for the stream that this member has opened to `with`.
     pub fn open(&self, with: Number) -> (Exchange, Vec<u8>) {
-        let mine = self.digest();
-        (Exchange::initiator(with, mine), self.encode_message(Kind::Digest(mine), Vec::new()))
+        let digest = self.digest();
+        (Exchange::initiator(with, digest), self.encode_message(Kind::Digest(digest), Vec::new()))
     }
 
     /// Handles a message that came over a stream. `exchange` is `None` for the first message on a stream that the
@@ -68,7 +68,7 @@ impl Gossip {
             self.merge_updates(&message.updates, id, &mut output);
         }
         self.update_suspicions(core::iter::empty(), core::iter::once(src));
-        let effects = self.carry_out(output);
+        let effects = self.apply_foca_output(output);
         if to_send == ToSend::AllKnown {
             messages.extend(self.encode_all_known());
         }
@@ -112,7 +112,7 @@ impl Gossip {
         let updates: Vec<Update> = self.roster.others().filter_map(update).collect();
         let mut messages: Vec<_> = updates
             .chunks(MAX_UPDATES)
-            .map(|some| self.encode_message(Kind::AllKnown, some.to_vec()))
+            .map(|chunk| self.encode_message(Kind::AllKnown, chunk.to_vec()))
             .collect();
         if updates.len().is_multiple_of(MAX_UPDATES) {
             messages.push(self.encode_message(Kind::AllKnown, Vec::new()));
@@ -121,11 +121,11 @@ impl Gossip {
     }
 
     fn merge_updates(&mut self, updates: &[Update], src: MemberId, output: &mut FocaOutput) {
-        for news in self.accepted_news(updates, src) {
-            let (id, incarnation) = (*news.id(), news.incarnation());
+        for update in self.accepted_updates(updates, src) {
+            let (id, incarnation) = (*update.id(), update.incarnation());
             let known = self.known.get(id.slot).unwrap_or_default();
-            match news.state() {
-                _ if known.run == 0 => self.apply_first_news(news, output),
+            match update.state() {
+                _ if known.run == 0 => self.apply_first_update(update, output),
                 // A suspect whose timeout runs already gets no more time.
                 State::Down if known.run == id.run => {
                     let has_timeout = self.reported_dead.contains_key(&id.slot);
@@ -133,25 +133,25 @@ impl Gossip {
                         self.suspect_reported_dead(id, incarnation.max(known.incarnation), output);
                     }
                 }
-                State::Alive | State::Suspect | State::Down => self.apply_news(news, output),
+                State::Alive | State::Suspect | State::Down => self.apply_update(update, output),
             }
             if id.slot != ME {
                 self.update_suspicion(id.slot);
             }
         }
-        // foca's notifications are handled later, in `carry_out`. Here they only show whether this member has heard of
+        // foca's notifications are handled later, in `apply_foca_output`. Here they only show whether this member has heard of
         // another one for the first time.
-        let has_first_news = output.notifications.iter().any(|note| match note {
+        let has_first_update = output.notifications.iter().any(|note| match note {
             foca::OwnedNotification::Rename(old, _) => old.run == 0,
             _ => false,
         });
-        if has_first_news && self.quick_exchange_ms.is_some() {
+        if has_first_update && self.quick_exchange_ms.is_some() {
             self.quick_exchange_ms = Some(QUICK_EXCHANGE_MS);
         }
     }
 
     pub(super) fn knows_most_members(&self) -> bool {
-        self.unheard_members.saturating_mul(MUCH_UNKNOWN) <= self.roster.shared.member_count()
+        self.unheard_members.saturating_mul(MEMBERS_PER_UNHEARD) <= self.roster.shared.member_count()
     }
 
     /// Starts the periodic exchange with a random member.
@@ -192,15 +192,23 @@ impl Gossip {
 
     fn random_member(&mut self) -> Option<RosterEntry> {
         let slots = self.roster.shared.slot_count();
-        let living_member = |gossip: &Self, at: usize| {
-            let slot = Slot::try_from(at).ok().filter(|slot| !gossip.down.contains(slot))?;
-            let member = gossip.roster.shared.member(slot)?;
-            gossip.roster.other_slot(&member.number).map(|_| *member)
-        };
-        (0..MAX_TRIES).filter(|_| slots > 0).find_map(|_| {
-            let at = self.rng.random_range(0..slots);
-            living_member(self, at)
-        })
+        if slots == 0 {
+            return None;
+        }
+        for _ in 0..MAX_TRIES {
+            let index = self.rng.random_range(0..slots);
+            if let Some(member) = self.living_peer(index) {
+                return Some(member);
+            }
+        }
+        None
+    }
+
+    /// The member in this slot, unless it is dead or is this member itself.
+    fn living_peer(&self, index: usize) -> Option<RosterEntry> {
+        let slot = Slot::try_from(index).ok().filter(|slot| !self.down.contains(slot))?;
+        let member = self.roster.shared.member(slot)?;
+        self.roster.other_slot(&member.number).map(|_| *member)
     }
 }
 

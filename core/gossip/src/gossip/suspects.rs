@@ -43,10 +43,10 @@ impl Gossip {
     pub(super) fn update_suspicion(&mut self, slot: Slot) {
         match self.known.get(slot).filter(|known| known.state() == State::Suspect) {
             Some(known) => {
-                let timer = self.suspicions.by_slot.get(&slot).and_then(|suspect| suspect.timer);
+                let old_timer = self.suspicions.by_slot.get(&slot).and_then(|suspect| suspect.timer);
                 let suspect = self.suspicions.entry(slot, known.run, known.incarnation);
                 // If `entry` has replaced the record of another run or incarnation, that record's timer must not fire.
-                if let (Some(key), None) = (timer, suspect.timer) {
+                if let (Some(key), None) = (old_timer, suspect.timer) {
                     self.timers.remove(&key);
                 }
                 self.changed.insert(slot);
@@ -79,7 +79,7 @@ impl Gossip {
             return;
         }
         let id = MemberId { slot: target, run: accusation.target.run };
-        self.apply_news(Member::new(id, accusation.incarnation, State::Suspect), output);
+        self.apply_update(Member::new(id, accusation.incarnation, State::Suspect), output);
         self.update_suspicion(target);
         self.add_accuser(target, accuser, accusation.incarnation);
     }
@@ -87,23 +87,26 @@ impl Gossip {
     /// Adds an accuser and passes the accusation on, as long as a further accuser shortens the timeout.
     fn add_accuser(&mut self, target: Slot, accuser: Slot, incarnation: u16) {
         let members = self.foca.num_members() + 1;
-        let most_accusers = self.settings.confirmations(members) + 1;
+        let max_accusers = self.settings.confirmations(members) + 1;
         let Some(suspect) = self.suspicions.by_slot.get_mut(&target) else { return };
         // This member is added even if there are enough accusers.
-        let is_needless = suspect.accusers.len() >= most_accusers && accuser != ME;
+        let is_needless = suspect.accusers.len() >= max_accusers && accuser != ME;
         if suspect.incarnation != incarnation || is_needless {
             return;
         }
         let run = suspect.run;
         let is_new = suspect.accusers.insert(accuser);
-        let is_passed_on = is_new && !self.settings.is_plain_swim();
-        let number = |slot| self.roster.member(slot).map(|member| member.number);
-        if let (true, Some(number), Some(accuser)) = (is_passed_on, number(target), number(accuser)) {
-            let target = MemberRun { number, run };
-            self.suspicions.queue_accusation(
-                Accusation { target, incarnation, accuser },
-                self.settings.transmissions(members),
-            );
+        if is_new
+            && !self.settings.is_plain_swim()
+            && let Some(target_entry) = self.roster.member(target)
+            && let Some(accuser_entry) = self.roster.member(accuser)
+        {
+            let accusation = Accusation {
+                target: MemberRun { number: target_entry.number, run },
+                incarnation,
+                accuser: accuser_entry.number,
+            };
+            self.suspicions.queue_accusation(accusation, self.settings.transmissions(members));
         }
         self.update_timeout(target, members);
     }
@@ -124,7 +127,7 @@ impl Gossip {
     /// Suspects a member that another one reports dead, but that this member does not consider dead. The suspect gets
     /// the longest time to refute that.
     pub(super) fn suspect_reported_dead(&mut self, id: MemberId, incarnation: u16, output: &mut FocaOutput) {
-        self.apply_news(Member::new(id, incarnation, State::Suspect), output);
+        self.apply_update(Member::new(id, incarnation, State::Suspect), output);
         self.update_suspicion(id.slot);
         let longest = self.settings.suspect_timeout_ms(self.foca.num_members() + 1, 0);
         let key = self.start_timer(longest, TimerEvent::DeclareDead(id, incarnation));
@@ -142,7 +145,7 @@ impl Gossip {
             known.state() == State::Suspect && (known.run, known.incarnation) == (id.run, incarnation)
         });
         if is_still_suspect && self.roster.member(id.slot).is_some() {
-            self.apply_news(Member::new(id, incarnation, State::Down), output);
+            self.apply_update(Member::new(id, incarnation, State::Down), output);
         }
     }
 }

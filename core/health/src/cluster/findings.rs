@@ -1,15 +1,15 @@
 //! The findings about the cluster itself, with their texts.
 
 use super::{
-    ClusterFacts, ManagerFacts, NO_SESSION, NODE_DOWN, NodeFacts, PENDING_MS, QUORUM_LOST, ROOT_MS,
-    ROTATION_MS, SILENT_MANAGER, SharedName,
+    ClusterFacts, ManagerFacts, NO_SESSION, NODE_DOWN, NodeFacts, PENDING_MS, QUORUM_LOST,
+    ROOT_EXPIRY_WARNING_MS, ROTATION_MS, SILENT_MANAGER, SharedName,
 };
 use crate::commands::{
     examine, force_new_cluster, rejoin_with_address, remove_manager, remove_node, remove_pending_node,
     rename_host, replace_root_ca, restart_daemon, show_node,
 };
 use crate::listing::name_some;
-use crate::membership::node_trouble;
+use crate::membership::renewal_failure;
 use crate::{Finding, NodeRef, Severity};
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use swarm_model::{NodeId, NodeState};
 
 /// The maximum number of nodes that a sentence names.
-const NAMED: usize = 5;
+const MAX_NAMED: usize = 5;
 
 const FREE_SPACE: &str = "Free up space on these disks.";
 const KERNEL_LOG: &str = "Check the kernel log on these hosts for disk errors.";
@@ -42,15 +42,15 @@ impl ClusterFacts {
             1 => "Its endpoint is reachable only if the host itself is still up.".to_string(),
             many => format!("Its {many} endpoints are reachable only if the host itself is still up."),
         };
-        let (moved, remove) = match node.is_manager {
+        let (rejoin_hint, remove) = match node.is_manager {
             true => {
                 breaks = format!("{breaks} {}", self.tolerated_losses());
                 // Nodes do not find a manager at a new address if an operator gave the old one explicitly.
                 let rejoin = rejoin_with_address();
-                let moved = format!(
+                let rejoin_hint = format!(
                     " If its address has changed, run there, with its new address and the address of another manager: `{rejoin}`."
                 );
-                (moved, remove_manager(&reference))
+                (rejoin_hint, remove_manager(&reference))
             }
             false => (String::new(), remove_node(&reference)),
         };
@@ -61,7 +61,7 @@ impl ClusterFacts {
             what: format!("{host} is not responding."),
             breaks,
             fix: format!(
-                "Start the host, or run `{}` there.{moved} If it is permanently lost, run on a manager: `{remove}`",
+                "Start the host, or run `{}` there.{rejoin_hint} If it is permanently lost, run on a manager: `{remove}`",
                 restart_daemon()
             ),
             // A record that still says Ready does not show when the node went down. `ClusterCheck::check` replaces 0 with the time at which
@@ -106,7 +106,7 @@ impl ClusterFacts {
     }
 
     fn tolerated_losses(&self) -> String {
-        match self.managers.survives() {
+        match self.managers.spare_voters() {
             None => "The cluster has lost quorum.".to_string(),
             Some(0) => "If one more manager fails, the cluster loses quorum.".to_string(),
             Some(1) => "The cluster can tolerate the loss of one more manager.".to_string(),
@@ -142,10 +142,12 @@ impl ClusterFacts {
         if !outdated.is_empty() {
             why.push(format!("{} cannot vote after being restored to an earlier state", named(outdated)));
         }
-        let fix = match (away.is_empty(), full.is_empty(), hanging.is_empty()) {
-            (true, false, _) => FREE_SPACE.to_string(),
-            (true, true, false) => KERNEL_LOG.to_string(),
-            _ => start_managers(),
+        let fix = if away.is_empty() && !full.is_empty() {
+            FREE_SPACE.to_string()
+        } else if away.is_empty() && !hanging.is_empty() {
+            KERNEL_LOG.to_string()
+        } else {
+            start_managers()
         };
         Some(quorum_lost(&why.join(", and "), &fix))
     }
@@ -169,9 +171,9 @@ impl ClusterFacts {
     }
 
     pub(super) fn pending(&self, node: &NodeFacts) -> Option<Finding> {
-        let waits = self.now_ms.saturating_sub(node.since_ms) >= PENDING_MS;
+        let is_overdue = self.now_ms.saturating_sub(node.since_ms) >= PENDING_MS;
         let (host, reference) = (self.name(&node.node), self.reference(&node.node));
-        (node.state == NodeState::Pending && waits).then(|| Finding {
+        (node.state == NodeState::Pending && is_overdue).then(|| Finding {
             what: format!("{host} has joined the cluster, but never connected to a manager."),
             breaks: "No containers on this node can use cluster networks.".into(),
             fix: format!(
@@ -202,11 +204,11 @@ impl ClusterFacts {
         })
     }
 
-    pub(super) fn root_end(&self) -> Option<Finding> {
+    pub(super) fn root_expiry(&self) -> Option<Finding> {
         let until_ms = self.root_until_ms?;
         let left_ms = until_ms.saturating_sub(self.now_ms);
         // During a rotation, a new root CA is replacing this one already.
-        (left_ms < ROOT_MS && self.rotation_since_ms.is_none()).then(|| Finding {
+        (left_ms < ROOT_EXPIRY_WARNING_MS && self.rotation_since_ms.is_none()).then(|| Finding {
             what: match left_ms {
                 0 => "The cluster's root CA has expired.".to_string(),
                 left => match left / (24 * 3_600_000) {
@@ -255,8 +257,8 @@ pub(super) fn without_session(node: &NodeFacts) -> Finding {
 }
 
 /// A node of an older release reports a sentence instead of findings.
-pub(super) fn trouble(node: &NodeFacts) -> Option<Finding> {
-    node_trouble(&node.node, &node.trouble).filter(|_| node.state == NodeState::Ready)
+pub(super) fn legacy_finding(node: &NodeFacts) -> Option<Finding> {
+    renewal_failure(&node.node, &node.trouble).filter(|_| node.state == NodeState::Ready)
 }
 
 pub(super) fn full_network((name, subnets): &(String, String)) -> Finding {
@@ -279,7 +281,7 @@ pub(super) fn shared_name(shared: &SharedName) -> Option<Finding> {
         what: format!(
             "{} running nodes have the hostname \"{hostname}\": {}.",
             running.len(),
-            name_some(ids.iter().map(String::as_str), NAMED)
+            name_some(ids.iter().map(String::as_str), MAX_NAMED)
         ),
         breaks: format!("Commands that refer to {hostname} by name are rejected. Use the node ID instead."),
         fix: format!(
@@ -296,5 +298,5 @@ pub(super) fn shared_name(shared: &SharedName) -> Option<Finding> {
 }
 
 fn hosts<'a>(nodes: impl Iterator<Item = &'a NodeFacts>) -> String {
-    name_some(nodes.map(|node| node.node.hostname.as_str()), NAMED)
+    name_some(nodes.map(|node| node.node.hostname.as_str()), MAX_NAMED)
 }

@@ -11,7 +11,7 @@ use crate::{Finding, NodeRef};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use findings::{full_network, no_leader, shared_name, trouble, without_session};
+use findings::{full_network, legacy_finding, no_leader, shared_name, without_session};
 pub use services::{SERVICE_FAILS, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble};
 use services::{scheduling_paused, unhealthy_service};
 use swarm_model::{NodeId, NodeState};
@@ -30,7 +30,7 @@ const PENDING_MS: u64 = 60_000;
 /// How long a root CA rotation may take. Nodes that run renew their certificates within a minute or two.
 const ROTATION_MS: u64 = 10 * 60_000;
 /// A root CA that expires within this time should be replaced.
-const ROOT_MS: u64 = 30 * 24 * 3_600_000;
+const ROOT_EXPIRY_WARNING_MS: u64 = 30 * 24 * 3_600_000;
 
 #[derive(Debug, Clone, Default)]
 pub struct ClusterFacts {
@@ -113,7 +113,7 @@ pub struct Answers {
 
 impl ManagerFacts {
     /// How many more managers can be lost. `None`: the quorum is lost already, or no voters are known.
-    fn survives(&self) -> Option<usize> {
+    fn spare_voters(&self) -> Option<usize> {
         let unable: BTreeSet<&NodeId> =
             [&self.away, &self.full, &self.hanging, &self.outdated].into_iter().flatten().collect();
         let able = self.voters.saturating_sub(unable.len());
@@ -121,7 +121,7 @@ impl ManagerFacts {
     }
 
     fn has_quorum(&self) -> bool {
-        self.voters == 0 || self.survives().is_some()
+        self.voters == 0 || self.spare_voters().is_some()
     }
 }
 
@@ -151,12 +151,12 @@ impl ClusterCheck {
         for node in &missing {
             self.missing_since_ms.entry(*node).or_insert(facts.now_ms);
         }
-        let lasts = |node: &NodeId| {
+        let is_lost = |node: &NodeId| {
             let since = self.missing_since_ms.get(node);
             silent.contains(node)
                 || since.is_some_and(|since| facts.now_ms.saturating_sub(*since) >= LASTS_MS)
         };
-        let lost: Vec<&NodeFacts> = facts.nodes.iter().filter(|node| lasts(&node.node.id)).collect();
+        let lost: Vec<&NodeFacts> = facts.nodes.iter().filter(|node| is_lost(&node.node.id)).collect();
         self.leaderless_since_ms =
             facts.managers.is_leaderless.then(|| self.leaderless_since_ms.unwrap_or(facts.now_ms));
         // While all managers answer, they may just be electing a leader.
@@ -169,9 +169,9 @@ impl ClusterCheck {
             report.findings.push(no_leader());
         }
         report.findings.extend(facts.nodes.iter().filter_map(|node| facts.pending(node)));
-        report.findings.extend(facts.nodes.iter().filter_map(trouble));
+        report.findings.extend(facts.nodes.iter().filter_map(legacy_finding));
         report.findings.extend(facts.rotation(&report.dead));
-        report.findings.extend(facts.root_end());
+        report.findings.extend(facts.root_expiry());
         report.findings.extend(facts.shared_names.iter().filter_map(shared_name));
         report.findings.extend(facts.full_networks.iter().map(full_network));
         report.findings.extend(facts.is_scheduling_paused.then(scheduling_paused));
@@ -188,11 +188,11 @@ impl ClusterCheck {
 
 impl ClusterReport {
     fn add_missing(&mut self, facts: &ClusterFacts, lost: &[&NodeFacts], answers: &Answers) {
-        let is_away = |node: &&&NodeFacts| facts.managers.away.contains(&node.node.id);
+        let is_away = |node: &NodeFacts| facts.managers.away.contains(&node.node.id);
         if !facts.managers.has_quorum() {
-            let away: Vec<&NodeFacts> = lost.iter().filter(is_away).copied().collect();
-            // The records do not change without a quorum, so they say nothing about workers. While it is not certain that
-            // the quorum is lost, what was wrong before is still listed.
+            let away: Vec<&NodeFacts> = lost.iter().copied().filter(|node| is_away(node)).collect();
+            // Node records do not change without a quorum, so they say nothing about workers. Until the loss of the
+            // quorum is certain, the findings below are still reported.
             if let Some(finding) = facts.no_quorum(&away) {
                 self.findings.push(finding);
                 self.dead.extend(away.iter().map(|node| node.node.id));
@@ -203,16 +203,18 @@ impl ClusterReport {
         for node in lost {
             let id = &node.node.id;
             let is_ready = node.state == NodeState::Ready || answers.answered.contains(id);
-            if node.is_alive && !is_ready && !is_away(&node) {
+            if node.is_alive && !is_ready && !is_away(node) {
                 self.findings.push(without_session(node));
                 continue;
             }
             // The records say that a node is ready for a few seconds after it goes down.
             let is_just_dead = answers.silent.contains(id) && !node.is_alive;
             let is_down = !is_ready || !node.is_manager || is_just_dead;
-            self.findings.push(if is_down { facts.dead_node(node) } else { facts.silent_manager(node) });
             if is_down {
+                self.findings.push(facts.dead_node(node));
                 self.dead.insert(*id);
+            } else {
+                self.findings.push(facts.silent_manager(node));
             }
         }
     }

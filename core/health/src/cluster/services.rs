@@ -61,7 +61,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
         ServiceTrouble::RolloutPaused { message, has_earlier_version } => (
             SERVICE_UPDATE_PAUSED,
             format!("The rollout of service \"{name}\" did not complete: {message}."),
-            format!("Fix the service and deploy it again.{}", way_back(name, *has_earlier_version)),
+            format!("Fix the service and deploy it again.{}", rollback_hint(name, *has_earlier_version)),
         ),
         ServiceTrouble::NoLogin { host, why } => (
             "service-login",
@@ -74,7 +74,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
             format!("{host} cannot pull the image of service \"{name}\": {why}."),
             format!(
                 "Check the image name, and that the host can reach the registry.{}",
-                way_back(name, *has_earlier_version)
+                rollback_hint(name, *has_earlier_version)
             ),
         ),
         ServiceTrouble::Fails { host, failures, why, has_earlier_version } => {
@@ -87,7 +87,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
                 format!(
                     "Check its logs with `{}`.{}",
                     show_service_logs(name),
-                    way_back(name, *has_earlier_version)
+                    rollback_hint(name, *has_earlier_version)
                 ),
             )
         }
@@ -111,7 +111,7 @@ pub(super) fn scheduling_paused() -> Finding {
     }
 }
 
-fn way_back(name: &str, has_earlier_version: bool) -> String {
+fn rollback_hint(name: &str, has_earlier_version: bool) -> String {
     match has_earlier_version {
         true => format!(" To roll back to the last stable version, run `{}`", roll_service_back(name)),
         false => String::new(),

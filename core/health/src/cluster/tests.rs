@@ -178,7 +178,7 @@ fn slow_rotation_names_running_nodes_with_old_certificates() {
 #[test]
 fn expiring_root_ca_and_full_network_are_reported() {
     let mut facts = ClusterFacts {
-        root_until_ms: Some(NOW_MS + ROOT_MS - 1),
+        root_until_ms: Some(NOW_MS + ROOT_EXPIRY_WARNING_MS - 1),
         full_networks: vec![("web".into(), "10.0.1.0/29".into())],
         ..cluster()
     };

@@ -13,8 +13,8 @@ pub(super) fn gossip_lost(here: (&NodeRef, IpAddr), other: &NodeRef, member: &Me
     let (own_node, own_addr) = here;
     let (node, there) = (&own_node.hostname, &other.hostname);
     let (code, from, addr, to) = match lost {
-        Lost::Theirs => (GOSSIP_SILENT, there, member.addr, node),
-        Lost::Ours => (GOSSIP_LOST, node, own_addr, there),
+        Lost::Inbound => (GOSSIP_SILENT, there, member.addr, node),
+        Lost::Outbound => (GOSSIP_LOST, node, own_addr, there),
     };
     Finding {
         other: Some(other.clone()),
@@ -54,13 +54,13 @@ pub(super) fn manager_blocked(
     }
 }
 
-pub(super) fn long_way(node: &NodeRef, other: &NodeRef, now_ms: u64, usual_ms: u64) -> Finding {
+pub(super) fn slow_round_trip(node: &NodeRef, other: &NodeRef, recent_ms: u64, usual_ms: u64) -> Finding {
     let (here, there) = (&node.hostname, &other.hostname);
     Finding {
         other: Some(other.clone()),
         object: String::from("round trip"),
         what: format!(
-            "The round-trip time between {here} and {there} is {now_ms} ms, compared to {usual_ms} ms for other nodes."
+            "The round-trip time between {here} and {there} is {recent_ms} ms, compared to {usual_ms} ms for other nodes."
         ),
         breaks: format!("All traffic between containers on {here} and {there} is slow."),
         fix: "Look for an overloaded link or an indirect route between these hosts.".into(),

@@ -20,29 +20,29 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
-use findings::{gossip_lost, long_way, manager_blocked};
+use findings::{gossip_lost, manager_blocked, slow_round_trip};
 use swarm_model::NodeId;
 
 /// How often all nodes are checked.
-const LOOK_MS: u64 = 1_000;
+const CHECK_PERIOD_MS: u64 = 1_000;
 /// The pause between two probes in a row.
-const TURN_MS: u64 = 200;
+const PROBE_INTERVAL_MS: u64 = 200;
 /// This many missed probes make a finding.
 const MISSES: u8 = 8;
-/// A series of probes ([`Trial`]) ends after this many if the node has given no sign of life in the meantime.
+/// A [`ProbeSeries`] ends after this many probes if the node has given no sign of life in the meantime.
 const MAX_SILENT: u8 = 15;
 /// The same limit during an examination, if gossip also suspects the node.
 const MAX_SILENT_IF_DOUBTED: u8 = 5;
 /// The pause before a node is tried again while something is wrong. For nodes without a sign of life it doubles each
 /// time.
-const AGAIN_MS: u64 = 5_000;
-const MAX_AGAIN_MS: u64 = 300_000;
+const RETRY_MS: u64 = 5_000;
+const MAX_RETRY_MS: u64 = 300_000;
 /// The maximum number of nodes that are probed concurrently.
-const MAX_TRIALS: usize = 8;
+const MAX_SERIES: usize = 8;
 /// How often this node connects to one of the managers.
 const CONNECT_MS: u64 = 60_000;
 /// How old a sign of life may be when an attempt to connect has failed.
-const SIGN_MS: u64 = 2_000;
+const MAX_SIGN_AGE_MS: u64 = 2_000;
 /// The maximum number of nodes that an examination probes.
 const MAX_EXAMINED: usize = 64;
 /// After its start, a node may need this long until all its ports are open.
@@ -111,17 +111,17 @@ pub struct ControlPorts {
     members: BTreeMap<NodeId, Member>,
     nodes: BTreeMap<NodeId, Node>,
     /// When to connect to the next manager.
-    connect_ms: u64,
+    next_connect_ms: u64,
     /// When all nodes are checked next.
-    look_ms: u64,
+    next_check_ms: u64,
     has_session: bool,
 }
 
 /// The state of the paths to another node.
 #[derive(Debug, Default)]
 struct Node {
-    gossip: GossipWay,
-    manager: ManagerWay,
+    gossip: GossipPath,
+    manager: ManagerPath,
     round_trips: RoundTrips,
 }
 
@@ -132,8 +132,8 @@ impl ControlPorts {
             addr,
             members: BTreeMap::new(),
             nodes: BTreeMap::new(),
-            connect_ms: 0,
-            look_ms: 0,
+            next_connect_ms: 0,
+            next_check_ms: 0,
             has_session: true,
         }
     }
@@ -155,30 +155,35 @@ impl ControlPorts {
 
     /// When `tick` has to be called next; `None` if there are no other nodes.
     pub fn next_ms(&self) -> Option<u64> {
-        let trials = self.nodes.values().filter_map(|node| node.gossip.trial.as_ref());
-        let next = trials.map(|trial| trial.sent_ms + TURN_MS).chain([self.look_ms]).min();
+        let running_series = self.nodes.values().filter_map(|node| node.gossip.series.as_ref());
+        let next =
+            running_series.map(|series| series.sent_ms + PROBE_INTERVAL_MS).chain([self.next_check_ms]).min();
         next.filter(|_| !self.nodes.is_empty())
     }
 
     /// Does what is due. `signs` returns what is known of a node.
     pub fn tick(&mut self, now: u64, signs: &dyn Fn(&NodeId) -> Signs) -> Vec<Effect> {
-        let checks_all = now >= self.look_ms;
+        let checks_all = now >= self.next_check_ms;
         if checks_all {
-            self.look_ms = now + LOOK_MS;
+            self.next_check_ms = now + CHECK_PERIOD_MS;
         }
-        let mut trials = self.nodes.values().filter(|node| node.gossip.trial.is_some()).count();
+        let mut running_series = self.nodes.values().filter(|node| node.gossip.series.is_some()).count();
         let mut effects = Vec::new();
         for (id, node) in &mut self.nodes {
-            if !checks_all && node.gossip.trial.is_none() {
+            if !checks_all && node.gossip.series.is_none() {
                 continue;
             }
             let signs = signs(id);
             node.round_trips.add(signs.round_trip);
-            let may_begin = trials < MAX_TRIALS;
-            let asks = node.gossip.step(now, &signs, may_begin);
-            trials += usize::from(may_begin && asks);
+            let may_begin = running_series < MAX_SERIES;
+            let should_probe = node.gossip.step(now, &signs, may_begin);
+            if may_begin && should_probe {
+                running_series += 1;
+            }
             let is_connecting = checks_all && node.manager.step(now, &signs);
-            effects.extend((asks || is_connecting).then_some(Effect::Ask(*id)));
+            if should_probe || is_connecting {
+                effects.push(Effect::Ask(*id));
+            }
         }
         if checks_all {
             effects.extend(self.connect(now));
@@ -192,19 +197,22 @@ impl ControlPorts {
             self.members.iter().filter_map(|(id, member)| Some((*id, member.manager?))).collect();
         let last_tried_ms = |id: &NodeId| self.nodes.get(id).map_or(0, |node| node.manager.tried_ms);
         // The regular attempt goes to the manager that was tried longest ago.
-        let next =
-            managers.iter().map(|(id, _)| *id).min_by_key(last_tried_ms).filter(|_| now >= self.connect_ms);
+        let next = managers
+            .iter()
+            .map(|(id, _)| *id)
+            .min_by_key(last_tried_ms)
+            .filter(|_| now >= self.next_connect_ms);
         if next.is_some() {
-            self.connect_ms = now + CONNECT_MS;
+            self.next_connect_ms = now + CONNECT_MS;
         }
         let mut effects = Vec::new();
         for (id, addr) in managers {
-            let Some(way) = self.nodes.get_mut(&id).map(|node| &mut node.manager) else { continue };
-            if way.began_ms.is_none() && (way.is_due || next == Some(id)) {
-                way.began_ms = Some(now);
-                way.tried_ms = now;
-                way.is_due = false;
-                way.result = None;
+            let Some(path) = self.nodes.get_mut(&id).map(|node| &mut node.manager) else { continue };
+            if path.began_ms.is_none() && (path.is_due || next == Some(id)) {
+                path.began_ms = Some(now);
+                path.tried_ms = now;
+                path.is_due = false;
+                path.result = None;
                 effects.push(Effect::Connect(id, addr));
             }
         }
@@ -215,17 +223,17 @@ impl ControlPorts {
     pub fn connected(&mut self, node: &NodeId, is_connected: bool) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.manager.result = Some(is_connected);
-            self.look_ms = 0;
+            self.next_check_ms = 0;
         }
     }
 
-    /// Tries all nodes at once; in a large cluster only some. Earlier trials do not count.
+    /// Tries all nodes at once; in a large cluster only some. Earlier probe series do not count.
     pub fn examine(&mut self, now: u64) {
         for node in self.nodes.values_mut().take(MAX_EXAMINED) {
-            node.gossip.trial = Some(Trial { is_examination: true, ..Trial::new(now) });
+            node.gossip.series = Some(ProbeSeries { is_examination: true, ..ProbeSeries::new(now) });
             (node.manager.is_due, node.manager.is_examined) = (true, true);
         }
-        self.look_ms = now;
+        self.next_check_ms = now;
     }
 
     /// True while the result of an examination is not complete.
@@ -233,7 +241,7 @@ impl ControlPorts {
         let mut nodes = self.nodes.iter();
         nodes.any(|(id, node)| {
             let is_manager = self.members.get(id).is_some_and(|member| member.manager.is_some());
-            node.gossip.trial.as_ref().is_some_and(|trial| trial.is_examination)
+            node.gossip.series.as_ref().is_some_and(|series| series.is_examination)
                 || (is_manager && node.manager.is_examined)
         })
     }
@@ -252,7 +260,9 @@ impl ControlPorts {
             let others =
                 self.nodes.iter().filter(|(other, _)| *other != id).map(|(_, node)| &node.round_trips);
             let long = node.round_trips.too_long(others);
-            findings.extend(long.map(|(now_ms, usual_ms)| long_way(&self.node, &other, now_ms, usual_ms)));
+            findings.extend(
+                long.map(|(recent_ms, usual_ms)| slow_round_trip(&self.node, &other, recent_ms, usual_ms)),
+            );
         }
         findings
     }
@@ -261,18 +271,18 @@ impl ControlPorts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Lost {
     /// Messages of the other node do not arrive.
-    Theirs,
+    Inbound,
     /// The other node does not get this node's messages.
-    Ours,
+    Outbound,
 }
 
 #[derive(Debug, Default)]
-struct GossipWay {
-    trial: Option<Trial>,
+struct GossipPath {
+    series: Option<ProbeSeries>,
     tried_ms: u64,
-    /// When the next trial may begin.
+    /// When the next series may begin.
     next_ms: u64,
-    /// The pause after the last trial.
+    /// The pause after the last series.
     pause_ms: u64,
     lost: Option<Lost>,
     /// When the current loss was found.
@@ -281,7 +291,7 @@ struct GossipWay {
 
 /// Several probes in a row.
 #[derive(Debug)]
-struct Trial {
+struct ProbeSeries {
     began_ms: u64,
     sent_ms: u64,
     probes: u8,
@@ -289,69 +299,73 @@ struct Trial {
     is_examination: bool,
 }
 
-impl Trial {
+impl ProbeSeries {
     fn new(now: u64) -> Self {
         Self { began_ms: now, sent_ms: now, probes: 0, misses: 0, is_examination: false }
     }
 }
 
-impl GossipWay {
-    /// Continues the trial, or begins one if something seems wrong. Returns true if the node is to be probed now.
+impl GossipPath {
+    /// Continues the series, or begins one if something seems wrong. Returns true if the node is to be probed now.
     fn step(&mut self, now: u64, signs: &Signs, may_begin: bool) -> bool {
         let is_new_miss = signs.missed_ms.is_some_and(|at| at > self.tried_ms);
         let seems_wrong = self.lost.is_some() || signs.is_doubted || is_new_miss;
-        // Gossip from a silent node arrives again, so the next trial need not wait.
-        if self.lost == Some(Lost::Theirs) && signs.gossip_ms.is_some_and(|at| at > self.tried_ms) {
+        // Gossip from a silent node arrives again, so the next series need not wait.
+        if self.lost == Some(Lost::Inbound) && signs.gossip_ms.is_some_and(|at| at > self.tried_ms) {
             self.next_ms = now;
         }
-        let trial = match &mut self.trial {
-            Some(trial) => trial,
-            None if seems_wrong && may_begin && now >= self.next_ms => self.trial.insert(Trial::new(now)),
+        let series = match &mut self.series {
+            Some(series) => series,
+            None if seems_wrong && may_begin && now >= self.next_ms => {
+                self.series.insert(ProbeSeries::new(now))
+            }
             None => return false,
         };
-        if trial.probes > 0 {
-            if now < trial.sent_ms + TURN_MS {
+        if series.probes > 0 {
+            if now < series.sent_ms + PROBE_INTERVAL_MS {
                 return false;
             }
-            let can_judge = now >= signs.since_ms + GRACE_MS;
+            let is_past_grace = now >= signs.since_ms + GRACE_MS;
             // A probe counts as missed only if something other than gossip has arrived since it was sent.
-            trial.misses += u8::from(can_judge && signs.other_ms.is_some_and(|at| at >= trial.sent_ms));
-            let is_answered = signs.answered_ms.is_some_and(|at| at >= trial.began_ms);
-            let ends_early = trial.is_examination && signs.is_doubted;
-            let most_silent = if ends_early { MAX_SILENT_IF_DOUBTED } else { MAX_SILENT };
-            let is_silent = trial.misses == 0 && trial.probes >= most_silent;
-            if is_answered || is_silent || trial.misses >= MISSES || trial.probes == u8::MAX {
+            if is_past_grace && signs.other_ms.is_some_and(|at| at >= series.sent_ms) {
+                series.misses += 1;
+            }
+            let is_answered = signs.answered_ms.is_some_and(|at| at >= series.began_ms);
+            let ends_early = series.is_examination && signs.is_doubted;
+            let max_silent = if ends_early { MAX_SILENT_IF_DOUBTED } else { MAX_SILENT };
+            let is_silent = series.misses == 0 && series.probes >= max_silent;
+            if is_answered || is_silent || series.misses >= MISSES || series.probes == u8::MAX {
                 self.conclude(now, signs, is_answered);
                 return false;
             }
         }
-        trial.probes += 1;
-        trial.sent_ms = now;
+        series.probes += 1;
+        series.sent_ms = now;
         true
     }
 
     fn conclude(&mut self, now: u64, signs: &Signs, is_answered: bool) {
-        let Some(trial) = self.trial.take() else { return };
-        let is_lost = !is_answered && trial.misses >= MISSES;
-        // A node that gets no gossip from this one sends little besides its own trials, and those take place at
-        // other times. So while a loss is known, messages from shortly before this trial count too.
+        let Some(series) = self.series.take() else { return };
+        let is_lost = !is_answered && series.misses >= MISSES;
+        // A node that gets no gossip from this one sends little besides its own probe series, and those take place at
+        // other times. So while a loss is known, messages from shortly before this series count too.
         let heard_from_ms = match self.lost {
-            Some(_) => self.lost_ms.max(trial.began_ms.saturating_sub(2 * AGAIN_MS)).min(trial.began_ms),
-            None => trial.began_ms,
+            Some(_) => self.lost_ms.max(series.began_ms.saturating_sub(2 * RETRY_MS)).min(series.began_ms),
+            None => series.began_ms,
         };
         let is_heard = signs.gossip_ms.is_some_and(|at| at >= heard_from_ms);
         if self.lost.is_none() {
             self.lost_ms = now;
         }
-        self.lost = is_lost.then_some(if is_heard { Lost::Ours } else { Lost::Theirs });
+        self.lost = is_lost.then_some(if is_heard { Lost::Outbound } else { Lost::Inbound });
         let is_dead = !is_answered && !is_lost;
-        self.pause_ms = if is_dead { (2 * self.pause_ms).clamp(AGAIN_MS, MAX_AGAIN_MS) } else { AGAIN_MS };
+        self.pause_ms = if is_dead { (2 * self.pause_ms).clamp(RETRY_MS, MAX_RETRY_MS) } else { RETRY_MS };
         (self.tried_ms, self.next_ms) = (now, now + self.pause_ms);
     }
 }
 
 #[derive(Debug, Default)]
-struct ManagerWay {
+struct ManagerPath {
     /// When the current attempt to connect began.
     began_ms: Option<u64>,
     tried_ms: u64,
@@ -362,23 +376,26 @@ struct ManagerWay {
     is_examined: bool,
 }
 
-impl ManagerWay {
-    /// Takes the result of an attempt. Returns true while a sign of life is needed to judge it.
+impl ManagerPath {
+    /// Evaluates a finished attempt, and decides whether another one is due. Returns true while an attempt is running:
+    /// the node is then probed, because a failure counts only if the node is alive.
     fn step(&mut self, now: u64, signs: &Signs) -> bool {
         if let Some(began_ms) = self.began_ms {
             let Some(is_connected) = self.result.take() else { return true };
             let is_alive = [signs.gossip_ms, signs.other_ms]
                 .iter()
                 .flatten()
-                .any(|at| *at + SIGN_MS >= now && *at >= began_ms);
-            let can_judge = now >= signs.since_ms + GRACE_MS;
-            self.is_blocked = !is_connected && is_alive && can_judge;
+                .any(|at| *at + MAX_SIGN_AGE_MS >= now && *at >= began_ms);
+            let is_past_grace = now >= signs.since_ms + GRACE_MS;
+            self.is_blocked = !is_connected && is_alive && is_past_grace;
             self.began_ms = None;
-            // If an attempt is still due, the one that has ended began before the examination.
-            self.is_examined &= self.is_due;
+            // If another attempt is due, this one began before the examination, which therefore keeps waiting.
+            if !self.is_due {
+                self.is_examined = false;
+            }
         }
         self.is_due |= signs.lost_ms.is_some_and(|at| at > self.tried_ms);
-        self.is_due |= self.is_blocked && now >= self.tried_ms + AGAIN_MS;
+        self.is_due |= self.is_blocked && now >= self.tried_ms + RETRY_MS;
         false
     }
 }

@@ -47,7 +47,8 @@ impl World {
         let begun = self.now;
         while self.now < begun + 60_000 {
             self.now = self.ports.next_ms().expect("other nodes").max(self.now + 1);
-            let (now, asked) = (self.now, self.asked.last().is_some_and(|at| at + 2 * TURN_MS >= self.now));
+            let (now, asked) =
+                (self.now, self.asked.last().is_some_and(|at| at + 2 * PROBE_INTERVAL_MS >= self.now));
             for effect in self.ports.tick(self.now, &|node| signs(now, asked, node)) {
                 match effect {
                     Effect::Ask(_) => self.asked.push(self.now),
@@ -105,7 +106,7 @@ fn lost_gossip_is_found_with_its_direction() {
 /// A node that does not get this node's messages sends only its own probes, some at a time.
 #[test]
 fn direction_is_found_although_the_other_node_rarely_sends() {
-    const PERIOD_MS: u64 = AGAIN_MS + 2_000;
+    const PERIOD_MS: u64 = RETRY_MS + 2_000;
     for phase in (0..PERIOD_MS).step_by(500) {
         let (mut world, begun) = (World::new(1), 100_000);
         let mut silent_since = None;
@@ -119,7 +120,7 @@ fn direction_is_found_although_the_other_node_rarely_sends() {
                 .tick(world.now, &|node| Signs { gossip_ms: Some(last), ..silent_signs(world.now, node) });
             let is_wrong = world.codes() == [GOSSIP_SILENT];
             silent_since = is_wrong.then(|| silent_since.unwrap_or(world.now));
-            assert!(silent_since.is_none_or(|since| world.now < since + AGAIN_MS + 2_000), "phase {phase}");
+            assert!(silent_since.is_none_or(|since| world.now < since + RETRY_MS + 2_000), "phase {phase}");
         }
         assert_eq!(world.codes(), [GOSSIP_LOST], "phase {phase}");
     }

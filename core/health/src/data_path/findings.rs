@@ -58,14 +58,14 @@ fn dropped(here: &Here, other: NodeRef, peer: &Peer, fault: Fault) -> Finding {
     let (node, addr, port) = (&here.node.hostname, here.addr, here.port);
     let (there, there_addr) = (&peer.hostname, peer.addr);
     let allow = |on, from| accept(on, Traffic::Udp(port), from);
-    let (own, theirs) = ((node.as_str(), addr), (there.as_str(), there_addr));
+    let (own, remote) = ((node.as_str(), addr), (there.as_str(), there_addr));
     let port_name = format!("UDP {port}");
     let (code, object, what, fix) = match fault {
         Fault::Silent => (
             SILENT,
             port_name,
             format!("VXLAN packets (UDP {port}) from {there} do not reach {node}."),
-            allow(node, theirs),
+            allow(node, remote),
         ),
         Fault::AnswersLost => (
             ANSWERS_LOST,
@@ -77,7 +77,7 @@ fn dropped(here: &Here, other: NodeRef, peer: &Peer, fault: Fault) -> Finding {
             DROPPED_HERE,
             port_name,
             format!("{node} itself drops its VXLAN packets (UDP {port}) to {there}."),
-            let_out(node, port, theirs),
+            let_out(node, port, remote),
         ),
         Fault::Address => (
             ADDRESS,

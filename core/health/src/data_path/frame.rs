@@ -1,6 +1,6 @@
 //! The frames with which nodes check the data path between them.
 //!
-//! After the Ethernet header come ten bytes: version, kind, number of the greeting (4), turn, unanswered turns, and the
+//! After the Ethernet header come ten bytes: version, kind, number of the probe (4), turn, unanswered turns, and the
 //! size that arrived (2). Numbers are big endian. Any bytes may follow, so that a hello can have every size.
 
 use alloc::vec::Vec;
@@ -28,11 +28,11 @@ pub enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Message {
     pub kind: Kind,
-    /// A random number for each greeting. The answers repeat it.
-    pub greeting: u32,
-    /// Counts the turns of a greeting. Hellos of different sizes are sent in one turn. The answers repeat it.
+    /// A random number for each probe. The answers repeat it.
+    pub probe: u32,
+    /// Counts the turns of a probe. Hellos of different sizes are sent in one turn. The answers repeat it.
     pub turn: u8,
-    /// In a hello: how many turns of this greeting have got no answer so far. In an answer: how many hellos with this greeting's
+    /// In a hello: how many turns of this probe have got no answer so far. In an answer: how many hellos with this probe's
     /// number have arrived; 0 if unknown. Older releases repeat the number of the hello.
     pub unanswered: u8,
 }
@@ -48,7 +48,7 @@ pub struct Frame {
 
 impl Frame {
     pub fn encode(&self) -> Vec<u8> {
-        let Message { kind, greeting, turn, unanswered } = self.message;
+        let Message { kind, probe, turn, unanswered } = self.message;
         let (kind, arrived) = match kind {
             Kind::Hello => (HELLO, 0),
             Kind::Answer { arrived } => (ANSWER, arrived),
@@ -59,7 +59,7 @@ impl Frame {
         bytes.extend(self.from.0);
         bytes.extend(ETHERTYPE.to_be_bytes());
         bytes.extend([VERSION, kind]);
-        bytes.extend(greeting.to_be_bytes());
+        bytes.extend(probe.to_be_bytes());
         bytes.extend([turn, unanswered]);
         bytes.extend(arrived.to_be_bytes());
         bytes.resize(ETHERNET_HEADER + size, 0);
@@ -72,7 +72,7 @@ impl Frame {
         let (from, rest) = rest.split_first_chunk()?;
         let (ethertype, body) = rest.split_first_chunk()?;
         let ([version, kind], rest) = body.split_first_chunk()?;
-        let (greeting, rest) = rest.split_first_chunk()?;
+        let (probe, rest) = rest.split_first_chunk()?;
         let ([turn, unanswered], rest) = rest.split_first_chunk()?;
         let (arrived, _) = rest.split_first_chunk()?;
         if u16::from_be_bytes(*ethertype) != ETHERTYPE || *version != VERSION {
@@ -84,7 +84,7 @@ impl Frame {
             _ => return None,
         };
         let message =
-            Message { kind, greeting: u32::from_be_bytes(*greeting), turn: *turn, unanswered: *unanswered };
+            Message { kind, probe: u32::from_be_bytes(*probe), turn: *turn, unanswered: *unanswered };
         let size = u16::try_from(body.len()).unwrap_or(u16::MAX);
         Some(Self { to: MacAddr(*to), from: MacAddr(*from), message, size })
     }

@@ -3,7 +3,7 @@
 //! A test is a series of small hellos. Each answer says how many hellos of the series have arrived, so it is known which
 //! direction loses packets. Only what was sent before the last answered hello counts: a late answer is not counted as lost.
 //!
-//! A test begins when greetings needed many repeated hellos, or for an examination. It continues while it is unclear. The
+//! A test begins when probes needed many repeated hellos, or for an examination. It continues while it is unclear. The
 //! finding needs so much evidence that it appears by chance only once in ten million tests while every tenth packet is
 //! lost. It clears when a later test loses few packets.
 
@@ -12,8 +12,8 @@ use crate::{Finding, NodeRef, Severity};
 use alloc::format;
 
 /// The hellos of the first series of a test, and of each further one.
-const FIRST: u8 = 20;
-const FURTHER: u8 = 50;
+const FIRST_SERIES_HELLOS: u8 = 20;
+const FURTHER_SERIES_HELLOS: u8 = 50;
 /// The pause between two hellos of a series.
 const HELLO_MS: u64 = 5;
 /// How long the last answers of a series are awaited.
@@ -22,10 +22,10 @@ const WAIT_MS: u64 = 100;
 const MAX_HELLOS: u32 = 400;
 /// Less loss than this needs no further series, and ends a finding.
 const FEW_PERCENT: u32 = 18;
-/// Each repeated hello of a greeting counts twice, and each answer takes one off. At this number a test begins.
+/// Each repeated hello of a probe counts twice, and each answer takes one off. At this number a test begins.
 const SUSPICIOUS: u32 = 8;
 /// How often a path with known loss is tested again.
-const AGAIN_MS: u64 = 60_000;
+const RETEST_MS: u64 = 60_000;
 
 /// Packets in one direction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Count {
 
 #[derive(Debug, Default)]
 pub(super) struct LossTest {
-    /// The evidence of loss from the greetings so far. A test begins at [`SUSPICIOUS`].
+    /// The evidence of loss from the probes so far. A test begins at [`SUSPICIOUS`].
     suspicion: u32,
     series: Option<Series>,
     /// The packets of the current test: on the way to the node, and on the way back.
@@ -65,7 +65,7 @@ pub(super) struct LossTest {
     /// The known loss in percent, in the same order.
     known: [Option<u32>; 2],
     /// When a path with known loss is tested again.
-    again_ms: u64,
+    retest_ms: u64,
     /// An examination waits for the result.
     is_examination: bool,
 }
@@ -101,16 +101,17 @@ impl LossTest {
         self.known.iter().any(Option::is_some)
     }
 
-    /// Takes how many hellos of a greeting were lost before the one that was answered. True if a test should begin.
-    pub fn greeted(&mut self, now: u64, lost: u8) -> bool {
+    /// Records an answered probe. `lost`: its hellos that were lost before the answer. Returns true if a test should
+    /// begin.
+    pub fn record_probe(&mut self, now: u64, lost: u8) -> bool {
         self.suspicion = (self.suspicion + 2 * u32::from(lost)).saturating_sub(1);
-        let is_due = if self.is_known() { now >= self.again_ms } else { self.suspicion >= SUSPICIOUS };
+        let is_due = if self.is_known() { now >= self.retest_ms } else { self.suspicion >= SUSPICIOUS };
         is_due && !self.is_running()
     }
 
     pub fn begin(&mut self, now: u64, number: u32, is_examination: bool) {
         (self.suspicion, self.counts, self.is_examination) = (0, Default::default(), is_examination);
-        self.series = Some(Series { number, length: FIRST, next_ms: now, ..Series::default() });
+        self.series = Some(Series { number, length: FIRST_SERIES_HELLOS, next_ms: now, ..Series::default() });
     }
 
     pub fn stop(&mut self) {
@@ -160,30 +161,34 @@ impl LossTest {
         };
         if series.answers > 0 && self.counts.iter().zip(&self.known).any(is_unclear) {
             let number = series.number.wrapping_add(1);
-            self.series = Some(Series { number, length: FURTHER, next_ms: now, ..Series::default() });
+            self.series =
+                Some(Series { number, length: FURTHER_SERIES_HELLOS, next_ms: now, ..Series::default() });
             return;
         }
         for (count, known) in self.counts.iter().zip(&mut self.known) {
             // A known loss stays until a test has sent packets and lost few of them.
             *known = match *known {
-                Some(percent) => Some(percent).filter(|_| !count.is_low() || count.sent == 0),
+                Some(_) if count.sent > 0 && count.is_low() => None,
+                Some(percent) => Some(percent),
                 None => count.is_certain().then(|| count.percent()),
             };
         }
-        self.again_ms = now + AGAIN_MS;
+        self.retest_ms = now + RETEST_MS;
     }
 
     pub fn finding(&self, here: &Here, other: NodeRef, peer: &Peer) -> Option<Finding> {
         let (node, there, port) = (&here.node.hostname, &peer.hostname, here.port);
-        let (way, percent, receiver) = match self.known {
-            [Some(one), Some(two)] => (format!("between {node} and {there}"), one.max(two), there),
+        let (direction, percent, receiver) = match self.known {
+            [Some(outbound), Some(inbound)] => {
+                (format!("between {node} and {there}"), outbound.max(inbound), there)
+            }
             [Some(percent), None] => (format!("from {node} to {there}"), percent, there),
             [None, Some(percent)] => (format!("from {there} to {node}"), percent, node),
             [None, None] => return None,
         };
         Some(Finding {
             other: Some(other),
-            what: format!("About {percent}% of the packets {way} are lost."),
+            what: format!("About {percent}% of the packets {direction} are lost."),
             breaks: format!("Connections between containers on {node} and {there} are slow or fail."),
             fix: format!(
                 "Look for a faulty or overloaded link between these hosts, and on {receiver} for a firewall rule that drops \

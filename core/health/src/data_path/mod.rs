@@ -37,18 +37,18 @@ pub use frame::ETHERTYPE;
 pub(crate) use loss::LOSS;
 pub use path::{AddressTest, Life};
 
-/// The maximum number of nodes that are greeted regularly at a time.
-const MAX_GREETED: usize = 16;
-/// How many of them stay the same.
-const STAYING: usize = 8;
-/// How often the others are chosen again.
-const CHOICE_MS: u64 = 60_000;
-/// The maximum number of nodes that are greeted for an examination.
+/// The maximum number of nodes that are probed regularly at a time.
+const MAX_PROBED: usize = 16;
+/// How many of the probed nodes are never rotated out.
+const FIXED_PEERS: usize = 8;
+/// How often the other probed nodes are replaced.
+const ROTATION_MS: u64 = 60_000;
+/// The maximum number of nodes that are probed for an examination.
 const MAX_EXAMINED: usize = 64;
-/// The pause between two contacts with a node is this long, times the number of greeted nodes.
+/// The pause between two contacts with a node is this long, times the number of probed nodes.
 const PAUSE_EACH_MS: u64 = 3_700;
 const MIN_PAUSE_MS: u64 = 4_000;
-/// A random part of the pause, so that two nodes do not greet each other at the same time.
+/// A random part of the pause, so that two nodes do not probe each other at the same time.
 const JITTER_MS: u64 = 500;
 /// How long a node may be silent after its start, or after the first shared network was created.
 const GRACE_MS: u64 = 10_000;
@@ -100,7 +100,7 @@ pub struct Received {
     pub answer: Option<Vec<u8>>,
 }
 
-struct Known {
+struct KnownPeer {
     peer: Peer,
     /// Since when the node is checked with these values.
     since_ms: u64,
@@ -111,12 +111,12 @@ struct Known {
 pub struct DataPath {
     here: Here,
     mac: MacAddr,
-    nodes: BTreeMap<NodeId, Known>,
+    nodes: BTreeMap<NodeId, KnownPeer>,
     by_mac: BTreeMap<MacAddr, NodeId>,
-    /// The nodes that are greeted.
+    /// The nodes that are probed.
     paths: BTreeMap<NodeId, Path>,
-    /// When the greeted nodes are chosen again.
-    choice_ms: u64,
+    /// When the probed nodes are chosen again.
+    next_rotation_ms: u64,
     rounds: Rounds,
     answers: AnswerLimit,
     random: Random,
@@ -131,7 +131,7 @@ impl DataPath {
             nodes: BTreeMap::new(),
             by_mac: BTreeMap::new(),
             paths: BTreeMap::new(),
-            choice_ms: 0,
+            next_rotation_ms: 0,
             rounds: Rounds::new(),
             answers: AnswerLimit::default(),
             random: Random(seed),
@@ -140,14 +140,14 @@ impl DataPath {
 
     /// Sets this node's addresses and the nodes to check. `now` is monotonic time, and `unix_ms` is the same instant in Unix time.
     pub fn follow(&mut self, (now, unix_ms): (u64, u64), here: Here, peers: BTreeMap<NodeId, Peer>) {
-        let is_same = here == self.here;
+        let is_here_unchanged = here == self.here;
         self.here = here;
         let before = core::mem::take(&mut self.nodes);
         for (id, peer) in peers {
-            let earlier = before.get(&id).filter(|known| is_same && known.peer == peer);
+            let earlier = before.get(&id).filter(|known| is_here_unchanged && known.peer == peer);
             let since_ms = earlier.map_or(now, |known| known.since_ms);
             let arrivals = before.get(&id).map(|known| known.arrivals).unwrap_or_default();
-            self.nodes.insert(id, Known { peer, since_ms, arrivals });
+            self.nodes.insert(id, KnownPeer { peer, since_ms, arrivals });
         }
         let Self { nodes, paths, .. } = self;
         // If a node is new or its values have changed, its `since_ms` is now. Its path is then tested from the start.
@@ -155,8 +155,8 @@ impl DataPath {
         self.by_mac = self.nodes.keys().map(|id| (mac_for_node(*id), *id)).collect();
         if let Some(largest) = self.nodes.values().map(|known| known.peer.full_size).max() {
             let bytes = self.here.bytes_on_wire(largest);
-            // In a large cluster this node also answers nodes that it does not greet.
-            let answers = if self.nodes.len() > MAX_GREETED { bytes / 10 } else { 0 };
+            // In a large cluster this node also answers nodes that it does not probe.
+            let answers = if self.nodes.len() > MAX_PROBED { bytes / 10 } else { 0 };
             self.rounds.follow(now, unix_ms, bytes + answers);
         }
         self.fill(now);
@@ -164,38 +164,38 @@ impl DataPath {
 
     /// When `tick` has to be called next; `None` if there is nothing to do.
     pub fn next_ms(&self) -> Option<u64> {
-        let is_resting = self.paths.values().any(Path::is_resting);
-        let size = is_resting.then_some(self.rounds.due_ms);
-        let choice = (self.nodes.len() > MAX_GREETED).then_some(self.choice_ms);
-        self.paths.values().map(Path::next_ms).chain(size).chain(choice).min()
+        let is_idle = self.paths.values().any(Path::is_idle);
+        let size = is_idle.then_some(self.rounds.due_ms);
+        let rotation = (self.nodes.len() > MAX_PROBED).then_some(self.next_rotation_ms);
+        self.paths.values().map(Path::next_ms).chain(size).chain(rotation).min()
     }
 
     /// Does what is due. `life` returns what gossip knows about a node.
     pub fn tick(&mut self, now: u64, life: &dyn Fn(&NodeId) -> Life) -> Vec<Effect> {
-        if now >= self.choice_ms {
-            self.choose(now);
+        if now >= self.next_rotation_ms {
+            self.rotate_peers(now);
         }
-        self.begin_greetings(now);
+        self.begin_probes(now);
         let pause = self.pause();
         let mut turns: Vec<(NodeId, Turn)> = Vec::new();
-        for (id, path) in self.paths.iter_mut().filter(|(_, path)| path.is_greeting()) {
+        for (id, path) in self.paths.iter_mut().filter(|(_, path)| path.is_probing()) {
             let Some(known) = self.nodes.get(id) else { continue };
             let life = life(id);
             let can_miss = now >= known.since_ms.max(life.since_ms) + GRACE_MS;
             match path.turn(now, &life, can_miss, self.here.overhead) {
                 Some(turn) => turns.push((*id, turn)),
-                None if !path.is_greeting() => path.rest(now, pause + self.random.below(JITTER_MS)),
+                None if !path.is_probing() => path.postpone(now, pause + self.random.below(JITTER_MS)),
                 None => {}
             }
         }
-        if turns.iter().any(|(_, turn)| turn.is_worrying) {
+        if turns.iter().any(|(_, turn)| turn.is_suspicious) {
             self.paths.values_mut().for_each(|path| path.hurry(now));
         }
         let mut effects: Vec<Effect> =
             turns.into_iter().flat_map(|(id, turn)| self.effects(now, id, &turn)).collect();
         for (id, path) in &mut self.paths {
-            if let Some((greeting, turn)) = path.loss.turn(now) {
-                let message = Message { kind: Kind::Hello, greeting, turn, unanswered: 0 };
+            if let Some((probe, turn)) = path.loss.turn(now) {
+                let message = Message { kind: Kind::Hello, probe, turn, unanswered: 0 };
                 let frame = Frame { to: mac_for_node(*id), from: self.mac, message, size: SMALL };
                 effects.push(Effect::Send(frame.encode()));
             }
@@ -207,7 +207,7 @@ impl DataPath {
         let Some(path) = self.paths.get(&id) else { return Vec::new() };
         let message = Message {
             kind: Kind::Hello,
-            greeting: path.number(),
+            probe: path.number(),
             turn: turn.number,
             unanswered: turn.unanswered,
         };
@@ -215,50 +215,55 @@ impl DataPath {
         let hello = |size: &u16| Effect::Send(Frame { to, from, message, size: *size }.encode());
         let mut effects: Vec<Effect> = turn.sizes.iter().map(hello).collect();
         // Tests that an operator has asked for do not delay the regular ones.
-        let is_counted = !path.is_examined();
-        for size in turn.sizes.iter().filter(|size| **size > SMALL && is_counted) {
-            // Repeated hellos come with requests by gossip, which count as much as the hellos.
+        let is_regular = !path.is_examined();
+        for size in turn.sizes.iter().filter(|size| **size > SMALL && is_regular) {
+            // A repeated hello counts twice, to cover the gossip probe that is sent with it.
             let times = if turn.number == 0 { 1 } else { 2 };
             self.rounds.record_sent(now, times * self.here.bytes_on_wire(*size));
         }
         let is_separate = self.nodes.get(&id).is_some_and(|known| known.peer.is_separate);
-        effects.extend(turn.ask.then_some(Effect::Ask(id)));
-        effects.extend((turn.test && is_separate).then_some(Effect::TestAddress(id)));
-        let frame = || Frame { to, from, message, size: SMALL }.encode();
-        effects.extend(turn.test.then(|| Effect::TestSending(id, frame())));
+        if turn.ask {
+            effects.push(Effect::Ask(id));
+        }
+        if turn.test {
+            if is_separate {
+                effects.push(Effect::TestAddress(id));
+            }
+            effects.push(Effect::TestSending(id, Frame { to, from, message, size: SMALL }.encode()));
+        }
         effects
     }
 
-    fn begin_greetings(&mut self, now: u64) {
-        let sized = if now >= self.rounds.due_ms { self.partner(now) } else { None };
-        if sized.is_some() {
+    fn begin_probes(&mut self, now: u64) {
+        let full_size_target = if now >= self.rounds.due_ms { self.partner(now) } else { None };
+        if full_size_target.is_some() {
             self.rounds.choose_next(now);
         }
         for (id, path) in
-            self.paths.iter_mut().filter(|(_, path)| !path.is_greeting() && !path.loss.is_running())
+            self.paths.iter_mut().filter(|(_, path)| !path.is_probing() && !path.loss.is_running())
         {
-            let is_sized = sized == Some(*id);
-            if is_sized || now >= path.due_ms {
+            let is_full_size_target = full_size_target == Some(*id);
+            if is_full_size_target || now >= path.due_ms {
                 let full_size = self.nodes.get(id).map(|known| known.peer.full_size);
-                // If large packets are lost, every greeting tests whether they still are.
-                let full = full_size.filter(|_| is_sized || path.largest.is_some());
-                path.greet(now, self.random.next(), full);
+                // If large packets are lost, every probe tests whether they still are.
+                let full = full_size.filter(|_| is_full_size_target || path.largest.is_some());
+                path.begin_probe(now, self.random.next(), full);
             }
         }
     }
 
-    /// The node to which the full-sized hello of this round goes. If that node is being greeted already,
+    /// The node to which the full-sized hello of this round goes. If that node is being probed already,
     /// returns another node that has had no full-sized hello for a long time.
     fn partner(&mut self, now: u64) -> Option<NodeId> {
         let others = || self.nodes.iter().filter(|(_, known)| self.here.can_send_to(&known.peer));
         let before = others().filter(|(id, _)| **id < self.here.node.id).count();
         let partner = others().nth(self.rounds.partner(now, before, others().count())).map(|(id, _)| *id)?;
         self.add(now, partner);
-        if self.paths.get(&partner).is_some_and(Path::is_resting) {
+        if self.paths.get(&partner).is_some_and(Path::is_idle) {
             return Some(partner);
         }
-        let resting = self.paths.iter().filter(|(_, path)| path.is_resting());
-        resting.min_by_key(|(_, path)| path.full_ms).map(|(id, _)| *id)
+        let idle = self.paths.iter().filter(|(_, path)| path.is_idle());
+        idle.min_by_key(|(_, path)| path.full_ms).map(|(id, _)| *id)
     }
 
     /// Takes a frame from the network. `None` unless it is a hello or an answer to this node, from a node that this one
@@ -267,25 +272,25 @@ impl DataPath {
         let frame = Frame::decode(bytes).filter(|frame| frame.to == self.mac)?;
         let id = *self.by_mac.get(&frame.from)?;
         let pause = self.pause() + self.random.below(JITTER_MS);
-        let Message { kind, greeting, turn, unanswered } = frame.message;
+        let Message { kind, probe, turn, unanswered } = frame.message;
         if let Some(path) = self.paths.get_mut(&id) {
             path.heard_ms = Some(now);
             match kind {
                 Kind::Answer { arrived } => {
                     // In an answer, the field `unanswered` counts the hellos that have arrived: see `Message`.
-                    path.loss.answered(now, (greeting, turn), unanswered);
+                    path.loss.answered(now, (probe, turn), unanswered);
                     let is_examined = path.is_examined();
-                    if path.answered(greeting, turn, arrived) {
-                        path.rest(now, pause);
-                        let is_suspicious = path.largest.is_none() && path.loss.greeted(now, turn);
+                    if path.answered(probe, turn, arrived) {
+                        path.postpone(now, pause);
+                        let is_suspicious = path.largest.is_none() && path.loss.record_probe(now, turn);
                         if is_suspicious || (is_examined && path.is_loss_examined) {
                             path.loss.begin(now, self.random.next(), is_examined);
                         }
                     }
                 }
                 // This contact counts for both nodes, unless this one still has to find out whether large packets get through.
-                Kind::Hello if unanswered == 0 && path.is_resting() && path.largest.is_none() => {
-                    path.rest(now, pause);
+                Kind::Hello if unanswered == 0 && path.is_idle() && path.largest.is_none() => {
+                    path.postpone(now, pause);
                 }
                 Kind::Hello => {}
             }
@@ -299,14 +304,14 @@ impl DataPath {
         }
         let may_answer = self.answers.take(now);
         let known = self.nodes.get_mut(&id)?;
-        let arrivals = known.arrivals.add(greeting, may_answer);
+        let arrivals = known.arrivals.add(probe, may_answer);
         let message =
-            Message { kind: Kind::Answer { arrived: frame.size }, greeting, turn, unanswered: arrivals };
+            Message { kind: Kind::Answer { arrived: frame.size }, probe, turn, unanswered: arrivals };
         let answer = Frame { to: frame.from, from: self.mac, message, size: SMALL };
         Some(Received { from: id, answer: may_answer.then(|| answer.encode()) })
     }
 
-    /// Greets a node soon. If the node seems to miss this node's messages, the greeting shows which direction is
+    /// Probes a node soon. If the node seems to miss this node's messages, the probe shows which direction is
     /// broken.
     pub fn hurry(&mut self, now: u64, node: NodeId) {
         let is_known = self.nodes.get(&node).is_some_and(|known| self.here.can_send_to(&known.peer));
@@ -337,17 +342,17 @@ impl DataPath {
         }
     }
 
-    /// Greets all nodes at once, and in both sizes; in a large cluster only some, but more than usual. Greetings that began
+    /// Probes all nodes at once, and in both sizes; in a large cluster only some, but more than usual. Probes that began
     /// before do not count.
     pub fn examine(&mut self, now: u64) {
         let more = MAX_EXAMINED.saturating_sub(self.paths.len());
         self.add_random(now, more);
-        let staying = self.staying();
+        let fixed_peers = self.fixed_peers();
         for (id, path) in &mut self.paths {
             let Some(known) = self.nodes.get(id) else { continue };
-            path.greet(now, self.random.next(), None);
+            path.begin_probe(now, self.random.next(), None);
             path.examine(known.peer.full_size);
-            path.is_loss_examined = staying.contains(id) || path.loss.is_suspected();
+            path.is_loss_examined = fixed_peers.contains(id) || path.loss.is_suspected();
         }
     }
 
@@ -373,32 +378,32 @@ impl DataPath {
         self.paths.iter().filter_map(finding_of).collect()
     }
 
-    /// How many nodes are greeted regularly.
-    fn greeted(&self) -> u64 {
-        self.paths.len().min(MAX_GREETED) as u64
+    /// How many nodes are probed regularly.
+    fn probed_count(&self) -> u64 {
+        self.paths.len().min(MAX_PROBED) as u64
     }
 
     /// The pause between two contacts with a node.
     fn pause(&self) -> u64 {
-        (PAUSE_EACH_MS * self.greeted()).max(MIN_PAUSE_MS)
+        (PAUSE_EACH_MS * self.probed_count()).max(MIN_PAUSE_MS)
     }
 
-    /// Replaces half of the greeted nodes.
-    fn choose(&mut self, now: u64) {
-        self.choice_ms = now + CHOICE_MS;
-        if self.nodes.len() > MAX_GREETED {
-            let staying = self.staying();
-            self.paths.retain(|id, path| staying.contains(id) || !path.is_well() || path.is_greeting());
+    /// Replaces half of the probed nodes.
+    fn rotate_peers(&mut self, now: u64) {
+        self.next_rotation_ms = now + ROTATION_MS;
+        if self.nodes.len() > MAX_PROBED {
+            let fixed_peers = self.fixed_peers();
+            self.paths.retain(|id, path| fixed_peers.contains(id) || !path.is_healthy() || path.is_probing());
             self.fill(now);
         }
     }
 
-    /// Adds nodes until enough are greeted.
+    /// Adds nodes until enough are probed.
     fn fill(&mut self, now: u64) {
-        for id in self.staying() {
+        for id in self.fixed_peers() {
             self.add(now, id);
         }
-        self.add_random(now, MAX_GREETED.saturating_sub(self.paths.len()));
+        self.add_random(now, MAX_PROBED.saturating_sub(self.paths.len()));
     }
 
     fn add(&mut self, now: u64, id: NodeId) {
@@ -407,7 +412,7 @@ impl DataPath {
     }
 
     fn add_random(&mut self, now: u64, count: usize) {
-        let is_new = |(id, known): &(&NodeId, &Known)| {
+        let is_new = |(id, known): &(&NodeId, &KnownPeer)| {
             !self.paths.contains_key(*id) && self.here.can_send_to(&known.peer)
         };
         let mut others: Vec<NodeId> = self.nodes.iter().filter(is_new).map(|(id, _)| *id).collect();
@@ -418,9 +423,9 @@ impl DataPath {
         }
     }
 
-    /// The nodes that stay among the greeted ones. If A chooses B here, B usually chooses A too, so that one greeting
+    /// The probed nodes that are never rotated out. If A chooses B here, B usually chooses A too, so that one probe
     /// serves both.
-    fn staying(&self) -> BTreeSet<NodeId> {
+    fn fixed_peers(&self) -> BTreeSet<NodeId> {
         // A hash of the XOR of both MACs, so both nodes compute the same distance.
         let distance = |mac: &MacAddr| {
             let both = mac.0.iter().zip(self.mac.0).fold(0, |all, (a, b)| all << 8 | u64::from(a ^ b));
@@ -432,7 +437,7 @@ impl DataPath {
             .filter(|(_, id)| self.nodes.get(id).is_some_and(|known| self.here.can_send_to(&known.peer)));
         let mut nearest: Vec<(u32, NodeId)> = nodes.map(|(mac, id)| (distance(mac), *id)).collect();
         nearest.sort_unstable();
-        nearest.into_iter().take(STAYING).map(|(_, id)| id).collect()
+        nearest.into_iter().take(FIXED_PEERS).map(|(_, id)| id).collect()
     }
 }
 
@@ -472,7 +477,7 @@ impl AnswerLimit {
     }
 }
 
-/// SplitMix64. It spreads greetings over time and distinguishes them; no secret depends on it.
+/// SplitMix64. It spreads probes over time and distinguishes them; no secret depends on it.
 struct Random(u64);
 
 impl Random {

@@ -1,17 +1,17 @@
-//! The path to one node, and the greetings that test it.
+//! The path to one node, and the probes that test it.
 //!
-//! A greeting is a series of hellos that ends with the first answer, or with the answer to a full-sized hello if that
+//! A probe is a series of hellos that ends with the first answer, or with the answer to a full-sized hello if that
 //! is part of it. Nearly always one hello is enough. Without an answer, another hello follows every 150 ms. An
 //! unanswered hello counts as a miss, but only if the node has shown a sign of life in the meantime, so neither a dead nor a
 //! paused node is reported. Ten misses make a fault. Even if every tenth packet is lost, that happens by chance only
-//! once in 16 million greetings.
+//! once in 16 million probes.
 
 use super::frame::SMALL;
 use super::loss::LossTest;
 use crate::Misconfiguration;
 use alloc::vec::Vec;
 
-/// The pause between two hellos of a greeting.
+/// The pause between two hellos of a probe.
 const TURN_MS: u64 = 150;
 /// The pause between two hellos after the node has answered, during the search for the largest size that gets
 /// through.
@@ -22,21 +22,22 @@ const MISSES: u8 = 10;
 const MISSES_OF_LARGE: u8 = 8;
 /// Misses that confirm a fault that is known already.
 const MISSES_OF_KNOWN: u8 = 3;
-/// After this many misses it is likely that something is wrong, so other nodes are greeted too.
-const WORRYING_MISSES: u8 = 3;
+/// After this many misses it is likely that something is wrong, so other nodes are probed too.
+const SUSPICIOUS_MISSES: u8 = 3;
 /// After this many misses this host tests whether it sends the packets at all, and whether the node's
 /// data-path address answers. So the results are known when a fault is reported.
 const MISSES_OF_TESTS: u8 = 2;
-/// A greeting ends after this many hellos in a row without an answer or a miss, because the node shows no sign of life.
+/// A probe ends after this many hellos in a row without an answer or a miss, because the node shows no sign of life.
 const MAX_QUIET: u8 = 40;
-/// The same limit during an examination, and the most turns of such a greeting altogether: a node that is cut
-/// off may show a sign of life now and then. An examination takes six seconds at most.
+/// [`MAX_QUIET`] during an examination.
 const MAX_QUIET_EXAMINED: u8 = 20;
+/// The maximum number of turns of a probe during an examination, which takes six seconds at most. A node that is
+/// cut off may show a sign of life now and then, so the limit on quiet turns is not enough.
 const MAX_TURNS_EXAMINED: u16 = 30;
-/// Two nodes greet each other about equally often. If hellos of the other node have arrived in this time, its packets
+/// Two nodes probe each other about equally often. If hellos of the other node have arrived in this time, its packets
 /// get through.
 const HEARD_MS: u64 = 60_000;
-/// The shortest time between a contact and a greeting that does not wait for the usual pause.
+/// The shortest time between a contact and a probe that does not wait for the usual pause.
 const HURRY_MS: u64 = 150;
 /// Common MTUs between hosts. They are tried when full-sized packets are lost.
 const COMMON_SIZES: [u16; 18] = [
@@ -78,7 +79,7 @@ pub enum AddressTest {
     NoRoute,
 }
 
-/// The hellos and requests to send in one turn of a greeting.
+/// The hellos and requests to send in one turn of a probe.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Turn {
     /// The sizes of the hellos.
@@ -89,26 +90,26 @@ pub(super) struct Turn {
     pub ask: bool,
     /// Find out why the hellos are lost.
     pub test: bool,
-    /// There have just been so many misses that other nodes should be greeted too.
-    pub is_worrying: bool,
+    /// There have just been so many misses that other nodes should be probed too.
+    pub is_suspicious: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Path {
-    /// When the next greeting begins. Each contact with the node moves it.
+    /// When the next probe begins. Each contact with the node moves it.
     pub due_ms: u64,
     /// When the last full-sized hello was sent.
     pub full_ms: u64,
     pub fault: Option<Fault>,
-    /// When the greeting that found the fault began.
+    /// When the probe that found the fault began.
     fault_ms: u64,
     /// The largest size that gets through, if full-sized packets are lost.
     pub largest: Option<u16>,
     /// When the last frame arrived from the node.
     pub heard_ms: Option<u64>,
-    /// The number of the current greeting, or of the last one: an answer may be late.
+    /// The number of the current probe, or of the last one: an answer may be late.
     number: u32,
-    greeting: Option<Greeting>,
+    probe: Option<Probe>,
     /// A setting of this host that loses packets to or from the node, if the last test found one.
     pub misconfiguration: Option<Misconfiguration>,
     /// The result of the last test of the node's data-path address.
@@ -118,11 +119,11 @@ pub(super) struct Path {
     pub loss: LossTest,
     /// An examination also measures how many packets are lost.
     pub is_loss_examined: bool,
-    /// The last contact, or the end of the last greeting.
-    rested_ms: u64,
+    /// The last contact, or the end of the last probe.
+    idle_since_ms: u64,
 }
 
-/// The hellos of a greeting that were not answered.
+/// The hellos of a probe that were not answered.
 enum Missing {
     All,
     /// The full-sized ones.
@@ -134,7 +135,7 @@ enum Missing {
 }
 
 #[derive(Debug, Default)]
-struct Greeting {
+struct Probe {
     began_ms: u64,
     sent_ms: u64,
     turns: u16,
@@ -147,9 +148,9 @@ struct Greeting {
     /// The largest size that was answered.
     largest: u16,
     /// The last turn of which only smaller hellos were answered.
-    last_partly: Option<u8>,
+    last_partial_turn: Option<u8>,
     /// How many such turns there were.
-    partly: u8,
+    partial_turns: u8,
     /// An examination waits for the result.
     is_examination: bool,
 }
@@ -159,133 +160,133 @@ impl Path {
         Self { due_ms, ..Self::default() }
     }
 
-    pub fn is_greeting(&self) -> bool {
-        self.greeting.is_some()
+    pub fn is_probing(&self) -> bool {
+        self.probe.is_some()
     }
 
     pub fn is_examined(&self) -> bool {
-        self.greeting.as_ref().is_some_and(|greeting| greeting.is_examination) || self.loss.is_examined()
+        self.probe.as_ref().is_some_and(|probe| probe.is_examination) || self.loss.is_examined()
     }
 
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.fault.is_none() && self.largest.is_none() && !self.loss.is_known()
     }
 
-    /// The number of the current greeting.
+    /// The number of the current probe.
     pub fn number(&self) -> u32 {
         self.number
     }
 
-    /// When `turn` has to be called, or a greeting begun.
+    /// When `turn` has to be called, or a probe begun.
     pub fn next_ms(&self) -> u64 {
-        let greeting = self.greeting.as_ref().map(Greeting::next_ms);
-        // The other node counts the hellos of one series at a time, so no greeting begins in the meantime.
-        greeting.or(self.loss.next_ms()).unwrap_or(self.due_ms)
+        let probe = self.probe.as_ref().map(Probe::next_ms);
+        // The other node counts the hellos of one series at a time, so no probe begins in the meantime.
+        probe.or(self.loss.next_ms()).unwrap_or(self.due_ms)
     }
 
-    pub fn greet(&mut self, now: u64, number: u32, full: Option<u16>) {
+    pub fn begin_probe(&mut self, now: u64, number: u32, full: Option<u16>) {
         self.number = number;
         self.loss.stop();
-        self.greeting = Some(Greeting { began_ms: now, full, ..Greeting::default() });
+        self.probe = Some(Probe { began_ms: now, full, ..Probe::default() });
     }
 
-    /// Makes the current greeting one whose result is awaited, with a full-sized hello.
+    /// Makes the current probe one whose result is awaited, with a full-sized hello.
     pub fn examine(&mut self, full: u16) {
-        if let Some(greeting) = &mut self.greeting {
-            greeting.full = Some(full);
-            greeting.is_examination = true;
+        if let Some(probe) = &mut self.probe {
+            probe.full = Some(full);
+            probe.is_examination = true;
         }
     }
 
-    /// True between greetings, if packets get through.
-    pub fn is_resting(&self) -> bool {
-        self.greeting.is_none() && self.fault.is_none()
+    /// True between probes, if packets get through.
+    pub fn is_idle(&self) -> bool {
+        self.probe.is_none() && self.fault.is_none()
     }
 
-    /// Postpones the next greeting.
-    pub fn rest(&mut self, now: u64, pause: u64) {
-        (self.rested_ms, self.due_ms) = (now, now + pause);
+    /// Postpones the next probe.
+    pub fn postpone(&mut self, now: u64, pause: u64) {
+        (self.idle_since_ms, self.due_ms) = (now, now + pause);
     }
 
-    /// Makes the next greeting due, unless there was a contact just now.
+    /// Makes the next probe due, unless there was a contact just now.
     pub fn hurry(&mut self, now: u64) {
-        self.due_ms = self.due_ms.min(now.max(self.rested_ms + HURRY_MS));
+        self.due_ms = self.due_ms.min(now.max(self.idle_since_ms + HURRY_MS));
     }
 
-    /// Takes the next step of the greeting. `None` if it is not due or has ended. `can_miss`: unanswered hellos count
+    /// Takes the next step of the probe. `None` if it is not due or has ended. `can_miss`: unanswered hellos count
     /// as misses. `overhead`: the bytes that VXLAN adds to each packet.
     pub fn turn(&mut self, now: u64, life: &Life, can_miss: bool, overhead: u16) -> Option<Turn> {
-        let mut greeting = self.greeting.take()?;
-        if now < greeting.next_ms() {
-            self.greeting = Some(greeting);
+        let mut probe = self.probe.take()?;
+        if now < probe.next_ms() {
+            self.probe = Some(probe);
             return None;
         }
-        let misses_before = greeting.misses;
-        if greeting.turns > 0 {
-            let is_missed = can_miss && self.is_missed(&greeting, life);
-            greeting.misses += u8::from(is_missed);
-            greeting.quiet = if is_missed { 0 } else { greeting.quiet + 1 };
-            if let Some(result) = self.result(&greeting, life) {
-                self.conclude(now, &greeting, result);
+        let misses_before = probe.misses;
+        if probe.turns > 0 {
+            let is_missed = can_miss && self.is_missed(&probe, life);
+            if is_missed {
+                probe.misses += 1;
+                probe.quiet = 0;
+            } else {
+                probe.quiet += 1;
+            }
+            if let Some(result) = self.result(&probe, life) {
+                self.conclude(now, &probe, result);
                 return None;
             }
         }
-        let is_worrying =
-            greeting.misses == WORRYING_MISSES && misses_before < WORRYING_MISSES && self.fault.is_none();
+        let is_suspicious =
+            probe.misses == SUSPICIOUS_MISSES && misses_before < SUSPICIOUS_MISSES && self.fault.is_none();
         let turn = Turn {
-            sizes: greeting.next_sizes(overhead),
-            number: greeting.turns as u8,
-            unanswered: if greeting.is_answered {
-                0
-            } else {
-                u8::try_from(greeting.turns).unwrap_or(u8::MAX)
-            },
+            sizes: probe.next_sizes(overhead),
+            number: probe.turns as u8,
+            unanswered: if probe.is_answered { 0 } else { u8::try_from(probe.turns).unwrap_or(u8::MAX) },
             // One lost packet does not justify a gossip probe.
-            ask: greeting.turns > 1 && !greeting.is_answered,
-            test: greeting.misses == MISSES_OF_TESTS && misses_before < MISSES_OF_TESTS,
-            is_worrying,
+            ask: probe.turns > 1 && !probe.is_answered,
+            test: probe.misses == MISSES_OF_TESTS && misses_before < MISSES_OF_TESTS,
+            is_suspicious,
         };
-        if greeting.full.is_some_and(|full| turn.sizes.contains(&full)) {
+        if probe.full.is_some_and(|full| turn.sizes.contains(&full)) {
             self.full_ms = now;
         }
-        greeting.turns += 1;
-        greeting.sent_ms = now;
-        self.greeting = Some(greeting);
+        probe.turns += 1;
+        probe.sent_ms = now;
+        self.probe = Some(probe);
         Some(turn)
     }
 
     /// True if the last hello was not answered, although the node is alive.
-    fn is_missed(&self, greeting: &Greeting, life: &Life) -> bool {
-        !greeting.is_answered
-            && [life.heard_ms, self.heard_ms].iter().flatten().any(|at| *at >= greeting.sent_ms)
+    fn is_missed(&self, probe: &Probe, life: &Life) -> bool {
+        !probe.is_answered && [life.heard_ms, self.heard_ms].iter().flatten().any(|at| *at >= probe.sent_ms)
     }
 
-    /// `None` while the greeting continues.
-    fn result(&self, greeting: &Greeting, life: &Life) -> Option<Missing> {
-        let enough = |is_known: bool, misses: u8| if is_known { MISSES_OF_KNOWN } else { misses };
-        let most_quiet = if greeting.is_examination { MAX_QUIET_EXAMINED } else { MAX_QUIET };
-        let seems_dead = life.is_doubted && greeting.misses == 0 && !greeting.is_answered;
-        if greeting.misses >= enough(self.fault.is_some(), MISSES) {
+    /// `None` while the probe continues.
+    fn result(&self, probe: &Probe, life: &Life) -> Option<Missing> {
+        let max_misses = if self.fault.is_some() { MISSES_OF_KNOWN } else { MISSES };
+        let max_partial_turns = if self.largest.is_some() { MISSES_OF_KNOWN } else { MISSES_OF_LARGE };
+        let max_quiet = if probe.is_examination { MAX_QUIET_EXAMINED } else { MAX_QUIET };
+        let seems_dead = life.is_doubted && probe.misses == 0 && !probe.is_answered;
+        if probe.misses >= max_misses {
             Some(Missing::All)
-        } else if greeting.partly >= enough(self.largest.is_some(), MISSES_OF_LARGE) {
+        } else if probe.partial_turns >= max_partial_turns {
             Some(Missing::Large)
-        } else if greeting.is_examination && greeting.turns >= MAX_TURNS_EXAMINED && greeting.misses > 0 {
+        } else if probe.is_examination && probe.turns >= MAX_TURNS_EXAMINED && probe.misses > 0 {
             Some(Missing::Undecided)
-        } else if greeting.quiet >= most_quiet || seems_dead {
+        } else if probe.quiet >= max_quiet || seems_dead {
             Some(Missing::Unknown)
         } else {
             None
         }
     }
 
-    fn conclude(&mut self, now: u64, greeting: &Greeting, missing: Missing) {
+    fn conclude(&mut self, now: u64, probe: &Probe, missing: Missing) {
         match missing {
             Missing::Unknown => self.fault = None,
             Missing::Undecided => {}
-            Missing::Large => self.largest = Some(greeting.largest.max(self.largest.unwrap_or_default())),
+            Missing::Large => self.largest = Some(probe.largest.max(self.largest.unwrap_or_default())),
             Missing::All => {
                 if self.fault.is_none() {
-                    self.fault_ms = greeting.began_ms;
+                    self.fault_ms = probe.began_ms;
                 }
                 let since = self.fault_ms.max(now.saturating_sub(HEARD_MS));
                 let is_heard = self.heard_ms.is_some_and(|at| at >= since);
@@ -300,34 +301,34 @@ impl Path {
         }
     }
 
-    /// Takes an answer. Returns true if the greeting is over.
-    pub fn answered(&mut self, greeting: u32, turn: u8, arrived: u16) -> bool {
-        if greeting != self.number {
+    /// Takes an answer. Returns true if the probe is over.
+    pub fn answered(&mut self, number: u32, turn: u8, arrived: u16) -> bool {
+        if number != self.number {
             return false;
         }
         self.fault = None;
-        let Some(greeting) = &mut self.greeting else { return false };
-        greeting.is_answered = true;
-        greeting.largest = greeting.largest.max(arrived);
-        match greeting.full {
-            Some(full) if greeting.largest < full => {
+        let Some(probe) = &mut self.probe else { return false };
+        probe.is_answered = true;
+        probe.largest = probe.largest.max(arrived);
+        match probe.full {
+            Some(full) if probe.largest < full => {
                 // Several small hellos of one turn may be answered, but the turn counts once.
-                let previous_turn = greeting.last_partly.replace(turn);
+                let previous_turn = probe.last_partial_turn.replace(turn);
                 if previous_turn != Some(turn) {
-                    greeting.partly += 1;
-                    greeting.quiet = 0;
+                    probe.partial_turns += 1;
+                    probe.quiet = 0;
                 }
                 return false;
             }
             Some(_) => self.largest = None,
             None => {}
         }
-        self.greeting = None;
+        self.probe = None;
         true
     }
 }
 
-impl Greeting {
+impl Probe {
     fn next_ms(&self) -> u64 {
         match (self.turns, self.is_answered) {
             (0, _) => self.began_ms,
@@ -345,7 +346,7 @@ impl Greeting {
         let mut sizes = Vec::from([full]);
         sizes.extend((self.turns > 0).then_some(SMALL));
         // Once the full size has been lost several times, each turn also tries the next few common sizes.
-        if let Some(turn) = self.partly.checked_sub(WORRYING_MISSES) {
+        if let Some(turn) = self.partial_turns.checked_sub(SUSPICIOUS_MISSES) {
             let smaller =
                 COMMON_SIZES.iter().map(|size| size.saturating_sub(overhead)).filter(|size| *size < full);
             sizes.extend(smaller.skip(usize::from(turn) * COMMON_SIZES_PER_TURN).take(COMMON_SIZES_PER_TURN));

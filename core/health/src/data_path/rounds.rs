@@ -10,7 +10,7 @@
 const BYTES_PER_S: u64 = 172;
 /// After many large hellos at once, a node waits for at most this many rounds. So the tests never stop for
 /// long.
-const MAX_OWED: u64 = 3;
+const MAX_SKIPPED_ROUNDS: u64 = 3;
 /// A hello may be sent this much too early, because rounds do not begin to the millisecond.
 const TOLERANCE_MS: u64 = 1_000;
 
@@ -20,7 +20,7 @@ pub(super) struct Rounds {
     epoch_ms: u64,
     /// How long a round takes.
     period_ms: u64,
-    /// When [`BYTES_PER_S`] would have allowed the last large hello.
+    /// The time at which the large hellos sent so far fit into the budget of [`BYTES_PER_S`].
     allowed_ms: u64,
     /// When this node takes part in a round again.
     pub due_ms: u64,
@@ -50,15 +50,15 @@ impl Rounds {
 
     /// Counts a large hello, also one outside the rounds.
     pub fn record_sent(&mut self, now: u64, bytes: u64) {
-        let latest = now + MAX_OWED * self.period_ms;
+        let latest = now + MAX_SKIPPED_ROUNDS * self.period_ms;
         self.allowed_ms = (self.allowed_ms.max(now) + pause(bytes)).min(latest);
     }
 
     /// Which of `count` other nodes this one tests in the current round. They are sorted by ID, and `before` of them have a
     /// lower id than this node.
     pub fn partner(&self, now: u64, before: usize, count: usize) -> usize {
-        let places = self.number(now) % (count as u64).max(1);
-        (before + places as usize) % count.max(1)
+        let offset = self.number(now) % (count as u64).max(1);
+        (before + offset as usize) % count.max(1)
     }
 
     fn number(&self, now: u64) -> u64 {

@@ -90,13 +90,18 @@ impl AddressCheck {
         unusable: &[UnusablePeer],
     ) -> Option<Finding> {
         let own = addresses.data_path;
-        let wanted = unusable.iter().map(|peer| peer.address).find(|ip| ip.is_ipv4() != own.is_ipv4())?;
-        let is_wanted = |ip: IpAddr| ip.is_ipv4() == wanted.is_ipv4();
-        let lacks_it = |seen: &&LastSeen| {
+        let peer_ip = unusable.iter().map(|peer| peer.address).find(|ip| ip.is_ipv4() != own.is_ipv4())?;
+        let has_peer_version = |ip: IpAddr| ip.is_ipv4() == peer_ip.is_ipv4();
+        let lacks_that_version = |seen: &&LastSeen| {
             let interface = interfaces.iter().find(|interface| interface.name == seen.interface);
-            interface.is_some_and(|one| !one.addresses.iter().any(|address| is_wanted(address.addr())))
+            interface.is_some_and(|interface| {
+                !interface.addresses.iter().any(|address| has_peer_version(address.addr()))
+            })
         };
-        let lost = self.seen.values().find(|seen| is_wanted(seen.address.addr()) && lacks_it(seen))?;
+        let lost = self
+            .seen
+            .values()
+            .find(|seen| has_peer_version(seen.address.addr()) && lacks_that_version(seen))?;
         let (host, ip) = (&node.hostname, lost.address.addr());
         Some(Finding {
             object: ip.to_string(),
@@ -119,7 +124,7 @@ impl AddressCheck {
         (ip, used_for): (IpAddr, Use),
         interfaces: &[Interface],
     ) -> Option<Finding> {
-        let holder = interfaces.iter().find_map(|one| Some((one, one.address(ip)?)));
+        let holder = interfaces.iter().find_map(|interface| Some((interface, interface.address(ip)?)));
         let breaks = used_for.breaks(&node.hostname);
         if let Some((interface, address)) = holder {
             let seen = LastSeen::new(interface, address, self.seen.get(&ip));
@@ -127,18 +132,18 @@ impl AddressCheck {
             self.seen.insert(ip, seen);
             return found.map(|finding| Finding { breaks, ..finding });
         }
-        let (host, moved) = (&node.hostname, rejoin_with_address());
-        let moved = format!("If the address of {host} has changed permanently, run `{moved}`");
+        let (host, rejoin) = (&node.hostname, rejoin_with_address());
+        let rejoin_hint = format!("If the address of {host} has changed permanently, run `{rejoin}`");
         let (what, fix) = match self.seen.get(&ip) {
             None if used_for == Use::Control => return None,
             None => (
                 format!("{host} does not have its address {ip}."),
-                format!("Add this address to an interface of {host}. {moved}"),
+                format!("Add this address to an interface of {host}. {rejoin_hint}"),
             ),
             Some(seen) => match interfaces.iter().find(|interface| interface.name == seen.interface) {
                 None => (
                     format!("{host} has lost its interface {}, which had the address {ip}.", seen.interface),
-                    format!("Restore interface {}. {moved}", seen.interface),
+                    format!("Restore interface {}. {rejoin_hint}", seen.interface),
                 ),
                 Some(interface) => {
                     // An interface that is set down loses its IPv6 addresses.

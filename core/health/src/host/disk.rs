@@ -73,25 +73,27 @@ impl DiskCheck {
                 ..finding("disk-read-only", Severity::Broken)
             });
         }
-        let no_files = disk.all_files > 0 && disk.free_files < NEEDED_FILES;
+        let lacks_inodes = disk.all_files > 0 && disk.free_files < NEEDED_FILES;
         let needed = if disk.is_manager { MANAGER_BYTES } else { WORKER_BYTES };
-        let limit = (disk.all_bytes / NEARLY_FULL_DIVISOR).min(NEARLY_FULL_BYTES).max(needed + needed / 2);
-        let limit = if self.is_reported { limit + limit / 4 } else { limit };
-        self.is_reported = no_files || disk.free_bytes < limit;
+        let fires_below =
+            (disk.all_bytes / NEARLY_FULL_DIVISOR).min(NEARLY_FULL_BYTES).max(needed + needed / 2);
+        let clears_at = fires_below + fires_below / 4;
+        let limit = if self.is_reported { clears_at } else { fires_below };
+        self.is_reported = lacks_inodes || disk.free_bytes < limit;
         if !self.is_reported {
             return None;
         }
-        let left = match no_files {
+        let left = match lacks_inodes {
             true => "no inodes are free".into(),
             false => format!("{} MiB are free", disk.free_bytes / MIB),
         };
         let lacks_space = disk.free_bytes < needed;
-        let (state, code) = match (lacks_space, no_files) {
+        let (state, code) = match (lacks_space, lacks_inodes) {
             (true, _) if disk.is_manager => ("full", MANAGER_DISK_FULL),
             (true, _) | (false, true) => ("full", "disk-full"),
             (false, false) => ("nearly full", "disk-nearly-full"),
         };
-        let is_full = lacks_space || no_files;
+        let is_full = lacks_space || lacks_inodes;
         let severity = if is_full { Severity::Broken } else { Severity::Risk };
         let breaks = disk.breaks(host);
         Some(Finding {

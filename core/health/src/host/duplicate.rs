@@ -56,7 +56,7 @@ impl AddressProbe {
         let own = self.holders_of(self.own).first().map(|mac| self.own_address_finding(node, *mac));
         let others = self.others.iter().filter(|other| other.is_doubted).filter_map(|other| {
             match self.holders_of(other.address).as_slice() {
-                [one, two, ..] => Some(other.shared_address_finding(node, *one, *two)),
+                [first, second, ..] => Some(other.shared_address_finding(node, *first, *second)),
                 _ => None,
             }
         });
@@ -92,13 +92,13 @@ impl AddressProbe {
 }
 
 impl ProbedNode {
-    fn shared_address_finding(&self, by: &NodeRef, one: MacAddr, two: MacAddr) -> Finding {
+    fn shared_address_finding(&self, by: &NodeRef, first: MacAddr, second: MacAddr) -> Finding {
         let (host, address) = (&self.node.hostname, self.address);
         Finding {
             other: Some(self.node.clone()),
             object: address.to_string(),
             what: format!(
-                "{host} is not responding, and two network interfaces, with the MACs {one} and {two}, use its address {address}."
+                "{host} is not responding, and two network interfaces, with the MACs {first} and {second}, use its address {address}."
             ),
             breaks: breaks(host),
             fix: format!(

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 pub(crate) const NEEDS_MODULES: &str = "Load the kernel modules xfrm_user, esp4, esp6 and gcm, now and at boot. If they are missing, install a \
     kernel that has them.";
 
-const READINGS: usize = 3;
+const MIN_READINGS: usize = 3;
 const WITHIN_MS: u64 = 90_000;
 const CLEARS_MS: u64 = 30_000;
 /// Examinations may follow each other quickly. Repairs within this time count once.
@@ -33,18 +33,18 @@ pub struct Repairs {
 pub(super) struct RepairCheck {
     count: Option<u64>,
     /// When readings found new repairs, the latest last.
-    risen_ms: Vec<u64>,
+    repaired_ms: Vec<u64>,
 }
 
 impl RepairCheck {
     pub(super) fn check(&mut self, node: &NodeRef, repairs: &Repairs, now_ms: u64) -> Option<Finding> {
-        let has_risen = self.count.replace(repairs.count).is_some_and(|before| before < repairs.count);
-        self.risen_ms.retain(|risen| now_ms.saturating_sub(*risen) < WITHIN_MS);
-        let since = |last: Option<&u64>| last.map_or(u64::MAX, |last| now_ms.saturating_sub(*last));
-        if has_risen && since(self.risen_ms.last()) >= APART_MS {
-            self.risen_ms.push(now_ms);
+        let has_new_repairs = self.count.replace(repairs.count).is_some_and(|before| before < repairs.count);
+        self.repaired_ms.retain(|at_ms| now_ms.saturating_sub(*at_ms) < WITHIN_MS);
+        let elapsed_since = |last: Option<&u64>| last.map_or(u64::MAX, |last| now_ms.saturating_sub(*last));
+        if has_new_repairs && elapsed_since(self.repaired_ms.last()) >= APART_MS {
+            self.repaired_ms.push(now_ms);
         }
-        if self.risen_ms.len() < READINGS || since(self.risen_ms.last()) >= CLEARS_MS {
+        if self.repaired_ms.len() < MIN_READINGS || elapsed_since(self.repaired_ms.last()) >= CLEARS_MS {
             return None;
         }
         let host = &node.hostname;

@@ -109,13 +109,14 @@ impl UnusablePeer {
     /// `versions`: the IP versions of all nodes' data-path addresses.
     pub(super) fn finding(&self, node: &NodeRef, own: IpAddr, versions: IpVersions) -> Finding {
         let (host, Self { node: other, address }) = (&node.hostname, self);
-        let why = match own.is_ipv4() == address.is_ipv4() {
+        let is_same_version = own.is_ipv4() == address.is_ipv4();
+        let why = match is_same_version {
             true => format!("{address} is not a valid host address"),
             false => format!("{address} is an {} address, and {host} has {own}", version(*address)),
         };
-        // The node that differs from most others has to change, and not a healthy one.
-        // `odd` is its host name, and an address of the IP version that most nodes have.
-        let odd = match versions.ipv4.cmp(&versions.ipv6) {
+        // The node whose IP version is in the minority has to change. `outlier` is its host name, with an address
+        // of the majority's IP version.
+        let outlier = match versions.ipv4.cmp(&versions.ipv6) {
             Ordering::Equal => None,
             ipv4_to_ipv6 => {
                 let is_in_majority = own.is_ipv4() == ipv4_to_ipv6.is_gt();
@@ -126,15 +127,15 @@ impl UnusablePeer {
             other: Some(other.clone()),
             what: format!("{host} cannot use the data-path address of {}: {why}.", other.hostname),
             breaks: format!("Sandboxes on {host} and on {} cannot reach each other.", other.hostname),
-            fix: match odd.filter(|_| own.is_ipv4() != address.is_ipv4()) {
-                Some((odd, as_others)) => {
-                    format!(
-                        "Give {odd} an {} address for its data path, as most nodes have.",
-                        version(as_others)
-                    )
-                }
-                None if own.is_ipv4() == address.is_ipv4() => {
+            fix: match outlier {
+                _ if is_same_version => {
                     format!("Give {} a data-path address of its own.", other.hostname)
+                }
+                Some((outlier, majority_address)) => {
+                    format!(
+                        "Give {outlier} an {} address for its data path, as most nodes have.",
+                        version(majority_address)
+                    )
                 }
                 None => {
                     format!("Give {host} and {} data-path addresses of the same IP version.", other.hostname)

@@ -101,42 +101,49 @@ pub struct HostCheck {
 }
 
 impl HostCheck {
-    pub fn findings(&mut self, node: &NodeRef, read: &HostReading) -> Vec<Finding> {
+    pub fn findings(&mut self, node: &NodeRef, reading: &HostReading) -> Vec<Finding> {
         let mut found = Vec::new();
-        if let Some(interfaces) = &read.interfaces {
-            found.extend(self.address.check(node, read.addresses, interfaces));
-            found.extend(self.address.check_replaced(node, read.addresses, interfaces, &read.unusable_peers));
-            found.extend(translated::check(node, read.addresses, interfaces, &read.seen_at));
-            found.extend(route::check(node, &read.networks, interfaces));
+        if let Some(interfaces) = &reading.interfaces {
+            found.extend(self.address.check(node, reading.addresses, interfaces));
+            found.extend(self.address.check_replaced(
+                node,
+                reading.addresses,
+                interfaces,
+                &reading.unusable_peers,
+            ));
+            found.extend(translated::check(node, reading.addresses, interfaces, &reading.seen_at));
+            found.extend(route::check(node, &reading.networks, interfaces));
         }
-        found.extend(self.duplicate.check(node, read.probes.as_deref()));
-        found.extend(read.way_out.findings(node));
-        found.extend(self.conntrack.check(node, read.connections));
-        found.extend(resolver::check(node, &read.resolvers));
-        found.extend(self.clock.check(node, read.clock.as_ref()));
-        found.extend(self.disk.check(node, read.disk.as_ref()));
-        found.extend(mounts::check(node, read.mounts.as_ref()));
-        let kernel = &read.kernel;
+        found.extend(self.duplicate.check(node, reading.probes.as_deref()));
+        found.extend(reading.way_out.findings(node));
+        found.extend(self.conntrack.check(node, reading.connections));
+        found.extend(resolver::check(node, &reading.resolvers));
+        found.extend(self.clock.check(node, reading.clock.as_ref()));
+        found.extend(self.disk.check(node, reading.disk.as_ref()));
+        found.extend(mounts::check(node, reading.mounts.as_ref()));
+        let kernel = &reading.kernel;
         found.extend(kernel::check_difference(node, &kernel.difference));
-        found.extend(self.repairs.check(node, &kernel.repairs, read.now_ms));
+        found.extend(self.repairs.check(node, &kernel.repairs, reading.now_ms));
         found.extend(kernel::check_encryption(node, kernel));
-        found.extend(read.lost.iter().map(|lost| lost.finding(node)));
-        found.extend(read.shadowed.iter().map(|port| port.finding(node)));
+        found.extend(reading.lost.iter().map(|lost| lost.finding(node)));
+        found.extend(reading.shadowed.iter().map(|port| port.finding(node)));
         found.extend(
-            read.unusable_peers
+            reading
+                .unusable_peers
                 .iter()
-                .map(|peer| peer.finding(node, read.addresses.data_path, read.versions)),
+                .map(|peer| peer.finding(node, reading.addresses.data_path, reading.versions)),
         );
         found
     }
 }
 
 impl WayOut {
-    /// The findings that keep packets from being forwarded if they leave by this interface and their answers
-    /// arrive there. The interface is `None` if the packets do not leave the host.
+    /// The findings that block packets which leave through `interface`, or their replies. `interface` is `None` if
+    /// the packets do not leave the host.
     pub fn on_path(mut self, node: &NodeRef, interface: Option<&str>) -> Vec<Finding> {
-        self.obstacles.retain(|one| {
-            !matches!(one, Obstacle::NotForwarding { interface: other } if Some(other.as_str()) != interface)
+        self.obstacles.retain(|obstacle| match obstacle {
+            Obstacle::NotForwarding { interface: name } => Some(name.as_str()) == interface,
+            _ => true,
         });
         self.findings(node)
     }
@@ -174,7 +181,8 @@ impl WayOut {
                 ..Finding::on(node, "no-gateway-subnet", Severity::Broken)
             });
         }
-        let matters = |one: &&Obstacle| self.is_forwarding || !matches!(one, Obstacle::NotForwarding { .. });
+        let matters =
+            |obstacle: &&Obstacle| self.is_forwarding || !matches!(obstacle, Obstacle::NotForwarding { .. });
         found.extend(self.obstacles.iter().filter(matters).map(|obstacle| obstacle.finding(node)));
         found
     }

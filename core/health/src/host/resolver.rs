@@ -20,8 +20,11 @@ pub struct Resolver {
 /// `resolvers`: those that were asked; empty if none was.
 pub(super) fn check(node: &NodeRef, resolvers: &[Resolver]) -> Option<Finding> {
     let host = &node.hostname;
-    let silent: Vec<&str> =
-        resolvers.iter().filter(|one| !one.answers).map(|one| one.address.as_str()).collect();
+    let silent: Vec<&str> = resolvers
+        .iter()
+        .filter(|resolver| !resolver.answers)
+        .map(|resolver| resolver.address.as_str())
+        .collect();
     let first = silent.first()?;
     let fix =
         format!("Start the DNS server at {first}, or configure another one in /etc/resolv.conf on {host}.");

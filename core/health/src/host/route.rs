@@ -22,7 +22,8 @@ pub struct UsedNetwork {
 pub(super) fn check(node: &NodeRef, networks: &[UsedNetwork], interfaces: &[Interface]) -> Vec<Finding> {
     let foreign = || interfaces.iter().filter(|interface| !interface.is_ours);
     let overlapping = |subnet: &IpNet| {
-        let mut routes = foreign().flat_map(|one| one.routes.iter().map(move |route| (one, *route)));
+        let mut routes =
+            foreign().flat_map(|interface| interface.routes.iter().map(move |route| (interface, *route)));
         routes.find(|(_, route)| is_specific(route) && swarm_model::overlaps(route, subnet))
     };
     let report = |network: &UsedNetwork| {

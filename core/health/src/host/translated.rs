@@ -19,9 +19,10 @@ pub(super) fn check(
     interfaces: &[Interface],
     seen_at: &[IpAddr],
 ) -> Option<Finding> {
-    let has = |ip: IpAddr| ip.is_loopback() || interfaces.iter().any(|one| one.address(ip).is_some());
+    let is_local =
+        |ip: IpAddr| ip.is_loopback() || interfaces.iter().any(|interface| interface.address(ip).is_some());
     let own = addresses.data_path;
-    let outer = seen_at.iter().find(|ip| !has(**ip)).filter(|_| has(own))?;
+    let outer = seen_at.iter().find(|ip| !is_local(**ip)).filter(|_| is_local(own))?;
     let host = &node.hostname;
     Some(Finding {
         what: format!(

@@ -71,11 +71,11 @@ fn reverse(finding: &Finding) -> Path<'_> {
 
 fn add_direction(earlier: &mut Finding, reverse: &Finding) {
     let name = |node: &Option<NodeRef>| node.as_ref().map(|node| node.hostname.clone()).unwrap_or_default();
-    let (one, two) = (name(&earlier.node), name(&earlier.other));
-    let (one, two) = if one <= two { (one, two) } else { (two, one) };
+    let (first, second) = (name(&earlier.node), name(&earlier.other));
+    let (first, second) = if first <= second { (first, second) } else { (second, first) };
     earlier.what = match earlier.code.as_str() {
-        ADDRESS => format!("The data-path addresses of {one} and {two} cannot reach each other."),
-        _ => format!("{} between {one} and {two} is lost in both directions.", earlier.object),
+        ADDRESS => format!("The data-path addresses of {first} and {second} cannot reach each other."),
+        _ => format!("{} between {first} and {second} is lost in both directions.", earlier.object),
     };
     earlier.fix = join_fixes(&[&earlier.fix, &reverse.fix]);
     earlier.since_ms = earlier.since_ms.min(reverse.since_ms);

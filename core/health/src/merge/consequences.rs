@@ -19,8 +19,8 @@ pub(crate) fn cut_off_node(finding: &Finding) -> Option<NodeId> {
 
 /// Two nodes, in the order of their IDs.
 fn pair(finding: &Finding) -> Option<[NodeId; 2]> {
-    let (one, two) = (finding.node.as_ref()?.id, finding.other.as_ref()?.id);
-    Some([one.min(two), one.max(two)])
+    let (first, second) = (finding.node.as_ref()?.id, finding.other.as_ref()?.id);
+    Some([first.min(second), first.max(second)])
 }
 
 /// True if a route or a setting of a host loses all its packets to another host, not only those of the data path.
@@ -34,16 +34,15 @@ fn explain_by_translation(findings: &mut Vec<Finding>) {
     let translations = findings.iter().filter(|finding| finding.code == TRANSLATED);
     let translated: BTreeSet<NodeId> =
         translations.filter_map(|finding| Some(finding.node.as_ref()?.id)).collect();
-    let mut broken = BTreeSet::new();
-    findings.retain(|finding| {
+    let nodes_behind_nat = |finding: &Finding| -> Vec<NodeId> {
         let nodes = finding.node.iter().chain(&finding.other).map(|node| node.id);
-        let behind: Vec<NodeId> = nodes.filter(|node| translated.contains(node)).collect();
-        let is_explained = LOST.contains(&finding.code.as_str()) && !behind.is_empty();
-        if is_explained {
-            broken.extend(behind);
-        }
-        !is_explained
-    });
+        nodes.filter(|node| translated.contains(node)).collect()
+    };
+    let is_loss = |finding: &Finding| LOST.contains(&finding.code.as_str());
+    let broken: BTreeSet<NodeId> =
+        findings.iter().filter(|finding| is_loss(finding)).flat_map(nodes_behind_nat).collect();
+    let is_explained = |finding: &Finding| is_loss(finding) && !nodes_behind_nat(finding).is_empty();
+    findings.retain(|finding| !is_explained(finding));
     for finding in findings.iter_mut().filter(|finding| finding.code == TRANSLATED) {
         if finding.node.as_ref().is_some_and(|node| broken.contains(&node.id)) {
             finding.severity = Severity::Broken;
@@ -51,7 +50,7 @@ fn explain_by_translation(findings: &mut Vec<Finding>) {
     }
 }
 
-/// `findings` are those of one node or of several.
+/// Removes the findings that follow from others. `findings` may come from one node or from several.
 pub fn without_consequences(mut findings: Vec<Finding>) -> Vec<Finding> {
     explain_by_translation(&mut findings);
     let cut_off: BTreeSet<NodeId> = findings.iter().filter_map(cut_off_node).collect();
@@ -61,11 +60,7 @@ pub fn without_consequences(mut findings: Vec<Finding>) -> Vec<Finding> {
     let blocked: BTreeSet<NodeId> = at_port.filter_map(|finding| Some(finding.node.as_ref()?.id)).collect();
     let separated: BTreeSet<[NodeId; 2]> =
         findings.iter().filter(|finding| loses_all(finding)).filter_map(pair).collect();
-    findings.retain(|finding| {
-        if let Some(node) = cut_off_node(finding) {
-            // One report is enough, and the node's own report says the most.
-            return finding.other.is_none() || reported.insert(node);
-        }
+    let is_consequence = |finding: &Finding| {
         let nodes = || finding.node.iter().chain(&finding.other);
         let lacks_session = finding.code == "no-session";
         let is_cut_off =
@@ -74,9 +69,20 @@ pub fn without_consequences(mut findings: Vec<Finding>) -> Vec<Finding> {
         let is_blocked = lacks_session && nodes().any(|node| blocked.contains(&node.id));
         let is_at_control_port = [GOSSIP_LOST, GOSSIP_SILENT, MANAGER_PORT].contains(&finding.code.as_str());
         let is_separated = is_at_control_port && pair(finding).is_some_and(|pair| separated.contains(&pair));
-        !is_cut_off && !is_blocked && !is_separated
-    });
-    findings
+        is_cut_off || is_blocked || is_separated
+    };
+    let mut causes = Vec::new();
+    for finding in findings {
+        let is_kept = match cut_off_node(&finding) {
+            // One report about a node's address is enough, and the node's own report says the most.
+            Some(node) => finding.other.is_none() || reported.insert(node),
+            None => !is_consequence(&finding),
+        };
+        if is_kept {
+            causes.push(finding);
+        }
+    }
+    causes
 }
 
 #[cfg(test)]

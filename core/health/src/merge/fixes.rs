@@ -16,33 +16,39 @@ pub(crate) fn join_fixes(fixes: &[&str]) -> String {
         return joined;
     }
     let mut seen = BTreeSet::new();
-    let fixes: Vec<&str> = fixes.iter().copied().filter(|fix| seen.insert(*fix)).collect();
-    if let [only] = fixes.as_slice() {
+    let mut unique: Vec<&str> = Vec::new();
+    for fix in fixes {
+        if seen.insert(*fix) {
+            unique.push(*fix);
+        }
+    }
+    if let [only] = unique.as_slice() {
         return (*only).into();
     }
-    let parts: Option<Vec<(&str, &str)>> = fixes.iter().map(|fix| fix.split_once(": ")).collect();
+    let parts: Option<Vec<(&str, &str)>> = unique.iter().map(|fix| fix.split_once(": ")).collect();
     let parts = parts.unwrap_or_default();
     match parts.first() {
         Some((_, commands)) if parts.iter().all(|(_, others)| others == commands) => {
-            let begins: Vec<Vec<&str>> = parts.iter().map(|(begin, _)| begin.split(' ').collect()).collect();
-            format!("{}: {commands}", join_beginnings(&begins))
+            let prefixes: Vec<Vec<&str>> =
+                parts.iter().map(|(prefix, _)| prefix.split(' ').collect()).collect();
+            format!("{}: {commands}", join_prefixes(&prefixes))
         }
         _ => {
             let sentences: Vec<&str> =
-                fixes.iter().take(MAX_FIXES).map(|fix| fix.trim_end_matches('.')).collect();
+                unique.iter().take(MAX_FIXES).map(|fix| fix.trim_end_matches('.')).collect();
             sentences.join(". ")
         }
     }
 }
 
 /// Joins the beginnings of fixes. Their common first words appear only once.
-fn join_beginnings(begins: &[Vec<&str>]) -> String {
-    let first = begins.first().map(Vec::as_slice).unwrap_or_default();
+fn join_prefixes(prefixes: &[Vec<&str>]) -> String {
+    let first = prefixes.first().map(Vec::as_slice).unwrap_or_default();
     let is_common =
-        |at: &usize| begins.iter().all(|begin| at + 1 < begin.len() && begin.get(*at) == first.get(*at));
+        |at: &usize| prefixes.iter().all(|prefix| at + 1 < prefix.len() && prefix.get(*at) == first.get(*at));
     let common = (0..first.len()).take_while(is_common).count();
-    let rest = |begin: &Vec<&str>| begin.get(common..).unwrap_or_default().join(" ");
-    let rests: Vec<String> = begins.iter().map(rest).collect();
+    let rest = |prefix: &Vec<&str>| prefix.get(common..).unwrap_or_default().join(" ");
+    let rests: Vec<String> = prefixes.iter().map(rest).collect();
     let words = first.get(..common).unwrap_or_default().join(" ");
     let list = name_some(rests.iter().map(String::as_str), MAX_FIXES);
     format!("{words} {list}").trim_start().into()

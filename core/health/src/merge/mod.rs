@@ -38,9 +38,10 @@ pub fn merge(
     let lacks_quorum = of_cluster.iter().any(|finding| finding.code == QUORUM_LOST);
     let is_duplicate = |finding: &&Finding| finding.code == DUPLICATE_ADDRESS;
     let is_explained = |finding: &Finding| {
+        let is_about_dead_node = is_dead(&finding.node) || is_dead(&finding.other);
+        let follows_from_quorum = lacks_quorum && EXPLAINED_BY_LOST_QUORUM.contains(&finding.code.as_str());
         // A node whose address another machine uses only seems dead.
-        (!is_duplicate(&finding) && (is_dead(&finding.node) || is_dead(&finding.other)))
-            || (lacks_quorum && EXPLAINED_BY_LOST_QUORUM.contains(&finding.code.as_str()))
+        (is_about_dead_node && !is_duplicate(&finding)) || follows_from_quorum
     };
     // A manager that is cut off itself cannot know whether the others have a quorum. And a manager that the
     // others miss is not gone if it is only cut off.
@@ -55,9 +56,9 @@ pub fn merge(
         let has_duplicate = finding.node.as_ref().is_some_and(|node| duplicates.contains(&node.id));
         has_duplicate && MISSING.contains(&finding.code.as_str())
     };
-    let is_certain = |finding: &Finding| {
+    let is_misleading = |finding: &Finding| {
         let only_seems_lost = finding.code == QUORUM_LOST && is_cut_off;
-        !only_seems_lost && !only_seems_missing(finding)
+        only_seems_lost || only_seems_missing(finding)
     };
     let mut of_nodes: Vec<Finding> = of_nodes.into_iter().filter(|finding| !is_explained(finding)).collect();
     let reported = of_nodes.clone();
@@ -68,7 +69,7 @@ pub fn merge(
     }
     let mut merged: Vec<ClusterFinding> = of_cluster
         .into_iter()
-        .filter(is_certain)
+        .filter(|finding| !is_misleading(finding))
         .map(|finding| ClusterFinding { finding, also: Vec::new() })
         .collect();
     for of_one_kind in kinds.into_values() {
@@ -125,7 +126,7 @@ fn merge_nodes(mut findings: Vec<Finding>) -> Option<ClusterFinding> {
 
 /// The fix of the same problem on several nodes. If it is not the same everywhere, the hosts are named.
 fn fix_on_all(findings: &[Finding]) -> String {
-    let is_same = findings.windows(2).all(|pair| matches!(pair, [one, two] if one.fix == two.fix));
+    let is_same = findings.windows(2).all(|pair| matches!(pair, [first, second] if first.fix == second.fix));
     let on_host = |finding: &Finding| match &finding.node {
         Some(node) if !is_same => format!("On {}: {}", node.hostname, finding.fix),
         _ => finding.fix.clone(),

@@ -40,8 +40,8 @@ impl Pairs<'_> {
     }
 }
 
-/// Returns nodes that together are in all pairs, beginning with the one that is in most of them. Each has the indices of
-/// all findings about it, also of those that an earlier node has.
+/// Greedy vertex cover: picks the node that is in most of the remaining pairs, until every pair is covered. Each
+/// node comes with the indices of all findings about it, including those that an earlier node has covered.
 fn group_by_node(findings: &[Finding]) -> Vec<(NodeRef, Vec<usize>)> {
     let mut nodes: BTreeMap<&NodeRef, Pairs<'_>> = BTreeMap::new();
     for (index, finding) in findings.iter().enumerate() {
@@ -75,8 +75,8 @@ fn group_by_node(findings: &[Finding]) -> Vec<(NodeRef, Vec<usize>)> {
 /// The other node of a pair.
 fn partner<'a>(pair: &'a Finding, node: &NodeRef) -> Option<&'a NodeRef> {
     match (&pair.node, &pair.other) {
-        (Some(one), Some(other)) if one == node => Some(other),
-        (Some(one), Some(other)) if other == node => Some(one),
+        (Some(reporter), Some(other)) if reporter == node => Some(other),
+        (Some(reporter), Some(other)) if other == node => Some(reporter),
         _ => None,
     }
 }

@@ -14,9 +14,8 @@ const NAMED: usize = 5;
 
 const UNFINISHED: &str = "check-unfinished";
 
-/// True if a check did not finish because it waited for other nodes, and `others` say what is wrong there. `are_dead`: there are dead
-/// nodes.
-pub(crate) fn waited_for_others(finding: &Finding, others: &[Finding], are_dead: bool) -> bool {
+/// True if a check did not finish because it waited for other nodes, and dead nodes or `others` explain the wait.
+pub(crate) fn waited_for_others(finding: &Finding, others: &[Finding], has_dead_nodes: bool) -> bool {
     let asks_others = [Area::DataPath, Area::ControlPorts, Area::Encryption];
     let explains_wait = |other: &Finding| {
         let is_on_own_path = other.other.is_some() && [&other.node, &other.other].contains(&&finding.node);
@@ -24,7 +23,7 @@ pub(crate) fn waited_for_others(finding: &Finding, others: &[Finding], are_dead:
     };
     finding.code == UNFINISHED
         && asks_others.iter().any(|area| area.phrase() == finding.object)
-        && (are_dead || others.iter().any(explains_wait))
+        && (has_dead_nodes || others.iter().any(explains_wait))
 }
 
 /// A check of this node did not finish in time. What it found before may be outdated.
@@ -55,7 +54,10 @@ impl NotExamined {
         let is_explained =
             *self == Self::NoQuorum && others.iter().any(|other| other.finding.code == QUORUM_LOST);
         nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
-        let first = nodes.first().filter(|_| !is_explained)?.clone();
+        if is_explained {
+            return None;
+        }
+        let first = nodes.first()?.clone();
         let finding = Finding {
             what: format!("{}.", self.sentence(&nodes)),
             breaks: "This report may be incomplete.".into(),

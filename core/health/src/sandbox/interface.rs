@@ -30,23 +30,26 @@ pub struct ForeignAddress {
     pub owner: String,
 }
 
-pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
-    let (host, sandbox) = (&node.hostname, &read.name);
+pub(super) fn check(node: &NodeRef, reading: &SandboxReading) -> Vec<Finding> {
+    let (host, sandbox) = (&node.hostname, &reading.name);
     let mut found: Vec<Finding> =
-        read.given.iter().filter_map(|given| check_given(node, read, given)).collect();
-    found.extend(read.foreign.iter().map(|ForeignAddress { address, interface, owner }| Finding {
+        reading.given.iter().filter_map(|given| check_given(node, reading, given)).collect();
+    found.extend(reading.foreign.iter().map(|ForeignAddress { address, interface, owner }| Finding {
         object: format!("{sandbox} {}", address.addr()),
         what: format!(
             "Sandbox \"{sandbox}\" on {host} has the address {}, which belongs to \"{owner}\", on its interface {interface}.",
             address.addr()
         ),
         breaks: format!("\"{sandbox}\" cannot reach \"{owner}\" because it delivers packets for that address to itself."),
-        fix: remove_foreign_address(read.workload(), *address, interface),
+        fix: remove_foreign_address(reading.workload(), *address, interface),
         ..Finding::on(node, "foreign-address", Severity::Broken)
     }));
     let has_default = |route: &IpNet| route.prefix_len() == 0 && route.addr().is_ipv4();
-    let leads_outside = read.interfaces.iter().any(|one| one.is_up && one.routes.iter().any(has_default));
-    if read.needs_default_route && !leads_outside {
+    let leads_outside = reading
+        .interfaces
+        .iter()
+        .any(|interface| interface.is_up && interface.routes.iter().any(has_default));
+    if reading.needs_default_route && !leads_outside {
         found.push(Finding {
             object: sandbox.clone(),
             what: format!("Sandbox \"{sandbox}\" on {host} has no default route, although swarmd added one."),
@@ -58,9 +61,9 @@ pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
     found
 }
 
-fn check_given(node: &NodeRef, read: &SandboxReading, given: &GivenInterface) -> Option<Finding> {
+fn check_given(node: &NodeRef, reading: &SandboxReading, given: &GivenInterface) -> Option<Finding> {
     let GivenInterface { name, network, addresses } = given;
-    let held = read.interfaces.iter().find(|interface| interface.name == *name);
+    let held = reading.interfaces.iter().find(|interface| interface.name == *name);
     let state = match held {
         None => "is gone".into(),
         Some(interface) if !interface.is_up => "is down".into(),
@@ -69,7 +72,7 @@ fn check_given(node: &NodeRef, read: &SandboxReading, given: &GivenInterface) ->
             format!("lacks its address {}", missing.addr())
         }
     };
-    let (host, sandbox) = (&node.hostname, &read.name);
+    let (host, sandbox) = (&node.hostname, &reading.name);
     Some(Finding {
         object: format!("{sandbox} {name}"),
         what: format!(

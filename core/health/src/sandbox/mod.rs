@@ -61,11 +61,11 @@ struct SandboxCheck {
 }
 
 impl SandboxCheck {
-    fn findings(&mut self, node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
-        let mut found = interface::check(node, read);
-        found.extend(resolver::check(node, read));
-        found.extend(self.ports.check(node, read));
-        found.extend(self.packets.check(node, read));
+    fn findings(&mut self, node: &NodeRef, reading: &SandboxReading) -> Vec<Finding> {
+        let mut found = interface::check(node, reading);
+        found.extend(resolver::check(node, reading));
+        found.extend(self.ports.check(node, reading));
+        found.extend(self.packets.check(node, reading));
         found
     }
 }

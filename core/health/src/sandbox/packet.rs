@@ -55,10 +55,10 @@ pub(super) struct PacketCheck {
 }
 
 impl PacketCheck {
-    pub(super) fn check(&mut self, node: &NodeRef, read: &SandboxReading) -> Option<Finding> {
-        let wrong = self.checksums.is_rising(read.damaged.wrong_checksums, read.now_ms);
-        let malformed = self.malformed.is_rising(read.damaged.malformed, read.now_ms);
-        let (host, name) = (&node.hostname, &read.name);
+    pub(super) fn check(&mut self, node: &NodeRef, reading: &SandboxReading) -> Option<Finding> {
+        let wrong = self.checksums.is_rising(reading.damaged.wrong_checksums, reading.now_ms);
+        let malformed = self.malformed.is_rising(reading.damaged.malformed, reading.now_ms);
+        let (host, name) = (&node.hostname, &reading.name);
         let (code, how, fix) = match (wrong, malformed) {
             (true, _) => (
                 "wrong-checksums",

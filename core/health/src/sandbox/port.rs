@@ -22,22 +22,30 @@ pub(super) struct PortCheck {
 }
 
 impl PortCheck {
-    pub(super) fn check(&mut self, node: &NodeRef, read: &SandboxReading) -> Vec<Finding> {
-        read.ports.iter().filter_map(|port| self.check_one(node, read, *port)).collect()
+    pub(super) fn check(&mut self, node: &NodeRef, reading: &SandboxReading) -> Vec<Finding> {
+        reading.ports.iter().filter_map(|port| self.check_one(node, reading, *port)).collect()
     }
 
-    fn check_one(&mut self, node: &NodeRef, read: &SandboxReading, port: PublishedPort) -> Option<Finding> {
-        let inside = HostPort { protocol: port.protocol, port: port.target };
-        let serves = |one: &&Listener| (one.protocol, one.address.port()) == (inside.protocol, inside.port);
-        let at: Vec<IpAddr> = read.listeners.iter().filter(serves).map(|one| one.address.ip()).collect();
-        let takes_ipv4 = |ip: &IpAddr| ip.is_ipv4() || !read.ipv6_only.contains(&inside);
+    fn check_one(
+        &mut self,
+        node: &NodeRef,
+        reading: &SandboxReading,
+        port: PublishedPort,
+    ) -> Option<Finding> {
+        let target = HostPort { protocol: port.protocol, port: port.target };
+        let serves = |listener: &&Listener| {
+            (listener.protocol, listener.address.port()) == (target.protocol, target.port)
+        };
+        let bound_ips: Vec<IpAddr> =
+            reading.listeners.iter().filter(serves).map(|listener| listener.address.ip()).collect();
+        let takes_ipv4 = |ip: &IpAddr| ip.is_ipv4() || !reading.ipv6_only.contains(&target);
         let is_reachable =
-            |ip: &IpAddr| (ip.is_unspecified() && takes_ipv4(ip)) || read.reached_at.contains(ip);
-        if at.iter().any(is_reachable) {
-            self.served.insert(inside, None);
+            |ip: &IpAddr| (ip.is_unspecified() && takes_ipv4(ip)) || reading.reached_at.contains(ip);
+        if bound_ips.iter().any(is_reachable) {
+            self.served.insert(target, None);
             return None;
         }
-        let (host, name, published) = (&node.hostname, &read.name, port.host_port());
+        let (host, name, published) = (&node.hostname, &reading.name, port.host_port());
         let breaks = format!(
             "Connections to published port {published} are refused when they are routed to \"{name}\"."
         );
@@ -46,12 +54,12 @@ impl PortCheck {
             breaks,
             ..Finding::on(node, code, Severity::Broken)
         };
-        if let Some(ip) = at.first() {
+        if let Some(ip) = bound_ips.first() {
             let (only, instead) = match ip.is_unspecified() {
                 true => ("for IPv6".into(), "too, or disable IPV6_V6ONLY on its socket at ::".into()),
                 false => (format!("on {ip}"), format!("instead of {ip}")),
             };
-            return (read.age_ms >= STARTING_MS).then(|| Finding {
+            return (reading.age_ms >= STARTING_MS).then(|| Finding {
                 what: format!(
                     "The program behind port {published} in \"{name}\" on {host} listens only {only}, port {}.",
                     port.target
@@ -60,16 +68,16 @@ impl PortCheck {
                 ..finding("listens-elsewhere")
             });
         }
-        let silent_ms = match self.served.get_mut(&inside) {
-            Some(since) => read.now_ms.saturating_sub(*since.get_or_insert(read.now_ms)),
-            None => read.age_ms,
+        let silent_ms = match self.served.get_mut(&target) {
+            Some(since) => reading.now_ms.saturating_sub(*since.get_or_insert(reading.now_ms)),
+            None => reading.age_ms,
         };
         (silent_ms >= SILENT_MS).then(|| Finding {
             what: format!(
-                "Nothing in \"{name}\" on {host} listens on port {inside}, which is published as {published}."
+                "Nothing in \"{name}\" on {host} listens on port {target}, which is published as {published}."
             ),
             fix: format!(
-                "Start the program that serves port {inside} in \"{name}\", or publish the port that it uses."
+                "Start the program that serves port {target} in \"{name}\", or publish the port that it uses."
             ),
             ..finding("nothing-listens")
         })

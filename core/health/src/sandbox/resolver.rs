@@ -10,27 +10,31 @@ use alloc::format;
 use core::net::{IpAddr, Ipv4Addr};
 use swarm_model::Protocol;
 
-const OURS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
-const DNS: u16 = 53;
+const SWARMD_DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
+const DNS_PORT: u16 = 53;
 
-pub(super) fn check(node: &NodeRef, read: &SandboxReading) -> Option<Finding> {
-    let first = *read.name_servers.as_ref()?.first()?;
+pub(super) fn check(node: &NodeRef, reading: &SandboxReading) -> Option<Finding> {
+    let first = *reading.name_servers.as_ref()?.first()?;
     let is_served = || {
-        let at = |ip: IpAddr| ip == first || ip.is_unspecified();
-        let mut all = read.listeners.iter();
-        all.any(|one| one.protocol == Protocol::Udp && one.address.port() == DNS && at(one.address.ip()))
+        let accepts = |ip: IpAddr| ip == first || ip.is_unspecified();
+        let mut all = reading.listeners.iter();
+        all.any(|listener| {
+            listener.protocol == Protocol::Udp
+                && listener.address.port() == DNS_PORT
+                && accepts(listener.address.ip())
+        })
     };
-    if first == OURS || (first.is_loopback() && is_served()) {
+    if first == SWARMD_DNS || (first.is_loopback() && is_served()) {
         return None;
     }
-    let (host, name) = (&node.hostname, &read.name);
+    let (host, name) = (&node.hostname, &reading.name);
     Some(Finding {
         object: name.clone(),
         what: format!(
             "\"{name}\" on {host} uses the DNS server {first} because its /etc/resolv.conf was changed."
         ),
         breaks: format!("Service and container names do not resolve in \"{name}\"."),
-        fix: restore_resolv_conf(read.workload(), OURS),
+        fix: restore_resolv_conf(reading.workload(), SWARMD_DNS),
         ..Finding::on(node, "resolv-conf", Severity::Broken)
     })
 }

@@ -36,10 +36,10 @@ impl SandboxChecks {
     }
 
     /// Takes the reading of one sandbox.
-    pub fn add(&mut self, node: &NodeRef, id: SandboxId, read: &SandboxReading) {
+    pub fn add(&mut self, node: &NodeRef, id: SandboxId, reading: &SandboxReading) {
         if let Some(state) = self.sandboxes.get_mut(&id) {
-            state.read_ms = read.now_ms;
-            state.found = state.confirmation.confirm(state.check.findings(node, read));
+            state.read_ms = reading.now_ms;
+            state.found = state.confirmation.confirm(state.check.findings(node, reading));
         }
     }
 

@@ -59,21 +59,23 @@ impl Known<'_> {
                 own: endpoint.clone(),
                 other: other.clone(),
             };
-            let on_it = || self.all().filter(|other| other.network == endpoint.network);
+            let on_network = || self.all().filter(|other| other.network == endpoint.network);
             let retired_from = match to {
                 IpAddr::V4(ip) => self.assigned.retired.get(&endpoint.network).and_then(|all| all.get(&ip)),
                 IpAddr::V6(_) => None,
             };
             let alias_of = |other: &Endpoint| {
-                let found =
-                    other.virtuals.iter().find(|one| to == one.ip || retired_from == Some(&one.alias));
-                found.map(|one| one.alias.to_string())
+                let found = other
+                    .virtuals
+                    .iter()
+                    .find(|address| to == address.ip || retired_from == Some(&address.alias));
+                found.map(|address| address.alias.to_string())
             };
-            if let Some(alias) = on_it().find_map(alias_of) {
-                let behind = on_it().filter(|other| alias_of(other).is_some()).map(pair).collect();
+            if let Some(alias) = on_network().find_map(alias_of) {
+                let behind = on_network().filter(|other| alias_of(other).is_some()).map(pair).collect();
                 return Destination::Virtual { alias, behind };
             }
-            if let Some(other) = on_it().find(|other| other.ips().any(|ip| ip == to)) {
+            if let Some(other) = on_network().find(|other| other.ips().any(|ip| ip == to)) {
                 return Destination::Endpoint(Box::new(pair(other)));
             }
             // A macvlan network is also used by machines that have nothing to do with swarmd.
@@ -120,15 +122,16 @@ pub fn balanced(
     (alias, behind): (&str, usize),
     chosen: Option<(&str, IpAddr)>,
 ) -> Step {
-    let stands = format!("{to} is the virtual IP of {alias}");
+    let description = format!("{to} is the virtual IP of {alias}");
     match chosen {
         Some((name, ip)) => {
-            let result = format!("{stands} (endpoints: {behind}); this connection goes to {name} ({ip})");
+            let result =
+                format!("{description} (endpoints: {behind}); this connection goes to {name} ({ip})");
             Step::passed(StepName::VirtualAddress, result)
         }
         None => Step::failed(
             StepName::VirtualAddress,
-            format!("{stands} (endpoints: {behind}), but the packets go to none of them"),
+            format!("{description} (endpoints: {behind}), but the packets go to none of them"),
             format!("the rules inside {} that translate the address are missing", from.name),
             from.on_host("swarmctl info (the last error shows why they are not restored)"),
         ),

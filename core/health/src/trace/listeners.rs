@@ -17,7 +17,7 @@ pub enum Listening {
 /// take no IPv4.
 pub fn listening(sockets: &[SocketAddr], ipv6_only: &BTreeSet<u16>, at: SocketAddr) -> Listening {
     let same_port: Vec<IpAddr> =
-        sockets.iter().filter(|one| one.port() == at.port()).map(SocketAddr::ip).collect();
+        sockets.iter().filter(|socket| socket.port() == at.port()).map(SocketAddr::ip).collect();
     let serves = |ip: &IpAddr| match ip {
         // A socket at `::` also takes IPv4, unless its program has switched that off.
         IpAddr::V6(v6) if v6.is_unspecified() => at.is_ipv6() || !ipv6_only.contains(&at.port()),

@@ -34,11 +34,11 @@ impl OutsidePath<'_> {
     /// All steps if there was an answer, otherwise those up to the first one that failed.
     pub fn steps(&self, is_answered: bool) -> Vec<Step> {
         let (from, target) = (self.from, self.target);
-        let has_left = self.left_by.is_some() || self.is_host;
-        // Without a port on the gateway bridge it cannot be seen whether packets come out.
-        let has_come_out =
-            has_left || self.sender.requests.contains(&CapturePoint::Port) || !self.has_gateway;
-        if !is_answered && !has_come_out {
+        let has_left_host = self.left_by.is_some() || self.is_host;
+        // Without a port on the gateway bridge there is no capture point, so assume that the packets left the sandbox.
+        let has_left_sandbox =
+            has_left_host || self.sender.requests.contains(&CapturePoint::Port) || !self.has_gateway;
+        if !is_answered && !has_left_sandbox {
             let result = format!("no packet leaves {}", from.name);
             return Vec::from([dropped_inside(StepName::Sent, result, from, self.sender.rule.as_ref())]);
         }
@@ -49,14 +49,14 @@ impl OutsidePath<'_> {
                 format!("{} accepts packets from {}", from.host, from.name),
             ));
         }
-        if !is_answered && !has_left {
+        if !is_answered && !has_left_host {
             // Packets to an address that answers no ARP or NDP request do not leave either.
             let is_target_silent = self.is_host_answered == Some(false);
             let is_stopped_here = self.sender.rule.is_some() || !self.blocked.is_empty();
-            let is_host_to_blame = is_stopped_here || !is_target_silent;
-            steps.push(match is_host_to_blame {
-                true => self.not_leaving(),
-                false => self.not_answered(StepName::Answered),
+            steps.push(if is_target_silent && !is_stopped_here {
+                self.not_answered(StepName::Answered)
+            } else {
+                self.not_leaving()
             });
             return steps;
         }

@@ -214,7 +214,7 @@ const AND: u16 = 0x54;
 const IF_EQUAL: u16 = 0x15;
 const RETURN: u16 = 0x06;
 /// Placeholder for the jump to the end, until the length of the program is known.
-const TO_REFUSAL: u8 = u8::MAX;
+const TO_REJECT: u8 = u8::MAX;
 
 /// A filter in which every condition must hold.
 #[derive(Default)]
@@ -222,7 +222,7 @@ struct Program(Vec<Instruction>);
 
 impl Program {
     fn equal(&mut self, load: u16, at: u32, value: u32) {
-        self.0.extend([(load, 0, 0, at), (IF_EQUAL, 0, TO_REFUSAL, value)]);
+        self.0.extend([(load, 0, 0, at), (IF_EQUAL, 0, TO_REJECT, value)]);
     }
 
     /// An IP header without options at this offset, which is followed by a header of `protocol`.
@@ -230,7 +230,7 @@ impl Program {
         if ipv4 {
             self.equal(LOAD_BYTE, at, 0x45);
         } else {
-            self.0.extend([(LOAD_BYTE, 0, 0, at), (AND, 0, 0, 0xf0), (IF_EQUAL, 0, TO_REFUSAL, 0x60)]);
+            self.0.extend([(LOAD_BYTE, 0, 0, at), (AND, 0, 0, 0xf0), (IF_EQUAL, 0, TO_REJECT, 0x60)]);
         }
         // The field `protocol` of IPv4, or `next header` of IPv6.
         self.equal(LOAD_BYTE, at + if ipv4 { 9 } else { 6 }, protocol.into());
@@ -245,10 +245,10 @@ impl Program {
 
     /// Appends the two final instructions, accept and refuse, and points the jumps of failed conditions at the second.
     fn finish(mut self) -> Vec<Instruction> {
-        let refusal = self.0.len() + 1;
-        for (number, (_, _, otherwise, _)) in self.0.iter_mut().enumerate() {
-            if *otherwise == TO_REFUSAL {
-                *otherwise = u8::try_from(refusal - number - 1).unwrap_or(TO_REFUSAL);
+        let reject_index = self.0.len() + 1;
+        for (number, (_, _, jump_if_false, _)) in self.0.iter_mut().enumerate() {
+            if *jump_if_false == TO_REJECT {
+                *jump_if_false = u8::try_from(reject_index - number - 1).unwrap_or(TO_REJECT);
             }
         }
         self.0.extend([(RETURN, 0, 0, 0xffff), (RETURN, 0, 0, 0)]);

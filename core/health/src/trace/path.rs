@@ -52,7 +52,7 @@ pub struct HostView {
 
 impl HostView {
     fn misconfiguration(&self, kind: MisconfigurationKind) -> Option<&Misconfiguration> {
-        self.misconfigurations.iter().find(|one| one.kind == kind)
+        self.misconfigurations.iter().find(|setting| setting.kind == kind)
     }
 }
 
@@ -188,8 +188,8 @@ impl Path<'_> {
 
     /// Returns which packet was lost (true: an answer, false: a request), and where.
     fn lost(&self) -> (bool, LostAt) {
-        let none = HostView::default();
-        let (sender, receiver) = (&self.sender, self.receiver.as_ref().unwrap_or(&none));
+        let empty_view = HostView::default();
+        let (sender, receiver) = (&self.sender, self.receiver.as_ref().unwrap_or(&empty_view));
         // An answer that was seen anywhere shows that the request was delivered.
         // Capture points are ordered from the sandbox outwards. So a packet got furthest at the first point of the
         // host that receives it, or else at the last point of the host that sends it.
@@ -240,24 +240,24 @@ impl Path<'_> {
         Step { name: StepName::Answered, result, ..lost }
     }
 
-    fn explain(&self, way: &Direction<'_>, at: LostAt) -> Step {
-        if let Some(step) = misconfigured(way, at) {
+    fn explain(&self, direction: &Direction<'_>, at: LostAt) -> Step {
+        if let Some(step) = misconfigured(direction, at) {
             return step;
         }
         match at {
-            LostAt::OutOfSandbox => self.not_sent(way),
-            LostAt::Bridge => self.not_forwarded(way),
-            LostAt::OutOfHost => self.not_leaving(way),
-            LostAt::BetweenHosts => self.not_arriving(way),
-            LostAt::IntoHost => self.not_admitted(way),
-            LostAt::Delivery => self.not_delivered(way),
-            LostAt::Receiver => self.not_answered(way),
+            LostAt::OutOfSandbox => self.not_sent(direction),
+            LostAt::Bridge => self.not_forwarded(direction),
+            LostAt::OutOfHost => self.not_leaving(direction),
+            LostAt::BetweenHosts => self.not_arriving(direction),
+            LostAt::IntoHost => self.not_admitted(direction),
+            LostAt::Delivery => self.not_delivered(direction),
+            LostAt::Receiver => self.not_answered(direction),
         }
     }
 
-    fn not_sent(&self, way: &Direction<'_>) -> Step {
-        let from = way.from;
-        if way.sender_has(PathProblem::NoNeighbour) {
+    fn not_sent(&self, direction: &Direction<'_>) -> Step {
+        let from = direction.from;
+        if direction.sender_has(PathProblem::NoNeighbour) {
             return Step::failed(
                 StepName::Forwarding,
                 format!("no ARP or NDP reply for {}", self.target),
@@ -265,13 +265,13 @@ impl Path<'_> {
                 from.on_host("swarmctl info (see the last error)"),
             );
         }
-        let rule = way.sender.and_then(|view| view.rule.as_ref());
+        let rule = direction.sender.and_then(|view| view.rule.as_ref());
         dropped_inside(StepName::Sent, format!("no packet leaves {}", from.name), from, rule)
     }
 
-    fn not_forwarded(&self, way: &Direction<'_>) -> Step {
-        let (from, to) = (way.from, way.to);
-        if way.sender_has(PathProblem::SourceRefused) {
+    fn not_forwarded(&self, direction: &Direction<'_>) -> Step {
+        let (from, to) = (direction.from, direction.to);
+        if direction.sender_has(PathProblem::SourceRefused) {
             return Step::failed(
                 StepName::SourceCheck,
                 format!("{} drops packets from {}", from.host, from.name),
@@ -283,7 +283,7 @@ impl Path<'_> {
             );
         }
         if self.underlay.is_none() {
-            return self.not_delivered(way);
+            return self.not_delivered(direction);
         }
         Step::failed(
             StepName::Forwarding,
@@ -293,18 +293,18 @@ impl Path<'_> {
         )
     }
 
-    fn not_leaving(&self, way: &Direction<'_>) -> Step {
-        let (from, to, packets) = (way.from, way.to, self.packets());
-        let there = way.hosts.map(|(_, to)| to.to_string()).unwrap_or_default();
+    fn not_leaving(&self, direction: &Direction<'_>) -> Step {
+        let (from, to, packets) = (direction.from, direction.to, self.packets());
+        let there = direction.hosts.map(|(_, to)| to.to_string()).unwrap_or_default();
         let failed = |cause, fix| {
             Step::failed(StepName::Leaves, format!("no packet leaves {}", from.host), cause, fix)
         };
-        if way.sender_has(PathProblem::NoRoute) {
+        if direction.sender_has(PathProblem::NoRoute) {
             let cause =
                 format!("{} has no route to {there}, the data-path address of {}", from.host, to.host);
             return failed(cause, from.on_host(&format!("ip route get {there} (add the missing route)")));
         }
-        if way.sender_has(PathProblem::SilentNextHop) {
+        if direction.sender_has(PathProblem::SilentNextHop) {
             return failed(
                 format!(
                     "{there}, the data-path address of {}, is not responding; the host is down or has lost the address",
@@ -313,7 +313,7 @@ impl Path<'_> {
                 to.examine(),
             );
         }
-        match way.sender.and_then(|view| view.rule.as_ref()) {
+        match direction.sender.and_then(|view| view.rule.as_ref()) {
             Some(rule) => failed(rule.describe(), from.on_host(&rule.accept(&self.as_matched()))),
             None => failed(
                 format!("a firewall on {} drops {packets} to {there}", from.host),
@@ -322,10 +322,10 @@ impl Path<'_> {
         }
     }
 
-    fn not_arriving(&self, way: &Direction<'_>) -> Step {
-        let (from, to, packets) = (way.from, way.to, self.packets());
+    fn not_arriving(&self, direction: &Direction<'_>) -> Step {
+        let (from, to, packets) = (direction.from, direction.to, self.packets());
         let (here, there) =
-            way.hosts.map(|(here, there)| (here.to_string(), there.to_string())).unwrap_or_default();
+            direction.hosts.map(|(here, there)| (here.to_string(), there.to_string())).unwrap_or_default();
         match &self.receiver {
             Err(why) => Step::failed(
                 StepName::Arrives,
@@ -348,17 +348,17 @@ impl Path<'_> {
         }
     }
 
-    fn not_admitted(&self, way: &Direction<'_>) -> Step {
-        let (from, to, packets) = (way.from, way.to, self.packets());
+    fn not_admitted(&self, direction: &Direction<'_>) -> Step {
+        let (from, to, packets) = (direction.from, direction.to, self.packets());
         let failed =
             |cause, fix| Step::failed(StepName::Guard, format!("{} drops the packets", to.host), cause, fix);
-        if way.receiver_has(PathProblem::NotMember) {
+        if direction.receiver_has(PathProblem::NotMember) {
             return failed(
                 format!("{} does not know that {} is on network \"{}\"", to.host, from.host, self.network),
                 to.on_host("swarmctl info (shows why it has no session with a manager)"),
             );
         }
-        match way.receiver.and_then(|view| view.rule.as_ref()) {
+        match direction.receiver.and_then(|view| view.rule.as_ref()) {
             Some(rule) => failed(
                 format!("the firewall of {} drops {packets}: {}", to.host, rule.describe()),
                 to.on_host(&rule.accept(&self.as_matched())),
@@ -370,12 +370,12 @@ impl Path<'_> {
         }
     }
 
-    fn not_delivered(&self, way: &Direction<'_>) -> Step {
-        let to = way.to;
+    fn not_delivered(&self, direction: &Direction<'_>) -> Step {
+        let to = direction.to;
         let failed = |cause, fix| {
             Step::failed(StepName::Delivered, format!("{} does not receive the packets", to.name), cause, fix)
         };
-        if way.receiver_has(PathProblem::InterfaceDown) {
+        if direction.receiver_has(PathProblem::InterfaceDown) {
             let cause = format!("the interface of {} on {} is down or missing", to.name, self.network);
             return failed(cause, to.inside("ip link (bring the interface up)"));
         }
@@ -385,10 +385,10 @@ impl Path<'_> {
         )
     }
 
-    fn not_answered(&self, way: &Direction<'_>) -> Step {
-        let to = way.to;
+    fn not_answered(&self, direction: &Direction<'_>) -> Step {
+        let to = direction.to;
         let result = format!("{} receives the packets but does not reply", to.name);
-        match way.receiver.and_then(|view| view.rule.as_ref()) {
+        match direction.receiver.and_then(|view| view.rule.as_ref()) {
             None => Step::failed(
                 StepName::Answered,
                 result,
@@ -419,10 +419,10 @@ impl Path<'_> {
 }
 
 /// The failed step if a setting loses the packets on this part of the path.
-fn misconfigured(way: &Direction<'_>, at: LostAt) -> Option<Step> {
-    let (from, to) = (way.from, way.to);
+fn misconfigured(direction: &Direction<'_>, at: LostAt) -> Option<Step> {
+    let (from, to) = (direction.from, direction.to);
     // With a wrong MAC, packets can be lost at any other point.
-    let neighbour = way.sender.and_then(|view| view.misconfiguration(MisconfigurationKind::Neighbour));
+    let neighbour = direction.sender.and_then(|view| view.misconfiguration(MisconfigurationKind::Neighbour));
     if let Some(entry) = neighbour.filter(|_| at != LostAt::Receiver) {
         return Some(Step::failed(
             StepName::Forwarding,
@@ -436,21 +436,21 @@ fn misconfigured(way: &Direction<'_>, at: LostAt) -> Option<Step> {
             StepName::Leaves,
             format!("no packet leaves {}", from.host),
             from,
-            way.sender,
+            direction.sender,
             MisconfigurationKind::Refusal,
         ),
         LostAt::BetweenHosts => (
             StepName::Arrives,
             format!("no packet arrives at {}", to.host),
             from,
-            way.sender,
+            direction.sender,
             MisconfigurationKind::NextHop,
         ),
         LostAt::IntoHost => (
             StepName::Guard,
             format!("{} drops the packets", to.host),
             to,
-            way.receiver,
+            direction.receiver,
             MisconfigurationKind::ReversePath,
         ),
         LostAt::OutOfSandbox | LostAt::Bridge | LostAt::Delivery | LostAt::Receiver => return None,

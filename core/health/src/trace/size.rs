@@ -13,19 +13,19 @@ use core::iter::repeat_n;
 use core::time::Duration;
 
 /// Full-sized packets that are sent first to another endpoint.
-const FIRST: usize = 10;
+const FULL_SIZE_PACKETS: usize = 10;
 /// Rounds of smaller packets if some of the first were lost, and the packets in each.
 const SMALL_ROUNDS: usize = 2;
 const SMALL_PACKETS: usize = 20;
 /// Sizes tried in one round, and how often each is sent.
-const AT_ONCE: u32 = 7;
+const SIZES_PER_ROUND: u32 = 7;
 const REPEATS: usize = 3;
 const ROUNDS: usize = 4;
 /// Every host must accept packets of this size (RFC 791, RFC 8200).
-const LEAST_IPV4: u32 = 576;
-const LEAST_IPV6: u32 = 1280;
+const MIN_MTU_IPV4: u32 = 576;
+const MIN_MTU_IPV6: u32 = 1280;
 /// A path may lose one packet in this many, because busy networks do.
-const MAX_LOST: usize = 10;
+const PACKETS_PER_TOLERATED_LOSS: usize = 10;
 
 /// The path on which packets of several sizes were sent.
 #[derive(Debug, Clone, Copy)]
@@ -43,8 +43,8 @@ pub struct SizedPath<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SizeSearch {
     /// The size that should pass.
-    promised: u32,
-    passes: u32,
+    mtu: u32,
+    largest_passing: u32,
     stage: Stage,
     /// Packets of sizes that pass, and how many of them got no answer.
     sent: usize,
@@ -57,33 +57,33 @@ enum Stage {
     Full(usize),
     /// Packets of a size that passes, in this many more rounds.
     Small(usize),
-    /// Several sizes, in this many more rounds. `fails`: the smallest size that did not pass.
+    /// Several sizes, in this many more rounds. `smallest_failing`: the smallest size that did not pass.
     Sizes {
-        fails: u32,
+        smallest_failing: u32,
         left: usize,
     },
     Over,
 }
 
 impl SizeSearch {
-    /// `promised`: the MTU of the interface. A small packet has passed already. `is_outside`: the destination is not
+    /// `mtu`: the MTU of the interface. A small packet has passed already. `is_outside`: the destination is not
     /// an endpoint, so it may answer only a few pings at a time.
-    pub fn new(promised: u32, ipv4: bool, is_outside: bool) -> Self {
-        let least = if ipv4 { LEAST_IPV4 } else { LEAST_IPV6 };
-        let stage = Stage::Full(if is_outside { 1 } else { FIRST });
-        Self { promised, passes: least.min(promised), stage, sent: 0, lost: 0 }
+    pub fn new(mtu: u32, ipv4: bool, is_outside: bool) -> Self {
+        let least = if ipv4 { MIN_MTU_IPV4 } else { MIN_MTU_IPV6 };
+        let stage = Stage::Full(if is_outside { 1 } else { FULL_SIZE_PACKETS });
+        Self { mtu, largest_passing: least.min(mtu), stage, sent: 0, lost: 0 }
     }
 
     /// The sizes of the packets to send next. Empty when the search is over.
     pub fn next(&self) -> Vec<u32> {
         match self.stage {
-            Stage::Full(count) => repeat_n(self.promised, count).collect(),
-            Stage::Small(_) => repeat_n(self.passes, SMALL_PACKETS).collect(),
-            Stage::Sizes { fails, .. } => {
+            Stage::Full(count) => repeat_n(self.mtu, count).collect(),
+            Stage::Small(_) => repeat_n(self.largest_passing, SMALL_PACKETS).collect(),
+            Stage::Sizes { smallest_failing, .. } => {
                 // The sizes are spread evenly between the largest one that passes and the smallest one that fails.
-                let between = fails.saturating_sub(self.passes + 1);
-                let count = between.min(AT_ONCE);
-                let size = |number| self.passes + (between + 1) * number / (count + 1);
+                let between = smallest_failing.saturating_sub(self.largest_passing + 1);
+                let count = between.min(SIZES_PER_ROUND);
+                let size = |number| self.largest_passing + (between + 1) * number / (count + 1);
                 (1..=count).flat_map(|number| repeat_n(size(number), REPEATS)).collect()
             }
             Stage::Over => Vec::new(),
@@ -97,7 +97,7 @@ impl SizeSearch {
         self.stage = match self.stage {
             Stage::Full(_) => {
                 if passed.is_some() {
-                    self.passes = self.promised;
+                    self.largest_passing = self.mtu;
                     self.count(tried.len(), missing);
                 }
                 if missing == 0 { Stage::Over } else { Stage::Small(SMALL_ROUNDS) }
@@ -106,16 +106,16 @@ impl SizeSearch {
                 self.count(tried.len(), missing);
                 match left {
                     2.. => Stage::Small(left - 1),
-                    _ if self.is_lossy() || self.passes >= self.promised => Stage::Over,
-                    _ => Stage::Sizes { fails: self.promised, left: ROUNDS },
+                    _ if self.is_lossy() || self.largest_passing >= self.mtu => Stage::Over,
+                    _ => Stage::Sizes { smallest_failing: self.mtu, left: ROUNDS },
                 }
             }
-            Stage::Sizes { fails, left } => {
-                self.passes = self.passes.max(passed.unwrap_or_default());
-                let lost = tried.iter().copied().filter(|size| *size > self.passes);
-                let fails = lost.chain([fails]).min().unwrap_or(fails);
-                let is_found = fails <= self.passes + 1 || left <= 1;
-                if is_found { Stage::Over } else { Stage::Sizes { fails, left: left - 1 } }
+            Stage::Sizes { smallest_failing, left } => {
+                self.largest_passing = self.largest_passing.max(passed.unwrap_or_default());
+                let failing = tried.iter().copied().filter(|size| *size > self.largest_passing);
+                let smallest_failing = failing.chain([smallest_failing]).min().unwrap_or(smallest_failing);
+                let is_found = smallest_failing <= self.largest_passing + 1 || left <= 1;
+                if is_found { Stage::Over } else { Stage::Sizes { smallest_failing, left: left - 1 } }
             }
             Stage::Over => Stage::Over,
         };
@@ -127,29 +127,30 @@ impl SizeSearch {
 
     /// True if packets of every size are lost so often that connections suffer.
     pub fn is_lossy(&self) -> bool {
-        self.lost * MAX_LOST > self.sent
+        self.lost * PACKETS_PER_TOLERATED_LOSS > self.sent
     }
 
     /// The result. `dropped_by`: the rule that drops some of the packets, and the end on whose host it is.
     pub fn step(&self, path: &SizedPath<'_>, dropped_by: Option<(&End, &Rule)>) -> Step {
-        let (promised, passes) = (self.promised, self.passes);
+        let (mtu, largest_passing) = (self.mtu, self.largest_passing);
         if self.is_lossy() {
             return self.lossy(path, dropped_by);
         }
-        if passes >= promised {
+        if largest_passing >= mtu {
             let lost = match self.lost {
                 0 => String::new(),
                 lost => format!("; {lost} of {} lost", self.sent),
             };
             return Step::passed(
                 StepName::Size,
-                format!("packets of {promised} bytes pass (the interface's MTU){lost}"),
+                format!("packets of {mtu} bytes pass (the interface's MTU){lost}"),
             );
         }
-        let result = format!("packets over {passes} bytes are lost, but the interface's MTU is {promised}");
+        let result =
+            format!("packets over {largest_passing} bytes are lost, but the interface's MTU is {mtu}");
         let from = path.from;
         let (cause, fix): (String, String) = match (path.to, path.accepted, path.underlay) {
-            (Some(to), Some(accepted), _) if accepted < promised => (
+            (Some(to), Some(accepted), _) if accepted < mtu => (
                 format!(
                     "the interface of {} accepts {accepted} bytes, and {} has not applied this MTU yet",
                     to.name, from.host
@@ -160,7 +161,7 @@ impl SizeSearch {
                 ),
             ),
             (Some(to), _, Some((underlay, overhead))) => {
-                let (interface, fits) = (&underlay.interface, passes + overhead);
+                let (interface, fits) = (&underlay.interface, largest_passing + overhead);
                 (
                     format!(
                         "something between {} and {} silently drops packets over {fits} bytes",
@@ -176,9 +177,9 @@ impl SizeSearch {
                 from.on_host("swarmctl doctor"),
             ),
             (None, ..) => (
-                format!("a router on the path silently drops packets over {passes} bytes"),
+                format!("a router on the path silently drops packets over {largest_passing} bytes"),
                 format!(
-                    "configure it to send ICMP `fragmentation needed`, or set the MTU of the sandbox's interface to {passes}"
+                    "configure it to send ICMP `fragmentation needed`, or set the MTU of the sandbox's interface to {largest_passing}"
                 ),
             ),
         };
@@ -254,8 +255,8 @@ mod tests {
 
     /// Searches on a path that carries packets of up to `limit` bytes, and loses some of these. Returns the search and the
     /// number of packets sent.
-    fn search(promised: u32, limit: u32, mut is_lost: impl FnMut() -> bool) -> (SizeSearch, usize) {
-        let (mut search, mut packets) = (SizeSearch::new(promised, true, false), 0);
+    fn search(mtu: u32, limit: u32, mut is_lost: impl FnMut() -> bool) -> (SizeSearch, usize) {
+        let (mut search, mut packets) = (SizeSearch::new(mtu, true, false), 0);
         loop {
             let tried = search.next();
             if tried.is_empty() {
@@ -285,19 +286,18 @@ mod tests {
     fn one_round_is_enough_if_the_full_size_passes() {
         let (found, packets) = search(1450, 9000, || false);
         let way = SizedPath { from: &end("a", "h1"), to: None, accepted: None, underlay: None };
-        assert_eq!((packets, found.step(&way, None).failure), (FIRST, None));
+        assert_eq!((packets, found.step(&way, None).failure), (FULL_SIZE_PACKETS, None));
         assert_eq!(SizeSearch::new(1450, true, true).next(), [1450], "others may limit pings");
     }
 
     #[test]
     fn limit_is_found_within_few_rounds() {
-        for (promised, limit) in
-            [(1450, 1350), (1450, 576), (1450, 1449), (8950, 1450), (8950, 8949), (600, 590)]
+        for (mtu, limit) in [(1450, 1350), (1450, 576), (1450, 1449), (8950, 1450), (8950, 8949), (600, 590)]
         {
-            let (found, packets) = search(promised, limit, || false);
-            assert!(packets <= 150, "{packets} packets for {limit} of {promised}");
-            let missing = limit - found.passes;
-            assert!(missing <= promised / 200, "{promised}, {limit}: found {}", found.passes);
+            let (found, packets) = search(mtu, limit, || false);
+            assert!(packets <= 150, "{packets} packets for {limit} of {mtu}");
+            let missing = limit - found.largest_passing;
+            assert!(missing <= mtu / 200, "{mtu}, {limit}: found {}", found.largest_passing);
         }
     }
 
@@ -343,7 +343,7 @@ mod tests {
             let (found, _) = search(1450, 9000, losing(1, seed));
             assert_eq!(found.step(&way, None).failure, None, "{seed}");
             let (found, _) = search(1450, 1350, losing(1, seed));
-            assert!((1343..=1350).contains(&found.passes), "{seed}: {found:?}");
+            assert!((1343..=1350).contains(&found.largest_passing), "{seed}: {found:?}");
         }
     }
 
