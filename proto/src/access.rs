@@ -33,8 +33,12 @@ fn state(fault: Option<model::TokenFault>) -> v1::TokenState {
 }
 
 impl From<&model::TokenUse> for v1::TokenUse {
-    fn from(by: &model::TokenUse) -> Self {
-        Self { node: by.node.to_string(), hostname: by.hostname.clone(), at_ms: by.at_ms }
+    fn from(token_use: &model::TokenUse) -> Self {
+        Self {
+            node: token_use.node.to_string(),
+            hostname: token_use.hostname.clone(),
+            at_ms: token_use.at_ms,
+        }
     }
 }
 

@@ -200,20 +200,20 @@ impl From<&model::NodeAssignment> for v1::CompleteAssignment {
 impl TryFrom<v1::CompleteAssignment> for model::NodeAssignment {
     type Error = ConvertError;
 
-    fn try_from(whole: v1::CompleteAssignment) -> Result<Self, ConvertError> {
-        let networks: Vec<model::Network> = each("networks", whole.networks)?;
-        let endpoints: Vec<model::Endpoint> = each("endpoints", whole.endpoints)?;
-        let peers: Vec<model::Peer> = each("peers", whole.peers)?;
-        let members: Vec<model::Member> = each("members", whole.members)?;
-        let pairs: Vec<model::Pair> = each("pairs", whole.pairs)?;
-        let tasks: Vec<model::AssignedTask> = each("tasks", whole.tasks)?;
-        let retired: Vec<model::RetiredAddress> = each("retired", whole.retired)?;
-        let stack_services: Vec<model::StackService> = each("stack_services", whole.stack_services)?;
+    fn try_from(complete: v1::CompleteAssignment) -> Result<Self, ConvertError> {
+        let networks: Vec<model::Network> = each("networks", complete.networks)?;
+        let endpoints: Vec<model::Endpoint> = each("endpoints", complete.endpoints)?;
+        let peers: Vec<model::Peer> = each("peers", complete.peers)?;
+        let members: Vec<model::Member> = each("members", complete.members)?;
+        let pairs: Vec<model::Pair> = each("pairs", complete.pairs)?;
+        let tasks: Vec<model::AssignedTask> = each("tasks", complete.tasks)?;
+        let retired: Vec<model::RetiredAddress> = each("retired", complete.retired)?;
+        let stack_services: Vec<model::StackService> = each("stack_services", complete.stack_services)?;
         let mut assigned = Self {
-            revision: whole.revision,
-            settings: inner("defaults", whole.defaults)?,
-            role: enum_field_or_none("role", whole.role)?,
-            managers: each("managers", whole.managers)?,
+            revision: complete.revision,
+            settings: inner("defaults", complete.defaults)?,
+            role: enum_field_or_none("role", complete.role)?,
+            managers: each("managers", complete.managers)?,
             networks: networks.into_iter().map(|n| (n.id, n)).collect(),
             endpoints: endpoints.into_iter().map(|e| (e.id, e)).collect(),
             peers: peers.into_iter().map(|p| (p.node, p)).collect(),

@@ -77,15 +77,19 @@ impl AssignmentEncoder {
         results_in: Revision,
         changes: &[Change],
     ) -> v1::IncrementalAssignment {
-        let encode = |change: &Change| match change {
+        let changes = changes.iter().map(|change| self.change(change)).collect();
+        v1::IncrementalAssignment { applies_to, results_in, changes }
+    }
+
+    fn change(&mut self, change: &Change) -> v1::Change {
+        match change {
             Change::PutTask(task) => v1::Change { change: Some(WireChange::PutTask(self.task(task))) },
             Change::DropTask(id) => {
                 self.forget(*id);
                 change.into()
             }
             other => other.into(),
-        };
-        v1::IncrementalAssignment { applies_to, results_in, changes: changes.iter().map(encode).collect() }
+        }
     }
 
     fn task(&mut self, task: &AssignedTask) -> v1::AssignedTask {
@@ -106,7 +110,9 @@ impl AssignmentEncoder {
         self.services.insert(task.id, task.service);
         let known = self.specs.entry(task.service).or_default();
         match known.iter_mut().find(|(sent, _)| sent.is_same(&spec)) {
-            Some((_, tasks)) => drop(tasks.insert(task.id)),
+            Some((_, tasks)) => {
+                tasks.insert(task.id);
+            }
             None => known.push((spec, [task.id].into())),
         }
     }
@@ -114,7 +120,10 @@ impl AssignmentEncoder {
     fn forget(&mut self, task: TaskId) {
         let Some(service) = self.services.remove(&task) else { return };
         let Some(known) = self.specs.get_mut(&service) else { return };
-        known.retain_mut(|(_, tasks)| !(tasks.remove(&task) && tasks.is_empty()));
+        for (_, tasks) in known.iter_mut() {
+            tasks.remove(&task);
+        }
+        known.retain(|(_, tasks)| !tasks.is_empty());
         if known.is_empty() {
             self.specs.remove(&service);
         }
@@ -131,17 +140,17 @@ impl AssignmentDecoder {
     /// `None` for a message that is not an assignment.
     pub fn decode(&mut self, message: v1::ManagerMessage) -> Option<Result<Assignment, ConvertError>> {
         match message.message? {
-            Message::Complete(whole) => Some(self.complete(whole).map(Assignment::Complete)),
+            Message::Complete(complete) => Some(self.complete(complete).map(Assignment::Complete)),
             Message::Incremental(step) => Some(self.incremental(step)),
             Message::Welcome(_) | Message::Heartbeat(_) | Message::Question(_) => None,
         }
     }
 
-    pub fn complete(&mut self, mut whole: v1::CompleteAssignment) -> Result<NodeAssignment, ConvertError> {
+    pub fn complete(&mut self, mut complete: v1::CompleteAssignment) -> Result<NodeAssignment, ConvertError> {
         self.specs.clear();
         let tasks =
-            take(&mut whole.tasks).into_iter().map(|task| self.task(task).map(|task| (task.id, task)));
-        Ok(NodeAssignment { tasks: tasks.collect::<Result<_, _>>()?, ..whole.try_into()? })
+            take(&mut complete.tasks).into_iter().map(|task| self.task(task).map(|task| (task.id, task)));
+        Ok(NodeAssignment { tasks: tasks.collect::<Result<_, _>>()?, ..complete.try_into()? })
     }
 
     pub fn incremental(&mut self, step: v1::IncrementalAssignment) -> Result<Assignment, ConvertError> {

@@ -89,7 +89,7 @@ where
     M: TryFrom<W, Error = ConvertError>,
     C: FromIterator<M>,
 {
-    given.into_iter().map(|one| M::try_from(one).map_err(|e| e.within(field))).collect()
+    given.into_iter().map(|message| M::try_from(message).map_err(|e| e.within(field))).collect()
 }
 
 /// Converts a number to a smaller type.

@@ -13,7 +13,7 @@ impl From<&model::Pair> for v1::Pair {
         };
         Self {
             node: pair.node.to_string(),
-            incarnation: pair.incarnation.map(|drawn| drawn.0.to_vec()).unwrap_or_default(),
+            incarnation: pair.incarnation.map(|random| random.0.to_vec()).unwrap_or_default(),
             current: pair.ring.current,
             generations: pair.ring.secrets.iter().map(secret).collect(),
         }
@@ -43,7 +43,7 @@ impl TryFrom<v1::Pair> for model::Pair {
 
 /// Reads an incarnation, which must have exactly 16 bytes.
 pub fn incarnation(bytes: &[u8]) -> Result<model::Incarnation, ConvertError> {
-    let drawn = <[u8; 16]>::try_from(bytes);
+    let random = <[u8; 16]>::try_from(bytes);
     let shown = || format!("{} bytes", bytes.len());
-    drawn.map(model::Incarnation).map_err(|_| ConvertError::new("incarnation", &shown(), "16 bytes"))
+    random.map(model::Incarnation).map_err(|_| ConvertError::new("incarnation", &shown(), "16 bytes"))
 }

@@ -61,15 +61,15 @@ impl TryFrom<v1::Publication> for model::Publication {
 }
 
 impl From<&model::VirtualAddress> for v1::VirtualAddress {
-    fn from(one: &model::VirtualAddress) -> Self {
-        Self { alias: one.alias.to_string(), ip: one.ip.to_string() }
+    fn from(vip: &model::VirtualAddress) -> Self {
+        Self { alias: vip.alias.to_string(), ip: vip.ip.to_string() }
     }
 }
 
 impl TryFrom<v1::VirtualAddress> for model::VirtualAddress {
     type Error = ConvertError;
 
-    fn try_from(one: v1::VirtualAddress) -> Result<Self, ConvertError> {
-        Ok(Self { alias: parse::<Alias>("alias", &one.alias, ALIAS)?.0, ip: parse("ip", &one.ip, IPV4)? })
+    fn try_from(vip: v1::VirtualAddress) -> Result<Self, ConvertError> {
+        Ok(Self { alias: parse::<Alias>("alias", &vip.alias, ALIAS)?.0, ip: parse("ip", &vip.ip, IPV4)? })
     }
 }

@@ -138,7 +138,7 @@ const FAILURES: [(model::FailureReason, v1::FailureReason); 9] = [
 
 impl From<&model::AttemptEnd> for v1::AttemptEnd {
     fn from(end: &model::AttemptEnd) -> Self {
-        let failure = FAILURES.iter().find(|(ours, _)| Some(*ours) == end.failure).map(|(_, wire)| *wire);
+        let failure = FAILURES.iter().find(|(reason, _)| Some(*reason) == end.failure).map(|(_, wire)| *wire);
         Self {
             number: end.number,
             failure: failure.unwrap_or_default().into(),
@@ -151,7 +151,8 @@ impl From<&model::AttemptEnd> for v1::AttemptEnd {
 
 impl From<v1::AttemptEnd> for model::AttemptEnd {
     fn from(end: v1::AttemptEnd) -> Self {
-        let known = FAILURES.iter().find(|(_, wire)| i32::from(*wire) == end.failure).map(|(ours, _)| *ours);
+        let known =
+            FAILURES.iter().find(|(_, wire)| i32::from(*wire) == end.failure).map(|(reason, _)| *reason);
         // A reason of a later release is still a failure.
         let failure = known.or((end.failure != 0).then_some(model::FailureReason::StartError));
         Self {

@@ -14,14 +14,19 @@ pub fn adoptable(view: &ServiceView<'_>, loads: &mut Loads<'_>) -> BTreeSet<Task
             && service.container_of(task.version) == service.container()
             && !view.is_lost(task)
     };
-    let fits = |task: &&Task| match (view.state.node(&task.node), service.spec_of(task.version)) {
-        (Some(node), Some(old)) => {
-            !node.is_drained()
-                && mismatch(&service.spec, node).is_none()
-                && loads.convert(old, &service.spec, node)
+    let mut adopted = BTreeSet::new();
+    if service.is_paused() {
+        return adopted;
+    }
+    for task in view.wanted.iter().flat_map(SlotView::live).filter(has_same_container) {
+        let (Some(node), Some(old)) = (view.state.node(&task.node), service.spec_of(task.version)) else {
+            continue;
+        };
+        let is_suitable = !node.is_drained() && mismatch(&service.spec, node).is_none();
+        // `convert` also counts the task on its node, so it comes last.
+        if is_suitable && loads.convert(old, &service.spec, node) {
+            adopted.insert(task.id);
         }
-        _ => false,
-    };
-    let slots = view.wanted.iter().filter(|_| !service.is_paused());
-    slots.flat_map(SlotView::live).filter(has_same_container).filter(fits).map(|task| task.id).collect()
+    }
+    adopted
 }

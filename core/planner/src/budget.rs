@@ -18,11 +18,13 @@ impl Stage {
     pub fn of(tasks: &SlotTasks<'_>, has_failed: bool, pace: &mut Pace<'_>) -> Self {
         let is_stopping = !tasks.stopping.is_empty();
         match (tasks.current, tasks.old) {
+            // The rollout has accepted this failure, so the slot does not hold up the others.
             (Some(new), _) if has_failed && has_been_tried(new) && !is_stopping => Self::Idle,
             (Some(new), Some(_)) if !new.is_running() && pace.is_settled(new) => Self::Idle,
             (Some(_), Some((old, _))) if old.is_running() => Self::Preparing,
             (Some(_), Some(_)) => Self::Switching,
             (Some(new), None) if new.is_held || !pace.is_settled(new) => Self::Switching,
+            // The slot has no new task yet. It counts if its old task is still starting, or if another task has to exit.
             (None, Some((old, _))) if !old.is_running() && !has_been_tried(old) => Self::Switching,
             (None, Some(_)) if is_stopping || !tasks.superseded.is_empty() => Self::Preparing,
             (None, None) if is_stopping || !tasks.superseded.is_empty() => Self::Switching,

@@ -135,10 +135,10 @@ impl<'v, 'a> Candidates<'v, 'a> {
 
     fn try_node(&mut self, request: &Request<'_, 'a>, node: &'a Node) -> Result<Choice<'a>, Obstacle> {
         let needs_their_room = self.obstacle(request.spec, node, &[]).is_some();
-        match needs_their_room.then(|| self.obstacle(request.spec, node, request.replaces)).flatten() {
-            Some(obstacle) => Err(obstacle),
-            None => Ok(Choice { node, needs_their_room }),
+        if needs_their_room && let Some(obstacle) = self.obstacle(request.spec, node, request.replaces) {
+            return Err(obstacle);
         }
+        Ok(Choice { node, needs_their_room })
     }
 
     fn obstacle(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
@@ -151,7 +151,9 @@ impl<'v, 'a> Candidates<'v, 'a> {
     /// New tasks are checked against this release's allow-list, which the node applies too. Running tasks use the stored flag, so that
     /// an upgrade does not move them.
     fn rejected_host_access(&mut self, spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
-        node.engine.as_ref().filter(|engine| engine.refuses_host_rights)?;
+        if !node.engine.as_ref()?.refuses_host_rights {
+            return None;
+        }
         let known = self.host_access.entry(Arc::clone(&spec.template));
         let fields = known.or_insert_with(|| describe_host_access(&spec.template)).clone()?;
         Some(Obstacle::HostRights(Some(fields)))
@@ -193,7 +195,8 @@ impl<'v, 'a> Candidates<'v, 'a> {
                 best,
             ))
         });
-        self.view.state.node(&best_of_each.min()?.2.node)
+        let (_, _, best) = best_of_each.min()?;
+        self.view.state.node(&best.node)
     }
 
     pub fn why_none(&mut self, version: Revision, spec: &ServiceSpec) -> Blocked {
@@ -209,6 +212,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
         blocked
     }
 
+    /// Adds a node to a ranking.
     fn enter(&mut self, ranking: &mut Ranking, spec: &ServiceSpec, node: &Node) {
         let (groups, rank) = (groups(spec, node), self.rank(node.id));
         for group in &groups {
@@ -221,7 +225,8 @@ impl<'v, 'a> Candidates<'v, 'a> {
 
     /// Changes what is counted for a node, and keeps the rankings up to date.
     fn recount(&mut self, node: &Node, change: impl FnOnce(&mut Self)) {
-        let (before, mut rankings) = (self.rank(node.id), core::mem::take(&mut self.rankings));
+        let before = self.rank(node.id);
+        let mut rankings = core::mem::take(&mut self.rankings);
         change(self);
         for (version, ranking) in &mut rankings {
             let Some(spec) = self.view.service.spec_of(*version) else { continue };
@@ -261,9 +266,10 @@ impl Ranking {
 
 fn groups(spec: &ServiceSpec, node: &Node) -> Groups {
     let mut group: Vec<String> = Vec::new();
-    let extend = |property: &swarm_model::NodeProperty| {
+    let mut groups = Groups::new();
+    for property in spec.placement.spread_over.iter() {
         group.push(property.of(node).to_string());
-        group.clone()
-    };
-    spec.placement.spread_over.iter().map(extend).collect()
+        groups.push(group.clone());
+    }
+    groups
 }

@@ -1,4 +1,4 @@
-//! Sorts the tasks of a slot into named sets. Each task is checked against the spec that it was made from, never by a newer one.
+//! Sorts the tasks of a slot into named sets. Each task is checked against the spec that it was made from, never against a newer one.
 
 use crate::obstacle::mismatch;
 use crate::slots::{ServiceView, SlotView};
@@ -47,20 +47,24 @@ impl<'a> SlotTasks<'a> {
     ) -> Self {
         let (mut sets, mut current, mut old) = (Self::default(), Vec::new(), Vec::new());
         for task in slot.tasks.iter().copied() {
-            let has = if adopted.contains(&task.id) { view.service.version } else { task.version };
-            match () {
-                () if !task.wanted => {
-                    sets.stopping.extend((!task.is_held && !view.is_lost(task)).then_some(task))
+            let task_version = if adopted.contains(&task.id) { view.service.version } else { task.version };
+            if !task.wanted {
+                if !task.is_held && !view.is_lost(task) {
+                    sets.stopping.push(task);
                 }
-                () if view.is_lost(task) => sets.lost.push(task),
-                () if task.is_held && (has != version || !can_start(view, task, has)) => {
-                    sets.superseded.push(task)
-                }
-                () if is_evicted(view, task, has) => old.push((task, Replacement::Evicted)),
-                () if has != version => old.push((task, Replacement::Outdated)),
-                () => current.push(task),
+            } else if view.is_lost(task) {
+                sets.lost.push(task);
+            } else if task.is_held && (task_version != version || !can_start(view, task, task_version)) {
+                sets.superseded.push(task);
+            } else if is_evicted(view, task, task_version) {
+                old.push((task, Replacement::Evicted));
+            } else if task_version != version {
+                old.push((task, Replacement::Outdated));
+            } else {
+                current.push(task);
             }
         }
+        // In both lists, the first task in this order keeps the slot.
         current.sort_by_key(|task| {
             (!task.is_running(), keeps_failing(task), task.is_held, task.status.since_ms, task.id)
         });

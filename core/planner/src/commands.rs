@@ -13,17 +13,19 @@ pub fn from_decisions(
     let (service, has_slots) = (view.service, view.state.has_slots());
     // A failed rollout takes no further step with its version.
     let has_failed = matches!(verdict, Some((Verdict::Pause(_) | Verdict::RollBack(_), _)));
-    let change = |changes: &[TaskChange]| {
+    let to_command = |changes: &[TaskChange]| {
         Command::ChangeTasks(ChangeTasks {
             service: service.id,
             if_revision: service.revision,
             changes: changes.to_vec(),
         })
     };
-    let mut commands = match has_slots {
-        _ if has_failed => Vec::new(),
-        true => changes.chunks(MAX_TASKS_PER_COMMAND).map(change).collect(),
-        false => without_slots(view, changes),
+    let mut commands = if has_failed {
+        Vec::new()
+    } else if has_slots {
+        changes.chunks(MAX_TASKS_PER_COMMAND).map(to_command).collect()
+    } else {
+        without_slots(view, changes)
     };
     commands.extend(verdict.map(|(verdict, cause)| {
         let (cause, if_revision) = (cause.filter(|_| has_slots), has_slots.then_some(service.revision));

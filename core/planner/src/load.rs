@@ -52,14 +52,15 @@ impl<'a> Loads<'a> {
     /// Returns the resource that the node lacks for another task, once the tasks in `freed` have exited.
     pub fn shortage(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
         let state = self.state;
-        let freed = || freed.iter().filter(|task| task.node == node.id);
+        let freed_here = || freed.iter().filter(|task| task.node == node.id);
         let own = self.tasks_of_service(node.id) as usize;
-        let own = own.saturating_sub(freed().filter(|task| task.wanted).count());
+        let own = own.saturating_sub(freed_here().filter(|task| task.wanted).count());
         if let Some(max) = spec.placement.most_on_node.filter(|max| own >= *max as usize) {
             return Some(Obstacle::Full(max));
         }
-        let is_full =
-            |network| state.room_for_endpoints_on(network, node.id) + freed().count() <= self.placed(node.id);
+        let is_full = |network| {
+            state.room_for_endpoints_on(network, node.id) + freed_here().count() <= self.placed(node.id)
+        };
         if let Some(network) = state.networks_of_task(spec).find(|network| is_full(network.id)) {
             return Some(Obstacle::Endpoints(network.name().clone()));
         }
@@ -68,7 +69,7 @@ impl<'a> Loads<'a> {
         }
         let (capacity, usage) = (node.engine.as_ref()?.resources, self.usage(node.id));
         let mut released = Usage::default();
-        freed().for_each(|task| released.add_task(state, task));
+        freed_here().for_each(|task| released.add_task(state, task));
         let holders = |usage: &Usage, port| usage.ports.iter().filter(|used| used.overlaps(&port)).count();
         if let Some(port) =
             spec.fixed_host_ports().find(|port| holders(usage, *port) > holders(&released, *port))
@@ -76,10 +77,10 @@ impl<'a> Loads<'a> {
             return Some(Obstacle::Port(port));
         }
         let free = capacity.minus(usage.reserved.minus(released.reserved));
-        match spec.reserved {
-            wanted if wanted.nano_cpus > free.nano_cpus => Some(Obstacle::Cpus),
-            wanted => (wanted.memory_bytes > free.memory_bytes).then_some(Obstacle::Memory),
+        if spec.reserved.nano_cpus > free.nano_cpus {
+            return Some(Obstacle::Cpus);
         }
+        (spec.reserved.memory_bytes > free.memory_bytes).then_some(Obstacle::Memory)
     }
 
     pub fn place(&mut self, spec: &ServiceSpec, node: NodeId) {
@@ -96,13 +97,15 @@ impl<'a> Loads<'a> {
         if new.placement.most_on_node.is_some_and(|max| current >= max) {
             return false;
         }
-        let more = new.reserved.minus(old.reserved);
-        if let Some(engine) = node.engine.as_ref().filter(|_| !more.is_none()) {
+        let increase = new.reserved.minus(old.reserved);
+        if !increase.is_none()
+            && let Some(engine) = &node.engine
+        {
             let usage = self.usage(node.id);
-            if !engine.resources.minus(usage.reserved).contains(&more) {
+            if !engine.resources.minus(usage.reserved).contains(&increase) {
                 return false;
             }
-            usage.reserved = usage.reserved.plus(more);
+            usage.reserved = usage.reserved.plus(increase);
         }
         self.current.insert(node.id, current + 1);
         true

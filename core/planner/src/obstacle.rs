@@ -179,13 +179,13 @@ fn no_node_message(obstacles: &[(&str, Obstacle)]) -> String {
     }
     nodes.values_mut().for_each(|names| names.sort_unstable());
     let reason = |(obstacle, nodes): (&&Obstacle, &Vec<&str>)| {
-        let (one, several) = obstacle.phrases();
+        let (singular, plural) = obstacle.phrases();
         let named: Vec<&str> = nodes.iter().take(MAX_NAMED).copied().collect();
         let named = named.join(", ");
         match nodes.len() {
-            1 => format!("{named} {one}"),
-            count if count <= MAX_NAMED => format!("{named} {several}"),
-            count => format!("{named} and {} more {several}", count - MAX_NAMED),
+            1 => format!("{named} {singular}"),
+            count if count <= MAX_NAMED => format!("{named} {plural}"),
+            count => format!("{named} and {} more {plural}", count - MAX_NAMED),
         }
     };
     let reasons: Vec<String> = nodes.iter().map(reason).collect();

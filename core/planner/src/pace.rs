@@ -36,9 +36,12 @@ impl<'t> Pace<'t> {
         Self { timers, is_rollout, rules, between_tasks_ms, due_in_ms: None }
     }
 
+    /// True if the task has been running for this long. If it has to run longer, lowers `due_in_ms` to the remaining time.
     fn has_run_for(&mut self, task: &Task, duration_ms: u64) -> bool {
         let left_ms = self.timers.until_run_for(task, duration_ms);
-        self.due_in_ms = self.due_in_ms.into_iter().chain(left_ms.filter(|left| *left > 0)).min();
+        if let Some(left_ms @ 1..) = left_ms {
+            self.due_in_ms = Some(self.due_in_ms.map_or(left_ms, |due_ms| due_ms.min(left_ms)));
+        }
         left_ms == Some(0)
     }
 
@@ -47,7 +50,7 @@ impl<'t> Pace<'t> {
         task.was_good || self.has_run_for_monitor(task)
     }
 
-    /// The same, for the task's current container.
+    /// Like `is_stable`, but only the task's current container counts.
     pub fn has_run_for_monitor(&mut self, task: &Task) -> bool {
         has_finished_periodic_run(task) || self.has_run_for(task, self.rules.monitor_ms)
     }

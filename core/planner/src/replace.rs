@@ -93,8 +93,10 @@ impl<'v, 'a> Pass<'v, 'a> {
         };
         let mut targets: Vec<_> = view.wanted.iter().filter_map(|slot| pass.first_target(slot)).collect();
         // Slots that are down come first: they use up the budget before a running task is touched. Drains come before updates.
-        targets.sort_by_key(|target| {
-            target.tasks.old.filter(|(old, _)| old.is_running()).map(|(_, why)| why == Replacement::Outdated)
+        targets.sort_by_key(|target| match target.tasks.old {
+            Some((old, Replacement::Outdated)) if old.is_running() => 2,
+            Some((old, _)) if old.is_running() => 1,
+            _ => 0,
         });
         targets.into_iter().for_each(|target| pass.advance_slot(target));
         pass.steps.changes.extend(surplus::remove(view, &mut pass.budget));
@@ -138,9 +140,12 @@ impl<'v, 'a> Pass<'v, 'a> {
         let (service, slot) = (self.view.service, target.slot);
         let blocked = self.advance(&mut target).err();
         let is_judged = target.version == service.version && (service.is_in_update() || !service.is_good);
-        let status = is_judged
-            .then(|| SlotStatus::of(self.view, slot, &target.tasks, blocked.as_ref(), &mut self.pace));
-        self.steps.statuses.push(status.unwrap_or(SlotStatus::Open(0)));
+        let status = if is_judged {
+            SlotStatus::of(self.view, slot, &target.tasks, blocked.as_ref(), &mut self.pace)
+        } else {
+            SlotStatus::Open(0)
+        };
+        self.steps.statuses.push(status);
         let Some(mut blocked) = blocked else { return };
         // Nothing is missing while a paused node keeps its task of a global service.
         let is_kept = slot.id.node().is_some()
@@ -152,10 +157,10 @@ impl<'v, 'a> Pass<'v, 'a> {
         if target.tasks.current.is_some() || blocked.cause == WaitCause::GaveUp {
             return;
         }
-        if let Some(volume) = volumes::own_reservation(self.view, slot.id, target.version)
-            .filter(|_| blocked.prospect == Prospect::NoMatch)
+        if blocked.prospect == Prospect::NoMatch
+            && let Some(volume) = volumes::own_reservation(self.view, slot.id, target.version)
         {
-            // The reservation ends with the tasks that have made it, none of which has had a container. Then any node can be chosen.
+            // The volume is only reserved and has no data. Stopping the tasks that reserved it lets the next plan choose any node.
             let view = self.view;
             return self
                 .stop(slot.live().filter(|task| !view.is_lost(task) && task.volumes.contains(volume)));
@@ -299,10 +304,8 @@ impl<'v, 'a> Pass<'v, 'a> {
             earlier_failures: record
                 .map_or(0, |record| record.runs_of(service.container_of(target.version)).failures),
         };
-        let (after, instead_of) = (
-            record.map_or(0, |record| record.placed),
-            target.tasks.lost.iter().map(|task| task.id).collect(),
-        );
+        let after = record.map_or(0, |record| record.placed);
+        let instead_of = target.tasks.lost.iter().map(|task| task.id).collect();
         let replaces_server =
             target.slot.live().any(|old| is_replaced_server(self.view, old, target.version));
         self.steps.changes.push(TaskChange::Place { task, is_held, after, instead_of, replaces_server });
@@ -334,10 +337,10 @@ impl<'v, 'a> Pass<'v, 'a> {
     fn release(&mut self, target: &Target<'v, 'a>, new: &Task) -> Result<(), Blocked> {
         let (state, tasks) = (self.view.state, &target.tasks);
         let in_slot = tasks.stopping.iter().chain(&tasks.superseded).copied().filter(|task| !task.is_held);
-        let mut before = in_slot.chain(
+        let mut predecessors = in_slot.chain(
             new.volumes.iter().filter_map(|name| state.closing_user(self.view.service, new.node, name)),
         );
-        if let Some(task) = before.next() {
+        if let Some(task) = predecessors.next() {
             let reason =
                 format!("waiting for task {} of service {} to exit", task.id.short(), task.service_name);
             return Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason));

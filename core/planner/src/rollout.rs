@@ -13,7 +13,7 @@ use swarm_state::Verdict;
 
 /// A rollout that makes no progress for this time has failed.
 const PROGRESS_MS: u64 = 10 * 60_000;
-/// The same if no node of the cluster matches the placement rules. That is a mistake, unless a node is about to get its label.
+/// The shorter limit if no node of the cluster matches the placement rules. That is a mistake, unless a node is about to get its label.
 const NO_MATCH_MS: u64 = 60_000;
 /// `UpdateRules::accepted_failures` counts millionths of a service's tasks.
 const MILLION: usize = 1_000_000;
@@ -51,10 +51,12 @@ impl<'s> Tally<'s> {
                 SlotStatus::Stable => tally.stable += 1,
                 SlotStatus::Failed => tally.failed += 1,
                 SlotStatus::Open(reported) => {
-                    (tally.open, tally.last_report) = (tally.open + 1, tally.last_report.max(*reported))
+                    tally.open += 1;
+                    tally.last_report = tally.last_report.max(*reported);
                 }
                 SlotStatus::Blocked(blocked) => {
-                    (tally.open, tally.blocked) = (tally.open + 1, tally.blocked.or(Some(blocked)))
+                    tally.open += 1;
+                    tally.blocked = tally.blocked.or(Some(blocked));
                 }
                 SlotStatus::Skipped(blocked) => tally.skipped = tally.skipped.or(Some(blocked)),
             }
@@ -67,24 +69,7 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps, timers: &mut Timers) -> Judg
     let (service, tally) = (view.service, Tally::of(&steps.statuses));
     if !service.is_in_update() {
         timers.stalled_for(None);
-        let is_stable = !service.is_good
-            && match service.spec.mode {
-                ServiceMode::ReplicatedJob { completions, .. } => {
-                    completions > 0
-                        && finished_slots(view.state, service, SlotResult::Completed).len()
-                            >= completions as usize
-                }
-                ServiceMode::GlobalJob => {
-                    !view.wanted.is_empty()
-                        && view
-                            .wanted
-                            .iter()
-                            .all(|slot| slot.result(service, service.version) == Some(SlotResult::Completed))
-                }
-                ServiceMode::Replicated { .. } | ServiceMode::Global => {
-                    tally.stable > 0 && tally.open + tally.failed == 0
-                }
-            };
+        let is_stable = !service.is_good && has_succeeded(view, &tally);
         return if is_stable { Verdict::Good.into() } else { Judgment::default() };
     }
     let rules = service.update_rules();
@@ -98,6 +83,25 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps, timers: &mut Timers) -> Judg
         Tally { open: 0, skipped: None, .. } if view.state.has_slots() => Verdict::Untested.into(),
         Tally { open: 0, skipped: None, .. } => Verdict::Accepted.into(),
         _ => judge_progress(view, steps, &tally, timers),
+    }
+}
+
+/// True if a job has completed, or if all slots of any other service are stable. Applies outside of a rollout.
+fn has_succeeded(view: &ServiceView<'_>, tally: &Tally<'_>) -> bool {
+    let service = view.service;
+    match service.spec.mode {
+        ServiceMode::ReplicatedJob { completions, .. } => {
+            completions > 0
+                && finished_slots(view.state, service, SlotResult::Completed).len() >= completions as usize
+        }
+        ServiceMode::GlobalJob => {
+            let has_completed =
+                |slot: &SlotView<'_>| slot.result(service, service.version) == Some(SlotResult::Completed);
+            !view.wanted.is_empty() && view.wanted.iter().all(has_completed)
+        }
+        ServiceMode::Replicated { .. } | ServiceMode::Global => {
+            tally.stable > 0 && tally.open + tally.failed == 0
+        }
     }
 }
 

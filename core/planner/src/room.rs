@@ -6,7 +6,7 @@ use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::ToString;
-use swarm_model::{NetworkId, Revision, Service, ServiceNetwork, ServiceSpec, Task};
+use swarm_model::{NetworkId, Revision, Service, ServiceSpec, Task};
 use swarm_state::{MAX_ENDPOINTS, MAX_SLOTS, MAX_TASKS, MAX_VOLUMES, Refusal, State, endpoints_of_task};
 
 /// The maximum number of addresses that are set aside for held tasks. It bounds the search for free ones.
@@ -37,12 +37,16 @@ impl<'a> Room<'a> {
 
     /// `needs_slot`, `volumes`: the records that the task adds.
     pub fn check_tables(&self, needs_slot: bool, volumes: usize) -> Result<(), Blocked> {
-        match self.state {
-            state if state.tasks().len() >= MAX_TASKS => Err(at_limit("tasks", MAX_TASKS)),
-            state if needs_slot && state.slot_count() >= MAX_SLOTS => Err(at_limit("slots", MAX_SLOTS)),
-            state if volumes > state.room_for_volumes() => Err(at_limit("volumes", MAX_VOLUMES)),
-            _ => Ok(()),
+        if self.state.tasks().len() >= MAX_TASKS {
+            return Err(at_limit("tasks", MAX_TASKS));
         }
+        if needs_slot && self.state.slot_count() >= MAX_SLOTS {
+            return Err(at_limit("slots", MAX_SLOTS));
+        }
+        if volumes > self.state.room_for_volumes() {
+            return Err(at_limit("volumes", MAX_VOLUMES));
+        }
+        Ok(())
     }
 
     /// Checks the endpoints of a task, once the tasks in `freed` have exited. Unless the task is held already, it leaves addresses for
@@ -65,30 +69,39 @@ impl<'a> Room<'a> {
         if endpoints_of_task(spec) > state.room_for_endpoints() + freed().count() {
             return Err(at_limit("endpoints", MAX_ENDPOINTS));
         }
-        let mut is_full = |attached: &&ServiceNetwork| {
+        for attached in &spec.networks {
             let network = attached.network;
-            let tasks = match is_held {
-                _ if freed().any(|endpoint| endpoint.network == network) => 0,
-                true => 1,
-                false => 1 + *self.held_tasks.entry(network).or_insert_with(|| held_on(state, network)),
+            let tasks = if freed().any(|endpoint| endpoint.network == network) {
+                0
+            } else if is_held {
+                1
+            } else {
+                1 + *self.held_tasks.entry(network).or_insert_with(|| held_on(state, network))
             };
-            !*self
-                .has_addresses
-                .entry((version, network, tasks))
-                .or_insert_with(|| state.has_addresses(spec, attached, tasks))
-        };
-        let Some(full) = spec.networks.iter().find(&mut is_full) else { return Ok(()) };
-        let reason = match state.network(&full.network) {
-            Some(network) => format!("network {} has no free address", network.name()),
-            None => format!("network {} not found", full.network),
-        };
-        Err(Blocked::new(WaitCause::NetworkFull, Prospect::NoRoom, reason))
+            let cached = self.has_addresses.entry((version, network, tasks));
+            let has_addresses = *cached.or_insert_with(|| state.has_addresses(spec, attached, tasks));
+            if !has_addresses {
+                return Err(network_full(state, network));
+            }
+        }
+        Ok(())
     }
+}
+
+fn network_full(state: &State, id: NetworkId) -> Blocked {
+    let reason = match state.network(&id) {
+        Some(network) => format!("network {} has no free address", network.name()),
+        None => format!("network {id} not found"),
+    };
+    Blocked::new(WaitCause::NetworkFull, Prospect::NoRoom, reason)
 }
 
 fn held_on(state: &State, network: NetworkId) -> usize {
     let specs = state.held_tasks().filter_map(|task| state.service(&task.service)?.spec_of(task.version));
-    specs.filter(|spec| spec.networks.iter().any(|one| one.network == network)).take(MAX_RESERVED).count()
+    specs
+        .filter(|spec| spec.networks.iter().any(|attachment| attachment.network == network))
+        .take(MAX_RESERVED)
+        .count()
 }
 
 fn at_limit(what: &str, limit: usize) -> Blocked {

@@ -136,13 +136,16 @@ impl<'a> ServiceView<'a> {
         }
         idle.sort_unstable();
         let mut removed: Vec<SlotId> = idle.into_iter().rev().take(count).map(|(_, id)| id).collect();
+        // The heap yields the node with the most slots first, and among those the one with the highest slot number.
         let entry = |slots: Vec<SlotId>| (slots.len(), slots.last().copied(), slots);
         let mut fullest: BinaryHeap<_> = running.into_values().map(entry).collect();
         while removed.len() < count
             && let Some((_, _, mut slots)) = fullest.pop()
         {
             removed.extend(slots.pop());
-            fullest.extend((!slots.is_empty()).then(|| entry(slots)));
+            if !slots.is_empty() {
+                fullest.push(entry(slots));
+            }
         }
         removed
     }
@@ -165,21 +168,18 @@ impl<'a> ServiceView<'a> {
         let (service, is_job) = (self.service, self.service.spec.mode.is_job());
         let slot = |node: &Node| slots.get(&SlotId::Node(node.id));
         let live = |node: &Node| slot(node).into_iter().flat_map(SlotView::live);
-        let wants_task = |node: &&Node| match () {
-            () if is_job
-                && slot(node).is_some_and(|slot| slot.result(service, service.version).is_some()) =>
-            {
+        let wants_task = |node: &&Node| {
+            if is_job && slot(node).is_some_and(|slot| slot.result(service, service.version).is_some()) {
                 true
-            }
-            () if !self.suits(node) => {
+            } else if !self.suits(node) {
                 is_job && live(node).any(|task| task.version == service.version && task.is_running())
-            }
-            // A rollout does not wait for a lost node. A job waits for a run that has begun there.
-            () if is_node_lost(node, self.now_ms) => {
+            } else if is_node_lost(node, self.now_ms) {
+                // A rollout does not wait for a lost node. A job waits for a run that has begun there.
                 is_job && live(node).any(|task| task.version == service.version)
+            } else {
+                // A paused node keeps its task and gets no new one.
+                node.availability == Availability::Active || live(node).next().is_some()
             }
-            // A paused node keeps its task and gets no new one.
-            () => node.availability == Availability::Active || live(node).next().is_some(),
         };
         let mut nodes: Vec<&Node> = self.state.nodes().filter(wants_task).collect();
         if nodes.is_empty() {

@@ -39,19 +39,19 @@ fn on_excluded_nodes<'a>(view: &ServiceView<'a>, budget: &mut Budget) -> Vec<&'a
         slot.id.node().and_then(|node| view.state.node(&node)).is_none_or(|node| !view.suits(node))
     };
     let tasks = || view.surplus.iter().filter(is_excluded).flat_map(|slot| slot.tasks.iter().copied());
+    // Tasks that are stopping already use up the budget.
     for _ in tasks().filter(|task| !task.wanted && !view.is_lost(task)) {
         budget.set(&mut Stage::Idle, Stage::Switching);
     }
     let has_succeeded = !view.service.is_in_update() && !view.service.is_paused();
-    let stops_now = |task: &&Task| {
-        if cannot_stay(view, task) || view.is_lost(task) {
-            return has_succeeded || cannot_stay(view, task);
-        }
-        let has_turn = has_succeeded && budget.may_take_down();
-        if has_turn {
+    let mut to_stop = Vec::new();
+    for task in tasks().filter(|task| task.wanted) {
+        if cannot_stay(view, task) || (has_succeeded && view.is_lost(task)) {
+            to_stop.push(task);
+        } else if has_succeeded && budget.may_take_down() {
             budget.set(&mut Stage::Idle, Stage::Switching);
+            to_stop.push(task);
         }
-        has_turn
-    };
-    tasks().filter(|task| task.wanted).filter(stops_now).collect()
+    }
+    to_stop
 }

@@ -26,11 +26,18 @@ pub struct Timers {
 
 #[derive(Debug, Clone, Copy)]
 struct Seen {
-    /// Identifies the state: whether the task runs, when it began to, and its failures.
-    state: (bool, u64, u32),
+    state: RunState,
     at_ms: u64,
     /// How long the task had been in that state by then.
     head_start_ms: u64,
+}
+
+/// A task's timer restarts when one of these changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct RunState {
+    is_running: bool,
+    since_ms: u64,
+    failures: u32,
 }
 
 /// Changes whenever a rollout gets further.
@@ -46,7 +53,11 @@ impl Timers {
         let is_judged = !view.service.is_good || view.service.is_in_update();
         let slots = view.wanted.iter().filter(|slot| is_judged || slot.tasks.len() > 1);
         let see = |task: &Task| {
-            let state = (task.is_running(), task.status.since_ms, task.status.failures);
+            let state = RunState {
+                is_running: task.is_running(),
+                since_ms: task.status.since_ms,
+                failures: task.status.failures,
+            };
             let seen = match self.tasks.get(&task.id) {
                 Some(seen) if seen.state == state => *seen,
                 Some(_) => Seen { state, at_ms: now.steady_ms, head_start_ms: 0 },
@@ -72,10 +83,10 @@ impl Timers {
 
     /// How long the rollout has been at this point. `None` restarts the count, because the rollout waits for something that will end.
     pub(crate) fn stalled_for(&mut self, progress: Option<Progress>) -> u64 {
-        let since_ms = self
-            .progress
-            .filter(|(seen, _)| Some(*seen) == progress)
-            .map_or(self.steady_ms, |(_, since_ms)| since_ms);
+        let since_ms = match self.progress {
+            Some((seen, since_ms)) if Some(seen) == progress => since_ms,
+            _ => self.steady_ms,
+        };
         self.progress = progress.map(|progress| (progress, since_ms));
         self.steady_ms.saturating_sub(since_ms)
     }

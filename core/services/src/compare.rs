@@ -42,7 +42,7 @@ pub fn treats_success_differently(a: &StoredSpec, b: &StoredSpec) -> bool {
 }
 
 fn networks(spec: &StoredSpec) -> BTreeMap<NetworkId, BTreeSet<&DnsName>> {
-    spec.networks.iter().map(|one| (one.network, one.aliases.iter().collect())).collect()
+    spec.networks.iter().map(|attachment| (attachment.network, attachment.aliases.iter().collect())).collect()
 }
 
 fn ports(spec: &StoredSpec) -> Vec<ServicePort> {
@@ -71,7 +71,10 @@ impl NormalizedContainer {
         let template = TaskTemplate::parse(&spec.template).ok()?.with_defaults();
         let mut config = container_config(&template, &Placeholders::symbolic(&spec.labels)).ok()?;
         normalize(&mut config);
-        let options = template.networks.iter().map(|one| (one.target.clone(), driver_options(one)));
+        let options = template
+            .networks
+            .iter()
+            .map(|attachment| (attachment.target.clone(), driver_options(attachment)));
         Some(Self {
             config: config.write(Style::Minimal),
             driver_options: options.filter(|(_, options)| !options.is_empty()).collect(),
@@ -91,7 +94,7 @@ fn normalize(config: &mut ContainerConfig) {
     host.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
     host.devices.sort_by(|a, b| a.path_in_container.cmp(&b.path_in_container));
     for capabilities in [&mut host.cap_add, &mut host.cap_drop] {
-        let names: BTreeSet<String> = capabilities.iter().map(|one| capability_name(one)).collect();
+        let names: BTreeSet<String> = capabilities.iter().map(|name| capability_name(name)).collect();
         *capabilities = names.into_iter().collect();
     }
     host.mounts.sort_by(|a, b| a.target.cmp(&b.target));

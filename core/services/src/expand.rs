@@ -75,9 +75,11 @@ pub fn expand(
     evaluate: &dyn Fn(&str) -> Result<String, NoValue>,
 ) -> Result<String, ExpandError> {
     let (mut expanded, mut rest) = (String::new(), text);
-    while let Some((before, begun)) = rest.split_once("{{").filter(|(_, begun)| begun.contains("}}")) {
-        let position = || Position::after(text.get(..text.len() - begun.len() - 2).unwrap_or_default());
-        let (action, after) = split_action(begun).ok_or_else(|| ExpandError::Unknown(position()))?;
+    while let Some((before, after_open)) =
+        rest.split_once("{{").filter(|(_, after_open)| after_open.contains("}}"))
+    {
+        let position = || Position::after(text.get(..text.len() - after_open.len() - 2).unwrap_or_default());
+        let (action, after) = split_action(after_open).ok_or_else(|| ExpandError::Unknown(position()))?;
         // `{{-` and `-}}` remove the whitespace beside them.
         budget.append(&mut expanded, if action.starts_with('-') { before.trim_end() } else { before })?;
         rest = if action.ends_with('-') { after.trim_start() } else { after };
@@ -114,7 +116,10 @@ fn closing_outside_quotes(text: &str) -> Option<usize> {
         match (open_quote, byte) {
             (None, b'}') if bytes.peek().is_some_and(|(_, next)| *next == b'}') => return Some(at),
             (None, b'"' | b'`') => open_quote = Some(byte),
-            (Some(b'"'), b'\\') => drop(bytes.next()),
+            (Some(b'"'), b'\\') => {
+                // Skip the escaped byte.
+                bytes.next();
+            }
             (Some(quote), _) if byte == quote => open_quote = None,
             _ => {}
         }

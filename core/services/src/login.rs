@@ -23,9 +23,10 @@ pub struct OtherRegistry {
 /// Fails if the login is for a different registry than the image.
 pub fn check_login(login: &RegistryLogin, image: &str) -> Result<(), OtherRegistry> {
     let image = Registry::of_image(image);
-    named_registry(login)
-        .filter(|login| *login != image)
-        .map_or(Ok(()), |login| Err(OtherRegistry { login, image }))
+    match named_registry(login) {
+        Some(registry) if registry != image => Err(OtherRegistry { login: registry, image }),
+        _ => Ok(()),
+    }
 }
 
 /// The form in which a client's login for this image is stored.
@@ -71,7 +72,11 @@ fn inherit_from<'s>(
     }
     let mut logins = earlier.filter_map(|spec| spec.login.as_ref());
     update.login = logins.find(|login| named_registry(login).as_ref() == Some(&image)).cloned();
-    let dropped = owner.filter(|_| update.login.is_none())?;
+    if update.login.is_some() {
+        return None;
+    }
+    let dropped = owner?;
+    // An empty login removes the current one. Without any, the service would keep it.
     update.login = Some(RegistryLogin(String::new()).into());
     Some(OtherRegistry { login: dropped, image })
 }

@@ -5,8 +5,8 @@
 
 use swarm_model::{AssignedTask, Endpoint, NodeAssignment};
 
-/// The task's endpoint on `ingress`, unless the engine has to connect it. It has to if the task has no other network, and if it has ports
-/// of the host but only internal networks: the engine publishes ports only for containers with a network that is not internal.
+/// The task's endpoint on `ingress`, or `None` if the engine has to connect it. The engine has to if the task has no other network, or
+/// if the task has host ports and only internal networks: the engine publishes ports only through a network that is not internal.
 pub fn mesh_endpoint<'a>(assigned: &'a NodeAssignment, task: &AssignedTask) -> Option<&'a Endpoint> {
     let endpoints = || task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
     let mut networks = endpoints().filter_map(|endpoint| assigned.networks.get(&endpoint.network));

@@ -28,11 +28,15 @@ struct VisibleText(String);
 
 impl Perform for VisibleText {
     fn print(&mut self, character: char) {
-        self.0.extend((!is_control_character(character)).then_some(character));
+        if !is_control_character(character) {
+            self.0.push(character);
+        }
     }
 
     fn execute(&mut self, byte: u8) {
-        self.0.extend(byte.is_ascii_whitespace().then_some(' '));
+        if byte.is_ascii_whitespace() {
+            self.0.push(' ');
+        }
     }
 }
 

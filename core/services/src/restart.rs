@@ -70,7 +70,8 @@ impl CountedAttempts {
 
     /// Does nothing if the policy has no limit.
     pub fn add(&mut self, policy: &RestartPolicy, now: Duration) {
-        if is_used_up(policy, u64::MAX) {
+        let has_limit = is_used_up(policy, u64::MAX);
+        if has_limit {
             self.ends.push_back((now, 1));
         }
     }

@@ -78,17 +78,17 @@ struct Reference<'c> {
 
 /// The secrets and configs of a service's containers.
 pub(crate) fn read_uses(container: &ContainerSpec) -> Result<Vec<SecretOrConfigRef>, SecretOrConfigError> {
-    let secrets = container.secrets.iter().map(|one| Reference {
+    let secrets = container.secrets.iter().map(|entry| Reference {
         kind: SecretOrConfigKind::Secret,
-        id: &one.id,
-        name: &one.name,
-        file: &one.file,
+        id: &entry.id,
+        name: &entry.name,
+        file: &entry.file,
     });
-    let configs = container.configs.iter().map(|one| Reference {
+    let configs = container.configs.iter().map(|entry| Reference {
         kind: SecretOrConfigKind::Config,
-        id: &one.id,
-        name: &one.name,
-        file: &one.file,
+        id: &entry.id,
+        name: &entry.name,
+        file: &entry.file,
     });
     let (mut uses, mut names_by_target) = (Vec::new(), BTreeMap::new());
     for reference in secrets.chain(configs) {

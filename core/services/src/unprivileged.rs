@@ -12,6 +12,8 @@ const MAX_NAMED: usize = 3;
 pub fn describe_host_access(template: &str) -> Option<String> {
     let found = TaskTemplate::parse(template).ok()?.host_access();
     let mut named: Vec<String> = found.iter().take(MAX_NAMED).map(ToString::to_string).collect();
-    named.extend((found.len() > MAX_NAMED).then(|| format!("and {} more", found.len() - MAX_NAMED)));
+    if found.len() > MAX_NAMED {
+        named.push(format!("and {} more", found.len() - MAX_NAMED));
+    }
     (!named.is_empty()).then(|| named.join(", "))
 }

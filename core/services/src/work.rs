@@ -134,7 +134,9 @@ impl TaskHistory {
         (self.is_prepared, self.next_start) = (true, None);
         self.reason.clear();
         // Failed pulls say nothing about the container.
-        self.failures = if self.exit_code.is_none() { 0 } else { self.failures };
+        if self.exit_code.is_none() {
+            self.failures = 0;
+        }
     }
 
     /// Call this when something that the container needs is not there yet. That does not count as a task failure.
@@ -214,12 +216,16 @@ impl TaskHistory {
         (action, status)
     }
 
+    /// Takes over the counts in the managers' record: all of them on the first call, and later only a changed `earlier_attempts`.
     fn continue_from_record(&mut self, task: &AssignedTask, policy: &RestartPolicy, now: Duration) {
         let recorded = &task.status;
         match self.inherited.replace(task.earlier_attempts) {
             Some(inherited) if inherited == task.earlier_attempts => return,
             // A held task gets the final count of its predecessor when it is released.
-            Some(_) => return self.attempts = CountedAttempts::inherited(task.earlier_attempts, now),
+            Some(_) => {
+                self.attempts = CountedAttempts::inherited(task.earlier_attempts, now);
+                return;
+            }
             None => {}
         }
         let has_counted = recorded.attempts > 0 || !recorded.container.is_empty();
@@ -227,8 +233,12 @@ impl TaskHistory {
             if has_counted { recorded.attempts } else { task.earlier_attempts },
             now,
         );
-        self.started = self.started.or((task.wanted && recorded.state == TaskState::Running).then_some(now));
-        if let Some(attempt) = recorded.last_attempt.as_ref().filter(|_| self.last_attempt.is_none()) {
+        if self.started.is_none() && task.wanted && recorded.state == TaskState::Running {
+            self.started = Some(now);
+        }
+        if self.last_attempt.is_none()
+            && let Some(attempt) = &recorded.last_attempt
+        {
             (self.failures, self.exit_code) = (recorded.failures, recorded.exit_code);
             (self.reason, self.output) = (attempt.message.clone(), recorded.output.clone());
             self.next_start = Some(now + pause(policy, self.all_failures(task)));
@@ -315,7 +325,9 @@ impl TaskHistory {
             && is_periodic(policy, task.is_job)
         {
             // Such a program may never run for `RESET_FAILURES_AFTER`.
-            (attempt.is_periodic, self.failures, self.has_run_well) = (true, 0, true);
+            attempt.is_periodic = true;
+            self.failures = 0;
+            self.has_run_well = true;
         }
         let attempts = Attempts { ended: self.attempts.count().into(), failures: self.all_failures(task) };
         match after_exit(policy, task.is_job, is_success, attempts) {
@@ -330,7 +342,7 @@ impl TaskHistory {
         self.failures.saturating_add(if self.has_run_well { 0 } else { task.earlier_failures })
     }
 
-    /// Returns the time at which the failure count will be reset, if that is in the future.
+    /// Resets the failure count if the container has run for `RESET_FAILURES_AFTER`. Returns the time of a reset that is still due.
     fn forgive_after_long_run(&mut self, now: Duration) -> Option<Duration> {
         let forgiven_at = self.started? + RESET_FAILURES_AFTER;
         if now >= forgiven_at {
@@ -366,16 +378,14 @@ impl TaskHistory {
         self.started.get_or_insert(now);
         self.broken = None;
         if let Some((failure, reason)) = container.fault() {
-            (self.broken, self.reason) = (Some((container.id.clone(), failure)), reason.clone());
+            self.broken = Some((container.id.clone(), failure));
+            self.reason.clone_from(&reason);
             self.output.clone_from(&container.output);
             return (Action::Stop, TaskState::Starting, reason);
         }
-        let wait = self
-            .forgive_after_long_run(now)
-            .into_iter()
-            .chain(next_expiry)
-            .min()
-            .map_or(Action::Wait, Action::WaitUntil);
+        let next_reset = self.forgive_after_long_run(now);
+        let wake_at = next_reset.into_iter().chain(next_expiry).min();
+        let wait = wake_at.map_or(Action::Wait, Action::WaitUntil);
         match container.state {
             ContainerState::Running(Health::Starting) => {
                 (wait, TaskState::Starting, "waits for its first health check to pass".to_string())

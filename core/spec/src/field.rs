@@ -194,7 +194,7 @@ macro_rules! keywords {
 
             fn from_str(text: &str) -> Result<Self, &'static str> {
                 let mut all = [$(Self::$variant),+].into_iter();
-                all.find(|one| one.as_str().eq_ignore_ascii_case(text.trim())).ok_or($expected)
+                all.find(|keyword| keyword.as_str().eq_ignore_ascii_case(text.trim())).ok_or($expected)
             }
         }
 

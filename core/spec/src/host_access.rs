@@ -185,7 +185,7 @@ impl Found {
         }
         let Driver { name, options, extra: _ } = log_driver;
         self.add_if(!SAFE_LOG_DRIVERS.contains(&name.as_str()), Kind::LogDriver, "LogDriver.Name");
-        self.add_if(has_other(options.keys(), &SAFE_LOG_OPTIONS), Kind::LogDriver, "LogDriver.Options");
+        self.add_if(has_unlisted(options.keys(), &SAFE_LOG_OPTIONS), Kind::LogDriver, "LogDriver.Options");
     }
 
     fn check_container(&mut self, container: &ContainerSpec) {
@@ -235,11 +235,15 @@ impl Found {
         self.add_if(*privileged, Kind::Privileged, "ContainerSpec.Privileged");
         self.add_if(!devices.is_empty(), Kind::Device, "ContainerSpec.Devices");
         self.add_if(!device_requests.is_empty(), Kind::Device, "ContainerSpec.DeviceRequests");
-        let added = capability_add.iter().map(|one| capability_name(one));
-        self.add_if(has_other(added, &DEFAULT_CAPABILITIES), Kind::Capability, "ContainerSpec.CapabilityAdd");
-        self.add_if(has_other(sysctls.keys(), &SAFE_SYSCTLS), Kind::Sysctl, "ContainerSpec.Sysctls");
+        let added = capability_add.iter().map(|name| capability_name(name));
+        self.add_if(
+            has_unlisted(added, &DEFAULT_CAPABILITIES),
+            Kind::Capability,
+            "ContainerSpec.CapabilityAdd",
+        );
+        self.add_if(has_unlisted(sysctls.keys(), &SAFE_SYSCTLS), Kind::Sysctl, "ContainerSpec.Sysctls");
         let limits = ulimits.iter().map(|Ulimit { name, soft: _, hard: _, extra: _ }| name);
-        self.add_if(has_other(limits, &SAFE_ULIMITS), Kind::Ulimit, "ContainerSpec.Ulimits");
+        self.add_if(has_unlisted(limits, &SAFE_ULIMITS), Kind::Ulimit, "ContainerSpec.Ulimits");
         self.add_if(*oom_score_adj < 0, Kind::OomProtection, "ContainerSpec.OomScoreAdj");
         self.add_if(*isolation != Isolation::Default, Kind::OtherRuntime, "ContainerSpec.Isolation");
         self.check_privileges(privileges);
@@ -301,8 +305,8 @@ impl Found {
         self.add_if(source.starts_with('/'), Kind::BindMount, "ContainerSpec.Mounts[].Source");
         self.add_if(is_set::<BindOptions>(bind), Kind::MountOption, "ContainerSpec.Mounts[].BindOptions");
         self.add_if(is_set::<ImageOptions>(image), Kind::MountOption, "ContainerSpec.Mounts[].ImageOptions");
-        let has_flags = !tmpfs_options.iter().all(|option| is_safe_tmpfs_option(option));
-        self.add_if(has_flags, Kind::MountOption, "ContainerSpec.Mounts[].TmpfsOptions.Options");
+        let has_unsafe_option = !tmpfs_options.iter().all(|option| is_safe_tmpfs_option(option));
+        self.add_if(has_unsafe_option, Kind::MountOption, "ContainerSpec.Mounts[].TmpfsOptions.Options");
         let Driver { name, options, extra: _ } = driver;
         let has_driver = !matches!(name.as_str(), "" | "local") || !options.is_empty();
         self.add_if(has_driver, Kind::VolumeDriver, "ContainerSpec.Mounts[].VolumeOptions.DriverConfig");
@@ -336,8 +340,8 @@ fn is_set<T: Default + PartialEq>(value: &T) -> bool {
     *value != T::default()
 }
 
-fn has_other(mut given: impl Iterator<Item = impl AsRef<str>>, allowed: &[&str]) -> bool {
-    given.any(|one| !allowed.contains(&one.as_ref()))
+fn has_unlisted(mut given: impl Iterator<Item = impl AsRef<str>>, allowed: &[&str]) -> bool {
+    given.any(|name| !allowed.contains(&name.as_ref()))
 }
 
 #[cfg(test)]

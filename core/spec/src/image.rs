@@ -34,8 +34,8 @@ pub fn canonical(image: &str) -> String {
 }
 
 /// True if both references name the same repository and tag, whatever their digests.
-pub fn has_same_tag(one: &str, other: &str) -> bool {
-    canonical(without_digest(one)) == canonical(without_digest(other))
+pub fn has_same_tag(image: &str, other: &str) -> bool {
+    canonical(without_digest(image)) == canonical(without_digest(other))
 }
 
 /// The canonical name without tag and digest.

@@ -21,7 +21,7 @@ struct Restorer {
 }
 
 impl Restorer {
-    /// `since`: the first API version with this field. `sent`: of the object that contains it.
+    /// `since`: the first API version with this field. `sent`: the `extra` of the object that contains the field.
     fn restore<T>(&mut self, (name, since): (&'static str, ApiVersion), sent: &Extra, new: &mut T, old: &T)
     where
         T: Clone + PartialEq,
@@ -67,16 +67,22 @@ fn restore_addresses(ports: &mut Vec<Port>, stored: &[Port]) -> bool {
     stored.sort_by_key(|old| old.bound_ip().is_none());
     let mut restored = Vec::new();
     for is_same in SAME_PORT {
-        sent.retain_mut(|new| {
+        let mut unmatched = Vec::new();
+        for new in sent {
             let found = stored.iter().position(|old| new.protocol == old.protocol && is_same(new, old));
-            let Some(old) = found.map(|index| stored.remove(index)) else { return true };
+            let Some(index) = found else {
+                unmatched.push(new);
+                continue;
+            };
+            let old = stored.remove(index);
             if old.bound_ip().is_some() && new.host_ip.is_none() && !new.extra.is_shown("HostIP") {
                 // For the same stack file, `docker stack deploy` sends the mode `ingress`.
-                (new.host_ip, new.mode) = (old.host_ip, Some(PublishMode::Host));
+                new.host_ip = old.host_ip;
+                new.mode = Some(PublishMode::Host);
                 restored.push((new.protocol, new.target, new.published));
             }
-            false
-        });
+        }
+        sent = unmatched;
     }
     // `docker service update --publish-add` merges ports that differ only in their address.
     let is_merged = |old: &&Port| {
@@ -91,7 +97,9 @@ impl ServiceSpec {
     /// A client removes such a field by sending an empty value.
     pub fn restore_fields_unknown_to(&mut self, client: ApiVersion, stored: &Self) -> BTreeSet<&'static str> {
         let mut restored = self.task.restore_fields_unknown_to(client, &stored.task);
-        restored.extend(self.restore_host_ips(stored).then_some("HostIP"));
+        if self.restore_host_ips(stored) {
+            restored.insert("HostIP");
+        }
         restored
     }
 
@@ -115,11 +123,12 @@ impl TaskTemplate {
         fields.restore(("OomScoreAdj", (1, 46)), &new.extra, &mut new.oom_score_adj, &old.oom_score_adj);
 
         let old_mounts: BTreeMap<&str, &Mount> =
-            old.mounts.iter().map(|one| (one.target.as_str(), one)).collect();
+            old.mounts.iter().map(|stored_mount| (stored_mount.target.as_str(), stored_mount)).collect();
         for mount in &mut new.mounts {
             let before = old_mounts.get(mount.target.as_str());
-            if let Some(before) = before.filter(|one| (one.kind, &one.source) == (mount.kind, &mount.source))
-            {
+            if let Some(before) = before.filter(|stored_mount| {
+                (stored_mount.kind, &stored_mount.source) == (mount.kind, &mount.source)
+            }) {
                 fields.restore_mount(mount, before);
             }
         }

@@ -50,9 +50,17 @@ pub fn is_gpu(kind: &str) -> bool {
 impl Amounts {
     /// The number of GPUs, or [`ALL_GPUS`].
     pub fn gpus(&self) -> i64 {
-        let named = self.generic.iter().flat_map(|one| &one.named).filter(|one| is_gpu(&one.kind));
-        let discrete = self.generic.iter().flat_map(|one| &one.discrete).filter(|one| is_gpu(&one.kind));
-        let counts = named.map(|_| 1).chain(discrete.map(|one| one.value));
+        let named = self
+            .generic
+            .iter()
+            .flat_map(|resource| &resource.named)
+            .filter(|resource| is_gpu(&resource.kind));
+        let discrete = self
+            .generic
+            .iter()
+            .flat_map(|resource| &resource.discrete)
+            .filter(|resource| is_gpu(&resource.kind));
+        let counts = named.map(|_| 1).chain(discrete.map(|resource| resource.value));
         match counts.clone().any(|count| count == ALL_GPUS) {
             true => ALL_GPUS,
             false => counts.map(|count| count.max(0)).fold(0, i64::saturating_add),

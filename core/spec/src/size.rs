@@ -66,11 +66,13 @@ pub fn check_value_count(json: &[u8]) -> Result<(), TooManyValues> {
             _ => {}
         }
     }
-    match (values, objects) {
-        (..=MAX_JSON_VALUES, ..=MAX_JSON_OBJECTS) => Ok(()),
-        (_, ..=MAX_JSON_OBJECTS) => Err(TooManyValues::Values),
-        _ => Err(TooManyValues::Objects),
+    if objects > MAX_JSON_OBJECTS {
+        return Err(TooManyValues::Objects);
     }
+    if values > MAX_JSON_VALUES {
+        return Err(TooManyValues::Values);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -34,7 +34,8 @@ impl State {
             (!all.is_empty()).then_some((*network, all))
         };
         let stack_services = |network: &NetworkId| {
-            let all: BTreeMap<_, _> = self.stack_services_on(*network).map(|one| (one.id, one)).collect();
+            let all: BTreeMap<_, _> =
+                self.stack_services_on(*network).map(|service| (service.id, service)).collect();
             (!all.is_empty()).then_some((*network, all))
         };
         NodeAssignment {
@@ -93,7 +94,9 @@ impl State {
                 | Event::NetworkCreated(_)
                 | Event::NetworkGrown(_)
                 | Event::NetworkRemoved { was_predefined: false, .. } => {}
-                Event::RoleChanged(node) | Event::TaskChanged { node, .. } => drop(nodes.insert(*node)),
+                Event::RoleChanged(node) | Event::TaskChanged { node, .. } => {
+                    nodes.insert(*node);
+                }
                 Event::PeerChanged(peer) | Event::IncarnationChanged(peer) => {
                     let of_peer = self.indices.networks_of.get(peer).into_iter().flatten();
                     if of_peer.clone().any(|network| self.indices.predefined.contains(network)) {
@@ -193,7 +196,7 @@ impl AffectedObjects {
                 *network
             }
             Event::NetworkRemoved { network, was_predefined: true } => *network,
-            Event::PresenceChanged { network, node: who } if who == node => *network,
+            Event::PresenceChanged { network, node: changed_node } if changed_node == node => *network,
             _ => return,
         };
         if self.networks.insert(network) {
@@ -204,7 +207,8 @@ impl AffectedObjects {
             if state.is_assigned(node, &network) {
                 self.endpoints.extend(state.endpoints_on(&network).map(|endpoint| endpoint.id));
                 self.retired.extend(state.retired_on(&network).map(|(ip, _)| (network, ip)));
-                self.stack_services.extend(state.stack_services_on(network).map(|one| (network, one.id)));
+                self.stack_services
+                    .extend(state.stack_services_on(network).map(|service| (network, service.id)));
             }
         }
     }
@@ -216,16 +220,18 @@ impl AffectedObjects {
                 self.settings = true;
                 self.pairs.extend(partners(state, node));
             }
-            Event::IncarnationChanged(who) => {
-                if pair(state, node, who).is_some() {
-                    self.pairs.insert(*who);
+            Event::IncarnationChanged(changed_node) => {
+                if pair(state, node, changed_node).is_some() {
+                    self.pairs.insert(*changed_node);
                 }
             }
-            Event::MemberChanged(who) => drop(self.members.insert(*who)),
+            Event::MemberChanged(changed_node) => {
+                self.members.insert(*changed_node);
+            }
             Event::ManagersChanged => self.managers = true,
-            Event::RoleChanged(who) => self.role |= who == node,
-            Event::TaskChanged { task, node: who } => {
-                if who == node {
+            Event::RoleChanged(changed_node) => self.role |= changed_node == node,
+            Event::TaskChanged { task, node: changed_node } => {
+                if changed_node == node {
                     self.tasks.insert(*task);
                 }
             }
@@ -262,12 +268,12 @@ impl AffectedObjects {
                     self.stack_services.insert((*network, *service));
                 }
             }
-            Event::PresenceChanged { network, node: who } => {
-                // Also for a network that the node has left, because the node may no longer share a network with `who`.
+            Event::PresenceChanged { network, node: changed_node } => {
+                // Also for a network that the node has left, because the node may no longer share a network with `changed_node`.
                 if state.is_assigned(node, network) || self.networks.contains(network) {
-                    self.peers.insert(*who);
+                    self.peers.insert(*changed_node);
                     if may_be_encrypted(state, network) {
-                        self.pairs.insert(*who);
+                        self.pairs.insert(*changed_node);
                     }
                 }
             }
@@ -285,19 +291,18 @@ impl AffectedObjects {
         if self.managers {
             changes.push(Change::Managers(state.managers()));
         }
-        let needed = |id: &NetworkId| state.network(id).filter(|_| state.is_assigned(node, id));
-        let (put, drop): (Vec<&NetworkId>, Vec<_>) =
-            self.networks.iter().partition(|id| needed(id).is_some());
-        changes.extend(drop.into_iter().map(|id| Change::DropNetwork(*id)));
-        changes.extend(put.into_iter().filter_map(needed).cloned().map(Change::PutNetwork));
+        let assigned_network = |id: &NetworkId| state.network(id).filter(|_| state.is_assigned(node, id));
+        let dropped = self.networks.iter().filter(|id| assigned_network(id).is_none());
+        changes.extend(dropped.map(|id| Change::DropNetwork(*id)));
+        changes.extend(self.networks.iter().filter_map(assigned_network).cloned().map(Change::PutNetwork));
         changes.extend(self.peers.iter().map(|id| {
             match state.peer(id).filter(|_| state.shares_network(node, id)) {
                 Some(peer) => Change::PutPeer(peer),
                 None => Change::DropPeer(*id),
             }
         }));
-        let needed = |e: &&Endpoint| state.is_assigned(node, &e.network);
-        changes.extend(self.endpoints.iter().map(|id| match state.endpoint(id).filter(needed) {
+        let is_assigned = |e: &&Endpoint| state.is_assigned(node, &e.network);
+        changes.extend(self.endpoints.iter().map(|id| match state.endpoint(id).filter(is_assigned) {
             Some(endpoint) => Change::PutEndpoint(endpoint.clone()),
             None => Change::DropEndpoint(*id),
         }));

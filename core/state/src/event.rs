@@ -81,7 +81,7 @@ pub enum Event {
         network: NetworkId,
         service: ServiceId,
     },
-    /// The address was retired, or is no longer.
+    /// The address was retired, or its retirement has ended.
     RetirementChanged {
         network: NetworkId,
         ip: Ipv4Addr,

@@ -73,7 +73,7 @@ fn remove_from_set<K: Ord, V: Ord>(sets: &mut BTreeMap<K, BTreeSet<V>>, key: K, 
     }
 }
 
-/// Counts one less, and removes the count if it is zero then.
+/// Decrements a count, and removes the count if it is zero then.
 fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: K) {
     if let Some(count) = counts.get_mut(&key) {
         *count = count.saturating_sub(1);
@@ -100,7 +100,9 @@ impl Indices {
         *self.version_uses.entry((task.service, task.version)).or_default() += 1;
         if task.is_live() {
             *self.live_tasks.entry(task.node).or_default() += 1;
-            self.held_tasks.extend(task.is_held.then_some(task.id));
+            if task.is_held {
+                self.held_tasks.insert(task.id);
+            }
         }
         for key in closing_volumes(task) {
             self.closing_volumes.entry(key).or_default().insert(task.id);
@@ -172,17 +174,16 @@ impl Indices {
         for port in &endpoint.ports {
             self.ports.entry(port.host_port()).or_default().insert(id);
         }
-        for one in &endpoint.virtuals {
-            self.virtual_ips.insert((network, one.ip.into()), one.alias.clone());
-            let held = self.virtuals.entry((network, one.alias.clone()));
-            held.or_insert_with(|| SharedAddress { ip: one.ip, endpoints: BTreeSet::new() })
-                .endpoints
-                .insert(id);
+        for vip in &endpoint.virtuals {
+            self.virtual_ips.insert((network, vip.ip.into()), vip.alias.clone());
+            let entry = self.virtuals.entry((network, vip.alias.clone()));
+            let shared = entry.or_insert_with(|| SharedAddress { ip: vip.ip, endpoints: BTreeSet::new() });
+            shared.endpoints.insert(id);
         }
         let held = self.presence.entry(network).or_default().entry(node).or_default();
-        if let Err(place) = held.binary_search(&id) {
+        if let Err(position) = held.binary_search(&id) {
             held.reserve_exact(1);
-            held.insert(place, id);
+            held.insert(position, id);
         }
         self.networks_of.entry(node).or_default().insert(network)
     }
@@ -196,22 +197,14 @@ impl Indices {
             self.addresses.remove(&(network, ip));
         }
         for port in endpoint.ports.iter().map(|port| port.host_port()) {
-            if let Some(held) = self.ports.get_mut(&port) {
-                held.remove(&id);
-                if held.is_empty() {
-                    self.ports.remove(&port);
-                }
-            }
+            remove_from_set(&mut self.ports, port, id);
         }
-        endpoint.virtuals.iter().for_each(|one| self.remove_virtual(network, &one.alias, id));
-        let last = self.remove_presence(network, node, id);
-        if last && let Some(networks) = self.networks_of.get_mut(&node) {
-            networks.remove(&network);
-            if networks.is_empty() {
-                self.networks_of.remove(&node);
-            }
+        endpoint.virtuals.iter().for_each(|vip| self.remove_virtual(network, &vip.alias, id));
+        let was_last = self.remove_presence(network, node, id);
+        if was_last {
+            remove_from_set(&mut self.networks_of, node, network);
         }
-        last
+        was_last
     }
 
     fn remove_virtual(&mut self, network: NetworkId, alias: &DnsName, id: EndpointId) {
@@ -237,8 +230,8 @@ impl Indices {
     fn remove_presence(&mut self, network: NetworkId, node: NodeId, id: EndpointId) -> bool {
         let Some(nodes) = self.presence.get_mut(&network) else { return false };
         let Some(held) = nodes.get_mut(&node) else { return false };
-        if let Ok(place) = held.binary_search(&id) {
-            held.remove(place);
+        if let Ok(position) = held.binary_search(&id) {
+            held.remove(position);
         }
         if !held.is_empty() {
             return false;

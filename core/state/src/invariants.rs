@@ -84,7 +84,7 @@ impl State {
         }
     }
 
-    /// Invariant I10. In the indices, each VNI and name must lead back to its network. Neighboring subnets must not overlap, and no
+    /// Invariant I10. In the indices, each VNI and name must map to its network. Neighboring subnets must not overlap, and no
     /// two subnets may begin with the same address.
     fn check_networks(&self, problems: &mut Problems) {
         for network in self.networks() {
@@ -99,9 +99,9 @@ impl State {
         if subnets.len() != self.networks().map(|network| network.subnets.len()).sum() {
             problems.push("two subnets begin with the same address".into());
         }
-        for (one, other) in subnets.iter().zip(subnets.iter().skip(1)) {
-            if overlaps(&one.0, &other.0) {
-                problems.push(format!("subnets {} and {} overlap", one.0, other.0));
+        for ((lower, _), (upper, _)) in subnets.iter().zip(subnets.iter().skip(1)) {
+            if overlaps(lower, upper) {
+                problems.push(format!("subnets {lower} and {upper} overlap"));
             }
         }
         if !self.tables.closing_networks.iter().all(|id| self.indices.presence.contains_key(id)) {
@@ -112,7 +112,7 @@ impl State {
         }
     }
 
-    /// Invariant I9. The indices contain each address, MAC and name of a network once. So if one of them does not lead back to
+    /// Invariant I9. The indices contain each address, MAC and name of a network once. So if one of them does not map to
     /// its endpoint, another endpoint has it too.
     fn check_endpoints(&self, problems: &mut Problems) {
         for endpoint in self.endpoints() {
@@ -124,7 +124,7 @@ impl State {
                 problems
                     .push(format!("endpoint {} is on a node that does not exist or has left", endpoint.id));
             }
-            if !self.leads_back(endpoint) {
+            if !self.is_indexed(endpoint) {
                 problems.push(format!("endpoint {} shares its name, MAC or address", endpoint.id));
             }
             if !has_right_addresses(network, endpoint) {
@@ -138,9 +138,10 @@ impl State {
     fn check_ports(&self, problems: &mut Problems) {
         for (port, holders) in &self.indices.ports {
             let holders: Vec<&Endpoint> = holders.iter().filter_map(|id| self.endpoint(id)).collect();
-            let one_service = holders.iter().all(|one| holders.iter().all(|other| one.shares_name(other)));
-            let published = |e: &&Endpoint| self.network(&e.network).is_some_and(|n| n.predefined);
-            if !one_service || !holders.iter().all(published) {
+            let share_name =
+                holders.iter().all(|holder| holders.iter().all(|other| holder.shares_name(other)));
+            let is_on_ingress = |e: &&Endpoint| self.network(&e.network).is_some_and(|n| n.predefined);
+            if !share_name || !holders.iter().all(is_on_ingress) {
                 problems.push(format!("port {port} is published by two services, or outside of ingress"));
             }
         }
@@ -150,24 +151,26 @@ impl State {
     fn check_virtuals(&self, problems: &mut Problems) {
         for endpoint in self.endpoints() {
             let key = |alias: &swarm_model::DnsName| (endpoint.network, alias.clone());
-            for one in &endpoint.virtuals {
-                let ip = one.ip.into();
+            for vip in &endpoint.virtuals {
+                let ip = vip.ip.into();
                 let address = (endpoint.network, ip);
-                let held = self.indices.virtuals.get(&key(&one.alias)).map(|held| held.ip);
-                let alone = !self.indices.addresses.contains_key(&address)
-                    && self.indices.virtual_ips.get(&address) == Some(&one.alias);
+                let held = self.indices.virtuals.get(&key(&vip.alias)).map(|held| held.ip);
+                let is_exclusive = !self.indices.addresses.contains_key(&address)
+                    && self.indices.virtual_ips.get(&address) == Some(&vip.alias);
                 let fits =
                     |subnet: &swarm_model::Subnet| subnet.cidr.contains(&ip) && !is_reserved(subnet, ip);
                 let inside = self.network(&endpoint.network).is_some_and(|n| n.subnets.iter().any(fits));
-                if held != Some(one.ip) || !alone || !inside {
-                    problems.push(format!("alias {} has a wrong virtual address {}", one.alias, one.ip));
+                if held != Some(vip.ip) || !is_exclusive || !inside {
+                    problems.push(format!("alias {} has a wrong virtual address {}", vip.alias, vip.ip));
                 }
             }
-            let gives = self.network(&endpoint.network).is_some_and(|n| n.spec.gives_virtual_addresses());
-            let has = |alias: &swarm_model::DnsName| endpoint.virtuals.iter().any(|one| one.alias == *alias);
+            let gives_virtuals =
+                self.network(&endpoint.network).is_some_and(|n| n.spec.gives_virtual_addresses());
+            let has_virtual =
+                |alias: &swarm_model::DnsName| endpoint.virtuals.iter().any(|vip| vip.alias == *alias);
             // The names of a task have virtual IPs on every network.
             let is_of_task = self.task_with(endpoint).is_some();
-            if !is_of_task && !endpoint.aliases.iter().all(|alias| has(alias) == gives) {
+            if !is_of_task && !endpoint.aliases.iter().all(|alias| has_virtual(alias) == gives_virtuals) {
                 problems.push(format!(
                     "endpoint {} lacks virtual addresses, or has some that it should not have",
                     endpoint.id
@@ -188,7 +191,9 @@ impl State {
                     problems.push(format!("port {port} belongs to two services"));
                 }
             }
-            for wanted in service.spec.networks.iter().filter(|one| self.network(&one.network).is_none()) {
+            for wanted in
+                service.spec.networks.iter().filter(|attachment| self.network(&attachment.network).is_none())
+            {
                 problems
                     .push(format!("service {} needs network {}, which is gone", service.id, wanted.network));
             }
@@ -198,11 +203,13 @@ impl State {
     /// A task has its endpoints on its node until it has ended. Its service, if that still exists, has the spec that it was made from.
     fn check_tasks(&self, problems: &mut Problems) {
         for task in self.tasks() {
-            let has = |id: &swarm_model::EndpointId| {
-                self.endpoint(id).is_some_and(|one| one.node == task.node && one.sandbox == task.id.sandbox())
+            let is_own_endpoint = |id: &swarm_model::EndpointId| {
+                self.endpoint(id).is_some_and(|endpoint| {
+                    endpoint.node == task.node && endpoint.sandbox == task.id.sandbox()
+                })
             };
             let has_ended_with_endpoints = task.status.state.is_final() && !task.endpoints.is_empty();
-            if !task.endpoints.iter().all(has) || has_ended_with_endpoints {
+            if !task.endpoints.iter().all(is_own_endpoint) || has_ended_with_endpoints {
                 problems.push(format!("task {} has wrong endpoints", task.id));
             }
             match self.service(&task.service) {
@@ -268,7 +275,8 @@ impl State {
         }
     }
 
-    fn leads_back(&self, endpoint: &Endpoint) -> bool {
+    /// True if the indices map the endpoint's name, MAC and addresses to the endpoint itself.
+    fn is_indexed(&self, endpoint: &Endpoint) -> bool {
         let (network, indices, id) = (endpoint.network, &self.indices, Some(&endpoint.id));
         indices.endpoint_names.get(&(network, endpoint.name.clone())) == id
             && indices.macs.get(&(network, endpoint.mac)) == id
@@ -296,9 +304,9 @@ impl State {
                 network.id
             ));
         }
-        let is_wrong = |one: &KeptAddress| {
-            let ip = one.ip.into();
-            let is_used = self.indices.virtuals.contains_key(&(network.id, one.alias.clone()));
+        let is_wrong = |address: &KeptAddress| {
+            let ip = address.ip.into();
+            let is_used = self.indices.virtuals.contains_key(&(network.id, address.alias.clone()));
             // At time 0, every address in the list counts as resting.
             held(ip) || foreign(ip) || is_used || resting.is_resting(ip, 0)
         };
@@ -308,9 +316,10 @@ impl State {
                 network.id
             ));
         }
-        let is_wrong = |one: &Retirement| {
-            let ip = one.ip.into();
-            held(ip) != (one.until_ms == UNTIL_RELEASED) || foreign(ip) || kept.contains(ip)
+        let is_wrong = |retirement: &Retirement| {
+            let ip = retirement.ip.into();
+            let awaits_release = retirement.until_ms == UNTIL_RELEASED;
+            held(ip) != awaits_release || foreign(ip) || kept.contains(ip)
         };
         if retired.iter().any(is_wrong) {
             problems.push(format!(
@@ -325,9 +334,9 @@ impl State {
 /// reserved.
 fn has_right_addresses(network: &Network, endpoint: &Endpoint) -> bool {
     let families = [true, false].map(|ipv4| {
-        let has = network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == ipv4);
+        let has_family = network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == ipv4);
         let count = endpoint.ips().filter(|ip| ip.is_ipv4() == ipv4).count();
-        count == usize::from(has)
+        count == usize::from(has_family)
     });
     let fits = |net: &ipnet::IpNet| {
         network.subnets.iter().any(|subnet| subnet.cidr == net.trunc() && !is_reserved(subnet, net.addr()))

@@ -22,7 +22,7 @@ pub fn slots(state: &State, service: &Service) -> Vec<Slot> {
         |tasks: &[&Task]| tasks.iter().any(|task| task.is_live() || task.has_finished(service.version));
     let (mut kept, mut empty): (Vec<_>, Vec<_>) =
         tasks_by_slot(state, service).into_iter().partition(|(_, tasks)| is_occupied(tasks));
-    // A slot without a task is between two tasks, or was scaled away. The ones that were used last are the former.
+    // A slot without a task is between two tasks, or was scaled away. The most recently used ones count as between two tasks.
     if let ServiceMode::Replicated { replicas } = service.spec.mode {
         empty.sort_by_key(|(id, tasks)| (Reverse(tasks.iter().map(|task| task.revision).max()), *id));
         empty.truncate((replicas as usize).saturating_sub(kept.len()));
@@ -36,10 +36,10 @@ fn slot(service: &Service, id: SlotId, tasks: &[&Task]) -> Slot {
     let live = tasks.iter().filter(|task| task.is_live());
     let version = live.map(|task| task.version).min().unwrap_or(service.version);
     let current = || tasks.iter().filter(|task| task.wanted && task.version == service.version);
-    let is_in = |state| current().any(|task| task.status.state == state);
-    let result = is_in(TaskState::Complete)
+    let has_task_in = |state| current().any(|task| task.status.state == state);
+    let result = has_task_in(TaskState::Complete)
         .then_some(SlotResult::Completed)
-        .or(is_in(TaskState::Failed).then_some(SlotResult::GaveUp));
+        .or(has_task_in(TaskState::Failed).then_some(SlotResult::GaveUp));
     let failures = current()
         .map(|task| task.earlier_failures.saturating_add(task.status.failures))
         .max()
@@ -51,7 +51,7 @@ fn slot(service: &Service, id: SlotId, tasks: &[&Task]) -> Slot {
         node: task.node,
         description: task.status.describe_failure(),
     });
-    let runs = (failures > 0 || result.is_some()).then_some(runs).into_iter().collect();
+    let runs = if failures > 0 || result.is_some() { Vec::from([runs]) } else { Vec::new() };
     Slot { service: service.id, id, version, placed: 0, runs, failure }
 }
 

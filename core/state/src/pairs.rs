@@ -19,8 +19,9 @@ fn encrypted(state: &State, node: &NodeId) -> impl Iterator<Item = NetworkId> {
 
 /// The nodes with which a node encrypts traffic.
 pub fn partners(state: &State, node: &NodeId) -> BTreeSet<NodeId> {
-    let on = |network| state.indices.presence.get(&network).into_iter().flat_map(BTreeMap::keys).copied();
-    encrypted(state, node).flat_map(on).filter(|other| other != node).collect()
+    let nodes_on =
+        |network| state.indices.presence.get(&network).into_iter().flat_map(BTreeMap::keys).copied();
+    encrypted(state, node).flat_map(nodes_on).filter(|other| other != node).collect()
 }
 
 /// The pair that `node` forms with `other`. `None` if they share no encrypted network.

@@ -346,13 +346,13 @@ fn count_nodes(number: u32) -> String {
 
 /// Lists nodes with their states, and says how to remove those that have left.
 fn describe_nodes(nodes: &[(NodeId, NodeState)]) -> String {
-    let said = nodes.iter().map(|(id, state)| match state {
+    let descriptions = nodes.iter().map(|(id, state)| match state {
         NodeState::Disconnected => {
             format!("{id} ({state}: has left the cluster, remove it with `swarmctl node rm {id}`)")
         }
         _ => format!("{id} ({state})"),
     });
-    said.collect::<Vec<_>>().join(", ")
+    descriptions.collect::<Vec<_>>().join(", ")
 }
 
 impl From<ShortPrefix> for Refusal {
@@ -482,7 +482,7 @@ impl fmt::Display for SubnetList<'_> {
     }
 }
 
-/// `: web` or `s: db, web`
+/// Continues the word "service" in a message: `: web` for one name, `s: db, web` for several.
 struct ServiceList<'a>(&'a [DnsName]);
 
 impl fmt::Display for ServiceList<'_> {

@@ -48,8 +48,8 @@ impl Requests {
     }
 
     pub fn forget_old(&mut self, now_ms: u64) {
-        let old = |past: &Arc<Remembered>| past.at_ms.saturating_add(REMEMBER_MS) <= now_ms;
-        while self.order.front().and_then(|id| self.by_id.get(id)).is_some_and(old) {
+        let is_expired = |past: &Arc<Remembered>| past.at_ms.saturating_add(REMEMBER_MS) <= now_ms;
+        while self.order.front().and_then(|id| self.by_id.get(id)).is_some_and(is_expired) {
             self.forget_oldest();
         }
     }
@@ -66,8 +66,8 @@ impl Requests {
         }
         let times: Vec<u64> =
             self.order.iter().filter_map(|id| self.by_id.get(id)).map(|r| r.at_ms).collect();
-        (!times.is_sorted() || times.len() != self.order.len())
-            .then_some("the cached replies are not in order")
+        let is_ordered = times.is_sorted() && times.len() == self.order.len();
+        if is_ordered { None } else { Some("the cached replies are not in order") }
     }
 }
 

@@ -11,7 +11,8 @@ use swarm_model::{DnsName, Endpoint, EndpointId, HAND_OVER_LEVEL, NetworkId};
 impl State {
     /// True if `Command::ExpireRetiredAddresses` is due at this wall-clock time.
     pub fn has_expired_addresses(&self, now_ms: u64) -> bool {
-        // After the wall clock has gone back, only an entry makes the state's clock run again.
+        // After the wall clock has gone back, only an entry makes the state's clock run again. So every released address counts
+        // as expired, which causes such an entry.
         let now_ms = self.tables.clock.peek(now_ms).unwrap_or(UNTIL_RELEASED - 1);
         self.expired_addresses(now_ms).next().is_some()
     }
@@ -31,7 +32,7 @@ impl State {
     /// The retired addresses of a network, each with the name of its service.
     pub(crate) fn retired_on(&self, network: &NetworkId) -> impl Iterator<Item = (Ipv4Addr, &DnsName)> {
         let leases = self.tables.leases.get(network).into_iter();
-        leases.flat_map(|leases| leases.retired.iter()).map(|one| (one.ip, &one.service))
+        leases.flat_map(|leases| leases.retired.iter()).map(|retirement| (retirement.ip, &retirement.service))
     }
 
     pub(crate) fn service_of_retired(&self, network: &NetworkId, ip: Ipv4Addr) -> Option<&DnsName> {
@@ -57,16 +58,19 @@ impl State {
         };
         let Some(leases) = self.tables.leases.get_mut(&network) else { return };
         let retired = &mut Arc::make_mut(leases).retired;
-        let added = retired.get(ip).is_none().then_some(ip);
-        let surplus = retired.insert(Retirement { ip, service, until_ms });
-        events.extend(added.into_iter().chain(surplus).map(|ip| Event::RetirementChanged { network, ip }));
+        if retired.get(ip).is_none() {
+            events.push(Event::RetirementChanged { network, ip });
+        }
+        if let Some(evicted) = retired.insert(Retirement { ip, service, until_ms }) {
+            events.push(Event::RetirementChanged { network, ip: evicted });
+        }
     }
 
     /// The name of the endpoint's service, if that still exists and has a virtual IP on the endpoint's network.
     fn balanced_service<'e>(&self, endpoint: &'e Endpoint) -> Option<&'e DnsName> {
         let task = self.task(&endpoint.sandbox.task()).filter(|_| self.feature_level() >= HAND_OVER_LEVEL)?;
         self.service(&task.service)?;
-        endpoint.virtuals.iter().map(|one| &one.alias).find(|alias| **alias == task.service_name)
+        endpoint.virtuals.iter().map(|vip| &vip.alias).find(|alias| **alias == task.service_name)
     }
 
     /// Does nothing unless the address is retired.

@@ -65,13 +65,18 @@ pub fn of_engine(engine: &Engine) -> usize {
 pub fn of_service(spec: &ServiceSpec) -> usize {
     let texts =
         spec.document.len() + spec.template.len() + spec.login.as_ref().map_or(0, |login| login.0.len());
-    let aliases = spec.networks.iter().flat_map(|one| &one.aliases).map(|alias| alias.as_str().len() + FRAME);
+    let aliases = spec
+        .networks
+        .iter()
+        .flat_map(|attachment| &attachment.aliases)
+        .map(|alias| alias.as_str().len() + FRAME);
     let placement = &spec.placement;
     let rules = placement.constraints.len() + placement.spread_over.len() + placement.platforms.len();
-    let names: usize = placement.constraints.iter().map(|one| one.value.len()).sum();
+    let constraint_values: usize =
+        placement.constraints.iter().map(|constraint| constraint.value.len()).sum();
     let targets: usize = spec.files.iter().map(|file| file.target.len()).sum();
     let fixed = FIXED * (1 + spec.networks.len() + spec.ports.len() + spec.files.len() + rules);
-    fixed + texts + targets + aliases.sum::<usize>() + names + of_map(&spec.labels)
+    fixed + texts + targets + aliases.sum::<usize>() + constraint_values + of_map(&spec.labels)
 }
 
 /// The size of all specs that a service keeps. It includes room for the two that any change keeps for rollbacks, so scaling down never

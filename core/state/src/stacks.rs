@@ -18,7 +18,7 @@ impl State {
     pub(crate) fn stack_events(&self, before: Option<&Service>, after: Option<&Service>) -> Vec<Event> {
         let Some(service) = before.or(after).map(|service| service.id) else { return Vec::new() };
         let attachments = before.into_iter().chain(after).flat_map(|service| &service.spec.networks);
-        let networks: BTreeSet<NetworkId> = attachments.map(|one| one.network).collect();
+        let networks: BTreeSet<NetworkId> = attachments.map(|attachment| attachment.network).collect();
         let has_changed = |network: &NetworkId| {
             let [before, after] = [before, after].map(|service| self.on_network(service?, *network));
             before != after
@@ -29,7 +29,7 @@ impl State {
 
     fn on_network(&self, service: &Service, network: NetworkId) -> Option<StackService> {
         let spec = &service.spec;
-        let attachment = spec.networks.iter().find(|one| one.network == network)?;
+        let attachment = spec.networks.iter().find(|attachment| attachment.network == network)?;
         let stack = stack_name(&spec.labels).filter(|_| self.feature_level() >= STACK_NAMES_LEVEL)?.into();
         let (id, name, aliases) = (service.id, spec.name.clone(), attachment.aliases.clone());
         Some(StackService { network, id, name, stack, aliases })

@@ -124,7 +124,7 @@ impl State {
     pub(crate) fn move_cursors(&mut self, network: NetworkId, found: &[FreeAddress]) {
         if let Some(leases) = self.tables.leases.get_mut(&network) {
             let leases = Arc::make_mut(leases);
-            found.iter().for_each(|one| leases.move_cursor(one.subnet, one.address.addr()));
+            found.iter().for_each(|free| leases.move_cursor(free.subnet, free.address.addr()));
         }
     }
 
@@ -137,13 +137,13 @@ impl State {
 
     pub(crate) fn insert_endpoint(&mut self, endpoint: Arc<Endpoint>, events: &mut Vec<Event>) {
         let (id, network, node) = (endpoint.id, endpoint.network, endpoint.node);
-        let virtuals = endpoint.virtuals.iter().map(|one| one.ip.into());
+        let virtuals = endpoint.virtuals.iter().map(|vip| vip.ip.into());
         endpoint.ips().chain(virtuals).for_each(|ip| self.take_address(network, ip, events));
-        let first = self.indices.add(&endpoint);
-        let placed = EndpointRow { endpoint, revision: self.tables.applied };
-        self.tables.endpoints.insert(id, Arc::new(placed));
+        let is_first_on_network = self.indices.add(&endpoint);
+        let row = EndpointRow { endpoint, revision: self.tables.applied };
+        self.tables.endpoints.insert(id, Arc::new(row));
         events.push(Event::EndpointCreated { endpoint: id, network, node });
-        if first {
+        if is_first_on_network {
             events.push(Event::PresenceChanged { network, node });
         }
     }
@@ -151,15 +151,15 @@ impl State {
     /// Gives an endpoint other names. Besides the names, only its sandbox and its virtual IPs may have changed.
     pub(crate) fn rename_endpoint(&mut self, endpoint: Arc<Endpoint>, events: &mut Vec<Event>) {
         let (id, network, node) = (endpoint.id, endpoint.network, endpoint.node);
-        let Some(before) = self.tables.endpoints.get(&id).map(|placed| Arc::clone(&placed.endpoint)) else {
+        let Some(before) = self.tables.endpoints.get(&id).map(|row| Arc::clone(&row.endpoint)) else {
             return;
         };
         self.indices.remove(&before);
         self.indices.add(&endpoint);
-        endpoint.virtuals.iter().for_each(|one| self.take_address(network, one.ip.into(), events));
+        endpoint.virtuals.iter().for_each(|vip| self.take_address(network, vip.ip.into(), events));
         self.free_virtuals(&before);
-        let placed = EndpointRow { endpoint, revision: self.tables.applied };
-        self.tables.endpoints.insert(id, Arc::new(placed));
+        let row = EndpointRow { endpoint, revision: self.tables.applied };
+        self.tables.endpoints.insert(id, Arc::new(row));
         events.push(Event::EndpointNamed { endpoint: id, network, node });
     }
 
@@ -173,8 +173,8 @@ impl State {
 
     /// Removes an endpoint. Its addresses begin to rest.
     pub(crate) fn remove_endpoint(&mut self, id: EndpointId, events: &mut Vec<Event>) {
-        let Some(placed) = self.tables.endpoints.remove(&id) else { return };
-        let endpoint = &placed.endpoint;
+        let Some(row) = self.tables.endpoints.remove(&id) else { return };
+        let endpoint = &row.endpoint;
         let (network, node) = (endpoint.network, endpoint.node);
         let last = self.indices.remove(endpoint);
         if let Some(leases) = self.tables.leases.get_mut(&network) {
@@ -224,15 +224,16 @@ impl State {
         }
     }
 
-    /// Removes what a service knows of versions that no task or slot has.
+    /// Removes the specs and container records of a service's earlier versions that no task or slot uses.
     pub(crate) fn forget_unused_versions(&mut self, id: ServiceId) {
         let Some(service) = self.tables.services.get_mut(&id) else { return };
         let is_used = |version: &Revision| self.indices.version_uses.contains_key(&(id, *version));
-        let named =
-            [&service.previous, &service.last_changed].map(|named| named.as_ref().map(|named| named.version));
+        let rollback_versions =
+            [&service.previous, &service.last_changed].map(|kept| kept.as_ref().map(|kept| kept.version));
         let current = service.version;
-        let is_known =
-            |version: &Revision| *version == current || is_used(version) || named.contains(&Some(*version));
+        let is_known = |version: &Revision| {
+            *version == current || is_used(version) || rollback_versions.contains(&Some(*version))
+        };
         if !service.earlier.keys().all(is_used) || !service.containers.keys().all(is_known) {
             let service = Arc::make_mut(service);
             let before = size::of_versions(service);
@@ -334,7 +335,7 @@ impl State {
         let Some(leases) = self.tables.leases.get_mut(&network) else { return };
         let since_ms = self.tables.clock.ms;
         let is_free = |ip: IpAddr| !self.indices.virtual_ips.contains_key(&(network, ip));
-        for VirtualAddress { alias, ip } in before.virtuals.iter().filter(|one| is_free(one.ip.into())) {
+        for VirtualAddress { alias, ip } in before.virtuals.iter().filter(|vip| is_free(vip.ip.into())) {
             let leases = Arc::make_mut(leases);
             if keeps {
                 leases.kept.insert(KeptAddress { alias: alias.clone(), ip: *ip, since_ms });

@@ -71,7 +71,7 @@ pub fn driver_options(attachment: &NetworkAttachment) -> BTreeMap<String, String
 
 fn host_config(template: &TaskTemplate) -> HostConfig {
     let TaskTemplate { container: spec, resources, log_driver, networks, .. } = template;
-    let built_in = networks.iter().find(|one| is_built_in_network(&one.target));
+    let built_in = networks.iter().find(|attachment| is_built_in_network(&attachment.target));
     HostConfig {
         nano_cpus: resources.limits.nano_cpus,
         memory: resources.limits.memory_bytes,
@@ -96,7 +96,7 @@ fn host_config(template: &TaskTemplate) -> HostConfig {
             options: log_driver.options.clone(),
             ..LogConfig::default()
         },
-        network_mode: built_in.map(|one| one.target.clone()).unwrap_or_default(),
+        network_mode: built_in.map(|attachment| attachment.target.clone()).unwrap_or_default(),
         extra_hosts: spec.extra_hosts(),
         dns: spec.dns.nameservers.clone(),
         dns_search: spec.dns.search.clone(),

@@ -72,17 +72,17 @@ pub fn file_contents(
     };
     let (mut contents, mut total) = (Vec::new(), 0);
     for used in task.files.iter() {
-        let one = SecretOrConfigData(if used.is_template {
+        let content = SecretOrConfigData(if used.is_template {
             expand(used)?.into_bytes()
         } else {
             data(used).to_vec()
         });
         // A large template takes time even if its result is small.
-        total += one.0.len().max(data(used).len());
+        total += content.0.len().max(data(used).len());
         if total > MAX_TASK_FILE_BYTES {
             return Err(SecretOrConfigContentsError::TooLarge);
         }
-        contents.push(one);
+        contents.push(content);
     }
     Ok(contents)
 }

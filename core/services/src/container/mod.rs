@@ -89,7 +89,7 @@ pub fn task_name(task: &AssignedTask, node: NodeId) -> String {
     }
 }
 
-/// Docker counts the tasks of jobs from 0.
+/// Docker numbers the tasks of jobs from 0.
 fn shown_slot(task: &AssignedTask) -> u32 {
     if task.is_job { task.slot.saturating_sub(1) } else { task.slot }
 }
@@ -149,10 +149,14 @@ fn placeholders<'t>(task: &'t AssignedTask, host: &Host) -> Placeholders<'t> {
 fn check_mounts(template: &TaskTemplate) -> Result<(), RequestError> {
     let mut unparsed = Vec::new();
     template.collect_unparsed("", &mut unparsed);
-    let mut of_mounts = unparsed.into_iter().filter(|(path, _)| path.starts_with("ContainerSpec.Mounts"));
-    of_mounts
-        .find_map(|(path, field)| Some(RequestError::Mount { path, expected: field.expected? }))
-        .map_or(Ok(()), Err)
+    for (path, field) in unparsed {
+        if path.starts_with("ContainerSpec.Mounts")
+            && let Some(expected) = field.expected
+        {
+            return Err(RequestError::Mount { path, expected });
+        }
+    }
+    Ok(())
 }
 
 fn task_labels(task: &AssignedTask, host: &Host, name: &str) -> BTreeMap<String, String> {
@@ -199,7 +203,7 @@ fn endpoint(network: &ContainerNetwork, template: &TaskTemplate) -> EndpointConf
     let mut endpoint = EndpointConfig::default();
     endpoint.ipam.ipv4 = network.ipv4.map(|ip| ip.to_string());
     endpoint.ipam.ipv6 = network.ipv6.map(|ip| ip.to_string());
-    let attachment = template.networks.iter().find(|one| one.target == network.id.as_str());
+    let attachment = template.networks.iter().find(|attachment| attachment.target == network.id.as_str());
     endpoint.driver_opts = attachment.map(driver_options).unwrap_or_default();
     endpoint
 }

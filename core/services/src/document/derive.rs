@@ -50,11 +50,17 @@ pub fn service_name(name: &str) -> Result<DnsName, DocumentError> {
 
 fn placement(given: &Placement) -> Result<PlacementRules, DocumentError> {
     let constraint = |text: &String| text.parse::<Constraint>().map_err(Box::new);
-    let platform =
-        |one: &swarm_spec::Platform| Platform { os: one.os.clone(), architecture: one.architecture.clone() };
+    let platform = |wanted: &swarm_spec::Platform| Platform {
+        os: wanted.os.clone(),
+        architecture: wanted.architecture.clone(),
+    };
     Ok(PlacementRules {
         constraints: given.constraints.iter().map(constraint).collect::<Result<_, _>>()?,
-        spread_over: given.preferences.iter().filter_map(|one| one.spread.descriptor.parse().ok()).collect(),
+        spread_over: given
+            .preferences
+            .iter()
+            .filter_map(|preference| preference.spread.descriptor.parse().ok())
+            .collect(),
         most_on_node: Some(given.max_replicas).filter(|max| *max > 0),
         platforms: given.platforms.iter().map(platform).collect(),
     })

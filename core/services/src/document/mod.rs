@@ -61,7 +61,8 @@ pub fn read_service(
         Err(other_registry) => warnings.push(other_registry.to_string()),
     }
     if let Some((previous, parsed)) = previous {
-        // The flag moves running tasks off unprivileged nodes. A stricter allow-list must not do that while the container stays the same.
+        // `has_host_rights` moves running tasks off unprivileged nodes. A stricter allow-list must not do that while the
+        // container stays the same.
         if stored.has_host_rights && !previous.has_host_rights && is_same_container(previous, &stored) {
             stored.has_host_rights = false;
         }

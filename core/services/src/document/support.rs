@@ -28,10 +28,13 @@ pub fn check(spec: &ServiceSpec, previous: Option<&ServiceSpec>) -> Result<Vec<S
     if let Some(new) = rejected.difference(&stored).next() {
         return Err(DocumentError::Invalid(format!("{}: {}", new.path, new.reason)));
     }
-    let tolerated = |one: &Rejection| {
-        format!("{}: {}; kept only because the service already has this value", one.path, one.reason)
+    let to_warning = |rejection: &Rejection| {
+        format!(
+            "{}: {}; kept only because the service already has this value",
+            rejection.path, rejection.reason
+        )
     };
-    let tolerated: BTreeSet<String> = rejected.iter().map(tolerated).collect();
+    let tolerated: BTreeSet<String> = rejected.iter().map(to_warning).collect();
     Ok(tolerated.into_iter().chain(warnings).take(MAX_WARNINGS).collect())
 }
 
@@ -94,7 +97,7 @@ impl Findings {
                 self.reject(path, runtime, "only containers can be services");
             }
         }
-        for descriptor in task.placement.preferences.iter().map(|one| &one.spread.descriptor) {
+        for descriptor in task.placement.preferences.iter().map(|preference| &preference.spread.descriptor) {
             if descriptor.parse::<NodeProperty>().is_err() {
                 let reason = "expected a node attribute, such as `node.labels.NAME`";
                 self.warn(&format!("Placement.Preferences: spread={descriptor}"), reason);
@@ -190,7 +193,7 @@ impl Findings {
             self.warn("Limits.GenericResources", "generic resources can be reserved, but not limited");
         }
         for resource in &resources.reservations.generic {
-            if let Some(discrete) = resource.discrete.as_ref().filter(|one| !is_gpu(&one.kind)) {
+            if let Some(discrete) = resource.discrete.as_ref().filter(|discrete| !is_gpu(&discrete.kind)) {
                 self.reject(
                     "Reservations.GenericResources",
                     discrete,
@@ -230,7 +233,7 @@ impl Findings {
         if spec.legacy_networks.is_empty() || spec.legacy_networks == spec.task.networks {
             return;
         }
-        if spec.task.networks.iter().any(|one| !is_built_in_network(&one.target)) {
+        if spec.task.networks.iter().any(|attachment| !is_built_in_network(&attachment.target)) {
             return self.warn("Networks", "TaskTemplate.Networks replaces it");
         }
         for attachment in &spec.legacy_networks {

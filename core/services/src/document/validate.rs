@@ -28,7 +28,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), DocumentError> {
     let container = &spec.task.container;
     match container.image.trim() {
         "" => return Err(DocumentError::NoImage),
-        // A URL with a password is a likely mistake.
+        // The name may be a URL with a password, so the error does not quote it.
         name if !image::is_valid(name) && name.contains('@') => return Err(DocumentError::UnquotedImage),
         name if !image::is_valid(name) => return Err(DocumentError::Image(container.image.clone())),
         _ => {}
@@ -49,7 +49,8 @@ pub fn check(spec: &ServiceSpec) -> Result<(), DocumentError> {
 
 /// Rejects an address that the port would not be bound to.
 fn check_bound_ports(spec: &ServiceSpec) -> Result<(), DocumentError> {
-    let unbindable = spec.task.networks.iter().find(|one| matches!(one.target.as_str(), "host" | "none"));
+    let unbindable =
+        spec.task.networks.iter().find(|attachment| matches!(attachment.target.as_str(), "host" | "none"));
     for port in &spec.endpoint.ports {
         let Some(ip) = port.bound_ip() else { continue };
         let reason = match unbindable {

@@ -29,14 +29,14 @@ pub fn create_token(step: &mut Step<'_>, create: &CreateToken) -> Result<Reply, 
         return Err(Refusal::TokenExists(create.token));
     }
     let now_ms = step.wall_ms;
-    let kept = |token: &IssuedToken| !is_long_over(token, now_ms);
-    let is_full = step.state.tokens().filter(|token| kept(token)).count() >= MAX_TOKENS;
+    let is_kept = |token: &IssuedToken| !is_long_over(token, now_ms);
+    let is_full = step.state.tokens().filter(|token| is_kept(token)).count() >= MAX_TOKENS;
     let evicted = if is_full { eviction::token_to_evict(step.state, now_ms) } else { None };
     if is_full && evicted.is_none() {
         return Err(Refusal::Limit { what: "join tokens".into(), limit: MAX_TOKENS });
     }
     let tokens = &mut step.state.tables.tokens;
-    tokens.retain(|id, token| kept(token) && evicted != Some(*id));
+    tokens.retain(|id, token| is_kept(token) && evicted != Some(*id));
     let token = Arc::new(IssuedToken {
         id: create.token,
         role: create.role,
@@ -69,17 +69,17 @@ pub fn revoke_token(step: &mut Step<'_>, id: TokenId) -> Result<Reply, Refusal> 
     Ok(Reply::Done)
 }
 
-pub fn admit_by_token(step: &mut Step<'_>, asked: &AdmitByToken) -> Result<Reply, Refusal> {
-    let id = asked.token;
+pub fn admit_by_token(step: &mut Step<'_>, command: &AdmitByToken) -> Result<Reply, Refusal> {
+    let id = command.token;
     let token = step.state.tables.tokens.get(&id).ok_or_else(|| Refusal::TokenNotFound(id.to_string()))?;
     check_token(token, step.wall_ms)?;
-    let mut admit = asked.admit.clone();
+    let mut admit = command.admit.clone();
     admit.role = token.role;
     admit.labels.extend(token.labels.clone());
     node::check_admission(step, &admit)?;
-    let by = TokenUse { node: admit.node, hostname: admit.hostname.clone(), at_ms: step.wall_ms };
+    let token_use = TokenUse { node: admit.node, hostname: admit.hostname.clone(), at_ms: step.wall_ms };
     if let Some(token) = step.state.tables.tokens.get_mut(&id) {
-        Arc::make_mut(token).record_use(by);
+        Arc::make_mut(token).record_use(token_use);
     }
     Ok(node::insert(step, &admit, None))
 }
@@ -109,7 +109,7 @@ pub fn mark_outdated(step: &mut Step<'_>, rotation: u64) {
     for user in step.state.tables.users.values_mut().filter(|user| user.outdated_ms.is_none()) {
         let user = Arc::make_mut(user);
         match user.rotation.take() {
-            Some(number) if number == rotation => {}
+            Some(issued_in) if issued_in == rotation => {}
             Some(_) | None => user.outdated_ms = now_ms,
         }
     }
@@ -146,8 +146,8 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
             Some(eviction::user_to_evict(step.state, now_ms).ok_or_else(limit)?)
         }
     };
-    let rotation = step.state.cluster().filter(|cluster| cluster.feature_level >= OUTDATED_LEVEL);
-    let rotation = rotation.and_then(|cluster| cluster.rotation.as_ref()).map(|rotation| rotation.number);
+    let cluster = step.state.cluster().filter(|cluster| cluster.feature_level >= OUTDATED_LEVEL);
+    let rotation = cluster.and_then(|cluster| cluster.rotation.as_ref()).map(|rotation| rotation.number);
     let users = &mut step.state.tables.users;
     if let Some(evicted) = evicted {
         users.remove(&evicted);

@@ -22,7 +22,7 @@ pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<R
     let settings = change.applied_to(&cluster(step)?.settings);
     settings.check().map_err(|e| Refusal::Invalid(e.to_string()))?;
     if settings.is_scheduling_paused != step.state.is_scheduling_paused() {
-        // Nodes learn of it with their tasks.
+        // While scheduling is paused, every task is assigned as held, so each one changes.
         let tasks = step.state.tasks().map(|task| Event::TaskChanged { task: task.id, node: task.node });
         step.events.extend(tasks);
     }
@@ -31,23 +31,23 @@ pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<R
 
 /// Begins a rotation and replaces an unfinished one. That is safe, because the new root of an unfinished rotation was never the
 /// only valid root.
-pub fn begin_rotation(step: &mut Step<'_>, asked: &RotateRoot) -> Result<Reply, Refusal> {
+pub fn begin_rotation(step: &mut Step<'_>, rotate: &RotateRoot) -> Result<Reply, Refusal> {
     let current = cluster(step)?;
-    if current.root_ca_cert != asked.replaces {
+    if current.root_ca_cert != rotate.replaces {
         return Err(Refusal::RootReplaced);
     }
-    if current.root_ca_cert == asked.root_ca_cert {
+    if current.root_ca_cert == rotate.root_ca_cert {
         return Err(Refusal::SameRoot);
     }
-    let force_rotate = asked.force_rotate.unwrap_or(current.settings.force_rotate);
-    // A number that is not higher has already caused a rotation.
-    if asked.force_rotate.is_some() && force_rotate <= current.settings.force_rotate {
+    let force_rotate = rotate.force_rotate.unwrap_or(current.settings.force_rotate);
+    // Each value of `force_rotate` causes one rotation, so a repeated request is rejected.
+    if rotate.force_rotate.is_some() && force_rotate <= current.settings.force_rotate {
         return Err(Refusal::RootReplaced);
     }
-    check_text("the root certificate", &asked.root_ca_cert, MAX_PEM_BYTES)?;
-    check_text("the root key", &asked.root_ca_key, MAX_PEM_BYTES)?;
-    check_text("the cross certificate", &asked.cross_cert, MAX_PEM_BYTES)?;
-    let change = SettingsChange { cert_expiry_ms: asked.cert_expiry_ms, ..SettingsChange::default() };
+    check_text("the root certificate", &rotate.root_ca_cert, MAX_PEM_BYTES)?;
+    check_text("the root key", &rotate.root_ca_key, MAX_PEM_BYTES)?;
+    check_text("the cross certificate", &rotate.cross_cert, MAX_PEM_BYTES)?;
+    let change = SettingsChange { cert_expiry_ms: rotate.cert_expiry_ms, ..SettingsChange::default() };
     let settings = ClusterSettings { force_rotate, ..change.applied_to(&current.settings) };
     settings.check().map_err(|e| Refusal::Invalid(e.to_string()))?;
     if let Some(number) = current.rotation.as_ref().map(|rotation| rotation.number) {
@@ -56,9 +56,9 @@ pub fn begin_rotation(step: &mut Step<'_>, asked: &RotateRoot) -> Result<Reply, 
     let rotation = RootRotation {
         number: step.index,
         started_ms: step.wall_ms,
-        root_ca_cert: asked.root_ca_cert.clone(),
-        root_ca_key: asked.root_ca_key.clone(),
-        cross_cert: asked.cross_cert.clone(),
+        root_ca_cert: rotate.root_ca_cert.clone(),
+        root_ca_key: rotate.root_ca_key.clone(),
+        cross_cert: rotate.cross_cert.clone(),
         renewed: BTreeSet::new(),
     };
     change_cluster(step, |cluster| (cluster.settings, cluster.rotation) = (settings, Some(rotation)))

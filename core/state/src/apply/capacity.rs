@@ -47,15 +47,15 @@ fn check_size_of(what: String, spec: &ServiceSpec) -> Result<(), Refusal> {
 /// `before` is the service that gets the spec; `None` for a new one.
 pub fn check_replicas(state: &State, spec: &ServiceSpec, before: Option<&Service>) -> Result<(), Refusal> {
     let wanted = replicas(spec).unwrap_or_default();
-    let had = before.and_then(|service| replicas(&service.spec)).unwrap_or_default();
-    if !state.has_slots() || wanted <= had {
+    let previous = before.and_then(|service| replicas(&service.spec)).unwrap_or_default();
+    if !state.has_slots() || wanted <= previous {
         return Ok(());
     }
-    let tasks = |service: &Service| {
+    let task_count = |service: &Service| {
         replicas(&service.spec)
             .unwrap_or_else(|| state.tasks_of(&service.id).filter(|task| task.is_live()).count())
     };
-    let others = state.services().map(tasks).sum::<usize>().saturating_sub(had);
+    let others = state.services().map(task_count).sum::<usize>().saturating_sub(previous);
     match others.saturating_add(wanted) {
         0..=MAX_TASKS => Ok(()),
         _ => Err(Refusal::TooManyReplicas { name: spec.name.clone(), wanted, others, limit: MAX_TASKS }),
@@ -73,9 +73,10 @@ fn replicas(spec: &ServiceSpec) -> Option<usize> {
 
 /// `before` as in [`check_replicas`].
 pub fn check_spec_bytes(state: &State, service: &Service, before: Option<&Service>) -> Result<(), Refusal> {
-    let (bytes, had) = (size::of_versions(service), before.map_or(0, size::of_versions));
-    let total = state.indices.spec_bytes.saturating_sub(had) + bytes;
-    if !state.has_slots() || total <= MAX_SPEC_BYTES || bytes <= had {
+    let bytes = size::of_versions(service);
+    let previous = before.map_or(0, size::of_versions);
+    let total = state.indices.spec_bytes.saturating_sub(previous) + bytes;
+    if !state.has_slots() || total <= MAX_SPEC_BYTES || bytes <= previous {
         return Ok(());
     }
     Err(Refusal::SpecsTooLarge { name: service.spec.name.clone(), total, limit: MAX_SPEC_BYTES })

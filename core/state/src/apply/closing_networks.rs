@@ -29,7 +29,7 @@ pub fn remove_vacated(step: &mut Step<'_>) {
     }
 }
 
-/// Handles a request for a network that needs the name, the VNI or a subnet of a closing one. If it asks for just that network, as when a
+/// Handles a request for a network that needs the name, the VNI or a subnet of a closing one. If it has the same spec, as when a
 /// stack is deployed right after its removal, the network is opened again. `None` if no closing network is in the way.
 pub fn reopen(state: &mut State, create: &CreateNetwork) -> Option<Result<Reply, Refusal>> {
     let spec = &create.spec;
@@ -41,8 +41,8 @@ pub fn reopen(state: &mut State, create: &CreateNetwork) -> Option<Result<Reply,
                 .any(|given| closing.subnets.iter().any(|held| overlaps(&given, &held.cidr)))
     };
     let tables = &mut state.tables;
-    let mut closing = tables.closing_networks.iter().filter_map(|id| tables.networks.get(id));
-    let closing = Arc::clone(closing.find(is_in_the_way)?);
+    let mut candidates = tables.closing_networks.iter().filter_map(|id| tables.networks.get(id));
+    let closing = Arc::clone(candidates.find(is_in_the_way)?);
     // Names are compared without regard to case, but engines need the exact one.
     if closing.spec != *spec || closing.name().as_str() != spec.name.as_str() || create.is_ingress {
         return Some(Err(Refusal::NetworkClosing(closing.name().clone())));

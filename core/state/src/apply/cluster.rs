@@ -89,22 +89,23 @@ pub fn set_feature_level(
     if let Some(leader_records) = leader_records {
         adopt_leader_records(step, leader_records);
     }
-    if (before + 1..=level).contains(&SLOTS_LEVEL) {
+    let newly_reached = before + 1..=level;
+    if newly_reached.contains(&SLOTS_LEVEL) {
         slot::migrate(step);
     }
-    if (before + 1..=level).contains(&STACK_NAMES_LEVEL) {
+    if newly_reached.contains(&STACK_NAMES_LEVEL) {
         let state = &*step.state;
         step.events.extend(state.services().flat_map(|service| state.stack_events(None, Some(service))));
     }
     // From `DATA_PATH_LEVEL` on, assignments say which nodes answer checks.
-    if (before + 1..=level).contains(&DATA_PATH_LEVEL) {
+    if newly_reached.contains(&DATA_PATH_LEVEL) {
         step.events.extend(step.state.nodes().map(|node| Event::PeerChanged(node.id)));
     }
     Ok(Reply::Done)
 }
 
-/// Some managers have lost fields of these records, so every manager sets them to the leader's values. The revision of every node
-/// is set too, because it may differ between managers.
+/// Older managers drop the fields that they do not know, so every manager sets them to the leader's values. The revision of every
+/// node is set too, because it may differ between managers.
 fn adopt_leader_records(step: &mut Step<'_>, leader_records: &LeaderRecords) {
     if let Some(cluster) = &mut step.state.tables.cluster {
         Arc::make_mut(cluster)

@@ -73,7 +73,7 @@ fn create_all(step: &mut Step<'_>, wanted: &Wanted<'_>) -> Result<Reply, Refusal
         }
         planned => (planned?, None),
     };
-    let added = planned.iter().filter(|one| one.as_new().is_some()).count();
+    let added = planned.iter().filter_map(Planned::as_new).count();
     if step.state.tables.endpoints.len() + added > MAX_ENDPOINTS {
         return Err(Refusal::Limit { what: "endpoints".into(), limit: MAX_ENDPOINTS });
     }
@@ -95,7 +95,7 @@ fn plan_ingress_growth(step: &Step<'_>) -> Option<network::NetworkPlan> {
 fn plan_all(step: &Step<'_>, wanted: &Wanted<'_>, grown: Option<&Network>) -> Result<Vec<Planned>, Refusal> {
     let mut planned = Vec::new();
     for new in wanted.endpoints {
-        let one = match step.state.tables.endpoints.get(&new.id) {
+        let entry = match step.state.tables.endpoints.get(&new.id) {
             Some(placed) => check_existing(wanted.node, new, &placed.endpoint, placed.revision)?,
             None => {
                 let network = grown.filter(|network| network.id == new.network);
@@ -105,7 +105,7 @@ fn plan_all(step: &Step<'_>, wanted: &Wanted<'_>, grown: Option<&Network>) -> Re
                 plan(&Placement { step, network, node, discovery, before }, new)?
             }
         };
-        planned.push(one);
+        planned.push(entry);
     }
     Ok(planned)
 }
@@ -113,10 +113,10 @@ fn plan_all(step: &Step<'_>, wanted: &Wanted<'_>, grown: Option<&Network>) -> Re
 fn commit(step: &mut Step<'_>, planned: Vec<Planned>) -> Reply {
     let mut revision = 0;
     let mut endpoints = Vec::new();
-    for one in planned {
-        match one {
-            Planned::Existing(endpoint, since) => {
-                revision = since.max(revision);
+    for entry in planned {
+        match entry {
+            Planned::Existing(endpoint, row_revision) => {
+                revision = row_revision.max(revision);
                 endpoints.push(endpoint);
             }
             Planned::New { endpoint, found } => {
@@ -135,17 +135,17 @@ fn check_existing(
     node: NodeId,
     new: &NewEndpoint,
     existing: &Arc<Endpoint>,
-    since: u64,
+    row_revision: u64,
 ) -> Result<Planned, Refusal> {
-    let same_place =
+    let same_location =
         existing.node == node && existing.network == new.network && existing.sandbox == new.sandbox;
     let same_request = existing.name == new.name
         && existing.aliases == new.aliases
         && existing.ports == new.ports
         && [new.ip, new.second_ip].into_iter().flatten().all(|ip| existing.ips().any(|held| held == ip))
         && new.mac.is_none_or(|mac| existing.mac == mac);
-    if same_place && same_request {
-        Ok(Planned::Existing(Arc::clone(existing), since))
+    if same_location && same_request {
+        Ok(Planned::Existing(Arc::clone(existing), row_revision))
     } else {
         Err(Refusal::EndpointIdTaken(new.id))
     }
@@ -213,8 +213,8 @@ impl Placement<'_> {
 
     /// Rejects a node that does not know encrypted networks, because it would send packets unencrypted.
     fn check_encryption(&self) -> Result<(), Refusal> {
-        let able = |node: &Node| !self.network.spec.encrypted || node.features >= ENCRYPTION_LEVEL;
-        match self.step.state.node(&self.node).filter(|node| !able(node)) {
+        let is_too_old = |node: &&Node| self.network.spec.encrypted && node.features < ENCRYPTION_LEVEL;
+        match self.step.state.node(&self.node).filter(is_too_old) {
             None => Ok(()),
             Some(node) => Err(Refusal::NoEncryption {
                 network: self.network.name().clone(),
@@ -224,7 +224,7 @@ impl Placement<'_> {
         }
     }
 
-    /// A paused or drained node takes no new sandboxes and containers, but those that it had may start again. Routers are always
+    /// A paused or drained node takes no new sandboxes and containers, but its existing ones may restart. Routers are always
     /// allowed: every node forwards connections.
     fn check_node(&self, new: &NewEndpoint) -> Result<(), Refusal> {
         let node = self.step.state.node(&self.node);
@@ -252,10 +252,10 @@ impl Placement<'_> {
         if self.before.iter().filter_map(Planned::as_new).any(|planned| planned.id == new.id) {
             return Err(Refusal::EndpointIdTaken(new.id));
         }
-        let holder = self.step.state.indices.endpoint_names.get(&(self.network.id, new.name.clone()));
-        let holder = holder.and_then(|id| self.step.state.endpoint(id)).map(|endpoint| endpoint.node);
-        let holder = holder.or_else(|| self.planned().find(|e| e.name == new.name).map(|e| e.node));
-        match holder {
+        let id = self.step.state.indices.endpoint_names.get(&(self.network.id, new.name.clone()));
+        let stored = id.and_then(|id| self.step.state.endpoint(id));
+        let holder = stored.or_else(|| self.planned().find(|planned| planned.name == new.name));
+        match holder.map(|endpoint| endpoint.node) {
             None => Ok(()),
             Some(node) => {
                 let (network, host) = (self.network.name().clone(), self.step.host(node));
@@ -266,13 +266,13 @@ impl Placement<'_> {
 
     /// One address of each family that the network has, IPv4 first. Also returns those that were allocated automatically.
     fn addresses(&self, new: &NewEndpoint) -> Result<(Vec<IpNet>, Vec<FreeAddress>), Refusal> {
-        let asked = [new.ip, new.second_ip].into_iter().flatten().map(|ip| self.check_requested(ip));
-        let asked: Vec<IpNet> = asked.collect::<Result<_, _>>()?;
+        let requested = [new.ip, new.second_ip].into_iter().flatten().map(|ip| self.check_requested(ip));
+        let requested: Vec<IpNet> = requested.collect::<Result<_, _>>()?;
         // The endpoint keeps this list, so it gets no spare capacity. Most endpoints have one address.
         let (mut addresses, mut found) = (Vec::with_capacity(1), Vec::new());
         for ipv4 in [true, false] {
-            match asked.iter().find(|asked| asked.addr().is_ipv4() == ipv4) {
-                Some(asked) => addresses.push(*asked),
+            match requested.iter().find(|requested| requested.addr().is_ipv4() == ipv4) {
+                Some(requested) => addresses.push(*requested),
                 _ if self.network.subnets.iter().any(|s| s.cidr.addr().is_ipv4() == ipv4) => {
                     // Unless a MAC was asked for, it is derived from the first address.
                     let with_mac = new.mac.is_none() && addresses.is_empty();
@@ -322,26 +322,25 @@ impl Placement<'_> {
                 || self.holder(ip).is_some()
                 || (with_mac && self.mac_holder(mac_for_ip(ip)).is_some())
         };
-        let now_ms = tables.clock.ms;
-        let found = find_address(self.network, leases, ipv4, now_ms, &taken);
+        let mut now_ms = tables.clock.ms;
+        let mut found = find_address(self.network, leases, ipv4, now_ms, &taken);
         // Reusing an address early is better than leaving a task unplaced.
         let is_urgent = self.discovery.is_some() && self.step.state.has_slots();
-        let now_ms = now_ms.saturating_add(if is_urgent { REST_MS - SHORT_REST_MS } else { 0 });
-        found
-            .or_else(|full| {
-                if is_urgent { find_address(self.network, leases, ipv4, now_ms, &taken) } else { Err(full) }
-            })
-            .map_err(|full| {
-                let network = self.network.name().clone();
-                match full.resting {
-                    0 if self.network.predefined => Refusal::IngressFull { network, subnets: self.cidrs() },
-                    0 => Refusal::AddressesExhausted { network, subnets: self.cidrs() },
-                    resting => {
-                        let wait_ms = full.first_free_ms.saturating_sub(now_ms);
-                        Refusal::AddressesResting { network, resting, wait_ms }
-                    }
+        if found.is_err() && is_urgent {
+            now_ms = now_ms.saturating_add(REST_MS - SHORT_REST_MS);
+            found = find_address(self.network, leases, ipv4, now_ms, &taken);
+        }
+        found.map_err(|full| {
+            let network = self.network.name().clone();
+            match full.resting {
+                0 if self.network.predefined => Refusal::IngressFull { network, subnets: self.cidrs() },
+                0 => Refusal::AddressesExhausted { network, subnets: self.cidrs() },
+                resting => {
+                    let wait_ms = full.first_free_ms.saturating_sub(now_ms);
+                    Refusal::AddressesResting { network, resting, wait_ms }
                 }
-            })
+            }
+        })
     }
 
     fn mac(&self, new: &NewEndpoint, addresses: &[IpNet]) -> Result<MacAddr, Refusal> {
@@ -364,8 +363,8 @@ impl Placement<'_> {
     pub fn holder(&self, ip: IpAddr) -> Option<&Endpoint> {
         let state = &*self.step.state;
         let id = state.indices.holder(self.network.id, ip);
-        let has = |planned: &&Endpoint| planned.has_address(ip);
-        id.and_then(|id| state.endpoint(&id)).or_else(|| self.planned().find(has))
+        let has_address = |planned: &&Endpoint| planned.has_address(ip);
+        id.and_then(|id| state.endpoint(&id)).or_else(|| self.planned().find(has_address))
     }
 
     fn mac_holder(&self, mac: MacAddr) -> Option<&Endpoint> {
@@ -443,8 +442,10 @@ pub fn release(step: &mut Step<'_>, node: NodeId, ids: &[EndpointId]) -> Result<
         return Err(Refusal::EndpointElsewhere { endpoint: foreign.id });
     }
     // The endpoints of a task are released when it has ended.
-    let released: Vec<EndpointId> =
-        existing().filter(|endpoint| step.state.task_with(endpoint).is_none()).map(|one| one.id).collect();
+    let released: Vec<EndpointId> = existing()
+        .filter(|endpoint| step.state.task_with(endpoint).is_none())
+        .map(|endpoint| endpoint.id)
+        .collect();
     let revision = if released.is_empty() { 0 } else { step.index };
     for id in released {
         step.state.remove_endpoint(id, &mut step.events);

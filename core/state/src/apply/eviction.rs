@@ -36,8 +36,11 @@ fn first_ended<Id: Copy + Ord, Row>(
     table: &BTreeMap<Id, Arc<Row>>,
     ended_ms: impl Fn(&Row) -> Option<u64>,
 ) -> Option<Id> {
+    if !is_enabled(state) {
+        return None;
+    }
     let ended = table.iter().filter_map(|(id, row)| Some((ended_ms(row)?, *id)));
-    ended.min().map(|(_, id)| id).filter(|_| is_enabled(state))
+    ended.min().map(|(_, id)| id)
 }
 
 fn is_enabled(state: &State) -> bool {

@@ -11,7 +11,9 @@ pub fn finish(step: &mut Step<'_>, tasks: &[TaskId]) -> Result<Reply, Refusal> {
         return Err(Refusal::TooMany { what: "tasks".into(), limit: MAX_HAND_OVERS_PER_COMMAND });
     }
     for id in tasks {
-        if let Some(task) = step.state.task(id).filter(|_| step.state.indices.handing_over.contains(id)) {
+        if step.state.indices.handing_over.contains(id)
+            && let Some(task) = step.state.task(id)
+        {
             let task = Task { hands_over: false, revision: step.index, ..task.clone() };
             step.state.put_task(task, &mut step.events);
         }

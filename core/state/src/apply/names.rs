@@ -6,7 +6,7 @@ use alloc::string::ToString;
 use core::iter;
 use swarm_model::{DnsName, Endpoint, NAMES_LEVEL, SandboxId, check_new_name};
 
-/// Rejects names that mean something on every host.
+/// Rejects reserved names, which resolve on every host.
 pub fn check<'a>(state: &State, mut names: impl Iterator<Item = &'a DnsName>) -> Result<(), Refusal> {
     if !is_enabled(state) {
         return Ok(());
@@ -18,7 +18,7 @@ pub fn check<'a>(state: &State, mut names: impl Iterator<Item = &'a DnsName>) ->
 pub fn check_endpoint(state: &State, new: &NewEndpoint) -> Result<(), Refusal> {
     check(state, iter::once(&new.name).chain(&new.aliases))?;
     let taken =
-        new.aliases.iter().find_map(|alias| Some((alias, endpoint_called(state, alias, new.sandbox)?)));
+        new.aliases.iter().find_map(|alias| Some((alias, endpoint_named_by(state, alias, new.sandbox)?)));
     match taken.filter(|_| is_enabled(state)) {
         None => Ok(()),
         Some((alias, holder)) => Err(Refusal::EndpointNameTaken {
@@ -33,8 +33,8 @@ fn is_enabled(state: &State) -> bool {
     state.feature_level() >= NAMES_LEVEL
 }
 
-/// The endpoint of another sandbox that this alias already means: `web.lab1` is the endpoint `web` on the network `lab1`.
-fn endpoint_called<'s>(state: &'s State, alias: &DnsName, sandbox: SandboxId) -> Option<&'s Endpoint> {
+/// The endpoint of another sandbox that this alias already resolves to: `web.lab1` is the endpoint `web` on the network `lab1`.
+fn endpoint_named_by<'s>(state: &'s State, alias: &DnsName, sandbox: SandboxId) -> Option<&'s Endpoint> {
     let (name, network) = alias.split_network()?;
     let indices = &state.indices;
     let network = *indices.network_names.get(&network)?;

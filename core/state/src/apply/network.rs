@@ -109,9 +109,9 @@ fn check_new_network(step: &Step<'_>, id: NetworkId, spec: &NetworkSpec) -> Resu
     }
 }
 
-fn choose_vni(step: &Step<'_>, asked: Option<Vni>, cursors: &mut Cursors) -> Result<Vni, Refusal> {
+fn choose_vni(step: &Step<'_>, requested: Option<Vni>, cursors: &mut Cursors) -> Result<Vni, Refusal> {
     let used = &step.state.indices.vnis;
-    let Some(vni) = asked else {
+    let Some(vni) = requested else {
         let (vni, next) = next_vni(cursors.vni, used).ok_or(Refusal::VnisExhausted)?;
         cursors.vni = next;
         return Ok(vni);
@@ -146,8 +146,8 @@ impl SubnetAllocator<'_> {
             subnets.push(subnet(net, config)?);
         }
         for ipv4 in [true, false] {
-            let has = subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == ipv4);
-            if !has && (ipv4 || spec.ipv6) {
+            let has_family = subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == ipv4);
+            if !has_family && (ipv4 || spec.ipv6) {
                 subnets.push(subnet(self.take_from_pool(ipv4)?, &IpamConfig::default())?);
             }
         }
@@ -217,7 +217,7 @@ pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
         if closing_networks::close(step.state, id) {
             return Ok(Reply::Removed { network: id, name });
         }
-        users.sort_by(|one, other| one.endpoint.cmp(&other.endpoint));
+        users.sort_by(|left, right| left.endpoint.cmp(&right.endpoint));
         let more = users.len().saturating_sub(MAX_ENDPOINTS_NAMED);
         users.truncate(MAX_ENDPOINTS_NAMED);
         return Err(Refusal::NetworkInUse { network: name, users, more });
@@ -233,8 +233,11 @@ fn endpoint_ref(step: &Step<'_>, endpoint: &Endpoint) -> EndpointRef {
 
 pub fn prune(step: &mut Step<'_>) -> Reply {
     let state = &mut step.state;
-    let needed: BTreeSet<NetworkId> =
-        state.services().flat_map(|service| &service.spec.networks).map(|one| one.network).collect();
+    let needed: BTreeSet<NetworkId> = state
+        .services()
+        .flat_map(|service| &service.spec.networks)
+        .map(|attachment| attachment.network)
+        .collect();
     let is_used = |id: &NetworkId| needed.contains(id) || state.indices.presence.contains_key(id);
     let unused = |network: &&Network| !network.predefined && !is_used(&network.id);
     let pruned: Vec<_> = state.networks().filter(unused).map(|n| (n.id, n.name().clone())).collect();

@@ -128,21 +128,21 @@ pub fn note_incarnation(step: &mut Step<'_>, note: &NoteIncarnation) -> Result<R
 }
 
 pub fn note_engine(step: &mut Step<'_>, note: &NoteEngine) -> Result<Reply, Refusal> {
-    let mut host = active_node_copy(step, note.node)?;
+    let mut node = active_node_copy(step, note.node)?;
     if step.state.tables.sessions.get(&note.node).map(|session| session.id) != Some(note.session) {
         return Err(Refusal::SessionSuperseded(note.node));
     }
     if let Some(engine) = &note.engine {
         size::check_object("the engine", size::of_engine(engine))?;
     }
-    if host.engine != note.engine {
-        host.engine.clone_from(&note.engine);
-        put(step, host);
+    if node.engine != note.engine {
+        node.engine.clone_from(&note.engine);
+        put(step, node);
     }
     Ok(Reply::Done)
 }
 
-/// The daemon comes back soon. Until then its tasks count as running.
+/// Records that the node's daemon is restarting. Its tasks count as running in the meantime.
 pub fn announce_stop(step: &mut Step<'_>, stop: &AnnounceStop) -> Result<Reply, Refusal> {
     let mut node = active_node_copy(step, stop.node)?;
     if step.state.tables.sessions.get(&stop.node).map(|session| session.id) != Some(stop.session) {
@@ -210,10 +210,10 @@ pub fn set_manager(step: &mut Step<'_>, id: NodeId, manager: Option<&ManagerInfo
         if node.role != Role::Manager {
             return Err(Refusal::NotAManager(id));
         }
-        let same = |other: &&Arc<Node>| {
+        let has_same_raft_id = |other: &&Arc<Node>| {
             other.id != id && other.manager.as_ref().is_some_and(|m| m.raft_id == manager.raft_id)
         };
-        if let Some(other) = step.state.tables.nodes.values().find(same) {
+        if let Some(other) = step.state.tables.nodes.values().find(has_same_raft_id) {
             return Err(Refusal::RaftIdTaken { raft_id: manager.raft_id, node: other.id });
         }
     }

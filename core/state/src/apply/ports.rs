@@ -31,9 +31,9 @@ pub fn check<'a>(
     if new.ports.len() > MAX_PORTS {
         return Err(Refusal::TooMany { what: "published ports".into(), limit: MAX_PORTS });
     }
-    let mut own = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for port in new.ports.iter().map(|port| port.host_port()) {
-        if !own.insert(port) {
+        if !seen.insert(port) {
             return Err(Refusal::PortTwice(port));
         }
         if let Some(what) = reserved_for(state, port) {
@@ -46,11 +46,12 @@ pub fn check<'a>(
         if !is_of_task {
             check_not_bound(state, port, None)?;
         }
-        let placed = state.indices.ports.get(&port).into_iter().flatten();
-        let placed = placed.filter_map(|id| state.endpoint(id));
-        let mut holders =
-            placed.chain(planned.clone().filter(|e| e.ports.iter().any(|p| p.host_port() == port)));
-        if let Some(other) = holders.find(|holder| !is_one_service(holder, new)) {
+        let stored_ids = state.indices.ports.get(&port).into_iter().flatten();
+        let stored = stored_ids.filter_map(|id| state.endpoint(id));
+        let publishes_port =
+            |endpoint: &&Endpoint| endpoint.ports.iter().any(|other| other.host_port() == port);
+        let mut holders = stored.chain(planned.clone().filter(publishes_port));
+        if let Some(other) = holders.find(|holder| !shares_name(holder, new)) {
             let (user, host) = (sandbox_name(other), state.hostname(other.node));
             return Err(Refusal::PortTaken { port, user, host });
         }
@@ -58,7 +59,8 @@ pub fn check<'a>(
     Ok(())
 }
 
-/// A port on every node would take the connections of a service that binds it to an address. `own`: the service that asks.
+/// Rejects a port that a service other than `own` binds to an address. Publishing it on every node would take that service's
+/// connections.
 pub fn check_not_bound(state: &State, port: HostPort, own: Option<ServiceId>) -> Result<(), Refusal> {
     match state.services_binding(port).find(|service| Some(service.id) != own) {
         Some(other) => Err(Refusal::PortBound { port, service: other.spec.name.clone() }),
@@ -66,7 +68,7 @@ pub fn check_not_bound(state: &State, port: HostPort, own: Option<ServiceId>) ->
     }
 }
 
-fn is_one_service(holder: &Endpoint, new: &NewEndpoint) -> bool {
+fn shares_name(holder: &Endpoint, new: &NewEndpoint) -> bool {
     let names: Vec<&DnsName> = core::iter::once(&new.name).chain(&new.aliases).collect();
     holder.names().any(|name| names.contains(&name))
 }
@@ -79,11 +81,11 @@ pub fn sandbox_name(endpoint: &Endpoint) -> DnsName {
 /// The purpose for which the nodes themselves use the port; `None` if it is free.
 pub fn reserved_for(state: &State, port: HostPort) -> Option<&'static str> {
     let data_path = state.cluster().map(|cluster| cluster.settings.data_path_port);
-    let manages = || state.managers().iter().any(|manager| manager.addr.port() == port.port);
+    let is_manager_port = || state.managers().iter().any(|manager| manager.addr.port() == port.port);
     match port.protocol {
         _ if port.port == GOSSIP_PORT => Some("gossip among nodes"),
         Protocol::Udp if Some(port.port) == data_path => Some("the data path"),
-        Protocol::Tcp if manages() => Some("managers"),
+        Protocol::Tcp if is_manager_port() => Some("managers"),
         Protocol::Udp | Protocol::Tcp => None,
     }
 }

@@ -9,8 +9,8 @@ pub fn set(step: &mut Step<'_>, set: &SetReadiness) -> Result<Reply, Refusal> {
     if set.endpoints.len() > MAX_READINESS_PER_COMMAND {
         return Err(Refusal::TooMany { what: "endpoints".into(), limit: MAX_READINESS_PER_COMMAND });
     }
-    let changes = |(id, readiness): &&(_, _)| step.state.is_readiness_change(set.node, id, *readiness);
-    let changed: Vec<_> = set.endpoints.iter().filter(changes).copied().collect();
+    let is_change = |(id, readiness): &&(_, _)| step.state.is_readiness_change(set.node, id, *readiness);
+    let changed: Vec<_> = set.endpoints.iter().filter(is_change).copied().collect();
     for (id, readiness) in changed {
         step.state.set_readiness(id, readiness, &mut step.events);
     }

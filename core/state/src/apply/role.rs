@@ -11,13 +11,13 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{Node, NodeId, NodeState, NodeUpdate, Role, check_label_limits};
 
-pub fn update(step: &mut Step<'_>, asked: &UpdateNode) -> Result<Reply, Refusal> {
-    let before = active_node(step, asked.node)?;
-    if let Some(expected) = asked.if_revision.filter(|expected| *expected != before.revision) {
+pub fn update(step: &mut Step<'_>, command: &UpdateNode) -> Result<Reply, Refusal> {
+    let before = active_node(step, command.node)?;
+    if let Some(expected) = command.if_revision.filter(|expected| *expected != before.revision) {
         let host = before.hostname.clone();
         return Err(Refusal::NodeChanged { host, expected, found: before.revision });
     }
-    let mut node = apply_update(&before, &asked.update)?;
+    let mut node = apply_update(&before, &command.update)?;
     size::check_object("the node", size::of_node(&node.hostname, &node.labels))?;
     match (before.role, node.role) {
         (Role::Manager, Role::Worker) => check_demotion(step, &before)?,

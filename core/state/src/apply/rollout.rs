@@ -44,6 +44,7 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
 
 fn complete(step: &Step<'_>, service: Service, has_failures: bool) -> Service {
     let Some(update) = &service.update else { return service };
+    // If tasks have failed, that replaces `Requested` as the cause.
     let cause = update.cause.filter(|cause| *cause != RolloutCause::Requested || !has_failures);
     let (phase, message) = match update.phase.is_rollback() {
         // Operators still need to know what was wrong.
@@ -57,13 +58,14 @@ fn complete(step: &Step<'_>, service: Service, has_failures: bool) -> Service {
 }
 
 fn pause(step: &Step<'_>, before: &Service, reason: &str, cause: RolloutCause) -> Service {
-    let (phase, what) = match before.update.as_ref().is_some_and(|update| update.phase.is_rollback()) {
+    let (phase, operation) = match before.update.as_ref().is_some_and(|update| update.phase.is_rollback()) {
         true => (UpdatePhase::RollbackPaused, "rollback"),
         false => (UpdatePhase::Paused, "update"),
     };
-    end(step, before.clone(), phase, format!("{what} paused due to {reason}"), cause)
+    end(step, before.clone(), phase, format!("{operation} paused due to {reason}"), cause)
 }
 
+/// Sets the final status of the service's rollout, if that is still open.
 fn end(
     step: &Step<'_>,
     mut service: Service,

@@ -107,8 +107,8 @@ pub fn choose_versions(
     let choose = |used: &SecretOrConfigRef| {
         let file = step.state.file(&used.file).filter(|file| file.kind == used.kind);
         let file = file.ok_or_else(|| missing(used))?;
-        let had = before.iter().find(|other| other.file == used.file).map(|other| other.version);
-        let version = had.filter(|version| file.data_of(*version).is_some()).unwrap_or(file.version);
+        let current = before.iter().find(|other| other.file == used.file).map(|other| other.version);
+        let version = current.filter(|version| file.data_of(*version).is_some()).unwrap_or(file.version);
         Ok(SecretOrConfigRef { version, is_template: file.is_template, ..used.clone() })
     };
     files.iter().map(choose).collect()
@@ -116,10 +116,10 @@ pub fn choose_versions(
 
 /// The secrets and configs of an earlier version of a service must still exist.
 pub fn check_versions(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
-    let is_there = |used: &&SecretOrConfigRef| {
+    let exists = |used: &&SecretOrConfigRef| {
         step.state.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some())
     };
-    spec.files.iter().find(|used| !is_there(used)).map_or(Ok(()), |used| Err(missing(used)))
+    spec.files.iter().find(|used| !exists(used)).map_or(Ok(()), |used| Err(missing(used)))
 }
 
 fn missing(used: &SecretOrConfigRef) -> Refusal {
@@ -132,9 +132,9 @@ pub fn forget_unused_versions(step: &mut Step<'_>) {
     let with_earlier: Vec<SecretOrConfig> = with_earlier.cloned().collect();
     for mut file in with_earlier {
         let used = step.state.versions_in_use(&file.id);
-        let kept = file.earlier.len();
+        let count_before = file.earlier.len();
         file.earlier.retain(|version, _| used.contains(version));
-        if file.earlier.len() < kept {
+        if file.earlier.len() < count_before {
             step.state.put_secret_or_config(file, &mut step.events);
         }
     }

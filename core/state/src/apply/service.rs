@@ -53,7 +53,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
     Ok(Reply::Service { service: *id, revision: step.index })
 }
 
-/// The service's tasks have to stop. Their records stay until their nodes have said that they have ended.
+/// The service's tasks have to stop. Their records stay until their nodes report that they have ended.
 pub fn remove(step: &mut Step<'_>, id: ServiceId) -> Result<Reply, Refusal> {
     existing(step, id)?;
     step.state.remove_service(id, &mut step.events);
@@ -120,21 +120,21 @@ pub fn choose_ports(
         return Err(Refusal::TooMany { what: "published ports".into(), limit: MAX_PORTS });
     }
     let own = before.map(|service| service.id);
-    let mut open: Vec<Publication> = Vec::new();
+    let mut published_ports: Vec<Publication> = Vec::new();
     let ingress_ports = || spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress);
     for (port, published) in ingress_ports().filter_map(|port| Some((port, port.published?))) {
         let port = PublishedPort { protocol: port.protocol, published, target: port.target };
-        if open.iter().any(|other| other.port.host_port() == port.host_port()) {
+        if published_ports.iter().any(|other| other.port.host_port() == port.host_port()) {
             return Err(Refusal::PortTwice(port.host_port()));
         }
         check_port(step, port.host_port(), own)?;
         ports::check_not_bound(step.state, port.host_port(), own)?;
-        open.push(Publication { port, mode: PublishMode::Ingress, ip: None });
+        published_ports.push(Publication { port, mode: PublishMode::Ingress, ip: None });
     }
-    check_bound_ports(step, spec, &open, own)?;
+    check_bound_ports(step, spec, &published_ports, own)?;
     for port in ingress_ports().filter(|port| port.published.is_none()) {
         let is_free = |candidate: &HostPort| {
-            let taken = open.iter().any(|other| other.port.host_port() == *candidate);
+            let taken = published_ports.iter().any(|other| other.port.host_port() == *candidate);
             let is_bound =
                 spec.fixed_host_ports().any(|held| held.ip.is_some() && held.host_port() == *candidate);
             !taken
@@ -142,13 +142,13 @@ pub fn choose_ports(
                 && check_port(step, *candidate, own).is_ok()
                 && ports::check_not_bound(step.state, *candidate, own).is_ok()
         };
-        let had = before.and_then(|service| chosen_before(service, port)).filter(is_free);
+        let previous = before.and_then(|service| chosen_before(service, port)).filter(is_free);
         let mut candidates = CHOSEN_PORTS.map(|number| HostPort { protocol: port.protocol, port: number });
-        let chosen = had.or_else(|| candidates.find(is_free)).ok_or(Refusal::PortsExhausted)?;
+        let chosen = previous.or_else(|| candidates.find(is_free)).ok_or(Refusal::PortsExhausted)?;
         let port = PublishedPort { protocol: port.protocol, published: chosen.port, target: port.target };
-        open.push(Publication { port, mode: PublishMode::Ingress, ip: None });
+        published_ports.push(Publication { port, mode: PublishMode::Ingress, ip: None });
     }
-    Ok(open)
+    Ok(published_ports)
 }
 
 /// A port that is bound to an address must not be open on every node too, nor overlap with another port of the service. The scheduler
@@ -156,13 +156,13 @@ pub fn choose_ports(
 fn check_bound_ports(
     step: &Step<'_>,
     spec: &ServiceSpec,
-    open: &[Publication],
+    published_ports: &[Publication],
     own: Option<ServiceId>,
 ) -> Result<(), Refusal> {
     for bound in spec.fixed_host_ports().filter(|held| held.ip.is_some()) {
         let port = bound.host_port();
         let overlapping = spec.fixed_host_ports().filter(|other| other.overlaps(&bound)).count();
-        if overlapping > 1 || open.iter().any(|other| other.port.host_port() == port) {
+        if overlapping > 1 || published_ports.iter().any(|other| other.port.host_port() == port) {
             return Err(Refusal::PortTwice(port));
         }
         check_port(step, port, own)?;
@@ -172,9 +172,10 @@ fn check_bound_ports(
 
 /// The number that the cluster chose for this port, if it chose one.
 fn chosen_before(service: &Service, port: &ServicePort) -> Option<HostPort> {
-    let same = |open: &&Publication| (open.port.protocol, open.port.target) == (port.protocol, port.target);
-    let had = service.ports.iter().find(same)?.port.host_port();
-    CHOSEN_PORTS.contains(&had.port).then_some(had)
+    let has_same_target =
+        |open: &&Publication| (open.port.protocol, open.port.target) == (port.protocol, port.target);
+    let previous = service.ports.iter().find(has_same_target)?.port.host_port();
+    CHOSEN_PORTS.contains(&previous.port).then_some(previous)
 }
 
 /// A port on all nodes belongs to one service, or to sandboxes of one name.

@@ -28,7 +28,9 @@ pub fn migrate(step: &mut Step<'_>) {
         }
         let mut service = Service::clone(&service);
         let cause = service.rollout_cause();
-        service.update.iter_mut().for_each(|update| update.cause = cause);
+        if let Some(update) = &mut service.update {
+            update.cause = cause;
+        }
         service.last_changed.clone_from(&service.previous);
         step.state.put_service(service, &mut step.events);
     }
@@ -45,14 +47,15 @@ pub fn note_placed(step: &mut Step<'_>, task: &Task) {
     follow_tasks(step, service, id);
 }
 
-/// Gives a slot the version of its only live task, and drops the runs of containers that it no longer needs.
+/// Gives a slot the version of a live task if none has the slot's own, and drops the runs of containers that it no longer needs.
 pub fn follow_tasks(step: &mut Step<'_>, service: ServiceId, id: SlotId) {
     let (Some(before), Some(service)) = (step.state.slot(service, id), step.state.service(&service)) else {
         return;
     };
     let live: Vec<&Task> = step.state.tasks_in(&service.id, id).filter(|task| task.is_live()).collect();
     let mut slot = before.clone();
-    if let Some(first) = live.first().filter(|_| live.iter().all(|task| task.version != slot.version)) {
+    let has_task_of_own_version = live.iter().any(|task| task.version == slot.version);
+    if !has_task_of_own_version && let Some(first) = live.first() {
         slot.version = first.version;
     }
     let versions = || live.iter().map(|task| task.version).chain([slot.version, service.version]);
@@ -69,8 +72,10 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     let has_successor = !task.wanted
         && step.state.tasks_in(&task.service, slot.id).any(|other| other.is_live() && !other.is_held);
     let mut runs = runs_after(slot.runs_of(service.container_of(task.version)), before, task, has_successor);
-    runs.result =
-        result_of(service, task).filter(|_| runs.result != Some(SlotResult::Completed)).or(runs.result);
+    // A completed slot stays completed.
+    if runs.result != Some(SlotResult::Completed) {
+        runs.result = result_of(service, task).or(runs.result);
+    }
     if runs != slot.runs_of(runs.container) {
         slot.runs.retain(|other| other.container != runs.container);
         slot.runs.push(runs);
@@ -116,7 +121,7 @@ fn result_of(service: &Service, task: &Task) -> Option<SlotResult> {
     }
 }
 
-/// True if an exit with 0 shows that a new version does not keep running as the one before it did.
+/// True if the task's exit with 0 counts as a failure: the task was not stable yet, and it replaces a server or has not completed.
 fn is_early_termination(task: &Task) -> bool {
     !task.was_good && (task.replaces_server || task.status.state != TaskState::Complete)
 }
@@ -133,8 +138,8 @@ fn fails_rollout(before: &Task, task: &Task) -> bool {
         && (status.has_new_failure(&before.status) || status.state == TaskState::Failed || exited_early)
 }
 
-/// Lets slots that have given up on the current container try again. A new rollout also begins without failures. Without one, the restart
-/// policy has changed, so the replicas of a service that have completed start again too.
+/// Lets slots that have given up on the current container try again. A new rollout also clears the failures of the last one.
+/// Without a new rollout, the restart policy has changed, so completed replicas of a service start again too.
 pub fn forgive_failures(step: &mut Step<'_>, service: &Service, is_new_rollout: bool) {
     let keeps_completed = is_new_rollout || service.spec.mode.is_job();
     let is_forgiven = |runs: &SlotRuns| {
@@ -146,7 +151,9 @@ pub fn forgive_failures(step: &mut Step<'_>, service: &Service, is_new_rollout: 
     let affected: Vec<Slot> = step.state.recorded_slots(service.id).filter(is_affected).cloned().collect();
     for mut slot in affected {
         slot.runs.retain(|runs| !is_forgiven(runs));
-        slot.failure.take_if(|_| is_new_rollout);
+        if is_new_rollout {
+            slot.failure = None;
+        }
         step.state.put_slot(slot);
     }
 }

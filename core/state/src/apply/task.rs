@@ -21,16 +21,17 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
     for change in &command.changes {
         match change {
             TaskChange::Place { task, is_held, after, instead_of, replaces_server } => {
-                match check_slot(step, &service, task, *after)
-                    .and_then(|()| place_one(step, &service, task, *is_held, *replaces_server))
-                {
+                let placed = check_slot(step, &service, task, *after)
+                    .and_then(|()| place_one(step, &service, task, *is_held, *replaces_server));
+                match placed {
                     Ok(()) => instead_of.iter().for_each(|id| stop_one(step, *id)),
                     Err(refusal) => refused.push((task.id, refusal)),
                 }
             }
             TaskChange::Release { task, endpoints } => {
-                refused
-                    .extend(release(step, &service, *task, endpoints).err().map(|refusal| (*task, refusal)));
+                if let Err(refusal) = release(step, &service, *task, endpoints) {
+                    refused.push((*task, refusal));
+                }
             }
             TaskChange::Stop(task) => stop_one(step, *task),
             TaskChange::Adopt(task) => adopt(step, &service, *task),
@@ -44,12 +45,15 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
 /// Places each task that can be placed. The reply names the others.
 pub fn place(step: &mut Step<'_>, tasks: &[NewTask]) -> Result<Reply, Refusal> {
     check_task_count(tasks.len())?;
-    let place = |new: &NewTask| {
-        let placed =
+    let mut refused = Vec::new();
+    for new in tasks {
+        let result =
             existing(step, new.service).and_then(|service| place_one(step, &service, new, false, false));
-        Some((new.id, placed.err()?))
-    };
-    Ok(Reply::Placed { refused: tasks.iter().filter_map(place).collect() })
+        if let Err(refusal) = result {
+            refused.push((new.id, refusal));
+        }
+    }
+    Ok(Reply::Placed { refused })
 }
 
 pub fn check_task_count(tasks: usize) -> Result<(), Refusal> {
@@ -59,12 +63,14 @@ pub fn check_task_count(tasks: usize) -> Result<(), Refusal> {
     }
 }
 
-/// Rejects a task if its slot has got another one since the leader looked.
+/// Rejects a task if its slot has received another task since the leader planned this one.
 fn check_slot(step: &Step<'_>, service: &Service, new: &NewTask, after: Revision) -> Result<(), Refusal> {
     let slot = step.state.slot(service.id, SlotId::new(new.slot, new.node));
-    match new.service == service.id && slot.map_or(0, |slot| slot.placed) == after {
-        true => Ok(()),
-        false => Err(Refusal::TaskOutdated(new.id)),
+    let last_placed = slot.map_or(0, |slot| slot.placed);
+    if new.service == service.id && last_placed == after {
+        Ok(())
+    } else {
+        Err(Refusal::TaskOutdated(new.id))
     }
 }
 
@@ -75,8 +81,10 @@ fn place_one(
     is_held: bool,
     replaces_server: bool,
 ) -> Result<(), Refusal> {
-    let spec = spec_for(service, new, is_held).filter(|_| !step.state.tables.tasks.contains_key(&new.id));
-    let spec = spec.ok_or(Refusal::TaskOutdated(new.id))?;
+    if step.state.tables.tasks.contains_key(&new.id) {
+        return Err(Refusal::TaskOutdated(new.id));
+    }
+    let spec = spec_for(service, new, is_held).ok_or(Refusal::TaskOutdated(new.id))?;
     check_node(step, new.node)?;
     if step.state.tables.tasks.len() >= MAX_TASKS {
         return Err(Refusal::Limit { what: "tasks".into(), limit: MAX_TASKS });
@@ -133,7 +141,8 @@ pub fn note_resources(service: &Service, task: &mut Task) {
 /// `None` if the version is gone, or the number of endpoints is wrong.
 fn spec_for<'s>(service: &'s Service, new: &NewTask, is_held: bool) -> Option<&'s ServiceSpec> {
     let spec = service.spec_of(new.version)?;
-    (new.endpoints.len() == if is_held { 0 } else { endpoints_of_task(spec) }).then_some(spec)
+    let expected_endpoints = if is_held { 0 } else { endpoints_of_task(spec) };
+    (new.endpoints.len() == expected_endpoints).then_some(spec)
 }
 
 fn check_node(step: &Step<'_>, id: NodeId) -> Result<(), Refusal> {
@@ -156,6 +165,7 @@ fn inherit_runs(step: &Step<'_>, service: &Service, task: &mut Task) -> Result<(
     runs.result.map_or(Ok(()), |_| Err(Refusal::TaskOutdated(task.id)))
 }
 
+/// Lets a held task start, and creates its endpoints.
 fn release(
     step: &mut Step<'_>,
     service: &Service,

@@ -31,11 +31,10 @@ impl State {
     /// Checks the names and published ports that the endpoints of a new task would have, as `create` does. Addresses are not checked.
     pub fn check_task_endpoints(&self, service: &Service, version: Revision) -> Result<(), Refusal> {
         let Some(spec) = service.spec_of(version) else { return Ok(()) };
-        let (id, node, endpoints) = (
-            Id::from_random([0; 16]),
-            Id::from_random([0; 16]),
-            alloc::vec![Id::from_random([0; 16]); endpoints_of_task(spec)],
-        );
+        // The task does not exist yet, so its ids are placeholders.
+        let id = Id::from_random([0; 16]);
+        let node = Id::from_random([0; 16]);
+        let endpoints = alloc::vec![Id::from_random([0; 16]); endpoints_of_task(spec)];
         let sample =
             NewTask { id, service: service.id, version, slot: 0, node, endpoints, earlier_failures: 0 };
         endpoints_for(self, service, spec, &sample).iter().try_for_each(|new| {
@@ -64,12 +63,16 @@ pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
 /// One endpoint for each network of the service, then one on `ingress` if it publishes ports there.
 fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
     let ingress = state.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
-    let networks = spec.networks.iter().map(|one| (one.network, one.aliases.as_slice(), Vec::new()));
+    let networks = spec
+        .networks
+        .iter()
+        .map(|attachment| (attachment.network, attachment.aliases.as_slice(), Vec::new()));
     // The task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too.
     let is_in_spec = |open: &&Publication| {
         spec.ports.iter().any(|port| (port.protocol, port.target) == (open.port.protocol, open.port.target))
     };
     let ports = service.ports.iter().filter(is_in_spec).map(|open| open.port).collect();
+    // Each item is a network, with the task's aliases and published ports there.
     let networks = networks.chain(ingress.map(|id| (*id, &[][..], ports)));
     let endpoint = |(id, (network, aliases, ports)): (_, (NetworkId, &[DnsName], _))| NewEndpoint {
         id,
@@ -92,9 +95,9 @@ fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &New
 /// `web-2-4tk0qf1n8p0i`. Two tasks can have the same slot for a while, so the slot alone is not enough.
 fn endpoint_name(service: &DnsName, new: &NewTask) -> DnsName {
     let id: String = new.id.as_str().chars().take(SHORT_ID).collect();
-    let end = if new.slot == 0 { format!("-{id}") } else { format!("-{}-{id}", new.slot) };
-    let begin: String = service.as_str().chars().take(MAX_NAME.saturating_sub(end.len())).collect();
-    format!("{begin}{end}").parse().unwrap_or_else(|_| service.clone())
+    let suffix = if new.slot == 0 { format!("-{id}") } else { format!("-{}-{id}", new.slot) };
+    let prefix: String = service.as_str().chars().take(MAX_NAME.saturating_sub(suffix.len())).collect();
+    format!("{prefix}{suffix}").parse().unwrap_or_else(|_| service.clone())
 }
 
 /// The service's name and its aliases, then for each of them the name that always resolves to the tasks. `task_names` relies on this order.
@@ -105,9 +108,9 @@ fn names_of_task(service: &DnsName, aliases: &[DnsName]) -> Vec<DnsName> {
             names.push(name.clone());
         }
     }
-    let of_tasks = |name: &DnsName| format!("{}{name}", TASKS_PREFIX).parse::<Alias>().ok();
-    let more: Vec<DnsName> = names.iter().filter_map(of_tasks).map(|alias| alias.0).collect();
-    names.extend(more);
+    let with_tasks_prefix = |name: &DnsName| format!("{}{name}", TASKS_PREFIX).parse::<Alias>().ok();
+    let tasks_names: Vec<DnsName> = names.iter().filter_map(with_tasks_prefix).map(|alias| alias.0).collect();
+    names.extend(tasks_names);
     names
 }
 

@@ -16,7 +16,7 @@ pub fn set(
     existing: Arc<Endpoint>,
     since: u64,
 ) -> Result<Reply, Refusal> {
-    // Containers only receive connections on `ingress`, and there a shared name would let two services share a port.
+    // Endpoints on `ingress` get no container names: they need none, and a shared name there would let two services share a port.
     let is_enabled = step.state.feature_level() >= DISCOVERY_LEVEL
         && !step.state.indices.predefined.contains(&existing.network);
     if !is_enabled {
@@ -35,14 +35,14 @@ pub fn set(
 }
 
 /// The aliases from the endpoint's service, followed by the container's names. The service's aliases end at the last `tasks.` name.
-fn aliases_with<'n>(endpoint: &Endpoint, of_container: impl Iterator<Item = &'n DnsName>) -> Vec<DnsName> {
+fn aliases_with<'n>(endpoint: &Endpoint, container_names: impl Iterator<Item = &'n DnsName>) -> Vec<DnsName> {
     let is_tasks_name = |name: &DnsName| {
         let rest = name.as_str().strip_prefix(TASKS_PREFIX);
         rest.is_some_and(|rest| endpoint.aliases.iter().any(|alias| alias.as_str() == rest))
     };
-    let of_service = endpoint.aliases.iter().rposition(is_tasks_name).map_or(0, |last| last + 1);
-    let mut aliases: Vec<DnsName> = endpoint.aliases.iter().take(of_service).cloned().collect();
-    for name in of_container {
+    let service_alias_count = endpoint.aliases.iter().rposition(is_tasks_name).map_or(0, |last| last + 1);
+    let mut aliases: Vec<DnsName> = endpoint.aliases.iter().take(service_alias_count).cloned().collect();
+    for name in container_names {
         if *name != endpoint.name && !aliases.contains(name) {
             aliases.push(name.clone());
         }

@@ -20,13 +20,15 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
             size::check_text("the last attempt", text, MAX_MESSAGE_BYTES)?;
         }
     }
-    let is_open = |state: &State, id| {
+    let is_unfinished_on_node = |state: &State, id| {
         state.task(id).is_some_and(|task| task.node == report.node && !task.status.state.is_final())
     };
-    let has_any_ended =
-        report.tasks.iter().any(|(id, status)| status.state.is_final() && is_open(step.state, id));
+    let has_any_ended = report
+        .tasks
+        .iter()
+        .any(|(id, status)| status.state.is_final() && is_unfinished_on_node(step.state, id));
     for (id, status) in &report.tasks {
-        if is_open(step.state, id) {
+        if is_unfinished_on_node(step.state, id) {
             record_status(step, *id, status);
         }
     }
@@ -70,8 +72,8 @@ fn keep_failed_attempt(step: &Step<'_>, task: &mut Task) {
     let Some(failure) = end.failure else { return };
     let exit_code = task.status.exit_code.filter(|_| failure.is_exit());
     task.failed_attempts.push(FailedAttempt { end, exit_code, ended_ms: step.wall_ms });
-    let surplus =
-        task.failed_attempts.len().saturating_sub(history_limit(step.state).min(MAX_FAILED_ATTEMPTS));
+    let limit = history_limit(step.state).min(MAX_FAILED_ATTEMPTS);
+    let surplus = task.failed_attempts.len().saturating_sub(limit);
     task.failed_attempts.drain(..surplus);
 }
 

@@ -12,7 +12,7 @@ impl State {
         let checked = match command {
             Command::CreateCluster(create) => check_admission(&create.first),
             Command::AdmitNode(admit) => check_admission(admit),
-            Command::AdmitByToken(asked) => check_admission(&asked.admit),
+            Command::AdmitByToken(by_token) => check_admission(&by_token.admit),
             Command::RegisterNode(register) => self.check_registration(register),
             Command::CreateNetwork(create) => {
                 return create.spec.check_text().map_err(|e| Refusal::Invalid(e.to_string()));

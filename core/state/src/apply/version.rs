@@ -28,13 +28,13 @@ pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refu
                 roll_back(step, &before, target, "manually requested rollback", RolloutCause::Requested)?;
             capacity::check_replicas(step.state, &service.spec, Some(&before))?;
             let undone = Some(as_earlier(&before));
-            let service = match step.state.has_slots() {
-                // An automatic rollback must never return to a version that has not run well.
-                true if !before.is_good => {
-                    Service { last_changed: undone, previous: before.previous.clone(), ..service }
-                }
-                true => Service { last_changed: undone.clone(), previous: undone, ..service },
-                false => Service { previous: undone, ..service },
+            let service = if !step.state.has_slots() {
+                Service { previous: undone, ..service }
+            } else if before.is_good {
+                Service { last_changed: undone.clone(), previous: undone, ..service }
+            } else {
+                // An automatic rollback must never return to a version that was not stable.
+                Service { last_changed: undone, previous: before.previous.clone(), ..service }
             };
             put(step, &before, service);
         }
@@ -93,14 +93,16 @@ fn with_spec(
     if spec == before.spec {
         return Ok(service);
     }
-    let is_same = |(version, known): &(Revision, &Arc<ServiceSpec>)| {
+    let has_same_container = |(version, known): &(Revision, &Arc<ServiceSpec>)| {
         (same_container.contains(version)
             || (&known.template, &known.labels) == (&spec.template, &spec.labels))
             && known.has_same_attachments(&spec)
     };
-    let container = before.versions().find(is_same).map(|(version, _)| before.container_of(version));
+    let container =
+        before.versions().find(has_same_container).map(|(version, _)| before.container_of(version));
+    let has_new_version = choose_version(step, &mut service, &spec, container);
     // Jobs have no rollout: all their slots run the new version at once.
-    if choose_version(step, &mut service, &spec, container) && !spec.mode.is_job() {
+    if has_new_version && !spec.mode.is_job() {
         service.update = rollout();
     }
     // After several bad versions, a rollback still finds the last stable one.
@@ -112,9 +114,9 @@ fn with_spec(
     Ok(service)
 }
 
-/// Gives the service the version for this spec, and returns true if that is not the current one. `container` is set if the service
-/// knows the spec's container. If live tasks of an earlier version match the spec, that version's number is used again, so that they
-/// keep running.
+/// Gives the service the version for this spec, and returns true if that is not the current one. `container` is set if a known
+/// version has the same container as the spec. If live tasks of an earlier version match the spec, that version's number is used
+/// again, so that they keep running.
 fn choose_version(
     step: &Step<'_>,
     service: &mut Service,
@@ -131,11 +133,14 @@ fn choose_version(
     if matches(service.version, &service.spec) {
         return false;
     }
-    let runs =
+    let has_live_task =
         |version| step.state.tasks_of(&service.id).any(|task| task.is_live() && task.version == version);
-    let same =
-        service.earlier.iter().rev().find(|(version, known)| matches(**version, known) && runs(**version));
-    let version = same.map_or(step.index, |(version, _)| *version);
+    let reusable = service
+        .earlier
+        .iter()
+        .rev()
+        .find(|(version, known)| matches(**version, known) && has_live_task(**version));
+    let version = reusable.map_or(step.index, |(version, _)| *version);
     service.earlier.insert(service.version, Arc::clone(&service.spec));
     service.earlier.remove(&version);
     (service.version, service.is_good) = (version, false);
@@ -146,7 +151,8 @@ fn choose_version(
 }
 
 fn new_rollout(step: &Step<'_>, phase: UpdatePhase, message: &str, cause: RolloutCause) -> ServiceUpdate {
-    let (cause, started) = step.state.has_slots().then_some((cause, step.index)).unzip();
+    let cause = step.state.has_slots().then_some(cause);
+    let started = step.state.has_slots().then_some(step.index);
     ServiceUpdate { phase, message: message.into(), started_ms: step.wall_ms, ended_ms: None, cause, started }
 }
 
@@ -175,8 +181,12 @@ pub fn roll_back(
 pub fn put(step: &mut Step<'_>, before: &Service, service: Service) {
     let id = service.id;
     // Tasks that stay get the parts of the spec that do not reach their container, such as the restart policy.
-    let assigned = |spec: &ServiceSpec| (Arc::clone(&spec.template), spec.labels.clone(), spec.login.clone());
-    if before.spec_of(service.version).is_some_and(|known| assigned(known) != assigned(&service.spec)) {
+    let assigned_parts =
+        |spec: &ServiceSpec| (Arc::clone(&spec.template), spec.labels.clone(), spec.login.clone());
+    if before
+        .spec_of(service.version)
+        .is_some_and(|known| assigned_parts(known) != assigned_parts(&service.spec))
+    {
         let tasks = step.state.tasks_of(&id).filter(|task| task.version == service.version);
         step.events.extend(tasks.map(|task| Event::TaskChanged { task: task.id, node: task.node }));
     }

@@ -12,34 +12,34 @@ use swarm_model::{DnsName, Endpoint, VirtualAddress};
 
 impl Placement<'_> {
     /// The virtual IPs for these aliases. An alias that has endpoints keeps its address. Any other alias gets the first of
-    /// these that is free: its address in `had`, the address that it has kept without endpoints, the next free address.
+    /// these that is free: its address in `previous`, the address that it has kept without endpoints, the next free address.
     /// `own_addresses` holds the endpoint's own addresses, `found` collects those newly allocated.
     pub fn virtuals(
         &self,
         aliases: &[DnsName],
-        had: &[VirtualAddress],
+        previous: &[VirtualAddress],
         own_addresses: &[ipnet::IpNet],
         found: &mut Vec<FreeAddress>,
     ) -> Result<Vec<VirtualAddress>, Refusal> {
         let mut virtuals: Vec<VirtualAddress> = Vec::new();
         for alias in aliases.iter().filter(|alias| self.gives_virtual_address(alias)) {
-            if virtuals.iter().any(|one| one.alias == *alias) {
+            if virtuals.iter().any(|vip| vip.alias == *alias) {
                 continue;
             }
             let taken = |ip: IpAddr| {
-                own_addresses.iter().any(|net| net.addr() == ip) || virtuals.iter().any(|one| one.ip == ip)
+                own_addresses.iter().any(|net| net.addr() == ip) || virtuals.iter().any(|vip| vip.ip == ip)
             };
             let kept = || self.kept_address(alias).filter(|ip| !taken((*ip).into()));
-            let had = || {
-                let had = had.iter().find(|one| one.alias == *alias).map(|one| one.ip);
-                had.filter(|ip| !taken((*ip).into()) && self.check_requested((*ip).into()).is_ok())
+            let restored = || {
+                let ip = previous.iter().find(|vip| vip.alias == *alias).map(|vip| vip.ip);
+                ip.filter(|ip| !taken((*ip).into()) && self.check_requested((*ip).into()).is_ok())
             };
-            let ip = match self.existing_address(alias).or_else(had).or_else(kept) {
+            let ip = match self.existing_address(alias).or_else(restored).or_else(kept) {
                 Some(ip) => ip,
                 None => {
-                    let taken = |ip: IpAddr| taken(ip) || self.is_kept_for(aliases, ip);
+                    let is_unavailable = |ip: IpAddr| taken(ip) || self.is_kept_for(aliases, ip);
                     let (ipv4, with_mac) = (true, false);
-                    let next = self.next_free_except(ipv4, with_mac, &taken)?;
+                    let next = self.next_free_except(ipv4, with_mac, &is_unavailable)?;
                     let IpAddr::V4(ip) = next.address.addr() else { continue };
                     found.push(next);
                     ip
@@ -56,15 +56,15 @@ impl Placement<'_> {
         leases.kept.address_of(alias).filter(|ip| self.holder((*ip).into()).is_none())
     }
 
-    /// True for the addresses that these aliases have kept. They must not be taken back for the endpoint that brings the aliases back.
+    /// True for the addresses that these aliases have kept. An endpoint with these aliases must not reclaim them for another use.
     pub fn is_kept_for(&self, aliases: &[DnsName], ip: IpAddr) -> bool {
         aliases.iter().any(|alias| self.kept_address(alias).is_some_and(|kept| kept == ip))
     }
 
     fn existing_address(&self, alias: &DnsName) -> Option<Ipv4Addr> {
         let placed = self.step.state.indices.virtuals.get(&(self.network.id, alias.clone()));
-        let of =
-            |endpoint: &Endpoint| endpoint.virtuals.iter().find(|one| one.alias == *alias).map(|one| one.ip);
-        placed.map(|held| held.ip).or_else(|| self.planned().find_map(of))
+        let address_in =
+            |endpoint: &Endpoint| endpoint.virtuals.iter().find(|vip| vip.alias == *alias).map(|vip| vip.ip);
+        placed.map(|held| held.ip).or_else(|| self.planned().find_map(address_in))
     }
 }

@@ -61,13 +61,14 @@ fn record(step: &Step<'_>, task: &Task, name: &str, has_data: bool) -> Volume {
     }
 }
 
-/// True if the slot gets a record of its own. A job only visits the volume of another service, and follows it when it moves.
+/// True if the slot gets a record of its own. A job only borrows the volume of another service, and follows it when it moves.
 fn keeps_record(step: &Step<'_>, service: &Service, task: &Task, name: &str) -> bool {
     let home = step.state.volume_for(service, task.slot, name);
-    let visits = service.spec.mode.is_job() && home.is_some_and(|home| home.service != service.spec.name);
+    let is_borrowed =
+        service.spec.mode.is_job() && home.is_some_and(|home| home.service != service.spec.name);
     let has_room =
         step.state.room_for_volumes() > 0 || step.state.tables.volumes.contains_key(&key(task, name));
-    task.slot > 0 && !visits && has_room
+    task.slot > 0 && !is_borrowed && has_room
 }
 
 /// Reserves the node of a new task for its volumes, so that other tasks with these volumes join it there.

@@ -1,4 +1,4 @@
-//! The commands of secrets and configs. The rules are in `apply/file.rs`.
+//! The commands of secrets and configs. The rules are in `apply/secrets_and_configs.rs`.
 
 use alloc::string::String;
 use alloc::sync::Arc;

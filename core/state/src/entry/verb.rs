@@ -1,4 +1,4 @@
-//! The name of each command, and the feature level from which on it can be proposed.
+//! The name of each command, and the feature level that is required to propose it.
 
 use super::services::{ServiceChange, Verdict};
 use super::{Command, NewEndpoint};

@@ -69,10 +69,10 @@ pub fn participant<'a>(
     has_unique_name: bool,
     presence: &impl Fn(u64) -> Presence,
 ) -> Option<Participant<'a>> {
-    let able = node.status.state == NodeState::Ready && node.features >= level;
+    let can_be_promoted = node.status.state == NodeState::Ready && node.features >= level;
     let kind = match &node.manager {
         Some(manager) if node.votes() => ParticipantKind::Voter { presence: presence(manager.raft_id) },
-        None if node.role == Role::Worker && able => ParticipantKind::Candidate,
+        None if node.role == Role::Worker && can_be_promoted => ParticipantKind::Candidate,
         _ => return None,
     };
     let zone = node.labels.get(ZONE_LABEL).filter(|zone| !zone.is_empty());
@@ -82,8 +82,8 @@ pub fn participant<'a>(
 }
 
 /// Compares host names so that n2 comes before n10.
-pub fn compare_hosts(one: &str, other: &str) -> Ordering {
-    (one.len(), one).cmp(&(other.len(), other))
+pub fn compare_hosts(name: &str, other: &str) -> Ordering {
+    (name.len(), name).cmp(&(other.len(), other))
 }
 
 /// Hosts that may fail together. `Berlin` and `berlin` are one zone.
@@ -97,10 +97,10 @@ pub enum FailureDomain<'a> {
 impl Ord for FailureDomain<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
-            (Self::Zone(one), Self::Zone(other)) => compare_texts(one, other),
+            (Self::Zone(name), Self::Zone(other)) => compare_texts(name, other),
             (Self::Zone(_), Self::Alone(_)) => Ordering::Less,
             (Self::Alone(_), Self::Zone(_)) => Ordering::Greater,
-            (Self::Alone(one), Self::Alone(other)) => one.cmp(other),
+            (Self::Alone(name), Self::Alone(other)) => name.cmp(other),
         }
     }
 }

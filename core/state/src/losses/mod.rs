@@ -74,11 +74,11 @@ impl State {
     /// `presence` gets a manager's Raft id and returns whether that manager can be reached.
     pub fn losses(&self, presence: impl Fn(u64) -> Presence) -> Losses {
         let level = self.feature_level();
-        let mut named: BTreeMap<&str, usize> = BTreeMap::new();
-        self.nodes().for_each(|node| *named.entry(&node.hostname).or_default() += 1);
-        let has_unique_name = |node: &Node| named.get(node.hostname.as_str()) == Some(&1);
-        let participant = |node| participant(node, level, has_unique_name(node), &presence);
-        let participants: Vec<Participant<'_>> = self.nodes().filter_map(participant).collect();
+        let mut nodes_per_hostname: BTreeMap<&str, usize> = BTreeMap::new();
+        self.nodes().for_each(|node| *nodes_per_hostname.entry(&node.hostname).or_default() += 1);
+        let has_unique_name = |node: &Node| nodes_per_hostname.get(node.hostname.as_str()) == Some(&1);
+        let to_participant = |node| participant(node, level, has_unique_name(node), &presence);
+        let participants: Vec<Participant<'_>> = self.nodes().filter_map(to_participant).collect();
         find_losses(&participants)
     }
 }

@@ -37,14 +37,19 @@ pub fn propose_promotion(
     let (odd, even): (Vec<usize>, Vec<usize>) =
         (1..=RECOMMENDED_MAX_MANAGERS - voters).partition(|more| (voters + more) % 2 == 1);
     // Promotions that lead to an even number of managers are tried last, and only to relieve a crowded zone.
-    let numbers = odd.into_iter().chain(even.into_iter().filter(|_| has_crowded_zone));
-    // A domain may have only as many managers as the cluster can lose.
-    let placed = |more| promote(domains, more, (voters + more) - majority(voters + more));
-    let found =
-        numbers.into_iter().find_map(placed).map(|workers| Promotion { workers, spreads_zones: true });
-    // If no choice spreads the managers well, one promotion in any domain at least makes their number odd.
-    let any = || promote(domains, 1, voters + 1).map(|workers| Promotion { workers, spreads_zones: false });
-    found.or_else(|| is_even.then(any).flatten())
+    let counts = odd.into_iter().chain(even.into_iter().filter(|_| has_crowded_zone));
+    for more in counts {
+        // A domain may have only as many managers as the cluster can lose.
+        let max_managers = (voters + more) - majority(voters + more);
+        if let Some(workers) = promote(domains, more, max_managers) {
+            return Some(Promotion { workers, spreads_zones: true });
+        }
+    }
+    if !is_even {
+        return None;
+    }
+    // No choice spreads the managers well, but one promotion in any domain at least makes their number odd.
+    promote(domains, 1, voters + 1).map(|workers| Promotion { workers, spreads_zones: false })
 }
 
 /// Chooses `more` workers, always from the domain with the fewest voters, with at most `max_managers` voters in each.

@@ -60,10 +60,12 @@ fn fill_domains(domains: &FailureDomains<'_>, target: usize) -> Option<Replaceme
         emptiest.promoted += 1;
         count += 1;
     }
-    let named = |hosts: &[&str]| hosts.iter().map(|host| String::from(*host)).collect::<Vec<_>>();
-    let promote =
-        plans.iter().flat_map(|plan| named(plan.members.candidates.get(..plan.promoted).unwrap_or_default()));
-    let demote =
-        plans.iter().flat_map(|plan| named(plan.members.managers.get(plan.staying..).unwrap_or_default()));
+    let to_strings = |hosts: &[&str]| hosts.iter().map(|host| String::from(*host)).collect::<Vec<_>>();
+    let promote = plans
+        .iter()
+        .flat_map(|plan| to_strings(plan.members.candidates.get(..plan.promoted).unwrap_or_default()));
+    let demote = plans
+        .iter()
+        .flat_map(|plan| to_strings(plan.members.managers.get(plan.staying..).unwrap_or_default()));
     Some(Replacement { promote: promote.collect(), demote: demote.collect() })
 }

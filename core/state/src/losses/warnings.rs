@@ -23,8 +23,8 @@ impl Losses {
         warnings.extend(self.manager_count());
         warnings.extend(self.zone_distribution());
         if !self.without_zone.is_empty() {
-            let (verb, hosts) =
-                (if self.without_zone.len() == 1 { "has" } else { "have" }, self.without_zone.join(", "));
+            let verb = if self.without_zone.len() == 1 { "has" } else { "have" };
+            let hosts = self.without_zone.join(", ");
             warnings.push(format!(
                 "{hosts} {verb} no zone label, so the effect of losing a zone is unknown; add one with `swarmctl node update \
                  --label-add zone=NAME NODE`"
@@ -39,13 +39,13 @@ impl Losses {
             1 => "does",
             _ => "do",
         };
-        let who = self.count_of_voters(&self.unreachable);
+        let subject = self.count_of_voters(&self.unreachable);
         let advice = match self.unreachable.iter().all(|host| self.wrong_address.contains(host)) {
             true => "",
             false => "; start them again",
         };
         Some(format!(
-            "{who} {verb} not respond ({}): {}{advice}",
+            "{subject} {verb} not respond ({}): {}{advice}",
             self.unreachable.join(", "),
             self.tolerated_losses()
         ))
@@ -54,13 +54,13 @@ impl Losses {
     /// A manager keeps an address that an operator gave until the operator gives another one, even if the host no longer has that
     /// address.
     fn wrong_addresses(&self) -> Option<String> {
-        let (verb, their) = match self.wrong_address.len() {
+        let (verb, addresses) = match self.wrong_address.len() {
             0 => return None,
             1 => ("runs", "the address it advertises"),
             _ => ("run", "the addresses they advertise"),
         };
         Some(format!(
-            "{} {verb}, but the other managers get no response at {their}; if the host's address has changed, run \
+            "{} {verb}, but the other managers get no response at {addresses}; if the host's address has changed, run \
              `swarmctl rejoin --advertise-addr NEW_ADDRESS OTHER_MANAGER` there",
             self.wrong_address.join(", ")
         ))
@@ -68,15 +68,15 @@ impl Losses {
 
     /// A manager with a full disk responds but cannot store changes, so it does not help to reach a decision.
     fn full_disks(&self) -> Option<String> {
-        let (has, place) = match self.disk_full.len() {
+        let (has, location) = match self.disk_full.len() {
             0 => return None,
             1 => ("has", "there"),
             _ => ("have", "on each of them"),
         };
-        let who = self.count_of_voters(&self.disk_full);
+        let subject = self.count_of_voters(&self.disk_full);
         Some(format!(
-            "{who} {has} no space left on the disk that holds the Raft log ({}) and cannot store changes: {}; free some \
-             space {place}",
+            "{subject} {has} no space left on the disk that holds the Raft log ({}) and cannot store changes: {}; free some \
+             space {location}",
             self.disk_full.join(", "),
             self.tolerated_losses()
         ))
@@ -88,9 +88,9 @@ impl Losses {
             1 => "has an unresponsive disk",
             _ => "have unresponsive disks",
         };
-        let who = self.count_of_voters(&self.disk_hangs);
+        let subject = self.count_of_voters(&self.disk_hangs);
         Some(format!(
-            "{who} {has} ({}) and cannot store changes: {}; see `dmesg` there",
+            "{subject} {has} ({}) and cannot store changes: {}; see `dmesg` there",
             self.disk_hangs.join(", "),
             self.tolerated_losses()
         ))
@@ -103,9 +103,9 @@ impl Losses {
             1 => "has",
             _ => "have",
         };
-        let who = self.count_of_voters(&self.outdated);
+        let subject = self.count_of_voters(&self.outdated);
         Some(format!(
-            "{who} {has} been restored to an earlier state ({}) and cannot vote until the others have a quorum \
+            "{subject} {has} been restored to an earlier state ({}) and cannot vote until the others have a quorum \
              without it: {}",
             self.outdated.join(", "),
             self.tolerated_losses()
@@ -141,11 +141,11 @@ impl Losses {
             0 | 1 => return None,
             2 => "2 managers tolerate no failure, just like a single manager".to_string(),
             _ if voters > RECOMMENDED_MAX_MANAGERS => {
-                let (needed, most) = (majority(voters), RECOMMENDED_MAX_MANAGERS);
+                let (needed, max) = (majority(voters), RECOMMENDED_MAX_MANAGERS);
                 return Some(format!(
-                    "{voters} managers are more than needed: each change waits for {needed} of them, and {most} already \
+                    "{voters} managers are more than needed: each change waits for {needed} of them, and {max} already \
                      tolerate the loss of {}; demote some with `swarmctl node demote`",
-                    most - majority(most)
+                    max - majority(max)
                 ));
             }
             _ if voters.is_multiple_of(2) => {
@@ -180,9 +180,11 @@ impl Losses {
         };
         let advice = match self.promotion.as_ref().filter(|promotion| promotion.spreads_zones) {
             Some(promotion) => promotion_advice(promotion),
-            None if self.replacement.is_some() => self.replacement.as_ref().map(replacement_advice).unwrap_or_default(),
-            None => "promoting the existing workers does not help; join nodes in other zones with `--label zone=NAME`"
-                .to_string(),
+            None => match &self.replacement {
+                Some(replacement) => replacement_advice(replacement),
+                None => "promoting the existing workers does not help; join nodes in other zones with `--label zone=NAME`"
+                    .to_string(),
+            },
         };
         Some(format!("{text}; {advice}"))
     }

@@ -77,24 +77,35 @@ pub fn find_address(
     taken: &dyn Fn(IpAddr) -> bool,
 ) -> Result<FreeAddress, NoFreeAddress> {
     let is_spared = |ip| leases.kept.contains(ip) || leases.retired.contains(ip);
-    find_unused_address(network, leases, ipv4, now_ms, &|ip| is_spared(ip) || taken(ip)).or_else(
-        |mut full| {
-            let retired = leases.retired.by_expiry().map(|(_, ip)| ip);
-            let retired = retired.filter(|ip| !leases.resting.is_resting((*ip).into(), now_ms));
-            let unused = retired.chain(leases.kept.unused(now_ms)).filter(|ip| ipv4 && !taken((*ip).into()));
-            let in_subnet = |ip: IpAddr| {
-                let (number, subnet) =
-                    network.subnets.iter().enumerate().find(|(_, subnet)| subnet.cidr.contains(&ip))?;
-                let address = IpNet::new(ip, subnet.cidr.prefix_len()).ok()?;
-                Some(FreeAddress { address, subnet: number })
-            };
-            unused.map(IpAddr::V4).find_map(in_subnet).ok_or_else(|| {
-                let resting = leases.kept.resting(now_ms).filter(|(ip, _)| ipv4 && !taken((*ip).into()));
-                resting.for_each(|(_, until_ms)| full.add_one(until_ms));
-                full
-            })
-        },
-    )
+    let mut full = match find_unused_address(network, leases, ipv4, now_ms, &|ip| is_spared(ip) || taken(ip))
+    {
+        Ok(found) => return Ok(found),
+        Err(full) => full,
+    };
+    // Retired and kept addresses are always IPv4.
+    if !ipv4 {
+        return Err(full);
+    }
+    let retired = leases.retired.by_expiry().map(|(_, ip)| ip);
+    let rested = retired.filter(|ip| !leases.resting.is_resting((*ip).into(), now_ms));
+    let reclaimable = rested.chain(leases.kept.unused(now_ms)).map(IpAddr::V4);
+    if let Some(found) = reclaimable.filter(|ip| !taken(*ip)).find_map(|ip| with_subnet(network, ip)) {
+        return Ok(found);
+    }
+    for (ip, until_ms) in leases.kept.resting(now_ms) {
+        if !taken(ip.into()) {
+            full.add_one(until_ms);
+        }
+    }
+    Err(full)
+}
+
+/// `None` if the address is in no subnet of the network.
+fn with_subnet(network: &Network, ip: IpAddr) -> Option<FreeAddress> {
+    let (number, subnet) =
+        network.subnets.iter().enumerate().find(|(_, subnet)| subnet.cidr.contains(&ip))?;
+    let address = IpNet::new(ip, subnet.cidr.prefix_len()).ok()?;
+    Some(FreeAddress { address, subnet: number })
 }
 
 /// Uses the first subnet with a free address, and starts after the address that was allocated last there.

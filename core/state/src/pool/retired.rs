@@ -34,7 +34,10 @@ impl RetiredAddresses {
         self.remove(retirement.ip);
         self.by_expiry.insert((retirement.until_ms, retirement.ip));
         self.by_ip.insert(retirement.ip, retirement);
-        let (_, surplus) = self.by_expiry().next().filter(|_| self.by_ip.len() > MAX_RETIRED_ADDRESSES)?;
+        if self.by_ip.len() <= MAX_RETIRED_ADDRESSES {
+            return None;
+        }
+        let (_, surplus) = self.by_expiry().next()?;
         self.remove(surplus);
         Some(surplus)
     }
@@ -57,7 +60,7 @@ impl RetiredAddresses {
         self.by_ip.values()
     }
 
-    /// Each address after its expiry, the earliest first.
+    /// Pairs of expiry time and address, the earliest first.
     pub fn by_expiry(&self) -> impl Iterator<Item = (u64, Ipv4Addr)> + '_ {
         self.by_expiry.iter().copied()
     }

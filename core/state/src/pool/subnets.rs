@@ -38,7 +38,7 @@ impl Blocks {
     }
 
     /// The first block after `net`, which overlaps block `number`.
-    fn block_behind(&self, net: &IpNet, number: u64) -> u64 {
+    fn block_after(&self, net: &IpNet, number: u64) -> u64 {
         let (pool_start, _) = bounds(&self.pool);
         let (_, net_end) = bounds(net);
         let end_offset = net_end.saturating_sub(pool_start);
@@ -52,7 +52,7 @@ impl Blocks {
             let block = self.block(number)?;
             match obstacles.find_overlap(&block) {
                 None => return Some((number, block)),
-                Some(obstacle) => number = self.block_behind(&obstacle, number),
+                Some(obstacle) => number = self.block_after(&obstacle, number),
             }
         }
         None
@@ -64,6 +64,7 @@ struct Obstacles<'a> {
     indices: &'a Indices,
     chosen: &'a [IpNet],
     avoid: &'a [IpNet],
+    /// Set once a block was skipped only because of a route in `avoid`.
     hit_route: bool,
 }
 
@@ -71,12 +72,13 @@ impl Obstacles<'_> {
     fn find_overlap(&mut self, block: &IpNet) -> Option<IpNet> {
         let used = self.indices.overlapping(block).map(|(net, _)| net);
         let used = used.or_else(|| self.chosen.iter().find(|net| overlaps(net, block)).copied());
-        used.or_else(|| {
-            // A default route does not mean that addresses are in use.
-            let route = self.avoid.iter().find(|net| net.prefix_len() > 0 && overlaps(net, block)).copied();
-            self.hit_route |= route.is_some();
-            route
-        })
+        if used.is_some() {
+            return used;
+        }
+        // A default route does not mean that addresses are in use.
+        let route = self.avoid.iter().find(|net| net.prefix_len() > 0 && overlaps(net, block)).copied();
+        self.hit_route |= route.is_some();
+        route
     }
 }
 

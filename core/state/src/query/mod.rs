@@ -102,12 +102,12 @@ impl State {
     }
 
     pub fn endpoint(&self, id: &EndpointId) -> Option<&Endpoint> {
-        self.tables.endpoints.get(id).map(|placed| &*placed.endpoint)
+        self.tables.endpoints.get(id).map(|row| &*row.endpoint)
     }
 
     /// Sorted by id.
     pub fn endpoints(&self) -> impl ExactSizeIterator<Item = &Endpoint> {
-        self.tables.endpoints.values().map(|placed| &*placed.endpoint)
+        self.tables.endpoints.values().map(|row| &*row.endpoint)
     }
 
     /// The endpoints on one network, sorted by node.
@@ -139,9 +139,11 @@ impl State {
         held: &BTreeSet<EndpointId>,
         existed_at: Revision,
     ) -> Vec<EndpointId> {
-        let old = |id: &EndpointId| self.tables.endpoints.get(id).is_some_and(|p| p.revision <= existed_at);
-        let of_task = |id: &EndpointId| self.endpoint(id).is_some_and(|one| self.task_with(one).is_some());
-        let released = |id: &EndpointId| !held.contains(id) && old(id) && !of_task(id);
+        let is_old =
+            |id: &EndpointId| self.tables.endpoints.get(id).is_some_and(|p| p.revision <= existed_at);
+        let is_of_task =
+            |id: &EndpointId| self.endpoint(id).is_some_and(|endpoint| self.task_with(endpoint).is_some());
+        let released = |id: &EndpointId| !held.contains(id) && is_old(id) && !is_of_task(id);
         self.endpoint_ids_of_node(node).into_iter().filter(released).collect()
     }
 
@@ -293,7 +295,7 @@ pub(crate) fn with_id_prefix<'a, 'p, K, T>(
     prefix: &'p str,
 ) -> impl Iterator<Item = &'a T> + use<'a, 'p, K, T> {
     // Ids have 25 characters, so the prefix padded with zeros is the lowest id that can match.
-    let least = if prefix.is_empty() { None } else { Id::from_str(&format!("{prefix:0<25}")).ok() };
-    let rows = least.into_iter().flat_map(|least| table.range(least..));
+    let lowest = if prefix.is_empty() { None } else { Id::from_str(&format!("{prefix:0<25}")).ok() };
+    let rows = lowest.into_iter().flat_map(|lowest| table.range(lowest..));
     rows.take_while(move |(id, _)| id.as_str().starts_with(prefix)).map(|(_, row)| &**row)
 }

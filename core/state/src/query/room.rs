@@ -24,23 +24,33 @@ impl State {
         let mut found: BTreeSet<IpAddr> = kept.map(|address| address.addr()).collect();
         let has_family =
             |ipv4: &bool| network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == *ipv4);
-        [true, false].into_iter().filter(has_family).all(|ipv4| {
-            (0..tasks + if ipv4 { new_virtual_ips } else { 0 }).all(|_| {
+        for ipv4 in [true, false].into_iter().filter(has_family) {
+            // Virtual IPs are always IPv4.
+            let needed = if ipv4 { tasks + new_virtual_ips } else { tasks };
+            for _ in 0..needed {
                 let is_taken = |ip| {
                     found.contains(&ip)
                         || self.indices.holder(id, ip).is_some()
                         || self.indices.macs.contains_key(&(id, mac_for_ip(ip)))
                 };
-                find_address(network, leases, ipv4, u64::MAX, &is_taken)
-                    .is_ok_and(|free| found.insert(free.address.addr()))
-            })
-        })
+                // At `u64::MAX`, no address is resting anymore.
+                let Ok(free) = find_address(network, leases, ipv4, u64::MAX, &is_taken) else { return false };
+                if !found.insert(free.address.addr()) {
+                    return false;
+                }
+            }
+        }
+        true
     }
 
     /// The networks on which a task of this spec has endpoints.
     pub fn networks_of_task<'s>(&'s self, spec: &'s ServiceSpec) -> impl Iterator<Item = &'s Network> {
         let ingress = self.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
-        spec.networks.iter().map(|one| &one.network).chain(ingress).filter_map(|id| self.network(id))
+        spec.networks
+            .iter()
+            .map(|attachment| &attachment.network)
+            .chain(ingress)
+            .filter_map(|id| self.network(id))
     }
 
     /// How many more endpoints fit on a network of one node.

@@ -70,7 +70,7 @@ impl State {
         let has_file = |used: &SecretOrConfigRef| {
             self.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some())
         };
-        spec.networks.iter().all(|one| self.open_network(&one.network).is_some())
+        spec.networks.iter().all(|attachment| self.open_network(&attachment.network).is_some())
             && spec.files.iter().all(has_file)
     }
 
@@ -117,20 +117,22 @@ impl State {
         self.service(&task.service).map_or(0, |service| service.update_rules().monitor_ms)
     }
 
-    /// True if another task can answer in place of this one.
+    /// True if another task can serve in place of this one.
     pub(crate) fn has_successor(&self, task: &Task) -> bool {
-        let answers = |other: &Task| {
+        let can_serve = |other: &Task| {
             let node = self.node(&other.node);
             let runs = other.is_live() && other.status.state == TaskState::Running;
             runs && other.id != task.id && node.is_some_and(|node| node.status.state == NodeState::Ready)
         };
-        self.service(&task.service).is_some() && self.tasks_of(&task.service).any(answers)
+        self.service(&task.service).is_some() && self.tasks_of(&task.service).any(can_serve)
     }
 
     /// The services that are attached to a network.
     pub fn services_on(&self, network: &NetworkId) -> impl Iterator<Item = &Service> {
         let network = *network;
-        self.services().filter(move |service| service.spec.networks.iter().any(|one| one.network == network))
+        self.services().filter(move |service| {
+            service.spec.networks.iter().any(|attachment| attachment.network == network)
+        })
     }
 
     /// The service that publishes this port on every node.
@@ -154,7 +156,7 @@ impl State {
         IpNet::new(ip, subnet.prefix_len()).ok()
     }
 
-    /// True if the endpoint is left over: its task has to stop, and its node is down and cannot say that it has.
+    /// True if the endpoint is left over: its task has to stop, and its node is down and cannot report the exit.
     pub(crate) fn is_left_over(&self, endpoint: &Endpoint) -> bool {
         let is_down = |node: &NodeId| self.node(node).is_none_or(|node| node.status.state == NodeState::Down);
         self.task_with(endpoint).is_some_and(|task| !task.wanted) && is_down(&endpoint.node)

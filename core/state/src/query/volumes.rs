@@ -33,6 +33,7 @@ impl State {
         let own =
             self.tables.volumes.get(&(service.spec.name.clone(), slot, name.to_string())).map(|own| &**own);
         let others = || {
+            // Prefer a record with data, then one that is in use or was scaled down last, then that of the same slot.
             let order =
                 |other: &&Volume| (!other.has_data, other.scaled_down.map(Reverse), other.slot != slot);
             // Replicas share the volume of a service that still exists. Of a removed one, each record passes to one slot.
@@ -58,12 +59,12 @@ impl State {
         let others = self.indices.volume_slots.get(name).into_iter().flatten();
         others.filter(|(other, _)| **other != service.spec.name).filter_map(move |(other, slots)| {
             let record = |slot: &u32| {
-                self.tables.volumes.get(&(other.clone(), *slot, name.to_string())).map(|one| &**one)
+                self.tables.volumes.get(&(other.clone(), *slot, name.to_string())).map(|volume| &**volume)
             };
             let all = || record(&slot).into_iter().chain(slots.iter().filter_map(record));
             all()
-                .find(|one| one.scaled_down.is_none())
-                .or_else(|| all().min_by_key(|one| Reverse(one.scaled_down)))
+                .find(|volume| volume.scaled_down.is_none())
+                .or_else(|| all().min_by_key(|volume| Reverse(volume.scaled_down)))
         })
     }
 
@@ -88,7 +89,7 @@ impl State {
         stopping.or_else(|| {
             self.indices.volume_slots.get(volume)?.iter().find_map(|(name, slots)| {
                 let other = self.service_named(name).filter(|other| other.id != user.id)?;
-                is_leaving(other, *slots.first()?).then(|| self.tasks_of(&other.id).find(uses))?
+                if is_leaving(other, *slots.first()?) { self.tasks_of(&other.id).find(uses) } else { None }
             })
         })
     }

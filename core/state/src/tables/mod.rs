@@ -83,8 +83,8 @@ impl Tables {
     pub fn build_indices(&self) -> Indices {
         let mut indices = Indices::default();
         self.networks.values().for_each(|network| indices.add_network(network));
-        for placed in self.endpoints.values() {
-            indices.add(&placed.endpoint);
+        for row in self.endpoints.values() {
+            indices.add(&row.endpoint);
         }
         for service in self.services.values() {
             indices.service_names.insert(service.spec.name.clone(), service.id);
