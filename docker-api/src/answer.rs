@@ -14,50 +14,50 @@ use std::convert::Infallible;
 use tokio_stream::Stream;
 
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
-pub type Answer = Response<Body>;
+pub type ApiResponse = Response<Body>;
 
-pub fn json(status: StatusCode, value: &Value) -> Answer {
+pub fn json(status: StatusCode, value: &Value) -> ApiResponse {
     // `Display` would pass each piece through a formatter. Writing a `Value` cannot fail.
     let mut body = serde_json::to_vec(value).unwrap_or_default();
     body.push(b'\n');
     with_type(status, "application/json", body.into())
 }
 
-pub fn ok(value: &Value) -> Answer {
+pub fn ok(value: &Value) -> ApiResponse {
     json(StatusCode::OK, value)
 }
 
-pub fn empty(status: StatusCode) -> Answer {
+pub fn empty(status: StatusCode) -> ApiResponse {
     build(status, Full::default().boxed_unsync())
 }
 
-pub fn with_type(status: StatusCode, kind: &'static str, body: Bytes) -> Answer {
-    let mut answer = build(status, Full::new(body).boxed_unsync());
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    answer
+pub fn with_type(status: StatusCode, content_type: &'static str, body: Bytes) -> ApiResponse {
+    let mut response = build(status, Full::new(body).boxed_unsync());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
 }
 
-/// A streamed response. It ends with `frames`.
+/// A streamed response. Its body ends when `frames` does.
 pub fn stream(
-    kind: &'static str,
+    content_type: &'static str,
     frames: impl Stream<Item = Result<Frame<Bytes>, Infallible>> + Send + 'static,
-) -> Answer {
-    let mut answer = build(StatusCode::OK, StreamBody::new(frames).boxed_unsync());
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    answer
+) -> ApiResponse {
+    let mut response = build(StatusCode::OK, StreamBody::new(frames).boxed_unsync());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
 }
 
 /// Passes on the status, content type and body of a complete response from the engine.
-pub fn passed(answer: Response<Bytes>) -> Answer {
-    let (head, body) = answer.into_parts();
-    let mut answer = build(head.status, Full::new(body).boxed_unsync());
-    if let Some(kind) = head.headers.get(CONTENT_TYPE) {
-        answer.headers_mut().insert(CONTENT_TYPE, kind.clone());
+pub fn passed(response: Response<Bytes>) -> ApiResponse {
+    let (head, body) = response.into_parts();
+    let mut response = build(head.status, Full::new(body).boxed_unsync());
+    if let Some(content_type) = head.headers.get(CONTENT_TYPE) {
+        response.headers_mut().insert(CONTENT_TYPE, content_type.clone());
     }
-    answer
+    response
 }
 
-pub fn error(error: &ApiError) -> Answer {
+pub fn error(error: &ApiError) -> ApiResponse {
     json(error.status, &json!({ "message": error.message }))
 }
 
@@ -69,14 +69,14 @@ pub fn raw_error(error: &ApiError) -> String {
     format!("HTTP/1.1 {}\r\n{headers}\r\n\r\n{body}", error.status)
 }
 
-fn build(status: StatusCode, body: Body) -> Answer {
-    let mut answer = Response::new(body);
-    *answer.status_mut() = status;
-    answer
+fn build(status: StatusCode, body: Body) -> ApiResponse {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response
 }
 
 /// Adds the headers that clients expect in every response.
-pub fn with_server(mut answer: Answer, facts: &EngineFacts) -> Answer {
+pub fn with_server(mut response: ApiResponse, facts: &EngineFacts) -> ApiResponse {
     let engine = facts.version.as_ref().and_then(|version| at(version, "/Version").as_str());
     let server = match engine {
         Some(version) => format!("Docker/{version} (linux)"),
@@ -89,11 +89,11 @@ pub fn with_server(mut answer: Answer, facts: &EngineFacts) -> Answer {
         ("server", server),
     ] {
         let name = HeaderName::from_static(name);
-        if !answer.headers().contains_key(&name)
+        if !response.headers().contains_key(&name)
             && let Ok(value) = HeaderValue::from_str(&value)
         {
-            answer.headers_mut().insert(name, value);
+            response.headers_mut().insert(name, value);
         }
     }
-    answer
+    response
 }

@@ -36,11 +36,16 @@ struct Received {
 
 impl Incomplete {
     fn remove(&mut self, number: u64) -> Option<Received> {
-        self.requests.remove(&number).inspect(|request| self.bytes -= request.bytes)
+        let request = self.requests.remove(&number)?;
+        self.bytes -= request.bytes;
+        Some(request)
     }
 
+    /// Returns false if there is no such request.
     fn evict(&mut self, number: Option<u64>) -> bool {
-        number.and_then(|number| self.remove(number)).inspect(|request| request.evicted.cancel()).is_some()
+        let Some(request) = number.and_then(|number| self.remove(number)) else { return false };
+        request.evicted.cancel();
+        true
     }
 }
 

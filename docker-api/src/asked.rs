@@ -13,7 +13,7 @@ const MAX_BODY: usize = 4 << 20;
 /// A larger body is discarded up to this size, because most clients read the error only after they have sent everything.
 const MAX_DISCARDED: usize = 64 << 20;
 
-pub struct Asked {
+pub struct ApiRequest {
     pub method: Method,
     /// The path with its query.
     pub target: String,
@@ -23,7 +23,7 @@ pub struct Asked {
     pub body: Bytes,
 }
 
-impl Asked {
+impl ApiRequest {
     pub async fn read(request: Request<Incoming>, arrival: &Arrival) -> Result<Self, ApiError> {
         let (head, body) = request.into_parts();
         let body = arrival.limit(read_body(body, arrival)).await?;

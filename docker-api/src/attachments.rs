@@ -25,10 +25,10 @@ impl<'a> NetworkObjects<'a> {
 /// One entry for each network, in the order of the addresses.
 pub fn attachments(addresses: &[pb::ServiceAddress], networks: &NetworkObjects<'_>) -> Vec<Value> {
     let mut grouped: Vec<(&str, Vec<&str>)> = Vec::new();
-    for one in addresses {
-        match grouped.iter_mut().find(|(network, _)| *network == one.network) {
-            Some((_, addresses)) => addresses.push(&one.address),
-            None => grouped.push((&one.network, vec![&one.address])),
+    for address in addresses {
+        match grouped.iter_mut().find(|(network, _)| *network == address.network) {
+            Some((_, addresses)) => addresses.push(&address.address),
+            None => grouped.push((&address.network, vec![&address.address])),
         }
     }
     let attachment = |(id, addresses): (&str, Vec<&str>)| {

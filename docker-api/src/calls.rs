@@ -54,14 +54,14 @@ impl Calls {
     }
 
     pub async fn join_token(&self, role: pb::Role) -> Result<String, ApiError> {
-        let asked = pb::GetJoinTokenRequest { role: role.into() };
-        Ok(self.control().get_join_token(asked).await?.into_inner().token)
+        let request = pb::GetJoinTokenRequest { role: role.into() };
+        Ok(self.control().get_join_token(request).await?.into_inner().token)
     }
 
     /// One page of all services. The first one has the empty token.
     pub async fn service_page(&self, page: String) -> Result<pb::ListServicesResponse, ApiError> {
-        let asked = pb::ListServicesRequest { reference: String::new(), page: Some(page) };
-        Ok(self.control().list_services(asked).await?.into_inner())
+        let request = pb::ListServicesRequest { reference: String::new(), page: Some(page) };
+        Ok(self.control().list_services(request).await?.into_inner())
     }
 
     /// Keeps only what `summarize` returns of each service, because all specs together can be large.
@@ -88,9 +88,9 @@ impl Calls {
     }
 
     async fn find_service(&self, reference: &str) -> Result<Option<pb::Service>, ApiError> {
-        let asked = pb::ListServicesRequest { reference: reference.to_owned(), page: None };
-        match self.control().list_services(asked).await {
-            Ok(answer) => Ok(answer.into_inner().services.into_iter().next()),
+        let request = pb::ListServicesRequest { reference: reference.to_owned(), page: None };
+        match self.control().list_services(request).await {
+            Ok(response) => Ok(response.into_inner().services.into_iter().next()),
             Err(status) if status.code() == Code::NotFound => Ok(None),
             Err(status) => Err(status.into()),
         }
@@ -103,13 +103,13 @@ impl Calls {
         reference: &str,
     ) -> Result<Vec<pb::ServiceFile>, ApiError> {
         let wanted = pb::SecretOrConfigKind::from(kind).into();
-        let asked = pb::ListFilesRequest { kind: wanted, reference: reference.to_owned() };
-        match self.control().list_files(asked).await {
-            Ok(answer) => Ok(answer.into_inner().files),
+        let request = pb::ListFilesRequest { kind: wanted, reference: reference.to_owned() };
+        match self.control().list_files(request).await {
+            Ok(response) => Ok(response.into_inner().files),
             // Search the whole list for the reference, as `service` does.
             Err(status) if status.code() == Code::NotFound && !reference.is_empty() => {
                 let all = Box::pin(self.files(kind, "")).await?;
-                let found = resolve(&all, kind.as_str(), reference, |one| (&one.id, &one.name))?;
+                let found = resolve(&all, kind.as_str(), reference, |file| (&file.id, &file.name))?;
                 Ok(vec![found.clone()])
             }
             Err(status) => Err(status.into()),
@@ -121,24 +121,24 @@ impl Calls {
         found.ok_or_else(|| ApiError::not_found(kind.as_str(), reference))
     }
 
-    pub async fn tasks(&self, asked: pb::ListTasksRequest) -> Result<pb::ListTasksResponse, ApiError> {
-        all_pages(asked, |page| self.task_page(page)).await
+    pub async fn tasks(&self, request: pb::ListTasksRequest) -> Result<pb::ListTasksResponse, ApiError> {
+        all_pages(request, |page| self.task_page(page)).await
     }
 
-    pub async fn task_page(&self, asked: pb::ListTasksRequest) -> Result<pb::ListTasksResponse, ApiError> {
-        Ok(self.control().list_tasks(asked).await?.into_inner())
+    pub async fn task_page(&self, request: pb::ListTasksRequest) -> Result<pb::ListTasksResponse, ApiError> {
+        Ok(self.control().list_tasks(request).await?.into_inner())
     }
 
     /// The cluster's networks that this host knows; none outside of a cluster. The flag is true if the list is complete.
     pub async fn networks(&self) -> Result<(Vec<pb::Network>, bool), ApiError> {
         // Only a manager answers this call, and only while it has a quorum.
-        if let Ok(answer) = self.control().list_networks(pb::ListNetworksRequest {}).await {
-            return Ok((answer.into_inner().networks, true));
+        if let Ok(response) = self.control().list_networks(pb::ListNetworksRequest {}).await {
+            return Ok((response.into_inner().networks, true));
         }
         match self.local().list_local_networks(pb::ListLocalNetworksRequest { own: false }).await {
-            Ok(answer) => {
+            Ok(response) => {
                 let known =
-                    answer.into_inner().networks.into_iter().filter(|network| network.scope == "swarm");
+                    response.into_inner().networks.into_iter().filter(|network| network.scope == "swarm");
                 Ok((known.filter_map(|network| network.network).collect(), false))
             }
             Err(status) if status.code() == Code::Unavailable => Ok((Vec::new(), false)),

@@ -6,7 +6,7 @@ use crate::calls::{Calls, LocalCalls};
 use crate::engine::HostEngine;
 use crate::error::ApiError;
 use crate::handlers::Api;
-use crate::head::{Begun, Head, read};
+use crate::head::{Head, Opening, read};
 use crate::relay::relay;
 use crate::route::{Route, route};
 use hyper::server::conn::http1;
@@ -40,17 +40,17 @@ impl Connections {
     }
 
     pub async fn serve(&self, mut client: UnixStream, arrival: Arrival) {
-        let ended = match arrival.limit(read(&mut client, &arrival)).await {
-            Ok(Some(Begun::Http2(bytes))) => {
+        let result = match arrival.limit(read(&mut client, &arrival)).await {
+            Ok(Some(Opening::Http2(bytes))) => {
                 arrival.complete();
                 let Ok(engine) = self.engine.connect().await else { return };
                 self.relay(client, engine, &bytes, None).await
             }
-            Ok(Some(Begun::Request(head))) => self.serve_request(client, head, arrival).await,
+            Ok(Some(Opening::Request(head))) => self.serve_request(client, head, arrival).await,
             Ok(None) => return,
             Err(error) => return reject(client, &error).await,
         };
-        if let Err(error) = ended {
+        if let Err(error) = result {
             tracing::debug!(%error, "Docker client connection closed early");
         }
     }

@@ -30,7 +30,7 @@ pub struct HostEngine {
     socket: Option<PathBuf>,
     /// The socket on which our clients connect. It must not be mistaken for an engine's.
     own: PathBuf,
-    known: Mutex<Option<(Instant, EngineFacts)>>,
+    cached_facts: Mutex<Option<(Instant, EngineFacts)>>,
 }
 
 /// The engine's versions, which the headers of every response show.
@@ -43,7 +43,7 @@ pub struct EngineFacts {
 
 impl HostEngine {
     pub fn new(socket: Option<PathBuf>, own: PathBuf) -> Self {
-        Self { socket, own, known: Mutex::default() }
+        Self { socket, own, cached_facts: Mutex::default() }
     }
 
     fn transport(&self) -> Result<Transport, ApiError> {
@@ -91,8 +91,8 @@ impl HostEngine {
     }
 
     async fn get(&self, path: &str) -> Result<Value, ApiError> {
-        let answer = self.transport()?.request(Method::GET, path, String::new()).await?;
-        serde_json::from_slice(&answer).map_err(|e| {
+        let body = self.transport()?.request(Method::GET, path, String::new()).await?;
+        serde_json::from_slice(&body).map_err(|e| {
             ApiError::unavailable(format!("the engine's response to {path} is not valid JSON: {e}"))
         })
     }
@@ -107,16 +107,18 @@ impl HostEngine {
 
     /// The API version to put into relayed responses. `None` unless the engine's version is known to be newer than the one offered to clients.
     pub fn lowered_version(&self) -> Option<String> {
-        let known = self.known.try_lock().ok()?;
-        let (_, facts) = known.as_ref()?;
+        let cached_facts = self.cached_facts.try_lock().ok()?;
+        let (_, facts) = cached_facts.as_ref()?;
         let engine = at(facts.version.as_ref()?, "/ApiVersion").as_str().and_then(parse_version)?;
         (engine > facts.offer.newest).then(|| version::text(facts.offer.newest))
     }
 
     /// Returns the versions that the engine offers, or swarmd's own if there is no engine.
     pub async fn facts(&self) -> EngineFacts {
-        let mut known = self.known.lock().await;
-        if let Some((_, facts)) = known.as_ref().filter(|(since, _)| since.elapsed() < VERSION_CACHE_TIME) {
+        let mut cached_facts = self.cached_facts.lock().await;
+        if let Some((_, facts)) =
+            cached_facts.as_ref().filter(|(since, _)| since.elapsed() < VERSION_CACHE_TIME)
+        {
             return facts.clone();
         }
         let facts = match timeout(VERSION_WITHIN, self.get("/version")).await {
@@ -128,12 +130,12 @@ impl HostEngine {
             Ok(Err(_)) => return EngineFacts::default(),
             Err(_timeout) => EngineFacts::default(),
         };
-        *known = Some((Instant::now(), facts.clone()));
+        *cached_facts = Some((Instant::now(), facts.clone()));
         facts
     }
 }
 
 /// True if both paths resolve to the same file, following symlinks.
-pub fn is_same_file(one: &Path, other: &Path) -> bool {
-    one == other || one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
+pub fn is_same_file(a: &Path, b: &Path) -> bool {
+    a == b || a.canonicalize().is_ok_and(|a| b.canonicalize().is_ok_and(|b| a == b))
 }

@@ -42,7 +42,7 @@ impl ApiError {
     /// The error for a failed change of the cluster. It begins as in Docker, because scripts match on that.
     pub fn of_change(status: Status) -> Self {
         let (code, message) = (status.code(), status.message());
-        let dockers = match ErrorReason::of(&status) {
+        let docker_message = match ErrorReason::of(&status) {
             Some(ErrorReason::OutOfSequence) => return Self::out_of_sequence(),
             Some(ErrorReason::LastManager) => "attempting to demote the last manager of the swarm",
             Some(ErrorReason::ServiceOnIngress) => {
@@ -55,7 +55,7 @@ impl ApiError {
             _ if matches!(code, Code::NotFound | Code::Unavailable) => return status.into(),
             _ => return Self::rpc(code, message),
         };
-        Self::rpc(code, format!("{dockers} ({message})"))
+        Self::rpc(code, format!("{docker_message} ({message})"))
     }
 
     /// Like [`Self::of_change`], for the removal of the node with this ID.

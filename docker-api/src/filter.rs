@@ -98,22 +98,22 @@ pub fn resolve<'a, T>(
     id_and_name: impl Fn(&T) -> (&str, &str),
 ) -> Result<&'a T, ApiError> {
     let (mut by_id, mut by_name, mut by_prefix) = (Vec::new(), Vec::new(), Vec::new());
-    for one in all {
-        let (id, name) = id_and_name(one);
+    for object in all {
+        let (id, name) = id_and_name(object);
         if id == reference {
-            by_id.push(one);
+            by_id.push(object);
         }
         if name == reference {
-            by_name.push(one);
+            by_name.push(object);
         }
         if id.starts_with(reference) {
-            by_prefix.push(one);
+            by_prefix.push(object);
         }
     }
     for found in [by_id, by_name, by_prefix] {
         match found.as_slice() {
             [] => {}
-            [one] => return Ok(one),
+            [object] => return Ok(object),
             several => {
                 let message = format!("{what} {reference} is ambiguous ({} matches found)", several.len());
                 return Err(ApiError::new(StatusCode::BAD_REQUEST, message));

@@ -18,7 +18,7 @@ const END: &[u8] = b"\r\n\r\n";
 
 /// The beginning of a connection.
 #[derive(Debug, PartialEq)]
-pub enum Begun {
+pub enum Opening {
     Http2(Vec<u8>),
     Request(Head),
 }
@@ -37,7 +37,7 @@ pub struct Head {
 }
 
 /// `None` if the client has closed the connection.
-pub async fn read(client: &mut UnixStream, arrival: &Arrival) -> Result<Option<Begun>, ApiError> {
+pub async fn read(client: &mut UnixStream, arrival: &Arrival) -> Result<Option<Opening>, ApiError> {
     let mut bytes = Vec::new();
     while bytes.len() <= MAX_HEAD {
         // The end of the head may begin in the bytes that were searched before.
@@ -46,9 +46,9 @@ pub async fn read(client: &mut UnixStream, arrival: &Arrival) -> Result<Option<B
         arrival.add_bytes(received);
         let has_end = bytes.windows(END.len()).skip(searched).any(|window| window == END);
         if (has_end || bytes.starts_with(HTTP2))
-            && let Some(begun) = parse(&bytes)?
+            && let Some(opening) = parse(&bytes)?
         {
-            return Ok(Some(begun));
+            return Ok(Some(opening));
         }
     }
     let message = format!("the request headers exceed the limit of {MAX_HEAD} bytes");
@@ -56,9 +56,9 @@ pub async fn read(client: &mut UnixStream, arrival: &Arrival) -> Result<Option<B
 }
 
 /// `None` while the head is incomplete.
-fn parse(bytes: &[u8]) -> Result<Option<Begun>, ApiError> {
+fn parse(bytes: &[u8]) -> Result<Option<Opening>, ApiError> {
     if bytes.starts_with(HTTP2) {
-        return Ok(Some(Begun::Http2(bytes.to_vec())));
+        return Ok(Some(Opening::Http2(bytes.to_vec())));
     }
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut request = httparse::Request::new(&mut headers);
@@ -66,7 +66,7 @@ fn parse(bytes: &[u8]) -> Result<Option<Begun>, ApiError> {
         ApiError::new(StatusCode::BAD_REQUEST, format!("malformed HTTP request: {error}"))
     })?;
     let httparse::Status::Complete(end) = status else { return Ok(None) };
-    Ok(Some(Begun::Request(Head {
+    Ok(Some(Opening::Request(Head {
         method: request.method.unwrap_or_default().to_owned(),
         target: request.path.unwrap_or_default().to_owned(),
         minor_version: request.version.unwrap_or_default(),
@@ -119,8 +119,8 @@ mod tests {
             head in "[A-Z]{1,7} /[!-~]{0,40} HTTP/1\\.[01](\r\n([A-Za-z-]{1,12}|Connection):[ -~]{0,30}){0,5}",
             body in vec(any::<u8>(), 0..50),
         ) {
-            if let Ok(Some(Begun::Request(read))) = parse(&[head.as_bytes(), END, &body].concat()) {
-                let Ok(Some(Begun::Request(passed))) = parse(&read.closing()) else { panic!("{read:?}") };
+            if let Ok(Some(Opening::Request(read))) = parse(&[head.as_bytes(), END, &body].concat()) {
+                let Ok(Some(Opening::Request(passed))) = parse(&read.closing()) else { panic!("{read:?}") };
                 prop_assert_eq!((&passed.target, &passed.bytes[passed.end..]), (&read.target, &body[..]));
                 route(&read.method, &read.target);
             }
@@ -129,7 +129,7 @@ mod tests {
 
     fn request(text: &str) -> Head {
         match parse(text.as_bytes()) {
-            Ok(Some(Begun::Request(head))) => head,
+            Ok(Some(Opening::Request(head))) => head,
             other => panic!("{other:?}"),
         }
     }
@@ -158,7 +158,7 @@ mod tests {
     fn incomplete_head_needs_more_data_and_http2_is_recognized() {
         assert_eq!(parse(b"").unwrap(), None);
         assert_eq!(parse(b"GET / HTTP/1.1\r\nHost: a\r\n").unwrap(), None);
-        assert!(matches!(parse(b"PRI * HTTP/2.0\r\n"), Ok(Some(Begun::Http2(_)))));
+        assert!(matches!(parse(b"PRI * HTTP/2.0\r\n"), Ok(Some(Opening::Http2(_)))));
         let head = request("DELETE /networks/a?force=1 HTTP/1.1\r\n\r\nrest");
         assert_eq!((head.method.as_str(), head.target.as_str()), ("DELETE", "/networks/a?force=1"));
     }

@@ -1,6 +1,6 @@
 //! Sends a JSON array item by item, so that a long list is never in memory as a whole.
 
-use crate::answer::{self, Answer};
+use crate::answer::{self, ApiResponse};
 use crate::error::ApiError;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
@@ -29,9 +29,10 @@ pub struct ArrayWriter {
 impl ArrayWriter {
     /// Fails if the client has disconnected or stalls.
     pub async fn push(&mut self, item: &Value) -> Result<(), ApiError> {
-        if !std::mem::take(&mut self.is_empty) {
+        if !self.is_empty {
             self.unsent.push(b',');
         }
+        self.is_empty = false;
         // Writing a `Value` into memory cannot fail.
         let _ = serde_json::to_writer(&mut self.unsent, item);
         if self.unsent.len() >= CHUNK_BYTES {
@@ -45,7 +46,7 @@ impl ArrayWriter {
 
 /// Responds with the items that `write` pushes. An error after the first chunk leaves the array without its end, so no client takes it for
 /// the whole list.
-pub async fn respond<F>(write: impl FnOnce(ArrayWriter) -> F) -> Result<Answer, ApiError>
+pub async fn respond<F>(write: impl FnOnce(ArrayWriter) -> F) -> Result<ApiResponse, ApiError>
 where
     F: Future<Output = Result<ArrayWriter, ApiError>> + Send + 'static,
 {
@@ -61,7 +62,7 @@ where
     });
     let first = match received.recv().await {
         Some(Chunk::More(first)) => first,
-        Some(Chunk::Last(whole)) => return Ok(answer::with_type(StatusCode::OK, "application/json", whole)),
+        Some(Chunk::Last(body)) => return Ok(answer::with_type(StatusCode::OK, "application/json", body)),
         Some(Chunk::Failed(error)) => return Err(error),
         None => return Err(ApiError::unavailable("swarmd is stopping")),
     };

@@ -37,7 +37,7 @@ impl Listed {
         text(&self.shown, "Name")
     }
 
-    pub fn is_of_swarm(&self) -> bool {
+    pub fn is_swarm_scoped(&self) -> bool {
         text(&self.shown, "Scope") == SWARM
     }
 
@@ -61,19 +61,23 @@ fn cluster_id(engine: &Value) -> Option<&str> {
 /// removed, and is left out.
 pub fn merge(cluster: &[pb::Network], engine: Vec<Value>, is_complete: bool) -> Vec<Listed> {
     let engine_id = |id: &str| {
-        engine.iter().find(|one| cluster_id(one) == Some(id)).map(|one| text(one, "Id").to_owned())
+        engine
+            .iter()
+            .find(|network| cluster_id(network) == Some(id))
+            .map(|network| text(network, "Id").to_owned())
     };
     let mut all: Vec<Listed> = cluster
         .iter()
         .map(|network| Listed { engine_id: engine_id(&network.id), shown: of_cluster(network) })
         .collect();
-    for one in engine {
-        match cluster_id(&one) {
+    for network in engine {
+        match cluster_id(&network) {
             Some(id) if is_complete || all.iter().any(|listed| listed.id() == id) => {}
-            Some(id) => {
-                all.push(Listed { engine_id: Some(text(&one, "Id").to_owned()), shown: of_swarm(&one, id) })
-            }
-            None => all.push(Listed { engine_id: Some(text(&one, "Id").to_owned()), shown: one }),
+            Some(id) => all.push(Listed {
+                engine_id: Some(text(&network, "Id").to_owned()),
+                shown: of_swarm(&network, id),
+            }),
+            None => all.push(Listed { engine_id: Some(text(&network, "Id").to_owned()), shown: network }),
         }
     }
     all
@@ -118,9 +122,9 @@ fn of_cluster(network: &pb::Network) -> Value {
 /// One of the cluster's networks that only the engine lists, as on workers.
 fn of_swarm(engine: &Value, id: &str) -> Value {
     let mut shown = engine.clone();
-    [("Id", id), ("Scope", SWARM), ("Driver", "overlay")]
-        .into_iter()
-        .for_each(|(key, value)| set(&mut shown, key, value));
+    set(&mut shown, "Id", id);
+    set(&mut shown, "Scope", SWARM);
+    set(&mut shown, "Driver", "overlay");
     // The engine gets only attachable networks, but does not mark them as attachable.
     set(&mut shown, "Attachable", true);
     if let Some(ipam) = shown.get_mut("IPAM") {
@@ -135,38 +139,40 @@ fn of_swarm(engine: &Value, id: &str) -> Value {
 
 /// Finds a network by the engine's ID, by the ID that clients see, by its name, or by a prefix of the ID that clients see.
 pub fn find<'a>(all: &'a [Listed], reference: &str) -> Result<&'a Listed, ApiError> {
-    let by_engine_id = all.iter().find(|one| one.engine_id.as_deref() == Some(reference));
-    by_engine_id.map_or_else(|| resolve(all, "network", reference, |one| (one.id(), one.name())), Ok)
+    let by_engine_id = all.iter().find(|network| network.engine_id.as_deref() == Some(reference));
+    by_engine_id
+        .map_or_else(|| resolve(all, "network", reference, |network| (network.id(), network.name())), Ok)
 }
 
 /// `dangling` has the engine's IDs of networks that match the filter of that name.
-pub fn is_listed(one: &Listed, filters: &Filters, dangling: &[String]) -> bool {
-    let is_predefined = PREDEFINED.contains(&one.name());
-    let has_name =
-        |value: &str| if one.is_of_swarm() { one.name() == value } else { one.name().contains(value) };
-    filters.allows("id", |value| one.id().starts_with(value))
+pub fn is_listed(network: &Listed, filters: &Filters, dangling: &[String]) -> bool {
+    let is_predefined = PREDEFINED.contains(&network.name());
+    let has_name = |value: &str| {
+        if network.is_swarm_scoped() { network.name() == value } else { network.name().contains(value) }
+    };
+    filters.allows("id", |value| network.id().starts_with(value))
         && filters.allows("name", has_name)
-        && filters.allows("driver", |value| text(&one.shown, "Driver") == value)
-        && filters.allows("scope", |value| text(&one.shown, "Scope") == value)
+        && filters.allows("driver", |value| text(&network.shown, "Driver") == value)
+        && filters.allows("scope", |value| text(&network.shown, "Scope") == value)
         && filters.allows("type", |value| value == if is_predefined { "builtin" } else { "custom" })
-        && filters.allows_labels("label", at(&one.shown, "/Labels"))
-        && filters.allows("dangling", |_| one.engine_id.as_ref().is_some_and(|id| dangling.contains(id)))
+        && filters.allows_labels("label", at(&network.shown, "/Labels"))
+        && filters.allows("dangling", |_| network.engine_id.as_ref().is_some_and(|id| dangling.contains(id)))
 }
 
 /// Replaces the engine's IDs of the cluster's networks in a response of the engine. The IDs have 64 digits, so nothing else looks like them.
-pub fn show_cluster_ids(answer: &str, all: &[Listed]) -> String {
-    let pairs = all.iter().filter(|one| one.is_of_swarm());
-    pairs.fold(answer.to_owned(), |answer, one| match &one.engine_id {
-        Some(engine) if answer.contains(engine) => answer.replace(engine, one.id()),
-        _ => answer,
+pub fn show_cluster_ids(response: &str, all: &[Listed]) -> String {
+    let swarm_networks = all.iter().filter(|network| network.is_swarm_scoped());
+    swarm_networks.fold(response.to_owned(), |response, network| match &network.engine_id {
+        Some(engine) if response.contains(engine) => response.replace(engine, network.id()),
+        _ => response,
     })
 }
 
-/// Replaces the cluster's IDs in a request to the engine.
+/// Replaces the cluster's network IDs by the engine's in a request to the engine.
 pub fn use_engine_ids(request: &str, all: &[Listed]) -> String {
-    let pairs = all.iter().filter(|one| one.is_of_swarm());
-    pairs.fold(request.to_owned(), |request, one| match &one.engine_id {
-        Some(engine) if request.contains(one.id()) => request.replace(one.id(), engine),
+    let swarm_networks = all.iter().filter(|network| network.is_swarm_scoped());
+    swarm_networks.fold(request.to_owned(), |request, network| match &network.engine_id {
+        Some(engine) if request.contains(network.id()) => request.replace(network.id(), engine),
         _ => request,
     })
 }
@@ -255,21 +261,21 @@ struct Subnet {
 }
 
 impl CreateNetwork {
-    pub fn is_of_swarm(&self) -> bool {
+    pub fn is_swarm_scoped(&self) -> bool {
         !self.config_only && (self.driver == "overlay" || self.scope == SWARM || self.ingress)
     }
 
     pub fn into_spec(self) -> Result<NetworkSpec, ApiError> {
-        let refuse = |why: &str| Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, why));
+        let reject = |why: &str| Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, why));
         if self.driver != "overlay" {
-            return refuse("swarm-scoped networks must use the overlay driver");
+            return reject("swarm-scoped networks must use the overlay driver");
         }
         if self.config_from.is_some_and(|from| !from.network.is_empty()) {
-            return refuse("swarm-scoped networks do not support `--config-from`");
+            return reject("swarm-scoped networks do not support `--config-from`");
         }
         let ipam = self.ipam.unwrap_or_default();
         if !matches!(ipam.driver.as_str(), "" | "default") {
-            return refuse("swarm-scoped networks do not support custom IPAM drivers; omit the IPAM driver");
+            return reject("swarm-scoped networks do not support custom IPAM drivers; omit the IPAM driver");
         }
         let invalid = |e: &dyn ToString| ApiError::bad_request(e.to_string());
         let name = self.name.parse().map_err(|_| {
@@ -420,12 +426,12 @@ mod tests {
             "Config":[{"Subnet":"10.9.0.0/24","Gateway":"10.9.0.1"}]},"Internal":false,"Attachable":true,"Ingress":false,
             "ConfigOnly":false,"ConfigFrom":null,"Options":{"encrypted":""},"Labels":{"a":"b"}}"#;
         let asked: CreateNetwork = serde_json::from_str(body).unwrap();
-        assert!(asked.is_of_swarm());
+        assert!(asked.is_swarm_scoped());
         let spec = asked.into_spec().unwrap();
         assert!(spec.attachable && spec.encrypted && spec.labels["a"] == "b");
         assert_eq!(spec.ipam[0].gateway, Some("10.9.0.1".parse().unwrap()));
         let bridge: CreateNetwork = serde_json::from_str(r#"{"Name":"a","Driver":"bridge"}"#).unwrap();
-        assert!(!bridge.is_of_swarm());
+        assert!(!bridge.is_swarm_scoped());
     }
 
     #[test]

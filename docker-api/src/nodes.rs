@@ -148,8 +148,9 @@ pub fn update(node: &pb::Node, version: u64, spec: &[u8]) -> Result<pb::UpdateNo
     };
     let mut labels = spec.labels.unwrap_or_default();
     labels.extend(spec.name.filter(|name| !name.is_empty()).map(|name| (NAME_LABEL.to_owned(), name)));
-    let gone = node.labels.keys().filter(|key| !labels.contains_key(*key)).cloned().collect();
+    let removed_labels = node.labels.keys().filter(|key| !labels.contains_key(*key)).cloned().collect();
     labels.retain(|key, value| node.labels.get(key) != Some(value));
+    // `Unspecified` leaves the role or the availability unchanged.
     Ok(pb::UpdateNodeRequest {
         reference: node.id.clone(),
         role: if role == node.role() { Role::Unspecified } else { role }.into(),
@@ -160,7 +161,7 @@ pub fn update(node: &pb::Node, version: u64, spec: &[u8]) -> Result<pb::UpdateNo
         }
         .into(),
         labels_add: labels,
-        labels_remove: gone,
+        labels_remove: removed_labels,
         if_revision: Some(version),
         request_id: String::new(),
     })

@@ -27,7 +27,7 @@ pub async fn relay(
     let (from_client, from_engine) = (buffered(from_client), buffered(from_engine));
     tokio::select! {
         () = copy_until_gone(from_client, to_engine) => {}
-        () = copy_answer(from_engine, to_client, version) => {}
+        () = copy_response(from_engine, to_client, version) => {}
     }
     Ok(())
 }
@@ -36,7 +36,7 @@ fn buffered(reader: OwnedReadHalf) -> BufReader<OwnedReadHalf> {
     BufReader::with_capacity(BUFFER, reader)
 }
 
-async fn copy_answer(mut from: BufReader<OwnedReadHalf>, mut to: OwnedWriteHalf, version: Option<String>) {
+async fn copy_response(mut from: BufReader<OwnedReadHalf>, mut to: OwnedWriteHalf, version: Option<String>) {
     if let Some(version) = version {
         // After an error there is nothing more to copy, which `copy_until_gone` notices.
         let _ = copy_head(&mut from, &mut to, &version).await;
@@ -86,7 +86,9 @@ fn has_closed(peer: &UnixStream) -> bool {
     let mut descriptors = [PollFd::new(peer.as_fd(), PollFlags::empty())];
     let polled = poll(&mut descriptors, PollTimeout::ZERO);
     polled.is_err()
-        || descriptors.iter().any(|one| one.revents().is_none_or(|seen| seen.contains(PollFlags::POLLHUP)))
+        || descriptors
+            .iter()
+            .any(|descriptor| descriptor.revents().is_none_or(|seen| seen.contains(PollFlags::POLLHUP)))
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ pub fn route(method: &str, target: &str) -> Route {
         .collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let method = Method::from_bytes(method.as_bytes()).unwrap_or_default();
-    if matches!(words.as_slice(), [one] if is_plugin_call(one)) && method == Method::POST {
+    if matches!(words.as_slice(), [name] if is_plugin_call(name)) && method == Method::POST {
         return Route::Plugin;
     }
     call(&method, &words).map_or(Route::Engine, Route::Ours)

@@ -6,22 +6,22 @@ use hyper::StatusCode;
 use swarm_spec::{ServiceSpec, is_built_in_network};
 
 /// True for an engine's built-in network. Clients may look for it among the swarm's networks.
-pub fn is_of_engines(network: &Listed) -> bool {
-    !network.is_of_swarm() && is_built_in_network(network.name())
+pub fn is_engine_built_in(network: &Listed) -> bool {
+    !network.is_swarm_scoped() && is_built_in_network(network.name())
 }
 
 /// Resolves each network reference: cluster networks to their IDs, engine networks to their names.
 pub fn resolve_networks(spec: &mut ServiceSpec, all: &[Listed]) -> Result<(), ApiError> {
     for network in spec.networks_mut() {
-        network.target = known_as(&network.target, all)?;
+        network.target = resolve_reference(&network.target, all)?;
     }
     Ok(())
 }
 
-fn known_as(reference: &str, all: &[Listed]) -> Result<String, ApiError> {
+fn resolve_reference(reference: &str, all: &[Listed]) -> Result<String, ApiError> {
     match find(all, reference) {
-        Ok(found) if found.is_of_swarm() => Ok(found.id().to_owned()),
-        Ok(found) if is_of_engines(found) => Ok(found.name().to_owned()),
+        Ok(found) if found.is_swarm_scoped() => Ok(found.id().to_owned()),
+        Ok(found) if is_engine_built_in(found) => Ok(found.name().to_owned()),
         Ok(found) => Err(ApiError::new(
             StatusCode::FORBIDDEN,
             format!(

@@ -75,7 +75,7 @@ fn endpoint(service: &pb::Service, spec: &ServiceSpec) -> Value {
         set(&mut endpoint, "Ports", ports);
     }
     if !service.addresses.is_empty() {
-        let address = |one: &pb::ServiceAddress| json!({ "NetworkID": one.network, "Addr": one.address });
+        let address = |vip: &pb::ServiceAddress| json!({ "NetworkID": vip.network, "Addr": vip.address });
         set(&mut endpoint, "VirtualIPs", service.addresses.iter().map(address).collect::<Vec<_>>());
     }
     endpoint

@@ -38,7 +38,7 @@ pub fn require_manager_for_network(info: &pb::InfoResponse) -> Result<(), ApiErr
     require_manager(info).map_err(|e| ApiError { status: StatusCode::INTERNAL_SERVER_ERROR, ..e })
 }
 
-pub fn require_outside(info: &pb::InfoResponse) -> Result<(), ApiError> {
+pub fn require_non_member(info: &pb::InfoResponse) -> Result<(), ApiError> {
     match info.state() {
         MembershipState::Inactive | MembershipState::Error => Ok(()),
         MembershipState::Locked => Err(ApiError::unavailable(LOCKED)),
@@ -69,7 +69,7 @@ fn state_name(info: &pb::InfoResponse) -> &'static str {
 }
 
 /// The header `Swarm` of `/_ping`. Newer clients hide the swarm's commands from their help if it says `inactive`.
-pub fn ping_word(info: &pb::InfoResponse) -> &'static str {
+pub fn swarm_header(info: &pb::InfoResponse) -> &'static str {
     match (state_name(info), is_manager(info)) {
         ("active", true) => "active/manager",
         ("active", false) => "active/worker",
@@ -131,15 +131,15 @@ mod tests {
         assert_eq!(may_leave(&host(MembershipState::Active, pb::Role::Worker), false), Ok(()));
         let outside = host(MembershipState::Inactive, pb::Role::Unspecified);
         assert_eq!(may_leave(&outside, true).unwrap_err().message, "This node is not part of a swarm");
-        assert_eq!(require_outside(&outside), Ok(()));
-        assert!(require_outside(&manager).is_err());
+        assert_eq!(require_non_member(&outside), Ok(()));
+        assert!(require_non_member(&manager).is_err());
     }
 
     #[test]
     fn info_and_ping_show_the_state() {
         let outside = host(MembershipState::Inactive, pb::Role::Unspecified);
-        assert_eq!(ping_word(&outside), "inactive");
-        assert_eq!(ping_word(&host(MembershipState::Active, pb::Role::Worker)), "active/worker");
+        assert_eq!(swarm_header(&outside), "inactive");
+        assert_eq!(swarm_header(&host(MembershipState::Active, pb::Role::Worker)), "active/worker");
         let shown = info_object(&outside, None);
         assert_eq!((&shown["LocalNodeState"], &shown["NodeID"]), (&json!("inactive"), &json!("")));
         assert!(shown.get("Cluster").is_none() && shown["RemoteManagers"].is_null());

@@ -112,7 +112,7 @@ struct Encryption {
 impl InitSwarm {
     pub fn into_request(self) -> Result<pb::InitRequest, ApiError> {
         let spec = self.spec.unwrap_or_default();
-        spec.refuse_unsupported()?;
+        spec.reject_unsupported()?;
         let (raft, ca) = (spec.raft.unwrap_or_default(), spec.ca.unwrap_or_default());
         let autolock =
             spec.encryption.and_then(|encryption| encryption.auto_lock_managers).unwrap_or_default();
@@ -125,7 +125,10 @@ impl InitSwarm {
             subnet_prefix: self.subnet_size,
             availability: parse_availability(&self.availability)?.into(),
             cert_expiry_ms: ca.node_cert_expiry.unwrap_or_default() / NS_PER_MS,
-            heartbeat_ms: spec.dispatcher.and_then(|one| one.heartbeat_period).unwrap_or_default()
+            heartbeat_ms: spec
+                .dispatcher
+                .and_then(|dispatcher| dispatcher.heartbeat_period)
+                .unwrap_or_default()
                 / NS_PER_MS,
             snapshot_interval: raft.snapshot_interval.unwrap_or_default(),
             max_snapshots: raft.keep_old_snapshots.unwrap_or_default(),
@@ -134,7 +137,9 @@ impl InitSwarm {
             autolock: autolock || self.auto_lock_managers,
             // Docker has no field for it.
             data_path_advertise_addr: String::new(),
-            task_history: spec.orchestration.and_then(|one| one.task_history_retention_limit),
+            task_history: spec
+                .orchestration
+                .and_then(|orchestration| orchestration.task_history_retention_limit),
             // As in Docker, 0 means "not set".
             log_entries_kept: raft.log_entries_for_slow_followers.filter(|given| *given != 0),
             force_rotate: Some(ca.force_rotate).filter(|given| *given != 0),
@@ -167,23 +172,24 @@ pub struct Changes {
 
 impl Spec {
     /// Compares with the present settings, because clients send back everything that they have read.
-    pub fn changes(self, now: &pb::ClusterSettings) -> Result<Changes, ApiError> {
-        self.refuse_unsupported()?;
+    pub fn changes(self, current: &pb::ClusterSettings) -> Result<Changes, ApiError> {
+        self.reject_unsupported()?;
         let (raft, ca) = (self.raft.unwrap_or_default(), self.ca.unwrap_or_default());
         let history = self.orchestration.unwrap_or_default().task_history_retention_limit;
         let heartbeat = self.dispatcher.unwrap_or_default().heartbeat_period;
         // As in Docker, 0 means "not set".
-        let if_changed = |given: Option<u64>, now: u64| given.filter(|given| *given != 0 && *given != now);
+        let if_changed =
+            |given: Option<u64>, current: u64| given.filter(|given| *given != 0 && *given != current);
         let settings = pb::UpdateClusterRequest {
-            cert_expiry_ms: if_changed(ca.node_cert_expiry.map(|ns| ns / NS_PER_MS), now.cert_expiry_ms),
-            heartbeat_ms: if_changed(heartbeat.map(|ns| ns / NS_PER_MS), now.heartbeat_ms),
-            snapshot_interval: if_changed(raft.snapshot_interval, now.snapshot_interval),
-            max_snapshots: raft.keep_old_snapshots.filter(|given| *given != now.max_snapshots),
-            task_history: history.filter(|given| *given != task_history(now)),
-            log_entries_kept: if_changed(raft.log_entries_for_slow_followers, log_entries(now)),
+            cert_expiry_ms: if_changed(ca.node_cert_expiry.map(|ns| ns / NS_PER_MS), current.cert_expiry_ms),
+            heartbeat_ms: if_changed(heartbeat.map(|ns| ns / NS_PER_MS), current.heartbeat_ms),
+            snapshot_interval: if_changed(raft.snapshot_interval, current.snapshot_interval),
+            max_snapshots: raft.keep_old_snapshots.filter(|given| *given != current.max_snapshots),
+            task_history: history.filter(|given| *given != task_history(current)),
+            log_entries_kept: if_changed(raft.log_entries_for_slow_followers, log_entries(current)),
             ..Default::default()
         };
-        let force_rotate = Some(ca.force_rotate).filter(|given| *given > now.force_rotate());
+        let force_rotate = Some(ca.force_rotate).filter(|given| *given > current.force_rotate());
         let rotates = force_rotate.is_some() || !ca.signing_cert.is_empty();
         let root = pb::RotateRootRequest {
             ca_cert: ca.signing_cert,
@@ -195,11 +201,11 @@ impl Spec {
         Ok(Changes {
             settings: (settings != pb::UpdateClusterRequest::default()).then_some(settings),
             root: rotates.then_some(root),
-            autolock: autolock.filter(|wanted| *wanted != now.autolock),
+            autolock: autolock.filter(|wanted| *wanted != current.autolock),
         })
     }
 
-    fn refuse_unsupported(&self) -> Result<(), ApiError> {
+    fn reject_unsupported(&self) -> Result<(), ApiError> {
         let external = self.ca.as_ref().and_then(|ca| ca.external.as_ref());
         let reason = if external.is_some_and(|list| !list.is_empty()) {
             "external certificate authorities are not supported"
@@ -229,8 +235,8 @@ pub fn tls_info(root_certificate: &str) -> Value {
 }
 
 /// The swarm object without its join tokens. `tokens` only affect its version, so that rotating a token changes the version.
-pub fn swarm(answer: &pb::GetClusterResponse, tokens: &[String]) -> Value {
-    let cluster = answer.cluster.clone().unwrap_or_default();
+pub fn swarm(response: &pb::GetClusterResponse, tokens: &[String]) -> Value {
+    let cluster = response.cluster.clone().unwrap_or_default();
     let settings = cluster.settings.unwrap_or_default();
     let mut shown = json!({
         "ID": cluster.id,
@@ -256,7 +262,7 @@ pub fn swarm(answer: &pb::GetClusterResponse, tokens: &[String]) -> Value {
             "EncryptionConfig": { "AutoLockManagers": settings.autolock },
         },
         "TLSInfo": tls_info(&cluster.root_ca_cert),
-        "RootRotationInProgress": answer.rotation.is_some(),
+        "RootRotationInProgress": response.rotation.is_some(),
         "DefaultAddrPool": settings.default_addr_pools,
         "SubnetSize": settings.subnet_prefix,
         "DataPathPort": settings.data_path_port,

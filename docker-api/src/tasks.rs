@@ -29,7 +29,7 @@ pub struct ServiceSummary {
     pub is_rolling_out: bool,
     version: u64,
     is_job: bool,
-    /// Clients look for the tasks of a stack by the label of its services.
+    /// The task filter `label` applies to the service's labels, because clients use it to find the tasks of a stack.
     passes_label_filter: bool,
 }
 
@@ -53,11 +53,12 @@ impl<'a> TaskContext<'a> {
         templates: &'a [pb::TaskTemplate],
         networks: &'a [pb::Network],
     ) -> Self {
-        let template =
-            |one: &'a pb::TaskTemplate| ((one.service.as_str(), one.version), document(&one.document));
+        let keyed_template = |template: &'a pb::TaskTemplate| {
+            ((template.service.as_str(), template.version), document(&template.document))
+        };
         Self {
-            services: services.iter().map(|one| (one.id.as_str(), one)).collect(),
-            templates: templates.iter().map(template).collect(),
+            services: services.iter().map(|service| (service.id.as_str(), service)).collect(),
+            templates: templates.iter().map(keyed_template).collect(),
             networks: NetworkObjects::new(networks),
         }
     }
@@ -126,7 +127,7 @@ impl<'a> TaskContext<'a> {
 /// Docker's client counts the nodes that have an up-to-date task, and reports success once all of these tasks run. Without the placeholders,
 /// it would do so after the first node.
 pub fn coming_tasks(service: &ServiceSummary, tasks: &[pb::Task]) -> Vec<pb::Task> {
-    let is_open = |task: &&pb::Task| {
+    let is_active = |task: &&pb::Task| {
         let state = task.status.as_ref().map(pb::TaskStatus::state);
         matches!(state, Some(TaskState::Starting | TaskState::Running))
     };
@@ -134,7 +135,7 @@ pub fn coming_tasks(service: &ServiceSummary, tasks: &[pb::Task]) -> Vec<pb::Tas
     let (current, earlier): (Vec<_>, Vec<_>) = global.partition(|task| task.version == service.version);
     let updated: BTreeSet<&str> =
         current.iter().filter(|task| task.wanted).map(|task| task.node.as_str()).collect();
-    let stand_in = |task: &pb::Task| pb::Task {
+    let placeholder = |task: &pb::Task| pb::Task {
         version: service.version,
         wanted: true,
         status: Some(pb::TaskStatus { state: TaskState::Pending.into(), ..Default::default() }),
@@ -143,9 +144,9 @@ pub fn coming_tasks(service: &ServiceSummary, tasks: &[pb::Task]) -> Vec<pb::Tas
     };
     earlier
         .into_iter()
-        .filter(is_open)
+        .filter(is_active)
         .filter(|task| !updated.contains(task.node.as_str()))
-        .map(stand_in)
+        .map(placeholder)
         .collect()
 }
 
@@ -181,7 +182,7 @@ fn desired_state(task: &pb::Task, state: TaskState, is_job: bool) -> &'static st
 }
 
 fn status_object(status: &pb::TaskStatus) -> Value {
-    let (state, usual) = state(status);
+    let (state, default_message) = state(status);
     let is_error = match status.state() {
         TaskState::Pending | TaskState::Failed => true,
         // The node waits before it starts the container again.
@@ -192,7 +193,7 @@ fn status_object(status: &pb::TaskStatus) -> Value {
     let mut shown = json!({
         "Timestamp": moment::show(status.since_ms),
         "State": state,
-        "Message": message.unwrap_or(usual),
+        "Message": message.unwrap_or(default_message),
         "PortStatus": {},
     });
     if is_error && !status.message.is_empty() {

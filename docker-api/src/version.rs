@@ -21,18 +21,18 @@ impl Default for Offer {
 
 impl From<&EngineVersion> for Offer {
     fn from(engine: &EngineVersion) -> Self {
-        let without = Self::default();
-        let oldest = parse_version(&engine.oldest).unwrap_or(without.oldest);
-        let newest = parse_version(&engine.newest).unwrap_or(without.newest);
+        let default = Self::default();
+        let oldest = parse_version(&engine.oldest).unwrap_or(default.oldest);
+        let newest = parse_version(&engine.newest).unwrap_or(default.newest);
         Self { oldest, newest: newest.min(NEWEST).max(oldest) }
     }
 }
 
 impl Offer {
-    /// The version to use for a request whose path names this one.
-    pub fn choose(&self, asked: Option<Version>) -> Result<Version, ApiError> {
+    /// The version to use for a request. `requested` is the version in its path.
+    pub fn choose(&self, requested: Option<Version>) -> Result<Version, ApiError> {
         let (oldest, newest) = (text(self.oldest), text(self.newest));
-        match asked {
+        match requested {
             None => Ok(self.newest),
             Some(version) if version > self.newest => Err(ApiError::bad_request(format!(
                 "client version {} is too new. Maximum supported API version is {newest}",

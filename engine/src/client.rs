@@ -86,8 +86,8 @@ impl DockerClient {
         let filters = utf8_percent_encode(&filters, NON_ALPHANUMERIC);
         let since = now.saturating_sub(within.as_secs());
         let path = self.path(&format!("/events?since={since}&until={now}&filters={filters}"));
-        let answer = self.transport.request(Method::GET, &path, String::new()).await?;
-        let lines = answer.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+        let body = self.transport.request(Method::GET, &path, String::new()).await?;
+        let lines = body.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
         lines.map(|line| parse(&path, line)).collect()
     }
 
@@ -129,8 +129,8 @@ impl DockerClient {
     /// Returns the container's ID. `body`: as in the engine's API.
     pub async fn create_container(&self, name: &str, body: &Value) -> Result<String, DockerError> {
         let path = self.path(&format!("/containers/create?name={}", checked(name)?));
-        let answer = self.transport.request(Method::POST, &path, body.to_string()).await?;
-        Ok(parse::<CreatedContainer>(&path, &answer)?.id)
+        let response = self.transport.request(Method::POST, &path, body.to_string()).await?;
+        Ok(parse::<CreatedContainer>(&path, &response)?.id)
     }
 
     /// Stops a container with its own stop signal and timeout, and returns when it has exited. That may take as long as its grace period.
@@ -182,12 +182,12 @@ impl DockerClient {
         }
     }
 
-    /// Pulls an image from its registry. `login`: the value of `X-Registry-Auth`. `first_answer`: how long the registry may take to begin.
+    /// Pulls an image from its registry. `login`: the value of `X-Registry-Auth`. `start_within`: how long the registry may take to begin.
     pub async fn pull_image(
         &self,
         image: &str,
         login: Option<&str>,
-        first_answer: Duration,
+        start_within: Duration,
     ) -> Result<(), DockerError> {
         // Without a tag the engine would pull all tags.
         let name = image.rsplit('/').next().unwrap_or(image);
@@ -199,7 +199,7 @@ impl DockerClient {
             let first = lines.next().await?;
             Ok::<_, DockerError>((lines, first))
         };
-        let begun = timeout(first_answer, pulling).await.map_err(|_| DockerError::Timeout(first_answer))?;
+        let begun = timeout(start_within, pulling).await.map_err(|_| DockerError::Timeout(start_within))?;
         let (mut lines, mut line) = begun?;
         // The engine responds with 200 before it pulls, so an error arrives as the last line.
         while let Some(progress) = line {
@@ -226,8 +226,8 @@ impl DockerClient {
 
     /// The engine's networks that belong to the cluster.
     pub async fn list_our_networks(&self) -> Result<Vec<EngineNetwork>, DockerError> {
-        let held = self.list_networks().await?.into_iter();
-        Ok(held.filter(|network| network.driver == DRIVER).collect())
+        let networks = self.list_networks().await?.into_iter();
+        Ok(networks.filter(|network| network.driver == DRIVER).collect())
     }
 
     pub async fn inspect_network(&self, id: &str) -> Result<EngineNetwork, DockerError> {
@@ -279,8 +279,8 @@ impl DockerClient {
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, DockerError> {
         let path = self.path(path);
-        let answer = self.transport.request(Method::GET, &path, String::new()).await?;
-        parse(&path, &answer)
+        let response = self.transport.request(Method::GET, &path, String::new()).await?;
+        parse(&path, &response)
     }
 
     /// The engine may send `null` for an empty list.

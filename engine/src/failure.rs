@@ -3,13 +3,13 @@
 use crate::DRIVER;
 use crate::transport::DockerError;
 
-/// The plugin prefixes a temporary failure with this text. The engine keeps them in the error of the container.
+/// The plugin prefixes a temporary failure with this text. The engine keeps the text in the container's error.
 pub const NOT_YET: &str = "swarmd has no address to give yet";
 
 /// True if a container failed to start only because the plugin was temporarily unavailable or not running. `error` is from its state.
 pub fn is_plugin_unavailable(error: &str) -> bool {
     let not_found = [format!("plugin {DRIVER:?} not found"), format!("/{DRIVER}.sock: connect: ")];
-    error.contains(NOT_YET) || not_found.iter().any(|words| error.contains(words))
+    error.contains(NOT_YET) || not_found.iter().any(|phrase| error.contains(phrase))
 }
 
 impl DockerError {
@@ -21,14 +21,14 @@ impl DockerError {
     /// True if a registry rejected a pull because credentials are missing or wrong.
     pub fn needs_registry_login(&self) -> bool {
         let text = self.to_string().to_ascii_lowercase();
-        let words = [
+        let phrases = [
             "unauthorized",
             "authentication required",
             "no basic auth credentials",
             "denied",
             "incorrect username",
         ];
-        words.iter().any(|words| text.contains(words))
+        phrases.iter().any(|phrase| text.contains(phrase))
     }
 }
 

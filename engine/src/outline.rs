@@ -43,7 +43,7 @@ impl ContainerOutline {
             id: id.to_owned(),
             state: state.to_owned(),
             health: if state == "running" { health.to_owned() } else { String::new() },
-            endpoints: settings.networks.values().map(|on| on.endpoint_id.clone()).collect(),
+            endpoints: settings.networks.values().map(|endpoint| endpoint.endpoint_id.clone()).collect(),
         }
     }
 }

@@ -26,7 +26,7 @@ pub struct EngineProcess {
 impl EngineProcess {
     /// False as soon as the engine begins to stop, because it closes its socket first.
     pub fn listens(&self) -> bool {
-        fs::read_link(&self.descriptor).is_ok_and(|shown| shown == self.listener)
+        fs::read_link(&self.descriptor).is_ok_and(|target| target == self.listener)
     }
 }
 
@@ -36,7 +36,7 @@ pub struct EngineSearch {
     /// The listening sockets, in the form in which `/proc` shows descriptors.
     listeners: BTreeSet<PathBuf>,
     /// Processes that have none of these sockets. They cannot get one later, because sockets are inherited.
-    without: BTreeSet<i32>,
+    ruled_out: BTreeSet<i32>,
 }
 
 impl EngineSearch {
@@ -47,24 +47,31 @@ impl EngineSearch {
         let table = fs::read("/proc/net/unix").unwrap_or_default();
         let listeners = listeners(&String::from_utf8_lossy(&table), &path);
         if self.listeners != listeners {
-            *self = Self { listeners, without: BTreeSet::new() };
+            *self = Self { listeners, ruled_out: BTreeSet::new() };
         }
         if self.listeners.is_empty() {
             return None;
         }
         let running = running();
-        self.without.retain(|pid| running.contains(pid));
-        running.into_iter().find_map(|pid| {
-            let held = if self.without.contains(&pid) { None } else { held_listener(pid, &self.listeners) };
-            let Some((descriptor, listener)) = held else {
-                self.without.insert(pid);
-                return None;
+        self.ruled_out.retain(|pid| running.contains(pid));
+        for pid in running {
+            if self.ruled_out.contains(&pid) {
+                continue;
+            }
+            let Some((descriptor, listener)) = held_listener(pid, &self.listeners) else {
+                self.ruled_out.insert(pid);
+                continue;
             };
-            let is_here = || NetNs::of_pid(pid).is_ok_and(|netns| netns.id() == own);
-            let found = is_engine(pid) && sees_socket(pid, &path) && is_here();
-            let run = found.then(|| run_id(pid))??;
-            Some(EngineProcess { socket: path.clone(), run, descriptor, listener })
-        })
+            let is_in_own_namespace = || NetNs::of_pid(pid).is_ok_and(|netns| netns.id() == own);
+            if is_engine(pid)
+                && sees_socket(pid, &path)
+                && is_in_own_namespace()
+                && let Some(run) = run_id(pid)
+            {
+                return Some(EngineProcess { socket: path, run, descriptor, listener });
+            }
+        }
+        None
     }
 }
 
@@ -102,8 +109,8 @@ fn running() -> BTreeSet<i32> {
 fn held_listener(pid: i32, listeners: &BTreeSet<PathBuf>) -> Option<(PathBuf, PathBuf)> {
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
     descriptors.map(|descriptor| descriptor.path()).find_map(|descriptor| {
-        let shown = fs::read_link(&descriptor).ok()?;
-        listeners.contains(&shown).then_some((descriptor, shown))
+        let target = fs::read_link(&descriptor).ok()?;
+        listeners.contains(&target).then_some((descriptor, target))
     })
 }
 
@@ -122,8 +129,8 @@ fn is_engine(pid: i32) -> bool {
 /// True if the process sees the same file at this path. An engine in a container on the host's network sees another one.
 fn sees_socket(pid: i32, path: &Path) -> bool {
     let file = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    let there = format!("/proc/{pid}/root{}", path.display());
-    file(path).is_some() && file(Path::new(&there)) == file(path)
+    let path_in_process = format!("/proc/{pid}/root{}", path.display());
+    file(path).is_some() && file(Path::new(&path_in_process)) == file(path)
 }
 
 #[cfg(test)]

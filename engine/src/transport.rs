@@ -86,8 +86,8 @@ pub struct Transport {
 impl Transport {
     /// Returns the whole body of the response. `body` is JSON, or empty.
     pub async fn request(&self, method: Method, path: &str, body: String) -> Result<Bytes, DockerError> {
-        let answer = async { self.send(method, path, body).await?.read().await };
-        timeout(self.deadline, answer).await.map_err(|_| DockerError::Timeout(self.deadline))?
+        let response = async { self.send(method, path, body).await?.read().await };
+        timeout(self.deadline, response).await.map_err(|_| DockerError::Timeout(self.deadline))?
     }
 
     /// Returns the response line by line, for as long as the engine sends.
@@ -100,27 +100,27 @@ impl Transport {
         Ok(Pieces(self.open(path).await?))
     }
 
-    async fn open(&self, path: &str) -> Result<Answer, DockerError> {
-        let answer = timeout(self.deadline, self.send(Method::GET, path, String::new())).await;
-        answer.map_err(|_| DockerError::Timeout(self.deadline))?
+    async fn open(&self, path: &str) -> Result<OpenResponse, DockerError> {
+        let response = timeout(self.deadline, self.send(Method::GET, path, String::new())).await;
+        response.map_err(|_| DockerError::Timeout(self.deadline))?
     }
 
     /// Sends a request and returns the whole response, whatever its status. The engine may take as long as it needs.
     pub async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, DockerError> {
-        let (head, answer) = self.begin(request).await?;
-        Ok(Response::from_parts(head, answer.read().await?))
+        let (head, response) = self.begin(request).await?;
+        Ok(Response::from_parts(head, response.read().await?))
     }
 
     /// Sends a request and returns its response line by line, for as long as the engine sends.
     pub async fn stream_answer(&self, request: Request<Full<Bytes>>) -> Result<Lines, DockerError> {
-        let (head, answer) = self.begin(request).await?;
+        let (head, response) = self.begin(request).await?;
         match head.status.is_success() {
-            true => Ok(Lines::new(answer)),
-            false => Err(DockerError::refused(head.status, &answer.read().await?)),
+            true => Ok(Lines::new(response)),
+            false => Err(DockerError::refused(head.status, &response.read().await?)),
         }
     }
 
-    async fn send(&self, method: Method, path: &str, body: String) -> Result<Answer, DockerError> {
+    async fn send(&self, method: Method, path: &str, body: String) -> Result<OpenResponse, DockerError> {
         // HTTP/1.1 requires a host. The engine ignores it.
         let mut request = Request::builder().method(method).uri(path).header(header::HOST, "docker");
         if !body.is_empty() {
@@ -128,33 +128,33 @@ impl Transport {
         }
         let request = request.body(Full::<Bytes>::from(body));
         let request = request.map_err(|_| DockerError::Invalid(path.to_owned()))?;
-        let (head, answer) = self.begin(request).await?;
+        let (head, response) = self.begin(request).await?;
         // 304: the container is already running.
         if head.status.is_success() || head.status == StatusCode::NOT_MODIFIED {
-            return Ok(answer);
+            return Ok(response);
         }
-        Err(match answer.read().await {
+        Err(match response.read().await {
             Ok(body) => DockerError::refused(head.status, &body),
             Err(e) => DockerError::Refused { status: head.status.as_u16(), message: e.to_string() },
         })
     }
 
-    async fn begin(&self, request: Request<Full<Bytes>>) -> Result<(Parts, Answer), DockerError> {
+    async fn begin(&self, request: Request<Full<Bytes>>) -> Result<(Parts, OpenResponse), DockerError> {
         let stream = self.target.connect().await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let connection = AbortOnDropHandle::new(tokio::spawn(connection));
         let (head, body) = sender.send_request(request).await?.into_parts();
-        Ok((head, Answer { body, _connection: connection }))
+        Ok((head, OpenResponse { body, _connection: connection }))
     }
 }
 
 /// A response whose body is still to be read. Dropping it closes the connection.
-struct Answer {
+struct OpenResponse {
     body: Incoming,
     _connection: AbortOnDropHandle<hyper::Result<()>>,
 }
 
-impl Answer {
+impl OpenResponse {
     async fn read(self) -> Result<Bytes, DockerError> {
         let body = Limited::new(self.body, MAX_ANSWER).collect().await;
         // `Limited` boxes both errors: its own, and hyper's.
@@ -177,15 +177,15 @@ impl Answer {
 }
 
 pub struct Lines {
-    answer: Answer,
+    response: OpenResponse,
     unread: BytesMut,
     codec: AnyDelimiterCodec,
 }
 
 impl Lines {
-    fn new(answer: Answer) -> Self {
+    fn new(response: OpenResponse) -> Self {
         let codec = AnyDelimiterCodec::new_with_max_length(b"\n".to_vec(), Vec::new(), MAX_LINE);
-        Self { answer, unread: BytesMut::new(), codec }
+        Self { response, unread: BytesMut::new(), codec }
     }
 
     /// `None` when the engine has ended the stream. Canceling the wait loses nothing.
@@ -195,13 +195,13 @@ impl Lines {
             if line.is_some() {
                 return Ok(line);
             }
-            let Some(data) = self.answer.next().await? else { return Ok(None) };
+            let Some(data) = self.response.next().await? else { return Ok(None) };
             self.unread.extend_from_slice(&data);
         }
     }
 }
 
-pub struct Pieces(Answer);
+pub struct Pieces(OpenResponse);
 
 impl Pieces {
     /// `None` when the engine has ended the stream. Canceling the wait loses nothing.

@@ -6,21 +6,21 @@
 
 use crate::validity::{BACKDATED_MS, Validity};
 
-/// A certificate is renewed after a part of its lifetime between these two, in percent.
-const EARLIEST: u64 = 50;
-const LATEST: u64 = 80;
+/// A certificate is renewed between these two points of its lifetime.
+const EARLIEST_PERCENT: u64 = 50;
+const LATEST_PERCENT: u64 = 80;
 
 /// Returns the time of renewal in milliseconds since the epoch, between half and four fifths of the lifetime.
 /// `seed` chooses the point, so that nodes that joined together do not all renew together. The lifetime is
 /// counted from when the certificate was issued, not from its backdated start.
 pub fn renew_at(validity: Validity, seed: u32) -> u64 {
-    let made_ms = validity.from_ms.saturating_add(BACKDATED_MS).min(validity.until_ms);
-    let lifetime = u128::from(validity.until_ms - made_ms);
-    let share = u128::from(seed) * u128::from(LATEST - EARLIEST);
+    let issued_ms = validity.from_ms.saturating_add(BACKDATED_MS).min(validity.until_ms);
+    let lifetime = u128::from(validity.until_ms - issued_ms);
+    let share = u128::from(seed) * u128::from(LATEST_PERCENT - EARLIEST_PERCENT);
     // `parts / (100 · 2³²)` is the fraction of the lifetime after which to renew. Integers keep it exact.
-    let parts = (u128::from(EARLIEST) << 32) + share;
+    let parts = (u128::from(EARLIEST_PERCENT) << 32) + share;
     let after = (lifetime * parts) / (100u128 << 32);
-    made_ms.saturating_add(u64::try_from(after).unwrap_or(u64::MAX))
+    issued_ms.saturating_add(u64::try_from(after).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

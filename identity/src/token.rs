@@ -159,17 +159,17 @@ pub fn secret_digest(secret: &str) -> [u8; 32] {
 }
 
 /// Like [`secrets_equal`], for results of [`secret_digest`].
-pub fn digests_equal(one: &[u8; 32], other: &[u8; 32]) -> bool {
+pub fn digests_equal(a: &[u8; 32], b: &[u8; 32]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, PREFIX.as_bytes());
-    let tag = hmac::sign(&key, one);
-    hmac::verify(&key, other, tag.as_ref()).is_ok()
+    let tag = hmac::sign(&key, a);
+    hmac::verify(&key, b, tag.as_ref()).is_ok()
 }
 
 /// Compares in constant time, so that the duration does not reveal where the texts differ.
-pub fn secrets_equal(one: &str, other: &str) -> bool {
+pub fn secrets_equal(a: &str, b: &str) -> bool {
     // The key is arbitrary. It turns both texts into tags of one length, which ring compares in constant
     // time.
     let key = hmac::Key::new(hmac::HMAC_SHA256, PREFIX.as_bytes());
-    let tag = hmac::sign(&key, one.as_bytes());
-    hmac::verify(&key, other.as_bytes(), tag.as_ref()).is_ok()
+    let tag = hmac::sign(&key, a.as_bytes());
+    hmac::verify(&key, b.as_bytes(), tag.as_ref()).is_ok()
 }

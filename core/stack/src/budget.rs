@@ -16,7 +16,10 @@ pub struct Budget {
 impl Budget {
     /// Counts copies of these lengths. Returns `None` if the limit is exceeded, and reports that the first time.
     pub fn spend(&self, at: At, lengths: impl IntoIterator<Item = usize>, findings: &Findings) -> Option<()> {
-        let before = Some(self.copied_bytes.get()).filter(|bytes| *bytes <= MAX_COPIED_BYTES)?;
+        let before = self.copied_bytes.get();
+        if before > MAX_COPIED_BYTES {
+            return None;
+        }
         let after = lengths.into_iter().fold(before, |sum, length| sum + length + OVERHEAD_BYTES);
         self.copied_bytes.set(after);
         if after > MAX_COPIED_BYTES {

@@ -171,12 +171,12 @@ fn ulimits(fields: &Fields<'_>) -> Vec<Ulimit> {
             _ => fields.findings.error(entry.at, "a ulimit requires a number, or both `soft` and `hard`"),
         }
     }
-    limits.sort_by(|one, other| one.name.cmp(&other.name));
+    limits.sort_by(|a, b| a.name.cmp(&b.name));
     limits
 }
 
 fn capabilities(given: &[String]) -> Vec<String> {
-    let sorted: BTreeSet<String> = given.iter().map(|one| capability_name(one)).collect();
+    let sorted: BTreeSet<String> = given.iter().map(|name| capability_name(name)).collect();
     sorted.into_iter().collect()
 }
 

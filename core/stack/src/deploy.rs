@@ -8,8 +8,8 @@ use swarm_spec::{
     Placement, Platform, Preference, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig,
 };
 
-/// Sets the fields of `spec` that `deploy` describes. `service`: all fields of the service, because Compose also has replicas,
-/// restarts and limits outside `deploy`.
+/// Sets the fields of `spec` that `deploy` describes. It takes the fields of the whole `service`, because Compose also has
+/// replicas, restarts and limits outside `deploy`.
 pub fn read(service: &Fields<'_>, spec: &mut ServiceSpec) {
     let empty = Node::new(service.at, Value::Null);
     let fields = Fields::new(service.take("deploy").unwrap_or(&empty), &keys::DEPLOY, service.findings);
@@ -36,11 +36,11 @@ pub fn read(service: &Fields<'_>, spec: &mut ServiceSpec) {
 }
 
 fn mode(service: &Fields<'_>, deploy: &Fields<'_>) -> ServiceMode {
-    let (given, scale) = (deploy.number("replicas"), service.number("scale"));
-    if given.is_some() && given != scale {
+    let (deploy_replicas, scale) = (deploy.number("replicas"), service.number("scale"));
+    if deploy_replicas.is_some() && deploy_replicas != scale {
         service.ignore("scale", "`deploy.replicas` takes precedence");
     }
-    let replicas = given.or(scale).unwrap_or(1);
+    let replicas = deploy_replicas.or(scale).unwrap_or(1);
     let mode = deploy.read("mode", "replicated, global, replicated-job or global-job", |text| match text {
         "" | "replicated" => Some(ServiceMode::Replicated { replicas }),
         "global" => Some(ServiceMode::Global),
@@ -61,15 +61,16 @@ fn restart(service: &Fields<'_>, deploy: &Fields<'_>) -> Option<RestartPolicy> {
     let expected = "\"no\", always, unless-stopped, on-failure or on-failure:ATTEMPTS";
     let short = service.read("restart", expected, short_restart).flatten();
     let long = deploy.nested("restart_policy", &keys::RESTART_POLICY, restart_policy);
-    if let (Some(short), Some(long)) = (&short, &long)
-        && (short.condition != long.condition || ![0, long.max_attempts].contains(&short.max_attempts))
-    {
-        service.ignore("restart", "`deploy.restart_policy` takes precedence");
+    if let (Some(short), Some(long)) = (&short, &long) {
+        let has_other_limit = short.max_attempts != 0 && short.max_attempts != long.max_attempts;
+        if short.condition != long.condition || has_other_limit {
+            service.ignore("restart", "`deploy.restart_policy` takes precedence");
+        }
     }
     long.or(short)
 }
 
-/// The inner `None` is for an empty string.
+/// Parses the key `restart`. Returns `None` if the text is invalid, and `Some(None)` if it is empty.
 fn short_restart(text: &str) -> Option<Option<RestartPolicy>> {
     let (condition, max_attempts) = match text.split_once(':') {
         _ if text.is_empty() => return Some(None),
@@ -126,7 +127,7 @@ fn placement(fields: &Fields<'_>) -> Placement {
     let preference = |node: &Node| {
         let mut preference = Preference::default();
         preference.spread.descriptor =
-            Fields::read_all(node, &keys::PREFERENCE, fields.findings, |one| one.text("spread"))?;
+            Fields::read_all(node, &keys::PREFERENCE, fields.findings, |entry| entry.text("spread"))?;
         Some(preference)
     };
     Placement {

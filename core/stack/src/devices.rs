@@ -89,9 +89,11 @@ pub fn add_request(
 ) {
     let fields = Fields::new(item, &keys::DEVICE_REQUEST, findings);
     let mut capabilities = fields.texts("capabilities");
-    capabilities.extend(
-        implied_capability.filter(|implied| !capabilities.iter().any(|one| one == implied)).map(String::from),
-    );
+    if let Some(implied) = implied_capability
+        && !capabilities.iter().any(|listed| listed == implied)
+    {
+        capabilities.push(implied.to_owned());
+    }
     let (driver, device_ids) = (fields.text("driver").unwrap_or_default(), fields.texts("device_ids"));
     let options = fields.labels("options");
     let count = if device_ids.is_empty() {
@@ -110,7 +112,8 @@ pub fn add_request(
     {
         task.resources.reservations.generic.push(discrete(GPU.to_owned(), count));
     } else {
-        let capabilities = Vec::from_iter(Some(capabilities).filter(|all| !all.is_empty()));
+        // The engine takes alternative sets of capabilities. A stack file has at most one set.
+        let capabilities = if capabilities.is_empty() { Vec::new() } else { vec![capabilities] };
         task.container.device_requests.push(DeviceRequest {
             driver,
             count,

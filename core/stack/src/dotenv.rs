@@ -31,10 +31,10 @@ pub fn read_env(
     }
     let (mut expander, mut notes) = (Expander::default(), file.notes);
     for statement in &file.statements {
-        let first = expander.inserted.len();
+        let inserted_before = expander.inserted.len();
         let lookup = |name: &str| shell(name).or_else(|| variables.values.get(name).cloned());
         let value = statement.evaluate(&mut expander, &lookup)?;
-        let mut used = expander.inserted.iter().skip(first).map(|(name, _)| name);
+        let mut used = expander.inserted.iter().skip(inserted_before).map(|(name, _)| name);
         let is_incomplete =
             !expander.unset.is_empty() || used.any(|name| variables.incomplete.contains(name));
         if is_incomplete && shell(&statement.key).is_none() {
@@ -114,7 +114,7 @@ impl EnvFile {
         Ok(file)
     }
 
-    /// Checks a part of the text that is used.
+    /// Fails if `part`, a piece of `text`, had invalid UTF-8 in the file.
     pub fn check_encoding(&self, part: &str, line: usize) -> Result<(), EnvProblem> {
         if self.is_valid_utf8 || !part.contains(char::REPLACEMENT_CHARACTER) {
             return Ok(());
@@ -123,6 +123,7 @@ impl EnvFile {
     }
 
     fn parse_statements(&mut self, cursor: &mut Cursor<'_>) -> Result<(), EnvProblem> {
+        // The line on which the last quoted value ended.
         let mut quote_line = 0;
         while cursor.skip_to_statement() {
             let line = cursor.line;
@@ -167,8 +168,11 @@ impl<'t> Cursor<'t> {
         taken
     }
 
+    /// Skips the next character if it is in `any_of`, and returns whether it was.
     fn eat(&mut self, any_of: &[char]) -> bool {
-        self.rest.strip_prefix(any_of).inspect(|rest| self.rest = rest).is_some()
+        let Some(rest) = self.rest.strip_prefix(any_of) else { return false };
+        self.rest = rest;
+        true
     }
 
     /// Skips whitespace and comments. Returns false at the end.
@@ -187,7 +191,9 @@ impl<'t> Cursor<'t> {
         let key = self.take_until(|next| matches!(next, '=' | ':' | '\n')).trim_end();
         let key =
             key.strip_prefix("export").filter(|key| key.starts_with([' ', '\t'])).unwrap_or(key).trim_start();
-        if key.is_empty() || key.contains(|one: char| one.is_whitespace() || matches!(one, '"' | '\'')) {
+        if key.is_empty()
+            || key.contains(|character: char| character.is_whitespace() || matches!(character, '"' | '\''))
+        {
             return Err("expected NAME=VALUE".into());
         }
         let value = if self.eat(&['=', ':']) { self.value(key)? } else { Written::Inherited };

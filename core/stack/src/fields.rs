@@ -101,7 +101,7 @@ pub struct Fields<'n> {
     pub findings: &'n Findings,
 }
 
-/// The sections whose keys users often put at too high a level.
+/// Users often write the keys of these sections in a parent section. The error then says where the key belongs.
 static MISPLACED: [&Section; 2] = [&crate::keys::DEPLOY, &crate::keys::LIMITS];
 
 impl<'n> Fields<'n> {
@@ -163,8 +163,8 @@ impl<'n> Fields<'n> {
     /// Reports the keys that were not taken, as their rows say. Those that begin with `x-` are for other programs.
     pub fn finish(self) {
         let taken = self.taken.borrow();
-        let is_left = |entry: &&Entry| !taken.contains(entry.key.as_str()) && !entry.key.starts_with("x-");
-        for Entry { key, at, node } in self.entries.iter().filter(is_left) {
+        let is_unread = |entry: &&Entry| !taken.contains(entry.key.as_str()) && !entry.key.starts_with("x-");
+        for Entry { key, at, node } in self.entries.iter().filter(is_unread) {
             let Some(&Row { support, text, .. }) = self.section.row(key) else {
                 self.findings.error(*at, format!("unknown key {key}{}", self.hint(key)));
                 continue;
@@ -182,9 +182,9 @@ impl<'n> Fields<'n> {
     }
 
     fn hint(&self, unknown: &str) -> String {
-        let is_below = |path: &&&str| self.section.paths.iter().any(|own| path.starts_with(own));
-        let homes = MISPLACED.iter().filter(|section| section.row(unknown).is_some());
-        match homes.flat_map(|section| section.paths).find(is_below) {
+        let is_below = |path: &&&str| self.section.paths.iter().any(|parent| path.starts_with(parent));
+        let sections_with_key = MISPLACED.iter().filter(|section| section.row(unknown).is_some());
+        match sections_with_key.flat_map(|section| section.paths).find(is_below) {
             Some(path) => format!("; it belongs under {}", path.trim_start_matches("services.*.")),
             None => did_you_mean(unknown, self.section.keys()),
         }

@@ -44,7 +44,7 @@ fn uses(
     };
     let listed = service.items(section).iter().filter_map(read);
     let mut uses = last_for_each_target(listed, |(_, target)| &target.name, findings);
-    uses.sort_by(|(one, _), (other, _)| one.cmp(other));
+    uses.sort_by(|(a, _), (b, _)| a.cmp(b));
     uses
 }
 

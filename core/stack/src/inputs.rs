@@ -22,7 +22,7 @@ pub struct Inputs<'i> {
     pub read: &'i dyn Fn(&str) -> Result<Vec<u8>, String>,
     /// True if there is such a file or directory. With a final `/`, only a directory counts.
     pub exists: &'i dyn Fn(&str) -> bool,
-    /// Makes such a path absolute.
+    /// Makes a path absolute. A relative path starts at the directory of the first file.
     pub absolute: &'i dyn Fn(&str) -> String,
 }
 
@@ -64,14 +64,14 @@ pub(crate) fn decode_lossy(data: &[u8]) -> Result<(String, bool), String> {
     if data.len() > MAX_FILE_BYTES {
         return Err(format!("it exceeds the limit of {MAX_FILE_BYTES} bytes"));
     }
-    let wide = |data: &[u8], unit: fn([u8; 2]) -> u16| {
+    let utf16 = |data: &[u8], unit: fn([u8; 2]) -> u16| {
         let units = data.chunks_exact(2).filter_map(|pair| Some(unit(pair.try_into().ok()?)));
         let text = char::decode_utf16(units).collect::<Result<String, _>>();
         text.map(|text| (text, true)).map_err(|_| "it is not valid UTF-16".to_string())
     };
     match data {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         _ => Ok((String::from_utf8_lossy(data).into_owned(), std::str::from_utf8(data).is_ok())),
     }
 }

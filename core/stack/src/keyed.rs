@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 /// Items in the order in which their keys first appeared.
 pub struct Keyed<T> {
+    /// A slot is `None` only while `add` combines its item.
     items: Vec<Option<T>>,
     indexes: BTreeMap<String, usize>,
 }
@@ -16,7 +17,7 @@ pub fn keyed<T>(items: Vec<T>, key: impl Fn(&T) -> String) -> Keyed<T> {
 }
 
 impl<T> Keyed<T> {
-    /// `combine` gets the known item and the new one, if the key is known.
+    /// Appends `item`. If the key exists, its item is replaced by `combine(existing, item)` instead.
     pub fn add(&mut self, key: String, item: T, combine: impl FnOnce(T, T) -> T) {
         let index = *self.indexes.entry(key).or_insert(self.items.len());
         match self.items.get_mut(index) {

@@ -1,7 +1,7 @@
 //! Reads stack files (Compose files), and describes their services as Docker's own client does. So `swarmctl` and `docker` can
 //! deploy the same file in turn without replacing any task. `export` does the reverse: it writes running services as stack files.
 //!
-//! The crate is `no_std`. Files and variables come from functions that the caller gives.
+//! The crate does no I/O. Files and variables come from functions that the caller provides.
 
 mod budget;
 mod container;

@@ -19,7 +19,7 @@ pub fn octal(text: &str) -> Option<u32> {
     u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8).ok().filter(|mode| *mode <= MAX_MODE)
 }
 
-/// `is_plausible` judges a decimal number that could also be meant as octal.
+/// A decimal number that could be meant as octal gets a note if `is_plausible` accepts its value, and an error otherwise.
 fn read(fields: &Fields<'_>, is_plausible: fn(u32) -> bool) -> Option<u32> {
     let node = fields.take("mode")?;
     let digits = fields.text("mode")?;

@@ -46,17 +46,18 @@ pub fn last_for_each_target<T: PartialEq>(
     let (mut kept, mut indices) = (Vec::<(At, T)>::new(), BTreeMap::new());
     for (at, item) in items {
         let index = *indices.entry(target(&item).trim_end_matches('/').to_owned()).or_insert(kept.len());
-        let Some(earlier) = kept.get_mut(index) else {
+        let Some((earlier_at, earlier_item)) = kept.get_mut(index) else {
             kept.push((at, item));
             continue;
         };
-        if earlier.1 != item {
+        if *earlier_item != item {
             findings.note(
-                earlier.0,
+                *earlier_at,
                 format!("this entry has no effect: the entry on line {} has the same target", at.line),
             );
         }
-        *earlier = (at, item);
+        *earlier_at = at;
+        *earlier_item = item;
     }
     kept.into_iter().map(|(_, item)| item).collect()
 }
@@ -105,10 +106,9 @@ fn short(text: &str, at: At, findings: &Findings) -> Result<Mount, String> {
 }
 
 fn long(fields: &Fields<'_>) -> Result<Mount, String> {
-    ["source", "target"]
-        .into_iter()
-        .filter_map(|key| fields.peek(key))
-        .for_each(|node| fields.findings.require_variables(node.at));
+    for node in ["source", "target"].into_iter().filter_map(|key| fields.peek(key)) {
+        fields.findings.require_variables(node.at);
+    }
     let kind = fields.text("type").unwrap_or_else(|| "volume".to_owned());
     let mut mount = Mount {
         kind: kind.parse().ok(),
@@ -156,7 +156,9 @@ fn bind_options(fields: &Fields<'_>) -> BindOptions {
 }
 
 fn volume_options(fields: &Fields<'_>) -> VolumeOptions {
-    fields.peek("subpath").into_iter().for_each(|node| fields.findings.require_variables(node.at));
+    if let Some(node) = fields.peek("subpath") {
+        fields.findings.require_variables(node.at);
+    }
     VolumeOptions {
         no_copy: fields.flag("nocopy").unwrap_or_default(),
         subpath: fields.text("subpath").unwrap_or_default(),

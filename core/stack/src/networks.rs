@@ -169,9 +169,13 @@ pub fn used_networks(
 ) -> Vec<StackNetwork> {
     let uses = services.iter().flat_map(|service| service.networks().map(|name| (name, service.at)));
     let mut uses: BTreeMap<&String, At> = uses.filter(|(name, _)| !is_built_in_network(name)).collect();
-    let mut used: Vec<_> =
-        declared.into_values().filter(|network| uses.remove(&network.name).is_some()).collect();
-    // Only `network_mode` names the rest.
+    let mut used = Vec::new();
+    for network in declared.into_values() {
+        if uses.remove(&network.name).is_some() {
+            used.push(network);
+        }
+    }
+    // The remaining networks are not declared: `network_mode` names them, so they are external.
     used.extend(uses.into_iter().map(|(name, at)| StackNetwork { at, name: name.clone(), spec: None }));
     used
 }
@@ -211,11 +215,11 @@ fn attachment(fields: &Fields<'_>) -> NetworkAttachment {
 
 /// Adds an alias to a service on one of its networks. Returns false if that network has no service discovery.
 pub fn add_alias(attachment: &mut NetworkAttachment, alias: &str) -> bool {
-    let has_names = !is_built_in_network(&attachment.target);
-    if has_names {
+    let has_discovery = !is_built_in_network(&attachment.target);
+    if has_discovery {
         attachment.aliases.push(alias.to_owned());
     }
-    has_names
+    has_discovery
 }
 
 pub fn remove_repeated_aliases(attachment: &mut NetworkAttachment) {

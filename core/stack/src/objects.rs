@@ -24,20 +24,20 @@ pub fn declared<'n>(top: &Fields<'n>, key: &'static str) -> &'n [Entry] {
 /// The name of an object, and whether it must exist already.
 pub fn name_of(fields: &Fields<'_>, key: &str, stack: &str) -> (String, bool) {
     let name = |fields: &Fields<'_>| fields.text("name").filter(|name| !name.is_empty());
-    let (is_external, older_name) = match fields.peek("external").map(|node| &node.value) {
+    let (is_external, legacy_name) = match fields.peek("external").map(|node| &node.value) {
         // An old form: `external: {name: NAME}`.
         Some(Value::Map(_)) => (true, fields.nested("external", &keys::EXTERNAL, name).flatten()),
         _ => (fields.flag("external").unwrap_or_default(), None),
     };
     let given = name(fields);
-    if given.is_some() && older_name.is_some() && given != older_name {
+    if given.is_some() && legacy_name.is_some() && given != legacy_name {
         fields.findings.note(fields.at, "`external.name` has no effect: `name` takes precedence");
     }
-    let scoped = || if is_external { key.to_owned() } else { format!("{stack}_{key}") };
-    (given.or(older_name).unwrap_or_else(scoped), is_external)
+    let default_name = || if is_external { key.to_owned() } else { format!("{stack}_{key}") };
+    (given.or(legacy_name).unwrap_or_else(default_name), is_external)
 }
 
-/// Notes the keys that describe how to create an object, for one that exists already.
+/// An external object exists already, so each key that says how to create it gets a note.
 pub fn ignore_for_external(fields: &Fields<'_>, section: &Section) {
     for key in section.keys().filter(|key| !matches!(*key, "name" | "external")) {
         fields.ignore(key, "an external object is used as is");
@@ -64,11 +64,11 @@ pub fn with_namespace(mut labels: BTreeMap<String, String>, stack: &str) -> BTre
 }
 
 pub fn read_volumes(top: &Fields<'_>, inputs: &Inputs<'_>) -> BTreeMap<String, Volume> {
-    let read = |entry: &Entry| {
+    let read_entry = |entry: &Entry| {
         let read = |fields: &Fields<'_>| volume(&entry.key, fields, inputs);
         (entry.key.clone(), Fields::read_all(&entry.node, &keys::VOLUME, top.findings, read))
     };
-    declared(top, "volumes").iter().map(read).collect()
+    declared(top, "volumes").iter().map(read_entry).collect()
 }
 
 fn volume(key: &str, fields: &Fields<'_>, inputs: &Inputs<'_>) -> Volume {

@@ -33,7 +33,8 @@ pub fn read(items: &[Node], findings: &Findings) -> Vec<Port> {
             .into_iter()
             .any(|mode| seen.contains(&identity(&Port { mode: Some(mode), ..port.clone() }, None)))
     };
-    ports.retain(|port| !(port.host_ip.is_some_and(|ip| ip.is_unspecified()) && has_twin(port)));
+    let is_redundant = |port: &Port| port.host_ip.is_some_and(|ip| ip.is_unspecified()) && has_twin(port);
+    ports.retain(|port| !is_redundant(port));
     if let Some(last) = items.last().filter(|_| ports.len() > MAX_PORTS) {
         return too_many(last.at, findings);
     }
@@ -73,13 +74,14 @@ impl Entry {
             };
             // An address belongs to one host, so a port that is bound to one is published only on the nodes of the service's tasks.
             let host_ip = port.bound_ip();
-            let mode = host_ip.map(|_| PublishMode::Host).or(self.mode).or(Some(PublishMode::Ingress));
-            Port { host_ip, mode, ..port }
+            let mode =
+                if host_ip.is_some() { PublishMode::Host } else { self.mode.unwrap_or(PublishMode::Ingress) };
+            Port { host_ip, mode: Some(mode), ..port }
         })
     }
 }
 
-/// An IPv6 address may be in brackets. The inner `None` is for an empty string.
+/// An IPv6 address may be in brackets. Returns `None` if the text is invalid, and `Some(None)` if it is empty.
 fn address(text: &str) -> Option<Option<IpAddr>> {
     let text = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     if text.is_empty() { Some(None) } else { text.parse().ok().map(Some) }
@@ -141,7 +143,7 @@ fn protocol(text: &str) -> Option<PortProtocol> {
     if text.is_empty() { Some(PortProtocol::default()) } else { text.to_ascii_lowercase().parse().ok() }
 }
 
-/// The inner `None` leaves the choice to the cluster.
+/// Returns `None` if the text is invalid, and `Some(None)` if the cluster chooses the port.
 fn published(text: &str) -> Option<Option<RangeInclusive<u16>>> {
     if matches!(text, "" | "0") { Some(None) } else { range(text).map(Some) }
 }

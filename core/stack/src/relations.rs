@@ -16,7 +16,7 @@ const COMPLETED: &str = "service_completed_successfully";
 pub struct Relations {
     depends_on: Vec<(At, Dependency)>,
     links: Vec<Link>,
-    /// It matters if the service becomes a job.
+    /// The file sets a restart policy. If it does not, a service that becomes a job is never restarted.
     has_restart_policy: bool,
 }
 
@@ -97,11 +97,12 @@ pub fn resolve(
     let (mut services, relations): (Vec<_>, Vec<_>) = drafts.into_iter().unzip();
     let indices: Indices = services.iter().map(|service| service.key.clone()).zip(0..).collect();
     let mut owners = alias_owners(&services);
-    let in_order = orderable(&relations, &indices);
-    let has_restart_policy: Vec<bool> = relations.iter().map(|one| one.has_restart_policy).collect();
+    let acyclic = orderable(&relations, &indices);
+    let has_restart_policy: Vec<bool> =
+        relations.iter().map(|relation| relation.has_restart_policy).collect();
     for (index, Relations { depends_on, links, .. }) in relations.into_iter().enumerate() {
         let mut found = existing(depends_on, &indices, findings);
-        let mut known: BTreeSet<String> = found.iter().map(|one| one.service.clone()).collect();
+        let mut known: BTreeSet<String> = found.iter().map(|dependency| dependency.service.clone()).collect();
         for link in links {
             let Some(&linked) = indices.get(&link.service) else {
                 findings.note(
@@ -112,12 +113,12 @@ pub fn resolve(
             };
             let networks = [index, linked]
                 .into_iter()
-                .filter_map(|one| services.get(one))
+                .filter_map(|position| services.get(position))
                 .flat_map(StackService::networks);
             if budget.spend(link.at, networks.map(|name| name.len() + link.alias.len()), findings).is_some() {
                 add_link_alias(&link, (index, linked), &mut services, &mut owners, findings);
             }
-            if !in_order.contains(&linked) {
+            if !acyclic.contains(&linked) {
                 findings.note(link.at, "this link does not delay the start: the links form a cycle");
             } else if known.insert(link.service.clone()) {
                 found.push(started(link.service));
@@ -136,7 +137,8 @@ pub fn resolve(
     services
 }
 
-/// `docker stack deploy` ignores plain dependencies, so files in use may have stale ones. It accepts no conditions.
+/// Drops the dependencies on missing services. `docker stack deploy` ignores plain dependencies, so working files may have stale ones, and
+/// these only get a note. It rejects conditions, so a required condition that can never be met is an error.
 fn existing(listed: Vec<(At, Dependency)>, indices: &Indices, findings: &Findings) -> Vec<Dependency> {
     let exists = |(at, dependency): (At, Dependency)| {
         if indices.contains_key(&dependency.service) {
@@ -157,12 +159,12 @@ fn existing(listed: Vec<(At, Dependency)>, indices: &Indices, findings: &Finding
 fn orderable(relations: &[Relations], indices: &Indices) -> BTreeSet<usize> {
     let (mut waits_for, mut dependents) =
         (vec![0_usize; relations.len()], BTreeMap::<usize, Vec<usize>>::new());
-    for (index, (one, count)) in relations.iter().zip(&mut waits_for).enumerate() {
-        let names = one
+    for (index, (relation, count)) in relations.iter().zip(&mut waits_for).enumerate() {
+        let names = relation
             .depends_on
             .iter()
-            .map(|(_, one)| &one.service)
-            .chain(one.links.iter().map(|link| &link.service));
+            .map(|(_, dependency)| &dependency.service)
+            .chain(relation.links.iter().map(|link| &link.service));
         for other in names.filter_map(|name| indices.get(name)) {
             dependents.entry(*other).or_default().push(index);
             *count += 1;
@@ -176,7 +178,9 @@ fn orderable(relations: &[Relations], indices: &Indices) -> BTreeSet<usize> {
         for dependent in dependents.remove(&index).unwrap_or_default() {
             let Some(count) = waits_for.get_mut(dependent) else { continue };
             *count -= 1;
-            ready.extend((*count == 0).then_some(dependent));
+            if *count == 0 {
+                ready.push(dependent);
+            }
         }
     }
     done

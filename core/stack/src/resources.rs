@@ -41,6 +41,7 @@ pub fn read_service(service: &Fields<'_>, task: &mut TaskTemplate) {
     resources.swap_bytes = swap_bytes(service, resources.limits.memory_bytes);
 }
 
+/// Sets `amount` to `given`, the value of `key`, unless `deploy.resources` has set it already.
 fn fill<T: Default + PartialEq>(amount: &mut T, given: Option<T>, service: &Fields<'_>, key: &'static str) {
     match given {
         Some(given) if *amount == T::default() => *amount = given,
@@ -55,6 +56,7 @@ fn swap_bytes(service: &Fields<'_>, memory_bytes: u64) -> Option<i64> {
         service.ignore("memswap_limit", "the service has no memory limit");
         return None;
     }
+    // `None` is an invalid value, and `Some(None)` leaves the swap unset.
     let swap = |text: &str| match (text, values::bytes(text)) {
         ("-1", _) => Some(Some(-1)),
         (_, Some(0)) => Some(None),

@@ -99,7 +99,7 @@ pub fn load_used(
         };
         match definition.map(load).transpose() {
             Ok(contents) => {
-                if budget.spend(at, contents.iter().map(|one| one.data.len()), findings).is_none() {
+                if budget.spend(at, contents.iter().map(|loaded| loaded.data.len()), findings).is_none() {
                     break;
                 }
                 used.push(StackSecretOrConfig { at, kind, name, contents });

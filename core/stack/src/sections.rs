@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Services {
     /// With `extends` resolved. They keep their order.
     pub active: Vec<Entry>,
-    /// The keys of those that become jobs.
+    /// The keys of the services that become jobs, because another service waits for their completion.
     pub awaited: BTreeSet<String>,
 }
 

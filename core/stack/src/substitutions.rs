@@ -24,7 +24,7 @@ impl Substitutions {
 
     /// Writes `${NAME}` for the value of each variable that was inserted at a problem's position. `problems` are sorted.
     pub fn hide_values(&self, problems: &mut [Problem], inserted: &[(String, String)]) {
-        for problems in problems.chunk_by_mut(|one, other| one.at == other.at) {
+        for problems in problems.chunk_by_mut(|a, b| a.at == b.at) {
             let range = problems.first().and_then(|first| self.0.get(&first.at));
             let here = range.and_then(|range| inserted.get(range.clone())).unwrap_or_default();
             // The longest value goes first, because it may contain another one.

@@ -40,9 +40,12 @@ fn apply(option: &str, mount: &mut Mount) -> Result<(), &'static str> {
         Some((name, value)) => tmpfs.options.push(vec![name.to_owned(), value.to_owned()]),
         None if matches!(option, "ro" | "rw") => mount.read_only = option == "ro",
         None => {
-            tmpfs.options.retain(
-                |earlier| !matches!(earlier.as_slice(), [flag] if option.strip_prefix("no") == Some(flag)),
-            );
+            // A flag such as `noexec` cancels an earlier `exec`.
+            if let Some(canceled) = option.strip_prefix("no") {
+                tmpfs
+                    .options
+                    .retain(|earlier| !matches!(earlier.as_slice(), [flag] if flag.as_str() == canceled));
+            }
             // Spelling out a default must not replace running containers.
             if !DEFAULT_FLAGS.contains(&option) {
                 tmpfs.options.push(vec![option.to_owned()]);

@@ -41,7 +41,7 @@ pub struct Words {
 /// Splits a command into words as a shell does. `None` if a quote is not closed.
 pub fn words(text: &str) -> Option<Words> {
     let (mut has_shell_syntax, mut has_unportable_escape) = (false, false);
-    let (mut words, mut word, mut is_word, mut quote) = (Vec::new(), String::new(), false, None);
+    let (mut words, mut word, mut in_word, mut quote) = (Vec::new(), String::new(), false, None);
     let mut rest = text.chars().peekable();
     while let Some(character) = rest.next() {
         match (quote, character) {
@@ -55,24 +55,24 @@ pub fn words(text: &str) -> Option<Words> {
                 }
                 has_unportable_escape |= matches!(next, 'n' | 't');
                 word.push(next);
-                is_word = true;
+                in_word = true;
             }
-            (None, '\'' | '"') => (quote, is_word) = (Some(character), true),
+            (None, '\'' | '"') => (quote, in_word) = (Some(character), true),
             (None, _) if character.is_whitespace() => {
-                if is_word {
+                if in_word {
                     words.push(std::mem::take(&mut word));
                 }
-                is_word = false;
+                in_word = false;
             }
             _ => {
                 has_shell_syntax |= quote.is_none()
                     && (";&|<>`".contains(character) || (character == '$' && rest.peek() == Some(&'(')));
                 word.push(character);
-                is_word = true;
+                in_word = true;
             }
         }
     }
-    if is_word {
+    if in_word {
         words.push(word);
     }
     quote.is_none().then_some(Words { words, has_shell_syntax, has_unportable_escape })
@@ -83,8 +83,10 @@ pub fn is_respelled_by_compose(text: &str) -> bool {
     let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let has_leading_zero = |digits: &str| digits.len() > 1 && digits.starts_with('0');
     let is_respelled_number = match text.split_once('.') {
-        Some((whole, fraction)) => {
-            is_digits(whole) && is_digits(fraction) && (fraction.ends_with('0') || has_leading_zero(whole))
+        Some((integer, fraction)) => {
+            is_digits(integer)
+                && is_digits(fraction)
+                && (fraction.ends_with('0') || has_leading_zero(integer))
         }
         None if is_digits(text) => has_leading_zero(text),
         // For example, `1e3`, `1_000` and `2001-01-31`.

@@ -7,7 +7,7 @@ pub type Lookup<'l> = &'l dyn Fn(&str) -> Option<String>;
 
 /// How deeply the defaults of variables may be nested.
 const MAX_NESTING: usize = 32;
-/// For all values of a stack's files together, and for those of one env file.
+/// This limit and the next apply to all of a stack's files together, and separately to each env file.
 const MAX_SUBSTITUTED_BYTES: usize = 16 << 20;
 const MAX_SUBSTITUTIONS: usize = 1_000_000;
 
@@ -85,18 +85,18 @@ impl Expander {
             );
         }
         // With a colon, an empty variable counts as not set.
-        let (empty_is_set, form) = match form.strip_prefix(':') {
-            Some(form) => (false, form),
-            None => (true, form),
+        let (has_colon, form) = match form.strip_prefix(':') {
+            Some(form) => (true, form),
+            None => (false, form),
         };
-        let found = self.look_up(name, lookup)?.filter(|value| empty_is_set || !value.is_empty());
+        let found = self.look_up(name, lookup)?.filter(|value| !has_colon || !value.is_empty());
         let mut operators = form.chars();
         match (operators.next(), operators.as_str(), found) {
-            (None, _, None) if empty_is_set => {
+            (None, _, None) if !has_colon => {
                 self.unset.insert(name.to_owned());
                 Ok(String::new())
             }
-            (None, _, Some(value)) if empty_is_set => Ok(self.insert(name, value)),
+            (None, _, Some(value)) if !has_colon => Ok(self.insert(name, value)),
             (Some('-' | '?'), _, Some(value)) => Ok(self.insert(name, value)),
             (Some('-'), text, None) | (Some('+'), text, Some(_)) => self.expand_nested(text, lookup, depth + 1),
             (Some('+'), _, None) => Ok(String::new()),

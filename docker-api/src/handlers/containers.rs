@@ -2,8 +2,8 @@
 
 use super::Api;
 use super::networks::{all, engine_id, pass};
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::body::at;
 use crate::error::ApiError;
 use crate::networks::{find, named_by_container, rename_in_container, show_cluster_ids, use_engine_ids};
@@ -11,17 +11,19 @@ use hyper::StatusCode;
 use hyper::body::Bytes;
 use serde_json::Value;
 
-pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     // The engine explains what is wrong with a body that is not JSON.
-    let mut body: Value = serde_json::from_slice(&asked.body).unwrap_or_default();
+    let mut body: Value = serde_json::from_slice(&api_request.body).unwrap_or_default();
     let named = named_by_container(&body);
     if named.is_empty() {
-        return pass(api, asked, &asked.target).await;
+        return pass(api, api_request, &api_request.target).await;
     }
     let all = all(api).await?;
     let mut is_changed = false;
     for reference in named {
-        let Some(found) = find(&all, &reference).ok().filter(|found| found.is_of_swarm()) else { continue };
+        let Some(found) = find(&all, &reference).ok().filter(|found| found.is_swarm_scoped()) else {
+            continue;
+        };
         // The ID is unused. The call waits until the engine has the network, and rejects a network that is not attachable.
         engine_id(api, found).await?;
         if found.name() != reference {
@@ -30,39 +32,39 @@ pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
         }
     }
     if !is_changed {
-        return pass(api, asked, &asked.target).await;
+        return pass(api, api_request, &api_request.target).await;
     }
     let body = Bytes::from(body.to_string());
-    Ok(answer::passed(api.engine.pass(asked.method.clone(), &asked.target, body).await?))
+    Ok(answer::passed(api.engine.pass(api_request.method.clone(), &api_request.target, body).await?))
 }
 
 /// Lists or inspects containers. In the engine's response, the cluster's networks get the cluster's IDs.
-pub async fn read(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let is_filtered = asked.query.get("filters").contains("network");
-    let (all, answer) = if is_filtered {
+pub async fn read(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let is_filtered = api_request.query.get("filters").contains("network");
+    let (all, response) = if is_filtered {
         let all = all(api).await?;
-        let target = use_engine_ids(&asked.target, &all);
-        let answer = api.engine.pass(asked.method.clone(), &target, Bytes::new()).await;
-        (all, answer)
+        let target = use_engine_ids(&api_request.target, &all);
+        let response = api.engine.pass(api_request.method.clone(), &target, Bytes::new()).await;
+        (all, response)
     } else {
-        let asking = api.engine.pass(asked.method.clone(), &asked.target, Bytes::new());
-        let (all, answer) = tokio::join!(all(api), asking);
-        (all?, answer)
+        let from_engine = api.engine.pass(api_request.method.clone(), &api_request.target, Bytes::new());
+        let (all, response) = tokio::join!(all(api), from_engine);
+        (all?, response)
     };
     let translate = |body: Bytes| match std::str::from_utf8(&body) {
         Ok(text) => Bytes::from(show_cluster_ids(text, &all)),
         Err(_) => body,
     };
-    Ok(answer::passed(answer?.map(translate)))
+    Ok(answer::passed(response?.map(translate)))
 }
 
-pub async fn create_volume(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let body: Value = serde_json::from_slice(&asked.body).unwrap_or_default();
+pub async fn create_volume(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let body: Value = serde_json::from_slice(&api_request.body).unwrap_or_default();
     if !at(&body, "/ClusterVolumeSpec").is_null() {
         return Err(ApiError::new(
             StatusCode::NOT_IMPLEMENTED,
             "cluster volumes are not supported; volumes are local to each node",
         ));
     }
-    pass(api, asked, &asked.target).await
+    pass(api, api_request, &api_request.target).await
 }

@@ -3,8 +3,8 @@
 
 use super::Api;
 use super::networks::all;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::error::ApiError;
 use crate::events::{EngineEvent, Period, classify, filters, of_cluster, take_earlier};
 use crate::filter::Filters;
@@ -26,13 +26,13 @@ use tonic::Streaming;
 
 /// How many events are queued for a slow client.
 const QUEUED: usize = 64;
-/// The engine sends its past events at once, and does not mark their end. After this pause it has no more.
+/// The engine sends its past events in one burst, and does not mark the end. A pause of this length counts as the end.
 const END_OF_PAST: Duration = Duration::from_millis(100);
 
 /// The stream ends at the time in the parameter `until`. Without an engine, a manager shows the cluster's events.
-pub async fn follow(api: &Arc<Api>, asked: &Asked) -> Result<Answer, ApiError> {
-    let filters = filters(asked.query.get("filters"));
-    let time = |key| moment::parse(asked.query.get(key), moment::now_ms());
+pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let filters = filters(api_request.query.get("filters"));
+    let time = |key| moment::parse(api_request.query.get(key), moment::now_ms());
     let period = Period { since: time("since"), until: time("until") };
     let mut cluster = None;
     let mut past = VecDeque::new();
@@ -45,12 +45,10 @@ pub async fn follow(api: &Arc<Api>, asked: &Asked) -> Result<Answer, ApiError> {
             past.extend(history.into_iter().filter(|event| period.contains(event)));
         }
     }
-    let engine = match api.engine.lines(&asked.target).await {
+    let engine = match api.engine.lines(&api_request.target).await {
         Ok(lines) => Some(lines),
-        Err(error) if cluster.is_none() || error.status != StatusCode::SERVICE_UNAVAILABLE => {
-            return Err(error);
-        }
-        Err(_) => None,
+        Err(error) if cluster.is_some() && error.status == StatusCode::SERVICE_UNAVAILABLE => None,
+        Err(error) => return Err(error),
     };
     let (events, stream) = mpsc::channel(QUEUED);
     let merging = Merging { api: api.clone(), filters, period, events };

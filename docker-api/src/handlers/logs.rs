@@ -3,8 +3,8 @@
 use super::Api;
 use super::node_logs::NodeLogs;
 use super::tasks::find;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::error::ApiError;
 use crate::logs::{LogOptions, LogSource, LoggedTask, Merge, start_reading};
 use crate::services::spec_of;
@@ -31,25 +31,34 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const INCOMPLETE: &str =
     "warning: incomplete log stream. some logs could not be retrieved for the following reasons";
 
-pub async fn of_service(api: &Arc<Api>, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
-    let options = LogOptions::read(&asked.query)?;
+pub async fn of_service(
+    api: &Arc<Api>,
+    reference: &str,
+    api_request: &ApiRequest,
+) -> Result<ApiResponse, ApiError> {
+    let options = LogOptions::read(&api_request.query)?;
     require_manager(&api.calls.info().await?)?;
     let service = api.calls.service(reference).await?;
     let spec = spec_of(&service);
-    let kind = Kind { is_terminal: spec.task.container.tty, is_job: spec.mode.is_job() };
+    let traits = ServiceTraits { is_terminal: spec.task.container.tty, is_job: spec.mode.is_job() };
     let tasks = pb::ListTasksRequest { service: service.id, ..Default::default() };
-    stream(api, tasks, options, kind).await
+    stream(api, tasks, options, traits).await
 }
 
-pub async fn of_task(api: &Arc<Api>, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
-    let options = LogOptions::read(&asked.query)?;
+pub async fn of_task(
+    api: &Arc<Api>,
+    reference: &str,
+    api_request: &ApiRequest,
+) -> Result<ApiResponse, ApiError> {
+    let options = LogOptions::read(&api_request.query)?;
     require_manager(&api.calls.info().await?)?;
     let (found, task) = find(api, reference).await?;
     let is_terminal = found.templates.iter().any(has_terminal);
     let service = api.calls.service(&task.service).await;
-    let kind = Kind { is_terminal, is_job: service.is_ok_and(|service| spec_of(&service).mode.is_job()) };
+    let traits =
+        ServiceTraits { is_terminal, is_job: service.is_ok_and(|service| spec_of(&service).mode.is_job()) };
     let tasks = pb::ListTasksRequest { reference: task.id, ..Default::default() };
-    stream(api, tasks, options, kind).await
+    stream(api, tasks, options, traits).await
 }
 
 fn has_terminal(template: &pb::TaskTemplate) -> bool {
@@ -60,11 +69,11 @@ async fn stream(
     api: &Arc<Api>,
     tasks: pb::ListTasksRequest,
     options: LogOptions,
-    Kind { is_terminal, is_job }: Kind,
-) -> Result<Answer, ApiError> {
+    ServiceTraits { is_terminal, is_job }: ServiceTraits,
+) -> Result<ApiResponse, ApiError> {
     let nodes = api.calls.nodes().await?.into_iter().map(|node| (node.id, node.hostname)).collect();
-    let own = api.calls.info().await?.node;
-    let source = NodeLogs { engine: api.engine.clone(), calls: api.calls.clone(), own, nodes };
+    let own_node = api.calls.info().await?.node;
+    let source = NodeLogs { engine: api.engine.clone(), calls: api.calls.clone(), own_node, nodes };
     let mut reading = Reading {
         api: api.clone(),
         tasks,
@@ -77,17 +86,17 @@ async fn stream(
     };
     reading.open_new().await?;
     reading.options = reading.options.of_later_container();
-    let (frames, answer) = mpsc::channel(QUEUED);
+    let (frames, receiver) = mpsc::channel(QUEUED);
     tokio::spawn(reading.run(frames));
-    let kind = match is_terminal {
+    let content_type = match is_terminal {
         true => "application/vnd.docker.raw-stream",
         false => "application/vnd.docker.multiplexed-stream",
     };
-    Ok(answer::stream(kind, ReceiverStream::new(answer)))
+    Ok(answer::stream(content_type, ReceiverStream::new(receiver)))
 }
 
 /// The properties of a service that affect how its logs are read.
-struct Kind {
+struct ServiceTraits {
     /// True if its containers have a terminal.
     is_terminal: bool,
     is_job: bool,
@@ -108,15 +117,16 @@ struct Reading<S> {
 
 impl<S: LogSource> Reading<S> {
     async fn run(mut self, frames: Sender<Result<Frame<Bytes>, Infallible>>) {
-        let (mut follows, mut failures) = (self.options.follow, BTreeSet::new());
+        let (mut is_following, mut failures) = (self.options.follow, BTreeSet::new());
         let mut poll = interval_at(Instant::now() + POLL_INTERVAL, POLL_INTERVAL);
-        while follows || !self.merge.is_empty() {
+        while is_following || !self.merge.is_empty() {
             let line = tokio::select! {
                 () = frames.closed() => return,
                 line = self.merge.next(), if !self.merge.is_empty() => line,
-                _ = poll.tick(), if follows => {
+                _ = poll.tick(), if is_following => {
                     // Stop following once the service has been removed.
-                    follows = !matches!(self.open_new().await, Err(e) if e.status == StatusCode::NOT_FOUND);
+                    let is_removed = self.open_new().await.is_err_and(|e| e.status == StatusCode::NOT_FOUND);
+                    is_following = !is_removed;
                     None
                 }
             };
@@ -142,7 +152,7 @@ impl<S: LogSource> Reading<S> {
         let terminals: BTreeMap<(&str, u64), bool> = found
             .templates
             .iter()
-            .map(|one| ((one.service.as_str(), one.version), has_terminal(one)))
+            .map(|template| ((template.service.as_str(), template.version), has_terminal(template)))
             .collect();
         for task in &found.tasks {
             let container = task.status.as_ref().map(|status| status.container.clone()).unwrap_or_default();

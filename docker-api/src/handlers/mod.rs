@@ -12,9 +12,9 @@ mod services;
 mod swarm;
 mod tasks;
 
-use crate::answer::{self, Answer};
+use crate::answer::{self, ApiResponse};
 use crate::arrivals::Arrival;
-use crate::asked::Asked;
+use crate::asked::ApiRequest;
 use crate::calls::Calls;
 use crate::engine::HostEngine;
 use crate::error::ApiError;
@@ -32,15 +32,15 @@ pub struct Api {
 
 impl Api {
     /// Handles one request. Never fails: errors become responses.
-    pub async fn answer(self: Arc<Self>, request: Request<Incoming>, arrival: &Arrival) -> Answer {
+    pub async fn answer(self: Arc<Self>, request: Request<Incoming>, arrival: &Arrival) -> ApiResponse {
         let facts = self.engine.facts().await;
         let path = request.uri().path();
         let chosen = facts.offer.choose(crate::version::split(path).0);
         let call = route(request.method().as_str(), path);
-        let answered = match (chosen, call) {
-            (Err(refused), _) => Err(refused),
-            (Ok(_), Route::Ours(call)) => match Asked::read(request, arrival).await {
-                Ok(asked) => self.call(call, asked).await,
+        let result = match (chosen, call) {
+            (Err(error), _) => Err(error),
+            (Ok(_), Route::Ours(call)) => match ApiRequest::read(request, arrival).await {
+                Ok(api_request) => self.call(call, api_request).await,
                 Err(error) => Err(error),
             },
             // The next two arms get only requests that `connection.rs` did not relay: the caller is not root, or no engine was reached.
@@ -54,52 +54,54 @@ impl Api {
                 .await
                 .and(Err(ApiError::unavailable("the Docker engine is starting; try again"))),
         };
-        let answer = answered.unwrap_or_else(|error| answer::error(&error));
-        answer::with_server(answer, &facts)
+        let response = result.unwrap_or_else(|error| answer::error(&error));
+        answer::with_server(response, &facts)
     }
 
-    async fn call(self: Arc<Self>, call: Call, asked: Asked) -> Result<Answer, ApiError> {
-        check_size(&call, &asked.body)?;
+    async fn call(self: Arc<Self>, call: Call, api_request: ApiRequest) -> Result<ApiResponse, ApiError> {
+        check_size(&call, &api_request.body)?;
         match call {
             Call::Ping => server::ping(&self).await,
             Call::Version => Ok(server::version(&self).await),
-            Call::Info => server::info(&self, &asked).await,
-            Call::Events => events::follow(&self, &asked).await,
+            Call::Info => server::info(&self, &api_request).await,
+            Call::Events => events::follow(&self, &api_request).await,
             Call::InspectSwarm => swarm::inspect(&self).await,
-            Call::InitSwarm => swarm::init(&self, &asked).await,
-            Call::JoinSwarm => swarm::join(&self, &asked).await,
-            Call::LeaveSwarm => swarm::leave(&self, &asked).await,
-            Call::UpdateSwarm => swarm::update(&self, &asked).await,
+            Call::InitSwarm => swarm::init(&self, &api_request).await,
+            Call::JoinSwarm => swarm::join(&self, &api_request).await,
+            Call::LeaveSwarm => swarm::leave(&self, &api_request).await,
+            Call::UpdateSwarm => swarm::update(&self, &api_request).await,
             Call::UnlockKey => swarm::unlock_key(&self).await,
-            Call::UnlockSwarm => swarm::unlock(&self, &asked).await,
-            Call::ListNodes => nodes::list(&self, &asked).await,
+            Call::UnlockSwarm => swarm::unlock(&self, &api_request).await,
+            Call::ListNodes => nodes::list(&self, &api_request).await,
             Call::InspectNode(node) => nodes::inspect(&self, &node).await,
-            Call::UpdateNode(node) => nodes::update(&self, &node, &asked).await,
-            Call::RemoveNode(node) => nodes::remove(&self, &node, &asked).await,
-            Call::ListNetworks => networks::list(&self, &asked).await,
-            Call::InspectNetwork(network) => networks::inspect(&self, &network, &asked).await,
-            Call::CreateNetwork => networks::create(&self, &asked).await,
-            Call::RemoveNetwork(network) => networks::remove(&self, &network, &asked).await,
-            Call::PruneNetworks => networks::prune(&self, &asked).await,
+            Call::UpdateNode(node) => nodes::update(&self, &node, &api_request).await,
+            Call::RemoveNode(node) => nodes::remove(&self, &node, &api_request).await,
+            Call::ListNetworks => networks::list(&self, &api_request).await,
+            Call::InspectNetwork(network) => networks::inspect(&self, &network, &api_request).await,
+            Call::CreateNetwork => networks::create(&self, &api_request).await,
+            Call::RemoveNetwork(network) => networks::remove(&self, &network, &api_request).await,
+            Call::PruneNetworks => networks::prune(&self, &api_request).await,
             Call::ChangeMember { network, action } => {
-                networks::change_member(&self, &network, action, &asked).await
+                networks::change_member(&self, &network, action, &api_request).await
             }
-            Call::CreateContainer => containers::create(&self, &asked).await,
-            Call::ReadContainers => containers::read(&self, &asked).await,
-            Call::CreateVolume => containers::create_volume(&self, &asked).await,
-            Call::ListServices => services::list(&self, &asked).await,
-            Call::InspectService(service) => services::inspect(&self, &service, &asked).await,
-            Call::CreateService => services::create(&self, &asked).await,
-            Call::UpdateService(service) => services::update(&self, &service, &asked).await,
+            Call::CreateContainer => containers::create(&self, &api_request).await,
+            Call::ReadContainers => containers::read(&self, &api_request).await,
+            Call::CreateVolume => containers::create_volume(&self, &api_request).await,
+            Call::ListServices => services::list(&self, &api_request).await,
+            Call::InspectService(service) => services::inspect(&self, &service, &api_request).await,
+            Call::CreateService => services::create(&self, &api_request).await,
+            Call::UpdateService(service) => services::update(&self, &service, &api_request).await,
             Call::RemoveService(service) => services::remove(&self, &service).await,
-            Call::ServiceLogs(service) => logs::of_service(&self, &service, &asked).await,
-            Call::ListTasks => tasks::list(&self, &asked).await,
+            Call::ServiceLogs(service) => logs::of_service(&self, &service, &api_request).await,
+            Call::ListTasks => tasks::list(&self, &api_request).await,
             Call::InspectTask(task) => tasks::inspect(&self, &task).await,
-            Call::TaskLogs(task) => logs::of_task(&self, &task, &asked).await,
-            Call::ListFiles(kind) => secrets_and_configs::list(&self, kind, &asked).await,
+            Call::TaskLogs(task) => logs::of_task(&self, &task, &api_request).await,
+            Call::ListFiles(kind) => secrets_and_configs::list(&self, kind, &api_request).await,
             Call::InspectFile(kind, file) => secrets_and_configs::inspect(&self, kind, &file).await,
-            Call::CreateFile(kind) => secrets_and_configs::create(&self, kind, &asked).await,
-            Call::UpdateFile(kind, file) => secrets_and_configs::update(&self, kind, &file, &asked).await,
+            Call::CreateFile(kind) => secrets_and_configs::create(&self, kind, &api_request).await,
+            Call::UpdateFile(kind, file) => {
+                secrets_and_configs::update(&self, kind, &file, &api_request).await
+            }
             Call::RemoveFile(kind, file) => secrets_and_configs::remove(&self, kind, &file).await,
         }
     }

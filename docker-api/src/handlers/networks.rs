@@ -1,14 +1,14 @@
 //! `/networks`: serves both cluster and engine networks.
 
 use super::Api;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::body::{at, parse, set};
 use crate::error::ApiError;
 use crate::filter::Filters;
 use crate::moment;
 use crate::networks::{CreateNetwork, FILTERS, Listed, find, is_listed, merge};
-use crate::service_networks::is_of_engines;
+use crate::service_networks::is_engine_built_in;
 use crate::standing::{is_manager, require_manager, require_manager_for_network};
 use hyper::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -37,39 +37,46 @@ pub async fn all(api: &Api) -> Result<Vec<Listed>, ApiError> {
     Ok(merge(&cluster, engine, is_complete))
 }
 
-pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let filters = Filters::parse(api_request.query.get("filters"), &FILTERS)?;
     let dangling = match filters.values("dangling") {
         [] => Vec::new(),
-        values => unused(api, values).await?,
+        values => dangling_ids(api, values).await?,
     };
     let all = all(api).await?;
-    let shown = all.into_iter().filter(|one| is_listed(one, &filters, &dangling)).map(|one| one.shown);
+    let shown = all
+        .into_iter()
+        .filter(|network| is_listed(network, &filters, &dangling))
+        .map(|network| network.shown);
     Ok(answer::ok(&shown.collect::<Vec<_>>().into()))
 }
 
 /// Returns the engine's IDs of the networks that match the filter `dangling`. Only the engine knows which networks its containers use.
-async fn unused(api: &Api, values: &[String]) -> Result<Vec<String>, ApiError> {
+async fn dangling_ids(api: &Api, values: &[String]) -> Result<Vec<String>, ApiError> {
     let filters = json!({ "dangling": values }).to_string();
     let found = api
         .engine
         .read(&format!("/networks?filters={}", utf8_percent_encode(&filters, NON_ALPHANUMERIC)))
         .await?;
-    let ids =
-        found.as_array().into_iter().flatten().filter_map(|one| at(one, "/Id").as_str().map(str::to_owned));
+    let ids = found
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|network| at(network, "/Id").as_str().map(str::to_owned));
     Ok(ids.collect())
 }
 
-pub async fn inspect(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let mut all = all(api).await?;
-    let scope = asked.query.get("scope");
+    let scope = api_request.query.get("scope");
     // Clients also ask with scope `swarm` for the engines' built-in networks, which services can use on every host.
-    let is_usable = |one: &Listed| scope == "swarm" && is_of_engines(one);
-    all.retain(|one| scope.is_empty() || at(&one.shown, "/Scope") == scope || is_usable(one));
+    let is_usable = |network: &Listed| scope == "swarm" && is_engine_built_in(network);
+    all.retain(|network| scope.is_empty() || at(&network.shown, "/Scope") == scope || is_usable(network));
     let found = find(&all, reference)?;
     let Some(engine_id) = &found.engine_id else { return Ok(answer::ok(&found.shown)) };
-    let in_engine = api.engine.read(&format!("{}/networks/{engine_id}", asked.version_prefix())).await?;
-    if !found.is_of_swarm() {
+    let in_engine =
+        api.engine.read(&format!("{}/networks/{engine_id}", api_request.version_prefix())).await?;
+    if !found.is_swarm_scoped() {
         return Ok(answer::ok(&in_engine));
     }
     // The engine adds the containers on this host.
@@ -78,18 +85,18 @@ pub async fn inspect(api: &Api, reference: &str, asked: &Asked) -> Result<Answer
     Ok(answer::ok(&shown))
 }
 
-pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let spec: CreateNetwork = parse(&asked.body)?;
+pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let spec: CreateNetwork = parse(&api_request.body)?;
     let name = spec.name.clone();
     let taken = || ApiError::new(StatusCode::CONFLICT, format!("network with name {name} already exists"));
-    let is_taken = |all: &[Listed]| all.iter().any(|one| one.name() == name);
-    if !spec.is_of_swarm() {
+    let is_taken = |all: &[Listed]| all.iter().any(|network| network.name() == name);
+    if !spec.is_swarm_scoped() {
         let mut all = all(api).await?;
-        all.retain(Listed::is_of_swarm);
+        all.retain(Listed::is_swarm_scoped);
         if is_taken(&all) {
             return Err(taken());
         }
-        return pass(api, asked, &asked.target).await;
+        return pass(api, api_request, &api_request.target).await;
     }
     require_manager_for_network(&api.calls.info().await?)?;
     let is_ingress = spec.ingress;
@@ -98,7 +105,7 @@ pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     if is_taken(&all) {
         return Err(taken());
     }
-    if let Some(present) = all.iter().find(|one| is_ingress && *at(&one.shown, "/Ingress") == true) {
+    if let Some(present) = all.iter().find(|network| is_ingress && *at(&network.shown, "/Ingress") == true) {
         let description = format!("ingress network ({}) is already present", present.id());
         return Err(ApiError::rpc(Code::AlreadyExists, description));
     }
@@ -134,8 +141,9 @@ async fn create_after_closing(
 pub async fn wait_until_offered(api: &Api, id: &str) -> Result<Option<Listed>, ApiError> {
     let deadline = Instant::now() + OFFERED_WITHIN;
     loop {
-        let found = all(api).await?.into_iter().find(|one| one.id() == id);
-        let is_done = found.as_ref().is_none_or(|one| one.engine_id.is_some() || !one.is_attachable());
+        let found = all(api).await?.into_iter().find(|network| network.id() == id);
+        let is_done =
+            found.as_ref().is_none_or(|network| network.engine_id.is_some() || !network.is_attachable());
         if is_done || Instant::now() >= deadline || api.engine.facts().await.version.is_none() {
             return Ok(found);
         }
@@ -143,15 +151,15 @@ pub async fn wait_until_offered(api: &Api, id: &str) -> Result<Option<Listed>, A
     }
 }
 
-pub async fn remove(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn remove(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let all = all(api).await?;
     match find(&all, reference) {
-        Ok(found) if found.is_of_swarm() => {
+        Ok(found) if found.is_swarm_scoped() => {
             require_manager(&api.calls.info().await?)?;
             remove_unused(api, found.id()).await?;
             Ok(answer::empty(StatusCode::NO_CONTENT))
         }
-        _ => pass(api, asked, &asked.target).await,
+        _ => pass(api, api_request, &api_request.target).await,
     }
 }
 
@@ -164,9 +172,9 @@ async fn remove_unused(api: &Api, id: &str) -> Result<(), ApiError> {
         let is_stopping = has_stopping_tasks(api, id).await?;
         let request =
             pb::RemoveNetworkRequest { reference: id.to_owned(), even_ingress: true, ..Default::default() };
-        let Err(refused) = api.calls.control().remove_network(request).await else { break };
-        if refused.code() != Code::FailedPrecondition || !is_stopping || Instant::now() >= deadline {
-            return Err(ApiError::of_change(refused));
+        let Err(status) = api.calls.control().remove_network(request).await else { break };
+        if status.code() != Code::FailedPrecondition || !is_stopping || Instant::now() >= deadline {
+            return Err(ApiError::of_change(status));
         }
         sleep(STOP_CHECK_PAUSE).await;
     }
@@ -185,31 +193,32 @@ async fn has_stopping_tasks(api: &Api, network: &str) -> Result<bool, ApiError> 
 }
 
 /// The engine's own prune would take the cluster's networks away from its stopped containers. So each unused network is removed individually.
-pub async fn prune(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let filters = Filters::parse(asked.query.get("filters"), &["label", "label!", "until"])?;
+pub async fn prune(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let filters = Filters::parse(api_request.query.get("filters"), &["label", "label!", "until"])?;
     let until = match filters.values("until") {
         [] => None,
-        [one] => Some(moment::parse(one, moment::now_ms()).ok_or_else(|| {
+        [value] => Some(moment::parse(value, moment::now_ms()).ok_or_else(|| {
             ApiError::bad_request(format!(
-                "invalid until filter {one:?}: expected a timestamp or a duration, such as 24h"
+                "invalid until filter {value:?}: expected a timestamp or a duration, such as 24h"
             ))
         })?),
         _ => return Err(ApiError::bad_request("more than one until filter specified")),
     };
-    let created = |one: &Listed| at(&one.shown, "/Created").as_str().and_then(moment::rfc3339);
-    let is_old = |one: &Listed| until.is_none_or(|until| created(one).is_some_and(|created| created < until));
+    let created = |network: &Listed| at(&network.shown, "/Created").as_str().and_then(moment::rfc3339);
+    let is_old =
+        |network: &Listed| until.is_none_or(|until| created(network).is_some_and(|created| created < until));
     let is_manager = is_manager(&api.calls.info().await?);
     let mut removed = Vec::new();
-    for one in all(api).await? {
-        let labels = at(&one.shown, "/Labels");
+    for network in all(api).await? {
+        let labels = at(&network.shown, "/Labels");
         let is_excluded = !filters.values("label!").is_empty() && filters.allows_labels("label!", labels);
-        if !filters.allows_labels("label", labels) || is_excluded || !is_old(&one) {
+        if !filters.allows_labels("label", labels) || is_excluded || !is_old(&network) {
             continue;
         }
-        let is_removed = match (&one.engine_id, one.is_of_swarm()) {
+        let is_removed = match (&network.engine_id, network.is_swarm_scoped()) {
             (_, true) if is_manager => {
                 let request =
-                    pb::RemoveNetworkRequest { reference: one.id().to_owned(), ..Default::default() };
+                    pb::RemoveNetworkRequest { reference: network.id().to_owned(), ..Default::default() };
                 api.calls.control().remove_network(request).await.is_ok()
             }
             // The engine refuses to remove its own networks, and those in use.
@@ -220,7 +229,7 @@ pub async fn prune(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
             _ => false,
         };
         if is_removed {
-            removed.push(Value::from(one.name()));
+            removed.push(Value::from(network.name()));
         }
     }
     Ok(answer::ok(&json!({ "NetworksDeleted": removed })))
@@ -231,18 +240,18 @@ pub async fn change_member(
     api: &Api,
     reference: &str,
     action: &str,
-    asked: &Asked,
-) -> Result<Answer, ApiError> {
+    api_request: &ApiRequest,
+) -> Result<ApiResponse, ApiError> {
     let all = all(api).await?;
-    let Some(found) = find(&all, reference).ok().filter(|found| found.is_of_swarm()) else {
-        return pass(api, asked, &asked.target).await;
+    let Some(found) = find(&all, reference).ok().filter(|found| found.is_swarm_scoped()) else {
+        return pass(api, api_request, &api_request.target).await;
     };
     let engine_id = match &found.engine_id {
         // The containers of tasks are also on networks that are not attachable.
         Some(id) if action == "disconnect" => id.clone(),
         _ => engine_id(api, found).await?,
     };
-    pass(api, asked, &format!("{}/networks/{engine_id}/{action}", asked.version_prefix())).await
+    pass(api, api_request, &format!("{}/networks/{engine_id}/{action}", api_request.version_prefix())).await
 }
 
 /// The ID under which the engine has one of the cluster's networks. Waits for a network that was just created.
@@ -267,6 +276,6 @@ pub async fn engine_id(api: &Api, network: &Listed) -> Result<String, ApiError> 
     })
 }
 
-pub async fn pass(api: &Api, asked: &Asked, target: &str) -> Result<Answer, ApiError> {
-    Ok(answer::passed(api.engine.pass(asked.method.clone(), target, asked.body.clone()).await?))
+pub async fn pass(api: &Api, api_request: &ApiRequest, target: &str) -> Result<ApiResponse, ApiError> {
+    Ok(answer::passed(api.engine.pass(api_request.method.clone(), target, api_request.body.clone()).await?))
 }

@@ -19,14 +19,14 @@ pub struct NodeLogs {
     pub engine: Arc<HostEngine>,
     pub calls: Calls,
     /// The ID of this node.
-    pub own: String,
+    pub own_node: String,
     /// The hostnames of all nodes.
     pub nodes: BTreeMap<String, String>,
 }
 
 impl LogSource for NodeLogs {
     async fn read(&self, task: &LoggedTask, query: &str, pieces: Sender<Bytes>) -> Result<(), ApiError> {
-        let read = match task.node == self.own {
+        let read = match task.node == self.own_node {
             true => self.read_local(task, query, pieces).await,
             false => self.read_remote(task, query, pieces).await,
         };
@@ -45,8 +45,9 @@ impl NodeLogs {
         query: &str,
         pieces: Sender<Bytes>,
     ) -> Result<(), ApiError> {
-        let mut answer = self.engine.pieces(&format!("/containers/{}/logs?{query}", task.container)).await?;
-        while let Some(piece) = answer.next().await? {
+        let mut response =
+            self.engine.pieces(&format!("/containers/{}/logs?{query}", task.container)).await?;
+        while let Some(piece) = response.next().await? {
             if pieces.send(piece).await.is_err() {
                 break;
             }
@@ -80,8 +81,8 @@ impl NodeLogs {
     async fn ask(&self, task: &LoggedTask, query: String) -> Result<pb::LogPiece, ApiError> {
         let kind = question::Kind::ReadLog(pb::ReadLog { container: task.container.clone(), query });
         let question = pb::Question { kind: Some(kind), ..pb::Question::default() };
-        let asked = pb::AskNodeRequest { reference: task.node.clone(), question: Some(question) };
-        let answer = self.calls.control().ask_node(asked).await.map_err(|status| {
+        let request = pb::AskNodeRequest { reference: task.node.clone(), question: Some(question) };
+        let answer = self.calls.control().ask_node(request).await.map_err(|status| {
             let node = self.nodes.get(&task.node).unwrap_or(&task.node);
             let error = ApiError::from(status);
             ApiError { message: format!("node {node}: {}", error.message), ..error }

@@ -1,8 +1,8 @@
 //! `/nodes`.
 
 use super::Api;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::error::ApiError;
 use crate::filter::{Filters, resolve};
 use crate::nodes::{FILTERS, is_listed, node, update as difference};
@@ -23,31 +23,31 @@ fn find<'a>(nodes: &'a [pb::Node], reference: &str) -> Result<&'a pb::Node, ApiE
     resolve(nodes, "node", reference, |node| (&node.id, &node.hostname))
 }
 
-pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let filters = Filters::parse(api_request.query.get("filters"), &FILTERS)?;
     let (nodes, tls) = read(api).await?;
-    let shown = nodes.iter().map(|one| node(one, &tls)).filter(|shown| is_listed(shown, &filters));
+    let shown = nodes.iter().map(|record| node(record, &tls)).filter(|shown| is_listed(shown, &filters));
     Ok(answer::ok(&shown.collect::<Vec<_>>().into()))
 }
 
-pub async fn inspect(api: &Api, reference: &str) -> Result<Answer, ApiError> {
+pub async fn inspect(api: &Api, reference: &str) -> Result<ApiResponse, ApiError> {
     let (nodes, tls) = read(api).await?;
     Ok(answer::ok(&node(find(&nodes, reference)?, &tls)))
 }
 
-pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let (nodes, _) = read(api).await?;
-    let request = difference(find(&nodes, reference)?, asked.query.version()?, &asked.body)?;
+    let request = difference(find(&nodes, reference)?, api_request.query.version()?, &api_request.body)?;
     api.calls.control().update_node(request).await.map_err(ApiError::of_change)?;
     Ok(answer::empty(StatusCode::OK))
 }
 
-pub async fn remove(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn remove(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let (nodes, _) = read(api).await?;
     let id = &find(&nodes, reference)?.id;
     let request = pb::RemoveNodeRequest {
         reference: id.clone(),
-        force: asked.query.is_set("force"),
+        force: api_request.query.is_set("force"),
         ..Default::default()
     };
     api.calls.control().remove_node(request).await.map_err(|status| ApiError::of_node_removal(id, status))?;

@@ -1,8 +1,8 @@
 //! `/secrets` and `/configs`.
 
 use super::Api;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::body::parse;
 use crate::error::ApiError;
 use crate::filter::Filters;
@@ -14,12 +14,17 @@ use serde_json::{Value, json};
 use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1 as pb;
 
-pub async fn list(api: &Api, kind: SecretOrConfigKind, asked: &Asked) -> Result<Answer, ApiError> {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub async fn list(
+    api: &Api,
+    kind: SecretOrConfigKind,
+    api_request: &ApiRequest,
+) -> Result<ApiResponse, ApiError> {
+    let filters = Filters::parse(api_request.query.get("filters"), &FILTERS)?;
     require_manager(&api.calls.info().await?)?;
     let files = api.calls.files(kind, "").await?;
     json_array::respond(|mut array| async move {
-        for shown in files.into_iter().map(|one| file(kind, &one)).filter(|shown| is_listed(shown, &filters))
+        for shown in
+            files.into_iter().map(|record| file(kind, &record)).filter(|shown| is_listed(shown, &filters))
         {
             array.push(&shown).await?;
         }
@@ -28,14 +33,18 @@ pub async fn list(api: &Api, kind: SecretOrConfigKind, asked: &Asked) -> Result<
     .await
 }
 
-pub async fn inspect(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<Answer, ApiError> {
+pub async fn inspect(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
     Ok(answer::ok(&file(kind, &api.calls.file(kind, reference).await?)))
 }
 
-pub async fn create(api: &Api, kind: SecretOrConfigKind, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn create(
+    api: &Api,
+    kind: SecretOrConfigKind,
+    api_request: &ApiRequest,
+) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
-    let (document, data) = split(parse::<Value>(&asked.body)?)?;
+    let (document, data) = split(parse::<Value>(&api_request.body)?)?;
     let kind = pb::SecretOrConfigKind::from(kind).into();
     let request = pb::CreateFileRequest { kind, document, data, ..Default::default() };
     let created = api.calls.control().create_file(request).await.map_err(ApiError::of_change)?.into_inner();
@@ -46,12 +55,12 @@ pub async fn update(
     api: &Api,
     kind: SecretOrConfigKind,
     reference: &str,
-    asked: &Asked,
-) -> Result<Answer, ApiError> {
-    let version = asked.query.version()?;
+    api_request: &ApiRequest,
+) -> Result<ApiResponse, ApiError> {
+    let version = api_request.query.version()?;
     require_manager(&api.calls.info().await?)?;
     let reference = api.calls.file(kind, reference).await?.id;
-    let (document, data) = split(parse::<Value>(&asked.body)?)?;
+    let (document, data) = split(parse::<Value>(&api_request.body)?)?;
     let (kind, if_revision) = (pb::SecretOrConfigKind::from(kind).into(), Some(version));
     let request =
         pb::UpdateFileRequest { kind, reference, document, data, if_revision, ..Default::default() };
@@ -59,7 +68,7 @@ pub async fn update(
     Ok(answer::empty(StatusCode::OK))
 }
 
-pub async fn remove(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<Answer, ApiError> {
+pub async fn remove(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let reference = api.calls.file(kind, reference).await?.id;
     let kind = pb::SecretOrConfigKind::from(kind).into();

@@ -1,11 +1,11 @@
 //! `/_ping`, `/version` and `/info`: the engine's responses, with the swarm fields filled in.
 
 use super::Api;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::body::{at, set};
 use crate::error::ApiError;
-use crate::standing::{info_object, is_manager, ping_word};
+use crate::standing::{info_object, is_manager, swarm_header};
 use crate::swarm::swarm;
 use crate::version::text;
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue, PRAGMA};
@@ -15,14 +15,14 @@ use swarm_proto::v1::{self as pb, Role};
 
 const BUILDER: &str = "builder-version";
 
-pub async fn ping(api: &Api) -> Result<Answer, ApiError> {
-    let mut answer = answer::with_type(StatusCode::OK, "text/plain; charset=utf-8", "OK".into());
-    let headers = answer.headers_mut();
+pub async fn ping(api: &Api) -> Result<ApiResponse, ApiError> {
+    let mut response = answer::with_type(StatusCode::OK, "text/plain; charset=utf-8", "OK".into());
+    let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, no-store, must-revalidate"));
     headers.insert(PRAGMA, HeaderValue::from_static("no-cache"));
     headers.insert(
         HeaderName::from_static("swarm"),
-        HeaderValue::from_static(ping_word(&api.calls.info().await?)),
+        HeaderValue::from_static(swarm_header(&api.calls.info().await?)),
     );
     // Without this header, clients build images with the old builder.
     if api.engine.facts().await.version.is_some()
@@ -31,10 +31,10 @@ pub async fn ping(api: &Api) -> Result<Answer, ApiError> {
     {
         headers.insert(HeaderName::from_static(BUILDER), builder.clone());
     }
-    Ok(answer)
+    Ok(response)
 }
 
-pub async fn version(api: &Api) -> Answer {
+pub async fn version(api: &Api) -> ApiResponse {
     let facts = api.engine.facts().await;
     let (newest, oldest) = (text(facts.offer.newest), text(facts.offer.oldest));
     let swarmd = env!("CARGO_PKG_VERSION");
@@ -47,7 +47,7 @@ pub async fn version(api: &Api) -> Answer {
     };
     set_range(&mut shown);
     if let Some(components) = shown.get_mut("Components").and_then(Value::as_array_mut) {
-        let engine = components.iter_mut().filter(|one| at(one, "/Name") == "Engine");
+        let engine = components.iter_mut().filter(|component| at(component, "/Name") == "Engine");
         engine.filter_map(|engine| engine.get_mut("Details")).for_each(set_range);
         components.push(json!({ "Name": "swarmd", "Version": swarmd, "Details": {} }));
     }
@@ -63,15 +63,15 @@ fn architecture() -> &'static str {
     }
 }
 
-pub async fn info(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let own = api.calls.info().await?;
-    let mut shown = match api.engine.read(&asked.target).await {
+pub async fn info(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let node_info = api.calls.info().await?;
+    let mut shown = match api.engine.read(&api_request.target).await {
         Ok(shown) => shown,
-        Err(error) => without_engine(&own, &error),
+        Err(error) => without_engine(&node_info, &error),
     };
     // A manager without a quorum leaves out the cluster's details, as a worker does.
-    let cluster = if is_manager(&own) { cluster(api).await.ok() } else { None };
-    set(&mut shown, "Swarm", info_object(&own, cluster));
+    let cluster = if is_manager(&node_info) { cluster(api).await.ok() } else { None };
+    set(&mut shown, "Swarm", info_object(&node_info, cluster));
     Ok(answer::ok(&shown))
 }
 
@@ -82,11 +82,11 @@ async fn cluster(api: &Api) -> Result<(Value, usize, usize), ApiError> {
     Ok((swarm(&api.calls.cluster().await?, &[]), nodes.len(), managers))
 }
 
-fn without_engine(own: &pb::InfoResponse, error: &ApiError) -> Value {
+fn without_engine(node_info: &pb::InfoResponse, error: &ApiError) -> Value {
     json!({
-        "ID": own.node,
-        "Name": own.hostname,
-        "ServerVersion": own.version,
+        "ID": node_info.node,
+        "Name": node_info.hostname,
+        "ServerVersion": node_info.version,
         "OSType": "linux",
         "Architecture": std::env::consts::ARCH,
         "Containers": 0,

@@ -2,8 +2,8 @@
 
 use super::Api;
 use super::networks::all;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
@@ -16,15 +16,15 @@ use serde_json::{Value, json};
 use swarm_proto::v1 as pb;
 use swarm_spec::ServiceSpec;
 
-pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let filters = Filters::parse(api_request.query.get("filters"), &FILTERS)?;
     require_manager(&api.calls.info().await?)?;
-    let (calls, with_status) = (api.calls.clone(), asked.query.is_set("status"));
+    let (calls, with_status) = (api.calls.clone(), api_request.query.is_set("status"));
     json_array::respond(|mut array| async move {
         let mut page = String::new();
         loop {
             let pb::ListServicesResponse { services, next_page } = calls.service_page(page).await?;
-            for shown in services.iter().filter_map(|one| list_item(one, &filters, with_status)) {
+            for shown in services.iter().filter_map(|record| list_item(record, &filters, with_status)) {
                 array.push(&shown).await?;
             }
             if next_page.is_empty() {
@@ -37,30 +37,30 @@ pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
 }
 
 /// `None` if the filters leave the service out.
-fn list_item(one: &pb::Service, filters: &Filters, with_status: bool) -> Option<Value> {
-    let spec = Some(spec_of(one)).filter(|spec| is_listed(one, spec, filters))?;
-    let mut shown = service(one, &spec);
+fn list_item(record: &pb::Service, filters: &Filters, with_status: bool) -> Option<Value> {
+    let spec = Some(spec_of(record)).filter(|spec| is_listed(record, spec, filters))?;
+    let mut shown = service(record, &spec);
     if with_status {
-        set(&mut shown, "ServiceStatus", status(one, &spec));
+        set(&mut shown, "ServiceStatus", status(record, &spec));
     }
     Some(shown)
 }
 
-pub async fn inspect(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let found = api.calls.service(reference).await?;
     let mut spec = spec_of(&found);
-    if asked.query.is_set("insertDefaults") {
+    if api_request.query.is_set("insertDefaults") {
         spec = with_inserted_defaults(spec);
     }
     Ok(answer::ok(&service(&found, &spec)))
 }
 
-pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let request = pb::CreateServiceRequest {
-        document: read_spec(api, asked).await?.to_json().to_string(),
-        registry_login: asked.registry_login.clone(),
+        document: read_spec(api, api_request).await?.to_json().to_string(),
+        registry_login: api_request.registry_login.clone(),
         ..Default::default()
     };
     let response =
@@ -72,9 +72,9 @@ pub async fn create(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     Ok(answer::json(StatusCode::CREATED, &shown))
 }
 
-pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer, ApiError> {
-    let version = asked.query.version()?;
-    let rollback = is_rollback(asked.query.get("rollback"))?;
+pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let version = api_request.query.version()?;
+    let rollback = is_rollback(api_request.query.get("rollback"))?;
     require_manager(&api.calls.info().await?)?;
     let current = api.calls.service(reference).await?;
     if rollback && current.previous.is_empty() {
@@ -84,15 +84,15 @@ pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
     let (document, restored) = if rollback {
         Default::default()
     } else {
-        let mut spec = read_spec(api, asked).await?;
-        let restored = restore_unknown_fields(&mut spec, &current, asked);
+        let mut spec = read_spec(api, api_request).await?;
+        let restored = restore_unknown_fields(&mut spec, &current, api_request);
         (spec.to_json().to_string(), restored)
     };
     let request = pb::UpdateServiceRequest {
         reference: current.id,
         document,
         if_revision: Some(version),
-        registry_login: asked.registry_login.clone(),
+        registry_login: api_request.registry_login.clone(),
         rollback,
         knows_host_ip: true,
         ..Default::default()
@@ -105,8 +105,8 @@ pub async fn update(api: &Api, reference: &str, asked: &Asked) -> Result<Answer,
 }
 
 /// The spec in the request, with its network references resolved.
-async fn read_spec(api: &Api, asked: &Asked) -> Result<ServiceSpec, ApiError> {
-    let parsed = ServiceSpec::parse(&String::from_utf8_lossy(&asked.body));
+async fn read_spec(api: &Api, api_request: &ApiRequest) -> Result<ServiceSpec, ApiError> {
+    let parsed = ServiceSpec::parse(&String::from_utf8_lossy(&api_request.body));
     let mut spec = parsed.map_err(|e| ApiError::bad_request(format!("invalid request body: {e}")))?;
     if spec.networks_mut().next().is_some() {
         resolve_networks(&mut spec, &all(api).await?)?;
@@ -115,15 +115,19 @@ async fn read_spec(api: &Api, asked: &Asked) -> Result<ServiceSpec, ApiError> {
 }
 
 /// Returns a warning if fields were kept, because the user may have meant to remove one, such as `Privileged`.
-fn restore_unknown_fields(spec: &mut ServiceSpec, current: &pb::Service, asked: &Asked) -> Option<String> {
-    let restored = spec.restore_fields_unknown_to(asked.api_version(), &spec_of(current));
+fn restore_unknown_fields(
+    spec: &mut ServiceSpec,
+    current: &pb::Service,
+    api_request: &ApiRequest,
+) -> Option<String> {
+    let restored = spec.restore_fields_unknown_to(api_request.api_version(), &spec_of(current));
     let names = Vec::from_iter(restored).join(", ");
     (!names.is_empty()).then(|| {
         format!("kept {names}, which this client does not know; use `swarmctl stack deploy` to change those settings")
     })
 }
 
-pub async fn remove(api: &Api, reference: &str) -> Result<Answer, ApiError> {
+pub async fn remove(api: &Api, reference: &str) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let reference = api.calls.service(reference).await?.id;
     let request = pb::RemoveServiceRequest { reference, ..Default::default() };

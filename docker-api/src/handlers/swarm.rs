@@ -1,11 +1,11 @@
 //! `/swarm`: this host's membership, and the settings and secrets of the cluster.
 
 use super::Api;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::body::{at, parse, set};
 use crate::error::ApiError;
-use crate::standing::{may_leave, require_manager, require_outside};
+use crate::standing::{may_leave, require_manager, require_non_member};
 use crate::swarm::{Changes, InitSwarm, JoinSwarm, Spec, swarm};
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -15,18 +15,18 @@ use swarm_proto::v1::{self as pb, Lock, Role};
 const STILL_JOINING: &str = "Timeout was reached before node joined. The attempt to join the swarm will continue in the \
                              background. Use the \"docker info\" command to see the current swarm status of your node.";
 
-pub async fn init(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let request = parse::<InitSwarm>(&asked.body)?.into_request()?;
+pub async fn init(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let request = parse::<InitSwarm>(&api_request.body)?.into_request()?;
     if !request.force_new_cluster {
-        require_outside(&api.calls.info().await?)?;
+        require_non_member(&api.calls.info().await?)?;
     }
-    let made = api.calls.local().init(request).await?.into_inner();
-    Ok(answer::ok(&made.node.into()))
+    let response = api.calls.local().init(request).await?.into_inner();
+    Ok(answer::ok(&response.node.into()))
 }
 
-pub async fn join(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let request = parse::<JoinSwarm>(&asked.body)?.into_request()?;
-    require_outside(&api.calls.info().await?)?;
+pub async fn join(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let request = parse::<JoinSwarm>(&api_request.body)?.into_request()?;
+    require_non_member(&api.calls.info().await?)?;
     let joined = api.calls.local().join(request).await?.into_inner();
     if joined.pending {
         return Err(ApiError::unavailable(format!("{STILL_JOINING} Last error: {}", joined.message)));
@@ -34,8 +34,8 @@ pub async fn join(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
     Ok(answer::empty(StatusCode::OK))
 }
 
-pub async fn leave(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let force = asked.query.is_set("force");
+pub async fn leave(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let force = api_request.query.is_set("force");
     may_leave(&api.calls.info().await?, force)?;
     api.calls.local().leave(pb::LeaveRequest { force }).await?;
     Ok(answer::empty(StatusCode::OK))
@@ -52,27 +52,27 @@ async fn read(api: &Api) -> Result<(Value, pb::ClusterSettings), ApiError> {
     Ok((shown, cluster.cluster.unwrap_or_default().settings.unwrap_or_default()))
 }
 
-pub async fn inspect(api: &Api) -> Result<Answer, ApiError> {
+pub async fn inspect(api: &Api) -> Result<ApiResponse, ApiError> {
     let (shown, _) = read(api).await?;
     Ok(answer::ok(&shown))
 }
 
-pub async fn update(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
+pub async fn update(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let (shown, settings) = read(api).await?;
-    if *at(&shown, "/Version/Index") != asked.query.version()? {
+    if *at(&shown, "/Version/Index") != api_request.query.version()? {
         return Err(ApiError::out_of_sequence());
     }
     // docker-py sends `null` if only tokens are to be rotated.
-    let spec = if asked.body.is_empty() { None } else { parse::<Option<Spec>>(&asked.body)? };
+    let spec = if api_request.body.is_empty() { None } else { parse::<Option<Spec>>(&api_request.body)? };
     let changes = spec.unwrap_or_default().changes(&settings)?;
     apply(api, changes).await?;
     for (key, role) in [("rotateWorkerToken", Role::Worker), ("rotateManagerToken", Role::Manager)] {
-        if asked.query.is_set(key) {
+        if api_request.query.is_set(key) {
             let request = pb::RotateJoinTokenRequest { role: role.into(), ..Default::default() };
             api.calls.control().rotate_join_token(request).await?;
         }
     }
-    if asked.query.is_set("rotateManagerUnlockKey") {
+    if api_request.query.is_set("rotateManagerUnlockKey") {
         set_lock(api, Lock::Rotate).await?;
     }
     Ok(answer::empty(StatusCode::OK))
@@ -98,10 +98,10 @@ async fn set_lock(api: &Api, lock: Lock) -> Result<(), ApiError> {
     Ok(())
 }
 
-pub async fn unlock_key(api: &Api) -> Result<Answer, ApiError> {
+pub async fn unlock_key(api: &Api) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
-    let answer = api.calls.control().get_unlock_key(pb::GetUnlockKeyRequest {}).await?.into_inner();
-    Ok(answer::ok(&json!({ "UnlockKey": answer.key })))
+    let response = api.calls.control().get_unlock_key(pb::GetUnlockKeyRequest {}).await?.into_inner();
+    Ok(answer::ok(&json!({ "UnlockKey": response.key })))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -110,8 +110,8 @@ struct UnlockSwarm {
     unlock_key: String,
 }
 
-pub async fn unlock(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let key = parse::<UnlockSwarm>(&asked.body)?.unlock_key;
+pub async fn unlock(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let key = parse::<UnlockSwarm>(&api_request.body)?.unlock_key;
     api.calls.local().unlock(pb::UnlockRequest { key }).await?;
     Ok(answer::empty(StatusCode::OK))
 }

@@ -1,8 +1,8 @@
 //! `/tasks`.
 
 use super::Api;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
+use crate::answer::{self, ApiResponse};
+use crate::asked::ApiRequest;
 use crate::calls::Calls;
 use crate::error::ApiError;
 use crate::filter::{Filters, resolve};
@@ -11,17 +11,17 @@ use crate::standing::require_manager;
 use crate::tasks::{ServiceSummary, TaskContext, coming_tasks, read_filters};
 use swarm_proto::v1 as pb;
 
-pub async fn list(api: &Api, asked: &Asked) -> Result<Answer, ApiError> {
-    let filters = read_filters(asked.query.get("filters"))?;
+pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
+    let filters = read_filters(api_request.query.get("filters"))?;
     require_manager(&api.calls.info().await?)?;
-    let (wanted, summarize) = (filters.values("service"), |one| ServiceSummary::new(&one, &filters));
+    let (wanted, summarize) = (filters.values("service"), |service| ServiceSummary::new(&service, &filters));
     let services = match only(wanted) {
         "" => api.calls.services(summarize).await?,
         reference => vec![summarize(api.calls.service(reference).await?)],
     };
-    let of_services = ids(wanted, "service", &services, |one| (&one.id, &one.name))?;
+    let of_services = ids(wanted, "service", &services, |service| (&service.id, &service.name))?;
     let nodes = if filters.values("node").is_empty() { Vec::new() } else { api.calls.nodes().await? };
-    let on_nodes = ids(filters.values("node"), "node", &nodes, |one| (&one.id, &one.hostname))?;
+    let on_nodes = ids(filters.values("node"), "node", &nodes, |node| (&node.id, &node.hostname))?;
     let listing = Listing { calls: api.calls.clone(), filters, services, of_services, on_nodes };
     json_array::respond(|array| listing.write(array)).await
 }
@@ -31,8 +31,9 @@ struct Listing {
     calls: Calls,
     filters: Filters,
     services: Vec<ServiceSummary>,
-    /// IDs to filter by. Empty matches all, as in the next field.
+    /// The service IDs to filter by. Empty matches all.
     of_services: Vec<String>,
+    /// The node IDs to filter by. Empty matches all.
     on_nodes: Vec<String>,
 }
 
@@ -80,7 +81,7 @@ impl Listing {
 /// Returns the value if there is exactly one. Otherwise returns an empty string, for which the cluster lists all objects.
 fn only(values: &[String]) -> &str {
     match values {
-        [one] => one,
+        [value] => value,
         _ => "",
     }
 }
@@ -100,12 +101,13 @@ fn ids<T>(
     references.iter().map(id).collect()
 }
 
-pub async fn inspect(api: &Api, reference: &str) -> Result<Answer, ApiError> {
+pub async fn inspect(api: &Api, reference: &str) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let (found, task) = find(api, reference).await?;
     let (service, networks) = tokio::join!(api.calls.service(&task.service), api.calls.networks());
     // The service may be gone already.
-    let services: Vec<_> = service.iter().map(|one| ServiceSummary::new(one, &Filters::default())).collect();
+    let services: Vec<_> =
+        service.iter().map(|service| ServiceSummary::new(service, &Filters::default())).collect();
     let (networks, _) = networks?;
     Ok(answer::ok(&TaskContext::new(&services, &found.templates, &networks).show(&task)))
 }

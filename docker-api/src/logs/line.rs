@@ -26,9 +26,9 @@ impl Shown {
     pub fn line(&self, channel: Channel, entry: &[u8]) -> Line {
         let (time, rest) = split_word(entry);
         let (details, message) = match &self.details {
-            Some(own) => {
-                let (engines, message) = split_word(rest);
-                (Some(join_details(own, &String::from_utf8_lossy(engines))), message)
+            Some(task_details) => {
+                let (engine_details, message) = split_word(rest);
+                (Some(join_details(task_details, &String::from_utf8_lossy(engine_details))), message)
             }
             None => (None, rest),
         };
@@ -57,9 +57,9 @@ impl Shown {
 }
 
 /// Joins our details and the engine's as `k=v,k=v`, sorted. The engine's details are already encoded.
-fn join_details(own: &[(String, String)], engines: &str) -> String {
-    let mut pairs: Vec<String> = own.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    pairs.extend(engines.split(',').filter(|pair| !pair.is_empty()).map(str::to_owned));
+fn join_details(task_details: &[(String, String)], engine_details: &str) -> String {
+    let mut pairs: Vec<String> = task_details.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    pairs.extend(engine_details.split(',').filter(|pair| !pair.is_empty()).map(str::to_owned));
     pairs.sort();
     pairs.join(",")
 }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::timeout;
 
 /// How long the merge waits for a task's next line before it continues with the other tasks.
-const PATIENCE: Duration = Duration::from_millis(200);
+const MAX_WAIT: Duration = Duration::from_millis(200);
 
 /// The lines of one task, in order.
 struct Source {
@@ -64,7 +64,7 @@ impl Merge {
             match (has_line, self.0.iter().any(Source::is_awaited)) {
                 (true, false) => return self.take_earliest(),
                 (true, true) => {
-                    if timeout(PATIENCE, self.arrival()).await.is_err() {
+                    if timeout(MAX_WAIT, self.arrival()).await.is_err() {
                         self.0.iter_mut().for_each(|source| source.is_quiet = source.head.is_none());
                     }
                 }
@@ -145,7 +145,7 @@ mod tests {
             assert_eq!(next(&mut merge).await, Some(time.to_string()));
         }
         let waited = begun.elapsed();
-        assert!((PATIENCE..PATIENCE * 10).contains(&waited), "{waited:?}");
+        assert!((MAX_WAIT..MAX_WAIT * 10).contains(&waited), "{waited:?}");
         send(&silent, "001").await;
         assert_eq!(next(&mut merge).await.unwrap(), "001");
     }

@@ -43,10 +43,11 @@ fn time_after(entry: &[u8]) -> Option<String> {
     let time = entry.split(|byte| *byte == b' ').next()?;
     let time = std::str::from_utf8(time).ok()?;
     let (seconds, fraction) = time.trim_end_matches('Z').split_once('.').unwrap_or((time, "0"));
-    let whole = crate::moment::rfc3339(&format!("{}Z", seconds.trim_end_matches('Z')))? / 1000;
+    let epoch_seconds = crate::moment::rfc3339(&format!("{}Z", seconds.trim_end_matches('Z')))? / 1000;
     let nanos: i64 = number(&format!("{fraction:0<9}"))?;
-    let (whole, nanos) = if nanos >= 999_999_999 { (whole + 1, 0) } else { (whole, nanos + 1) };
-    Some(format!("{whole}.{nanos:09}"))
+    let (epoch_seconds, nanos) =
+        if nanos >= 999_999_999 { (epoch_seconds + 1, 0) } else { (epoch_seconds, nanos + 1) };
+    Some(format!("{epoch_seconds}.{nanos:09}"))
 }
 
 #[cfg(test)]

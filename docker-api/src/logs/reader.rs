@@ -52,9 +52,9 @@ async fn read<S: LogSource>(source: &S, task: &LoggedTask, options: &LogOptions,
     let query = options.engine_query();
     let shown = Shown { timestamps: options.timestamps, details: options.details.then(|| details(task)) };
     let splitter = Splitter::new(task.is_terminal);
-    let (ended, ()) =
+    let (result, ()) =
         tokio::join!(source.read(task, &query, pieces), pass_lines(received, splitter, &shown, lines));
-    if let Err(error) = ended {
+    if let Err(error) = result {
         let line = match options.follow {
             // Clients stop reading at a server error. The logs of the other tasks must continue, so this is an ordinary line.
             true => shown.message(&error.message),

@@ -1,4 +1,4 @@
-//! Parses the address of a manager as people type it.
+//! Parses the address of a manager as users type it.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -62,10 +62,10 @@ impl FromStr for Address {
     }
 }
 
-/// `text`: what follows the colon. `absent`: nothing follows the host. In `[::1]2377` there is no colon, but the port is not absent.
-fn port(text: Option<&str>, absent: bool, given: &dyn Fn() -> String) -> Result<u16, AddressError> {
+/// Parses `text`, the part after the colon. The default port applies only if the address `ends_after_host`, which `[::1]2377` does not.
+fn port(text: Option<&str>, ends_after_host: bool, given: &dyn Fn() -> String) -> Result<u16, AddressError> {
     match text {
-        None if absent => Ok(DEFAULT_PORT),
+        None if ends_after_host => Ok(DEFAULT_PORT),
         Some(digits) if digits.bytes().all(|c| c.is_ascii_digit()) => {
             digits.parse().ok().filter(|port| *port != 0).ok_or_else(|| AddressError::Port { given: given() })
         }

@@ -113,7 +113,7 @@ fn server_name(expected_peer: &ExpectedPeer) -> Result<ServerName<'static>, Dial
 
 async fn connect_tcp(address: &Address, deadline: Instant) -> Result<TcpStream, DialError> {
     let addrs = resolve(address, deadline).await?;
-    let mut last = None;
+    let mut last_failure = None;
     for (tried, addr) in addrs.iter().enumerate() {
         // An address that does not respond must leave time for the next ones.
         let left = deadline.saturating_duration_since(Instant::now());
@@ -124,13 +124,13 @@ async fn connect_tcp(address: &Address, deadline: Instant) -> Result<TcpStream, 
                 let _ = stream.set_nodelay(true);
                 return Ok(stream);
             }
-            Ok(Err(error)) => last = Some((addr, describe_tcp_error(&error))),
-            Err(_) => last = Some((addr, format!("no response within {} ms", share.as_millis()))),
+            Ok(Err(error)) => last_failure = Some((addr, describe_tcp_error(&error))),
+            Err(_) => last_failure = Some((addr, format!("no response within {} ms", share.as_millis()))),
         }
     }
-    let (addr, why) = last.map(|(addr, why)| (addr.to_string(), why)).unwrap_or_default();
-    let asked = address.to_string();
-    let addr = if addr == asked { addr } else { format!("{asked} ({addr})") };
+    let (addr, why) = last_failure.map(|(addr, why)| (addr.to_string(), why)).unwrap_or_default();
+    let dialed = address.to_string();
+    let addr = if addr == dialed { addr } else { format!("{dialed} ({addr})") };
     Err(DialError::Unreachable { addr, why })
 }
 

@@ -28,7 +28,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 /// A lost connection is noticed after the sum of these two times, even without requests.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_ANSWER: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Dials managers with this node's certificate. Channels reconnect by themselves, with the current
 /// credentials.
@@ -97,7 +97,7 @@ async fn channel(
     // server.
     let endpoint = Endpoint::from_static("http://manager.swarm")
         .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
-        .keep_alive_timeout(KEEP_ALIVE_ANSWER)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true);
     let (address, ..) = &*target;
     endpoint.connect_with_connector(connector).await.map_err(|error| match DialError::find(&error) {

@@ -46,17 +46,17 @@ impl NodeKeySealing {
 
     /// Returns the key as PEM. `None` if it was sealed with another key.
     pub(super) fn unseal_file(&self, file: Zeroizing<Vec<u8>>) -> Option<Zeroizing<Vec<u8>>> {
-        let Some(digits) = sealed_digits(&file) else { return Some(file) };
-        let sealed = BASE64.decode(digits).ok()?;
+        let Some(base64_text) = sealed_base64(&file) else { return Some(file) };
+        let sealed = BASE64.decode(base64_text).ok()?;
         self.keys.iter().find_map(|key| lock::open(key, CONTEXT, &sealed))
     }
 }
 
 /// `None` if the file is not sealed.
-fn sealed_digits(file: &[u8]) -> Option<Vec<u8>> {
+fn sealed_base64(file: &[u8]) -> Option<Vec<u8>> {
     let text = std::str::from_utf8(file).ok()?.trim();
-    let digits = text.strip_prefix(BEGIN)?.strip_suffix(END).unwrap_or_default();
-    Some(digits.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect())
+    let base64_text = text.strip_prefix(BEGIN)?.strip_suffix(END).unwrap_or_default();
+    Some(base64_text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect())
 }
 
 impl fmt::Debug for NodeKeySealing {

@@ -101,7 +101,7 @@ fn params_with_validity(validity: Validity) -> Result<CertificateParams, CaError
     Ok(params)
 }
 
-/// 126 random bits after the bits 0 and 1, which make the number positive and not zero (RFC 5280 §4.1.2.2).
+/// 16 bytes: the bits `01`, then 126 random bits. The prefix makes the number positive and nonzero (RFC 5280 §4.1.2.2).
 fn serial() -> SerialNumber {
     let [first, rest @ ..] = random::bytes::<16>();
     let mut bytes = vec![first & 0x7f | 0x40];

@@ -20,11 +20,11 @@ pub(super) fn check_issued_certificates(ca: &RootCa, now_ms: u64, lifetime_ms: u
     let last_ms = node.validity().until_ms.saturating_sub(BEFORE_EXPIRY_MS);
     for (when, at_ms) in [("now", now_ms), ("just before it expires", last_ms)] {
         let at = UnixTime::since_unix_epoch(Duration::from_millis(at_ms));
-        let refused = |whose, why: rustls::Error| CaError::NotTaken { whose, when, why: why.to_string() };
-        tls::check_server_identity(&node, at).map_err(|e| refused("a manager", e))?;
-        tls::check_client_chain(&node.client_chain(), &node, at).map_err(|e| refused("a node", e))?;
+        let rejected = |whose, why: rustls::Error| CaError::NotTaken { whose, when, why: why.to_string() };
+        tls::check_server_identity(&node, at).map_err(|e| rejected("a manager", e))?;
+        tls::check_client_chain(&node.client_chain(), &node, at).map_err(|e| rejected("a node", e))?;
         tls::check_client_chain(user.chain.get(..1).unwrap_or_default(), &node, at)
-            .map_err(|e| refused("a user", e))?;
+            .map_err(|e| rejected("a user", e))?;
     }
     Ok(())
 }

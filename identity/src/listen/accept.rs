@@ -184,7 +184,7 @@ fn spawn_handshake(
     queues: Queues,
 ) {
     tokio::spawn(async move {
-        // A handshake is spared while it waits for its turn, because it then waits for this host and not for its caller.
+        // `Turns::run` sets `is_spared` while the handshake waits for CPU time. That delay is not the client's fault, so it is evicted last.
         let accepting = handshaker.accept_and_queue((stream, addr), &slot.is_spared, &queues);
         let result = slot.ended.run_until_cancelled(accepting).await;
         let result = result.unwrap_or(Err(AcceptError::Displaced));

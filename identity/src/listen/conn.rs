@@ -92,7 +92,7 @@ impl Connected for Conn {
     }
 }
 
-fn ended(why: &'static str) -> io::Error {
+fn aborted(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, why)
 }
 
@@ -104,10 +104,10 @@ impl AsyncRead for Conn {
     ) -> Poll<io::Result<()>> {
         // HTTP/2 always has a read pending, so ending the read ends the connection.
         if Future::poll(self.cut.as_mut(), cx).is_ready() {
-            return Poll::Ready(Err(ended("the connection was closed locally")));
+            return Poll::Ready(Err(aborted("the connection was closed locally")));
         }
         if self.state.deadline.poll_expired(cx).is_ready() {
-            return Poll::Ready(Err(ended("the connection reached its time limit")));
+            return Poll::Ready(Err(aborted("the connection reached its time limit")));
         }
         ready!(self.poll_may_read(cx));
         let before = buf.filled().len();

@@ -35,7 +35,7 @@ impl ConnectionDeadline {
         self.timer.as_mut().poll(cx)
     }
 
-    /// True once the caller has sent the beginning of HTTP/2.
+    /// True once the caller has sent the HTTP/2 preface.
     pub fn is_met(&self) -> bool {
         self.received >= PREFACE_BYTES
     }

@@ -82,11 +82,11 @@ impl ConnectionLimiter {
         if counts.total >= self.cap.total {
             return None;
         }
-        let here = counts.by_address.get(&address).copied().unwrap_or(0);
-        if here >= self.cap.per_address {
+        let from_address = counts.by_address.get(&address).copied().unwrap_or(0);
+        if from_address >= self.cap.per_address {
             return None;
         }
-        counts.by_address.insert(address, here + 1);
+        counts.by_address.insert(address, from_address + 1);
         counts.total += 1;
         Some(ConnectionPermit { limiter: self.clone(), address })
     }
@@ -102,13 +102,13 @@ impl Drop for ConnectionPermit {
         counts.total = counts.total.saturating_sub(1);
         // Addresses without connections use no memory.
         match counts.by_address.get_mut(&self.address) {
-            Some(here) if *here > 1 => *here -= 1,
+            Some(from_address) if *from_address > 1 => *from_address -= 1,
             _ => drop(counts.by_address.remove(&self.address)),
         }
     }
 }
 
-/// The address that a caller counts for: an IPv6 address counts as its /64.
+/// The key under which a client's connections are counted: its IPv4 address, or the /64 of its IPv6 address.
 pub fn counted_address(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V6(v6) => IpAddr::V6((u128::from(v6) >> 64 << 64).into()),

@@ -1,13 +1,12 @@
-//! Limits the number of connections that wait for their callers: those with an unfinished handshake, and those without a request.
+//! Limits the number of connections that wait for their client: to finish the handshake, or to send a request.
 //!
-//! A new connection always finds a slot, because an old one is ended for it. If the caller's group has
-//! reached its own limit, this is the oldest connection of the group. If all slots are in use, it is the
-//! oldest of the largest group. A group is, for example, an address. Honest callers proceed within moments,
-//! so this mostly ends connections that only occupy slots.
+//! A new connection always gets a slot, by evicting an old one if necessary. Connections are counted in groups, for example by
+//! address. If the client's group is at its limit, the oldest connection of that group is evicted. If all slots are in use,
+//! the oldest connection of the largest group is. Honest clients proceed quickly, so this mostly evicts idle connections.
 //!
-//! A connection can be spared, because it waits for this host and not for its caller, or because its caller
-//! is known. A spared connection is ended only if no other can be, and the newest goes first. Otherwise, when
-//! thousands of nodes connect at once, none would ever be served.
+//! A connection is spared while it waits for this host instead of its client, or if its client is known. A spared
+//! connection is evicted only if no other can be, newest first. Otherwise, when thousands of nodes connect at once,
+//! none would ever be served.
 
 use super::limits::Cap;
 use parking_lot::Mutex;
@@ -47,16 +46,20 @@ enum Spared {
     Stay,
 }
 
-/// When a slot is needed, the connection with the greatest rank is ended. The first part is false for a
-/// spared connection, so those rank lowest. The second part is greatest for the newest of the spared connections, and for the
-/// oldest of the others.
-type Rank = (bool, u64);
+/// When a slot is needed, the connection with the greatest rank is evicted. The fields are compared in order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// False for a spared connection, so those rank lowest.
+    waits_for_caller: bool,
+    /// Greatest for the newest of the spared connections, and for the oldest of the others.
+    order: u64,
+}
 
 impl Connection {
     fn rank(&self, number: u64) -> Rank {
         match self.is_spared.load(Ordering::Relaxed) {
-            true => (false, number),
-            false => (true, u64::MAX - number),
+            true => Rank { waits_for_caller: false, order: number },
+            false => Rank { waits_for_caller: true, order: u64::MAX - number },
         }
     }
 }
@@ -125,9 +128,10 @@ impl<G: Group> Slots<G> {
 
     fn victim_in(&self, group: G, spared: Spared) -> Option<(Rank, G, u64)> {
         let connections = self.by_group.get(&group)?.iter();
-        let victim = connections.map(|(number, one)| (one.rank(*number), group, *number)).max()?;
-        let ((waits_for_caller, _), ..) = victim;
-        (waits_for_caller || spared == Spared::MayEnd).then_some(victim)
+        let victim =
+            connections.map(|(number, connection)| (connection.rank(*number), group, *number)).max()?;
+        let (rank, ..) = victim;
+        (rank.waits_for_caller || spared == Spared::MayEnd).then_some(victim)
     }
 
     /// Chooses the connection to end from the group with the most connections. If several groups are that

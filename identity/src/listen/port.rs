@@ -28,20 +28,20 @@ fn lacks_family(error: &io::Error) -> bool {
 }
 
 /// Binds a port, retrying until that succeeds. Logs one warning if the first attempt fails.
-/// `use_of_port` names the purpose in the log, as in "metrics".
-pub async fn bind_port_when_possible(addr: SocketAddr, use_of_port: &str) -> TcpListener {
+/// `purpose` names the port in the log, as in "metrics".
+pub async fn bind_port_when_possible(addr: SocketAddr, purpose: &str) -> TcpListener {
     let mut is_reported = false;
     loop {
         match bind_port(addr).await {
             Ok(tcp) => {
                 if is_reported {
-                    tracing::info!(%addr, "listening for {use_of_port}");
+                    tracing::info!(%addr, "listening for {purpose}");
                 }
                 return tcp;
             }
             Err(error) if !is_reported => {
                 is_reported = true;
-                tracing::warn!("cannot listen on {addr} for {use_of_port} yet: {}; retrying", reason(&error));
+                tracing::warn!("cannot listen on {addr} for {purpose} yet: {}; retrying", reason(&error));
             }
             Err(_) => {}
         }

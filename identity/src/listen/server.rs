@@ -23,7 +23,7 @@ const UNAUTHENTICATED_RESETS: usize = 16;
 const UNAUTHENTICATED_HEADER_BYTES: u32 = 8 * 1_024;
 /// A lost or unresponsive peer is noticed after the sum of these two times.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_ANSWER: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A server for the local socket. It has no keepalive, because its clients may be stopped (Ctrl-Z) for any
 /// time.
@@ -39,7 +39,7 @@ pub fn local_server() -> Server {
 pub fn server() -> Server {
     local_server()
         .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_ANSWER))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
 }
 
 /// A server for unauthenticated clients.

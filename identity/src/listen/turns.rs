@@ -18,8 +18,8 @@ pub(super) struct Turns(Arc<Semaphore>);
 impl Turns {
     /// Allows as many turns at a time as half of the CPUs.
     pub(super) fn new() -> Self {
-        let processors = available_parallelism().map_or(1, usize::from);
-        Self::of((processors / 2).max(1))
+        let cpus = available_parallelism().map_or(1, usize::from);
+        Self::of((cpus / 2).max(1))
     }
 
     fn of(at_once: usize) -> Self {

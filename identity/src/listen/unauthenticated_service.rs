@@ -49,9 +49,10 @@ impl Service<http::Request<Body>> for UnauthenticatedService {
         let bounds = self.bounds;
         let request = request.map(|body| Body::new(BoundedBody::new(body, bounds)));
         // The handler is aborted when the stream of the request ends.
-        let answer = AbortOnDropHandle::new(self.runtime.spawn(self.routes.clone().oneshot(request)));
+        let handler = AbortOnDropHandle::new(self.runtime.spawn(self.routes.clone().oneshot(request)));
         Box::pin(async move {
-            Ok(answer.await.unwrap_or_else(|_| Ok(unavailable())).unwrap_or_else(|e| match e {}))
+            // The task fails if the handler panics or the runtime stops.
+            handler.await.unwrap_or_else(|_| Ok(unavailable()))
         })
     }
 }
@@ -76,14 +77,14 @@ impl BoundedBody {
     }
 
     fn too_long(&self) -> Status {
-        let most = self.bounds.max_bytes;
-        Status::resource_exhausted(format!("a request without a certificate may have at most {most} bytes"))
+        let limit = self.bounds.max_bytes;
+        Status::resource_exhausted(format!("a request without a certificate may have at most {limit} bytes"))
     }
 
     fn timed_out(&self) -> Status {
         let within = self.bounds.complete_within;
-        let sentence = format!("a request without a certificate must be complete within {within:?}");
-        Status::deadline_exceeded(sentence)
+        let message = format!("a request without a certificate must be complete within {within:?}");
+        Status::deadline_exceeded(message)
     }
 }
 

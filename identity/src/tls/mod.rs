@@ -90,10 +90,10 @@ fn finish(mut config: ClientConfig) -> ClientConfig {
 /// Checks that a node of the same cluster accepts this manager under both of its names.
 pub(crate) fn check_server_identity(identity: &NodeIdentity, at: UnixTime) -> Result<(), rustls::Error> {
     let verifier = Verifier::cluster(roots(&identity.roots)?, identity.peer().cluster)?;
-    let (leaf, above) = split_leaf(&identity.chain)?;
+    let (leaf, issuers) = split_leaf(&identity.chain)?;
     for name in [MANAGER_NAME.to_owned(), node_name(identity.peer().node)] {
         let name = ServerName::try_from(name).map_err(|e| rustls::Error::General(e.to_string()))?;
-        verifier.verify_server_cert(leaf, above, &name, &[], at)?;
+        verifier.verify_server_cert(leaf, issuers, &name, &[], at)?;
     }
     Ok(())
 }
@@ -104,8 +104,8 @@ pub(crate) fn check_client_chain(
     manager: &NodeIdentity,
     at: UnixTime,
 ) -> Result<(), rustls::Error> {
-    let (leaf, above) = split_leaf(chain)?;
-    client_verifier(manager)?.verify_client_cert(leaf, above, at).map(drop)
+    let (leaf, issuers) = split_leaf(chain)?;
+    client_verifier(manager)?.verify_client_cert(leaf, issuers, at).map(drop)
 }
 
 fn split_leaf<'a, 'c>(

@@ -94,10 +94,12 @@ fn verifier_for_digest(
 }
 
 /// Checks the role, and the cluster if it is known.
-fn check_subject(leaf: &CertificateDer<'_>, ours: Option<ClusterId>) -> Result<(), PeerMismatch> {
+fn check_subject(leaf: &CertificateDer<'_>, expected_cluster: Option<ClusterId>) -> Result<(), PeerMismatch> {
     let peer = Peer::from_der(leaf)?;
-    match ours {
-        Some(ours) if ours != peer.cluster => Err(PeerMismatch::Cluster { cluster: peer.cluster }),
+    match expected_cluster {
+        Some(expected_cluster) if expected_cluster != peer.cluster => {
+            Err(PeerMismatch::Cluster { cluster: peer.cluster })
+        }
         _ if peer.role != Role::Manager => Err(PeerMismatch::Worker { node: peer.node }),
         _ => Ok(()),
     }
@@ -112,7 +114,7 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (webpki, ours) = match &self.anchor {
+        let (webpki, expected_cluster) = match &self.anchor {
             TrustAnchor::Cluster { inner, cluster } => (inner.clone(), Some(*cluster)),
             TrustAnchor::Pinned(digest) | TrustAnchor::PinnedIgnoringValidity(digest) => {
                 (verifier_for_digest(digest, chain)?, None)
@@ -123,7 +125,7 @@ impl ServerCertVerifier for Verifier {
             TrustAnchor::Cluster { .. } | TrustAnchor::Pinned(_) => now,
         };
         webpki.verify_server_cert(leaf, chain, name, ocsp, now)?;
-        check_subject(leaf, ours).map_err(mismatch_error)?;
+        check_subject(leaf, expected_cluster).map_err(mismatch_error)?;
         Ok(ServerCertVerified::assertion())
     }
 

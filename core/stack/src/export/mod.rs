@@ -15,7 +15,7 @@ use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, i
 use unique::{UniqueNames, file_stem};
 
 /// The stack name for services that are not in a stack.
-const OTHERS: &str = "others";
+const NO_STACK: &str = "others";
 
 /// The objects of a running swarm, as Docker's API lists them.
 #[derive(Debug, Clone, Default)]
@@ -28,7 +28,7 @@ pub struct Running {
 /// One stack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exported {
-    /// Only letters, digits, `-` and `_`, whatever the label says, so that it can name the file.
+    /// Only letters, digits, `-` and `_`, whatever the stack's label says, because it is also the file name.
     pub stack: String,
     /// The stack file.
     pub text: String,
@@ -42,7 +42,7 @@ pub struct Exported {
 pub fn export(running: &Running) -> Vec<Exported> {
     let mut stacks: BTreeMap<&str, Vec<&ServiceSpec>> = BTreeMap::new();
     for spec in &running.services {
-        stacks.entry(spec.labels.get(STACK_LABEL).map_or(OTHERS, String::as_str)).or_default().push(spec);
+        stacks.entry(spec.labels.get(STACK_LABEL).map_or(NO_STACK, String::as_str)).or_default().push(spec);
     }
     let (mut stack_names, mut config_files) = (UniqueNames::default(), UniqueNames::default());
     // A stack with a usable name keeps it, even if another one is renamed to the same.
@@ -51,7 +51,7 @@ pub fn export(running: &Running) -> Vec<Exported> {
     }
     let export_one = |(namespace, specs): (&str, Vec<&ServiceSpec>)| {
         let stack = stack_names.choose(namespace, &file_stem(namespace, "-_"));
-        one_stack(stack, &specs, Names::new(namespace, running), &mut config_files)
+        export_stack(stack, &specs, References::new(namespace, running), &mut config_files)
     };
     stacks.into_iter().map(export_one).collect()
 }
@@ -61,7 +61,7 @@ fn get<'j>(value: &'j Json, field: &str) -> &'j Json {
 }
 
 /// The labels without those that the deployment of a stack adds.
-fn without_own(labels: &BTreeMap<String, String>) -> Json {
+fn user_labels(labels: &BTreeMap<String, String>) -> Json {
     let given = labels.iter().filter(|(key, _)| ![STACK_LABEL, IMAGE].contains(&key.as_str()));
     given.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
@@ -79,36 +79,36 @@ fn shell_word(name: &str) -> String {
     if file_stem(name, "-_.") == name { name.into() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
-fn one_stack(
+fn export_stack(
     stack: String,
     specs: &[&ServiceSpec],
-    mut names: Names<'_>,
+    mut references: References<'_>,
     config_files: &mut UniqueNames,
 ) -> Exported {
-    if stack != names.stack {
-        names.notes.push(format!("stack {:?} is renamed to \"{stack}\"", names.stack));
+    if stack != references.stack {
+        references.notes.push(format!("stack {:?} is renamed to \"{stack}\"", references.stack));
     }
     let (mut services, mut by_key) = (Map::new(), BTreeMap::new());
     for spec in specs {
         let name = spec.name.as_str();
-        let key = names.key(Section::Services, name);
+        let key = references.key(Section::Services, name);
         if format!("{stack}_{key}") != name {
-            names
+            references
                 .notes
                 .push(format!("service \"{name}\" is renamed to \"{stack}_{key}\"; other services still reach it as \"{key}\""));
         }
-        services.insert(key.clone(), service::describe(&key, spec, &mut names));
+        services.insert(key.clone(), service::describe(&key, spec, &mut references));
         by_key.insert(key, *spec);
     }
     let mut file = Keys::default();
     file.put("version", "3.13".into()).put("services", services.into());
-    let files = names.put_files(&mut file, config_files);
-    file.put("networks", names.networks.0.into()).put("volumes", names.volumes.0.into());
-    let text = yaml::write(&file.0.into());
-    names.notes.extend(verify::differences(&stack, &text, &by_key, &names.running.networks));
-    names.notes.sort();
-    names.notes.dedup();
-    Exported { stack, text, files, notes: names.notes }
+    let files = references.put_files(&mut file, config_files);
+    file.put("networks", references.networks.into_json()).put("volumes", references.volumes.into_json());
+    let text = yaml::write(&file.into_json());
+    references.notes.extend(verify::differences(&stack, &text, &by_key, &references.running.networks));
+    references.notes.sort();
+    references.notes.dedup();
+    Exported { stack, text, files, notes: references.notes }
 }
 
 /// A part of a stack file that has keys of its own.
@@ -121,7 +121,7 @@ enum Section {
 }
 
 /// Collects the networks, volumes and files that the services of a stack refer to.
-struct Names<'r> {
+struct References<'r> {
     /// As in the namespace label.
     stack: &'r str,
     running: &'r Running,
@@ -133,7 +133,7 @@ struct Names<'r> {
     notes: Vec<String>,
 }
 
-impl<'r> Names<'r> {
+impl<'r> References<'r> {
     fn new(stack: &'r str, running: &'r Running) -> Self {
         let (networks, volumes) = Default::default();
         Self {
@@ -149,8 +149,8 @@ impl<'r> Names<'r> {
 
     /// The name without the prefix `STACK_`, made unique in its section.
     fn key(&mut self, section: Section, name: &str) -> String {
-        let own = name.strip_prefix(self.stack).and_then(|rest| rest.strip_prefix('_'));
-        let key = own.filter(|key| !key.is_empty()).unwrap_or(name);
+        let unprefixed = name.strip_prefix(self.stack).and_then(|rest| rest.strip_prefix('_'));
+        let key = unprefixed.filter(|key| !key.is_empty()).unwrap_or(name);
         self.keys.entry(section).or_default().choose(name, key)
     }
 
@@ -179,12 +179,12 @@ impl<'r> Names<'r> {
             let labels = BTreeMap::<String, String>::read(get(spec, "Labels")).unwrap_or_default();
             let mut config = Keys::default();
             config.put("name", name.as_str().into()).put("file", format!("./{file_name}").into());
-            config.put("labels", without_own(&labels));
+            config.put("labels", user_labels(&labels));
             config.put("template_driver", get(get(spec, "Templating"), "Name").clone());
-            configs.put(key, config.0.into());
+            configs.put(key, config.into_json());
             files.extend(is_new.then(|| (file_name, data.to_owned())));
         }
-        file.put("secrets", secrets.0.into()).put("configs", configs.0.into());
+        file.put("secrets", secrets.into_json()).put("configs", configs.into_json());
         files
     }
 
@@ -195,31 +195,32 @@ impl<'r> Names<'r> {
             volume
                 .put("driver", json!(options.driver.name))
                 .put("driver_opts", json!(options.driver.options));
-            volume.put("labels", without_own(&options.labels));
+            volume.put("labels", user_labels(&options.labels));
         } else {
             volume.put("external", true.into());
         }
-        self.volumes.put(&key, volume.0.into());
+        self.volumes.put(&key, volume.into_json());
         key
     }
 
     /// Writes the networks of a service. `service` is its key, which other services can always resolve.
     fn attach(&mut self, service: &str, attached: &[NetworkAttachment], keys: &mut Keys) {
         let mut networks = Map::new();
-        for one in attached {
+        for attached_to in attached {
             let listed = &self.running.networks;
-            let (found, name) = (find_network(listed, &one.target), network_name(listed, &one.target));
+            let (found, name) =
+                (find_network(listed, &attached_to.target), network_name(listed, &attached_to.target));
             if is_built_in_network(name) {
                 keys.put("network_mode", name.into());
                 return;
             }
-            let aliases = one.aliases.iter().filter(|alias| *alias != service).cloned();
+            let aliases = attached_to.aliases.iter().filter(|alias| *alias != service).cloned();
             let mut attachment = Keys::default();
-            attachment.put("aliases", aliases.collect()).put("driver_opts", json!(one.driver_opts));
+            attachment.put("aliases", aliases.collect()).put("driver_opts", json!(attached_to.driver_opts));
             let key = self.key(Section::Networks, name);
             let network = self.network(name, found);
             self.networks.put(&key, network);
-            networks.insert(key, attachment.0.into());
+            networks.insert(key, attachment.into_json());
         }
         keys.put("networks", networks.into());
     }
@@ -247,7 +248,7 @@ impl<'r> Names<'r> {
         }
         let mut network = Keys::default();
         network.put("name", name.into()).put("driver_opts", options.into());
-        network.put("labels", without_own(&labels));
+        network.put("labels", user_labels(&labels));
         for (key, field) in
             [("attachable", "Attachable"), ("internal", "Internal"), ("enable_ipv6", "EnableIPv6")]
         {
@@ -261,7 +262,7 @@ impl<'r> Names<'r> {
         if !config.is_empty() {
             network.put("ipam", json!({ "config": config }));
         }
-        network.0.into()
+        network.into_json()
     }
 }
 

@@ -1,20 +1,23 @@
 //! Writes the mounts of a service.
 
-use super::Names;
+use super::References;
 use super::service::{Keys, keys, nonzero};
 use serde_json::{Value as Json, json};
 use swarm_spec::{BindOptions, Mount, MountType};
 
-pub fn describe(mounts: &[Mount], service: &mut Keys, names: &mut Names<'_>) {
-    // Only the short syntax has the options of a tmpfs, and a mode that all clients read alike.
-    let needs_short_syntax = |one: &&Mount| {
-        one.kind == Some(MountType::Tmpfs) && (one.tmpfs.mode > 0 || !one.tmpfs.options.is_empty())
+pub fn describe(mounts: &[Mount], service: &mut Keys, references: &mut References<'_>) {
+    // The long syntax has no tmpfs options, and clients disagree on how to read its `mode`.
+    let needs_short_syntax = |mount: &&Mount| {
+        mount.kind == Some(MountType::Tmpfs) && (mount.tmpfs.mode > 0 || !mount.tmpfs.options.is_empty())
     };
     let (in_memory, volumes): (Vec<_>, Vec<_>) = mounts.iter().partition(needs_short_syntax);
     service.put("tmpfs", in_memory.into_iter().map(short_tmpfs).collect());
     service.put(
         "volumes",
-        volumes.into_iter().map(|one| short_bind(one).unwrap_or_else(|| mount(one, names))).collect(),
+        volumes
+            .into_iter()
+            .map(|volume| short_bind(volume).unwrap_or_else(|| mount(volume, references)))
+            .collect(),
     );
 }
 
@@ -47,10 +50,10 @@ fn recursive(bind: &BindOptions) -> Option<&'static str> {
     words.into_iter().find_map(|(is_set, word)| is_set.then_some(word))
 }
 
-fn mount(mount: &Mount, names: &mut Names<'_>) -> Json {
+fn mount(mount: &Mount, references: &mut References<'_>) -> Json {
     let is_named_volume = mount.kind == Some(MountType::Volume) && !mount.source.is_empty();
     let source =
-        if is_named_volume { names.volume(&mount.source, &mount.volume) } else { mount.source.clone() };
+        if is_named_volume { references.volume(&mount.source, &mount.volume) } else { mount.source.clone() };
     keys([
         ("type", mount.kind.map(MountType::as_str).into()),
         ("source", source.into()),

@@ -1,6 +1,6 @@
 //! Converts a service of Docker's API to its form in a stack file: the reverse of `crate::service`.
 
-use super::{Names, mounts, without_own};
+use super::{References, mounts, user_labels};
 use serde_json::{Map, Value as Json, json};
 use std::time::Duration;
 use swarm_model::{Discovery, FailureAction, PublishMode, SecretOrConfigKind, ServiceMode, UpdateOrder};
@@ -9,7 +9,7 @@ use swarm_spec::{
     RestartCondition, RestartPolicy, SeccompMode, SecretOrConfigTarget, ServiceSpec, UpdateConfig, image,
 };
 
-const NS_PER_S: u64 = 1_000_000_000;
+const NANO_CPUS_PER_CPU: u64 = 1_000_000_000;
 
 /// The keys of a part of the file. Empty values are left out.
 #[derive(Default)]
@@ -29,6 +29,10 @@ impl Keys {
         }
         self
     }
+
+    pub fn into_json(self) -> Json {
+        self.0.into()
+    }
 }
 
 pub fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
@@ -36,7 +40,7 @@ pub fn keys<const N: usize>(entries: [(&str, Json); N]) -> Json {
     for (key, value) in entries {
         keys.put(key, value);
     }
-    keys.0.into()
+    keys.into_json()
 }
 
 /// `None` for 0, which means "not set" in most numbers of a spec.
@@ -44,10 +48,10 @@ pub fn nonzero<T: Default + PartialEq>(number: T) -> Option<T> {
     (number != T::default()).then_some(number)
 }
 
-pub fn describe(key: &str, spec: &ServiceSpec, names: &mut Names<'_>) -> Json {
+pub fn describe(key: &str, spec: &ServiceSpec, references: &mut References<'_>) -> Json {
     let (container, log) = (&spec.task.container, &spec.task.log_driver);
     let mut service = container_keys(container);
-    mounts::describe(&container.mounts, &mut service, names);
+    mounts::describe(&container.mounts, &mut service, references);
     let resources = &spec.task.resources;
     let with_memory = |swap| {
         if swap < 0 { swap } else { i64::saturating_add_unsigned(swap, resources.limits.memory_bytes) }
@@ -57,27 +61,33 @@ pub fn describe(key: &str, spec: &ServiceSpec, names: &mut Names<'_>) -> Json {
     let secrets = container.secrets.iter();
     service.put(
         "secrets",
-        secrets.filter_map(|one| file_use(SecretOrConfigKind::Secret, &one.name, &one.file, names)).collect(),
+        secrets
+            .filter_map(|secret| file_use(SecretOrConfigKind::Secret, &secret.name, &secret.file, references))
+            .collect(),
     );
     let configs = container.configs.iter();
     service.put(
         "configs",
-        configs.filter_map(|one| file_use(SecretOrConfigKind::Config, &one.name, &one.file, names)).collect(),
+        configs
+            .filter_map(|config| file_use(SecretOrConfigKind::Config, &config.name, &config.file, references))
+            .collect(),
     );
     service.put("logging", keys([("driver", json!(log.name)), ("options", json!(log.options))]));
     let networks = if spec.task.networks.is_empty() { &spec.legacy_networks } else { &spec.task.networks };
-    names.attach(key, networks, &mut service);
+    references.attach(key, networks, &mut service);
     service.put("ports", spec.endpoint.ports.iter().map(port).collect());
     service.put("deploy", deploy(spec));
-    service.0.into()
+    service.into_json()
 }
 
 fn container_keys(container: &ContainerSpec) -> Keys {
     // The new cluster resolves the digest of a tag itself.
     let is_tagged = image::has_tag(&container.image);
     let image = if is_tagged { image::without_digest(&container.image) } else { &container.image };
-    let ulimits =
-        container.ulimits.iter().map(|one| (one.name.clone(), json!({ "soft": one.soft, "hard": one.hard })));
+    let ulimits = container
+        .ulimits
+        .iter()
+        .map(|ulimit| (ulimit.name.clone(), json!({ "soft": ulimit.soft, "hard": ulimit.hard })));
     let mut service = Keys::default();
     for (key, value) in [
         ("image", image.into()),
@@ -99,7 +109,7 @@ fn container_keys(container: &ContainerSpec) -> Keys {
         ("cap_drop", json!(container.capability_drop)),
         ("group_add", json!(container.groups)),
         ("oom_score_adj", nonzero(container.oom_score_adj).into()),
-        ("labels", without_own(&container.labels)),
+        ("labels", user_labels(&container.labels)),
         ("healthcheck", healthcheck(&container.healthcheck)),
         ("extra_hosts", container.extra_hosts().into()),
         ("dns", json!(container.dns.nameservers)),
@@ -171,7 +181,7 @@ fn file_use(
     kind: SecretOrConfigKind,
     name: &str,
     file: &SecretOrConfigTarget,
-    names: &mut Names<'_>,
+    references: &mut References<'_>,
 ) -> Option<Json> {
     if file.name.is_empty() {
         return None;
@@ -179,7 +189,7 @@ fn file_use(
     let unless_root = |id: &str| (id != "0").then_some(id).into();
     let mode = file.mode.filter(|mode| *mode != SecretOrConfigTarget::DEFAULT_MODE);
     Some(keys([
-        ("source", names.file(kind, name).into()),
+        ("source", references.file(kind, name).into()),
         ("target", json!(file.name)),
         ("uid", unless_root(&file.uid)),
         ("gid", unless_root(&file.gid)),
@@ -208,7 +218,7 @@ fn deploy(spec: &ServiceSpec) -> Json {
     keys([
         ("mode", mode.into()),
         ("replicas", replicas.into()),
-        ("labels", without_own(&spec.labels)),
+        ("labels", user_labels(&spec.labels)),
         ("endpoint_mode", endpoint_mode.map(Discovery::as_str).into()),
         ("update_config", update(&spec.update)),
         ("rollback_config", update(&spec.rollback)),
@@ -250,7 +260,11 @@ fn placement(placement: &Placement) -> Json {
         ("max_replicas_per_node", nonzero(placement.max_replicas).into()),
         (
             "preferences",
-            placement.preferences.iter().map(|one| json!({ "spread": one.spread.descriptor })).collect(),
+            placement
+                .preferences
+                .iter()
+                .map(|preference| json!({ "spread": preference.spread.descriptor }))
+                .collect(),
         ),
     ])
 }
@@ -266,11 +280,12 @@ fn device_request(request: &DeviceRequest) -> Json {
 }
 
 fn amounts(given: &Amounts, devices: &[DeviceRequest]) -> Json {
-    let discrete = given.generic.iter().flat_map(|one| &one.discrete);
-    let generic =
-        discrete.map(|one| json!({ "discrete_resource_spec": { "kind": one.kind, "value": one.value } }));
+    let discrete = given.generic.iter().flat_map(|resource| &resource.discrete);
+    let generic = discrete.map(
+        |resource| json!({ "discrete_resource_spec": { "kind": resource.kind, "value": resource.value } }),
+    );
     keys([
-        ("cpus", nonzero(given.nano_cpus).map(processors).into()),
+        ("cpus", nonzero(given.nano_cpus).map(cpus).into()),
         ("memory", nonzero(given.memory_bytes).map(|bytes| bytes.to_string()).into()),
         ("pids", nonzero(given.pids).into()),
         ("generic_resources", generic.collect()),
@@ -278,8 +293,8 @@ fn amounts(given: &Amounts, devices: &[DeviceRequest]) -> Json {
     ])
 }
 
-/// Billionths as a decimal number.
-fn processors(nano: u64) -> String {
-    let text = format!("{}.{:09}", nano / NS_PER_S, nano % NS_PER_S);
+/// Formats nano-CPUs as a decimal number of CPUs.
+fn cpus(nano: u64) -> String {
+    let text = format!("{}.{:09}", nano / NANO_CPUS_PER_CPU, nano % NANO_CPUS_PER_CPU);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }

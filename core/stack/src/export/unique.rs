@@ -36,7 +36,9 @@ impl UniqueNames {
 /// Reduces a name to ASCII letters, digits and the characters in `allowed`. The result begins with a letter or digit, so it is neither a
 /// hidden file nor a flag.
 pub fn file_stem(name: &str, allowed: &str) -> String {
-    let name = name.trim_start_matches(|one: char| !one.is_ascii_alphanumeric());
-    let replace = |one: char| if one.is_ascii_alphanumeric() || allowed.contains(one) { one } else { '_' };
+    let name = name.trim_start_matches(|character: char| !character.is_ascii_alphanumeric());
+    let replace = |character: char| {
+        if character.is_ascii_alphanumeric() || allowed.contains(character) { character } else { '_' }
+    };
     if name.is_empty() { "unnamed".into() } else { name.chars().take(MAX_STEM).map(replace).collect() }
 }

@@ -10,7 +10,7 @@ use swarm_model::STACK_LABEL;
 use swarm_spec::object::join;
 use swarm_spec::{ContainerSpec, Field, SecretOrConfigTarget, ServiceSpec, Style, capability_name, image};
 
-/// Returns a note for each difference. `services` are by their keys in the file, `networks` as Docker's API lists them.
+/// Returns a note for each difference. `services` is indexed by the keys in the file. `networks` is the list from Docker's API.
 pub fn differences(
     stack: &str,
     text: &str,
@@ -30,18 +30,18 @@ pub fn differences(
         Err((sources, problems)) => {
             return problems
                 .iter()
-                .map(|one| format!("{} (fix this before deploying)", Stack::show(&sources, one)))
+                .map(|problem| format!("{} (fix this before deploying)", Stack::show(&sources, problem)))
                 .collect();
         }
     };
-    let compare = |again: crate::StackService| {
-        let (before, mut after) = ((*services.get(&again.key)?).clone(), again.spec);
+    let compare = |reread: crate::StackService| {
+        let (before, mut after) = ((*services.get(&reread.key)?).clone(), reread.spec);
         let name = before.name.clone();
         if before.task.networks.is_empty() && before.legacy_networks.is_empty() {
             // Every service of a stack file is on a network.
             after.task.networks.clear();
         }
-        let [before, after] = [before, after].map(|spec| comparable(spec, &again.key, networks));
+        let [before, after] = [before, after].map(|spec| comparable(spec, &reread.key, networks));
         let mut paths = Vec::new();
         collect_differences("", &before, &after, &mut paths);
         (!paths.is_empty()).then(|| {
@@ -67,7 +67,7 @@ fn collect_differences(path: &str, before: &Json, after: &Json, found: &mut Vec<
 /// The spec without what a deployment sets itself, and without differences in order and spelling.
 fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
     let mut spec = ServiceSpec { name: String::new(), ..spec.with_defaults() };
-    remove_own(&mut spec.labels);
+    remove_stack_labels(&mut spec.labels);
     spec.endpoint.ports.sort_by_key(|port| (port.published, port.target));
     let (legacy, task) = (std::mem::take(&mut spec.legacy_networks), &mut spec.task);
     if task.networks.is_empty() {
@@ -77,7 +77,7 @@ fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
         attachment.target = network_name(networks, &attachment.target).into();
         attachment.aliases.retain(|alias| alias != key);
     }
-    task.networks.sort_by(|one, other| one.target.cmp(&other.target));
+    task.networks.sort_by(|a, b| a.target.cmp(&b.target));
     task.force_update = 0;
     task.placement.platforms.clear();
     normalize_container(&mut task.container);
@@ -86,31 +86,31 @@ fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
 
 fn normalize_container(container: &mut ContainerSpec) {
     container.image = image::with_tag(&container.image);
-    remove_own(&mut container.labels);
+    remove_stack_labels(&mut container.labels);
     let by_name = container.env.iter().map(|entry| (entry.split('=').next(), entry.clone()));
     container.env = by_name.collect::<BTreeMap<_, _>>().into_values().collect();
     container.hosts = container.extra_hosts();
-    container.ulimits.sort_by(|one, other| one.name.cmp(&other.name));
+    container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
     for capabilities in [&mut container.capability_add, &mut container.capability_drop] {
         *capabilities =
-            Vec::from_iter(capabilities.iter().map(|one| capability_name(one)).collect::<BTreeSet<_>>());
+            Vec::from_iter(capabilities.iter().map(|name| capability_name(name)).collect::<BTreeSet<_>>());
     }
-    container.mounts.sort_by(|one, other| one.target.cmp(&other.target));
+    container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
     for mount in &mut container.mounts {
-        remove_own(&mut mount.volume.labels);
+        remove_stack_labels(&mut mount.volume.labels);
         mount.bind.create_mountpoint = false;
     }
-    container.secrets.sort_by(|one, other| one.name.cmp(&other.name));
-    container.configs.sort_by(|one, other| one.name.cmp(&other.name));
-    let secrets = container.secrets.iter_mut().map(|one| (&mut one.id, &mut one.file));
+    container.secrets.sort_by(|a, b| a.name.cmp(&b.name));
+    container.configs.sort_by(|a, b| a.name.cmp(&b.name));
+    let secrets = container.secrets.iter_mut().map(|secret| (&mut secret.id, &mut secret.file));
     for (id, SecretOrConfigTarget { uid, gid, .. }) in
-        secrets.chain(container.configs.iter_mut().map(|one| (&mut one.id, &mut one.file)))
+        secrets.chain(container.configs.iter_mut().map(|config| (&mut config.id, &mut config.file)))
     {
         id.clear();
         [uid, gid].into_iter().filter(|owner| *owner == "0").for_each(String::clear);
     }
 }
 
-fn remove_own(labels: &mut BTreeMap<String, String>) {
+fn remove_stack_labels(labels: &mut BTreeMap<String, String>) {
     labels.retain(|key, _| ![STACK_LABEL, IMAGE].contains(&key.as_str()));
 }

@@ -29,7 +29,7 @@ fn lines(value: &Json, is_item: bool) -> Vec<String> {
 /// `is_in_item`: the mapping is an item of a list. Users never choose the keys of those.
 fn field(key: &str, value: &Json, is_in_item: bool) -> Vec<String> {
     // Variables are not replaced in keys, so a `$` stays single.
-    let (mut all, head) = match text(key) {
+    let (mut output, head) = match text(key) {
         long if long.len() > MAX_IMPLICIT_KEY_BYTES => (Vec::from([format!("? {long}")]), String::new()),
         short => (Vec::new(), short),
     };
@@ -42,14 +42,14 @@ fn field(key: &str, value: &Json, is_in_item: bool) -> Vec<String> {
         |text: &&str| text.starts_with('0') && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
     match value.as_str().filter(|_| is_in_item && key == "mode").filter(is_octal) {
         // Docker's client needs the mode of a secret as an octal number, which JSON can only hold as text.
-        Some(mode) => all.push(format!("{head}: {mode}")),
+        Some(mode) => output.push(format!("{head}: {mode}")),
         None if is_block => {
-            all.push(format!("{head}:"));
-            all.extend(lines(value, false).into_iter().map(|line| format!("  {line}")));
+            output.push(format!("{head}:"));
+            output.extend(lines(value, false).into_iter().map(|line| format!("  {line}")));
         }
-        None => all.push(format!("{head}: {}", scalar(value))),
+        None => output.push(format!("{head}: {}", scalar(value))),
     }
-    all
+    output
 }
 
 fn item(value: &Json) -> Vec<String> {
@@ -68,16 +68,16 @@ fn scalar(value: &Json) -> String {
 /// Quotes everything but words and paths that no YAML parser takes for anything else.
 fn text(value: &str) -> String {
     let is_plain = value.starts_with(|first: char| first.is_ascii_alphabetic() || first == '/')
-        && value.chars().all(|one| one.is_ascii_alphanumeric() || "-_./".contains(one))
+        && value.chars().all(|character| character.is_ascii_alphanumeric() || "-_./".contains(character))
         && !WORDS.contains(&value.to_ascii_lowercase().as_str());
     if is_plain {
         return value.to_string();
     }
     // YAML understands the quotes of JSON, but forbids more characters, or takes them for line breaks.
-    let escape =
-        |one: char| match is_control_character(one) || matches!(one, '\u{feff}' | '\u{fffe}' | '\u{ffff}') {
-            true => format!("\\u{:04x}", u32::from(one)),
-            false => one.to_string(),
-        };
+    let escape = |character: char| {
+        let is_forbidden =
+            is_control_character(character) || matches!(character, '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+        if is_forbidden { format!("\\u{:04x}", u32::from(character)) } else { character.to_string() }
+    };
     Json::from(value).to_string().chars().map(escape).collect()
 }

@@ -30,7 +30,7 @@ enum Format {
 
 /// A file that services name. It is parsed once.
 struct Parsed {
-    number: usize,
+    file_index: usize,
     file: EnvFile,
     /// How Compose would read a line differently, by line.
     differences: BTreeMap<usize, String>,
@@ -55,7 +55,7 @@ impl Loader<'_> {
             reader.inline(&mut service.node, ("env_file", "environment"), format);
             reader.inline(&mut service.node, ("label_file", "labels"), Format::Compose);
         }
-        for Parsed { number, differences, .. } in reader.files.into_values().flatten() {
+        for Parsed { file_index, differences, .. } in reader.files.into_values().flatten() {
             let last = differences.keys().last().copied();
             for (line, difference) in differences {
                 let help = match Some(line) == last {
@@ -64,7 +64,7 @@ impl Loader<'_> {
                     ),
                     false => String::new(),
                 };
-                self.findings.note(At { file: number, line, column: 1 }, difference + &help);
+                self.findings.note(At { file: file_index, line, column: 1 }, difference + &help);
             }
         }
         self.spend(root.at, Size::default())
@@ -109,12 +109,12 @@ impl Reader<'_> {
         let Some(items) = service.remove(from) else { return };
         let mut own = service.remove(to).unwrap_or(Node::new(items.at, Value::Map(Vec::new())));
         pairs_to_map(&mut own);
-        let given: BTreeMap<&str, Option<&str>> =
+        let inline_values: BTreeMap<&str, Option<&str>> =
             own.entries_mut().iter().map(|entry| (entry.key.as_str(), entry.node.as_text())).collect();
         let mut values = Values::new();
         for item in items.items() {
             if let Some((path, format)) = self.loader.env_file_item(item, format) {
-                self.add(item.at, (&path, format), &given, &mut values);
+                self.add(item.at, (&path, format), &inline_values, &mut values);
             }
         }
         let entries = values.into_iter().map(|(key, (value, at))| Entry::new(key, at, Value::Text(value)));
@@ -124,25 +124,27 @@ impl Reader<'_> {
         }
     }
 
-    /// Adds the values of one file. `given` are the service's own.
+    /// Adds the values of one file. `inline_values` are those that the service sets itself.
     fn add(
         &mut self,
         at: At,
         (path, format): (&str, Format),
-        given: &BTreeMap<&str, Option<&str>>,
+        inline_values: &BTreeMap<&str, Option<&str>>,
         values: &mut Values,
     ) -> Option<()> {
         let loader = self.loader;
         let parse = || {
             let file = loader.readable(at, path, EnvFile::parse(&loader.read(at, path)?))?;
-            Some(Parsed { number: loader.add_source(path), file, differences: BTreeMap::new() })
+            Some(Parsed { file_index: loader.add_source(path), file, differences: BTreeMap::new() })
         };
-        let Parsed { number, file, differences } =
+        let Parsed { file_index, file, differences } =
             self.files.entry(path.into()).or_insert_with(parse).as_mut()?;
         loader.spend(at, Size { values: file.statements.len(), bytes: file.text.len(), depth: 0 })?;
-        let at = |line| At { file: *number, line, column: 1 };
-        let outer =
-            |name: &str| (loader.inputs.variables)(name).or_else(|| Some((*given.get(name)?)?.into()));
+        let at_line = |line| At { file: *file_index, line, column: 1 };
+        // The caller's variables take precedence over the service's own entries.
+        let outer = |name: &str| {
+            (loader.inputs.variables)(name).or_else(|| Some((*inline_values.get(name)?)?.into()))
+        };
         let compose =
             Reading::by_compose(file, &mut self.expander, &outer, &|name| Some(values.get(name)?.0.clone()));
         let read = match format {
@@ -151,15 +153,19 @@ impl Reader<'_> {
             Format::Docker => docker_lines(file, Some(&compose), loader.inputs.variables),
             Format::Unspecified => {
                 docker_lines(file, Some(&compose), loader.inputs.variables).inspect(|(lines, _)| {
-                    differences.extend(compose.differences(file, lines, &|key| given.contains_key(key)));
+                    differences
+                        .extend(compose.differences(file, lines, &|key| inline_values.contains_key(key)));
                 })
             }
         };
-        let (lines, notes) = read.map_err(|error| loader.findings.error(at(error.line), error.text)).ok()?;
-        notes.into_iter().for_each(|note| loader.findings.note(at(note.line), note.text));
-        loader
-            .spend(at(1), Size { bytes: lines.iter().map(|one| one.value.len()).sum(), ..Size::default() })?;
-        values.extend(lines.into_iter().map(|Line { line, key, value }| (key, (value, at(line)))));
+        let (lines, notes) =
+            read.map_err(|error| loader.findings.error(at_line(error.line), error.text)).ok()?;
+        notes.into_iter().for_each(|note| loader.findings.note(at_line(note.line), note.text));
+        loader.spend(
+            at_line(1),
+            Size { bytes: lines.iter().map(|line| line.value.len()).sum(), ..Size::default() },
+        )?;
+        values.extend(lines.into_iter().map(|Line { line, key, value }| (key, (value, at_line(line)))));
         Some(())
     }
 }

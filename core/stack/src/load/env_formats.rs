@@ -74,7 +74,7 @@ impl Reading {
                         change(file, docker)
                     )
                 }
-                // A name alone that only an earlier line sets changes nothing.
+                // A bare name repeats the value of an earlier line, so both formats give the same result.
                 None if matches!(written(file, *line), Some(Written::Inherited)) => return None,
                 None => format!("this line does not set \"{key}\", but in Compose it would"),
             };
@@ -88,11 +88,13 @@ impl Reading {
 }
 
 fn on_line(lines: &[Line], line: usize) -> Option<&Line> {
-    lines.get(lines.partition_point(|one| one.line < line)).filter(|one| one.line == line)
+    lines
+        .get(lines.partition_point(|candidate| candidate.line < line))
+        .filter(|candidate| candidate.line == line)
 }
 
 fn written(file: &EnvFile, line: usize) -> Option<&Written> {
-    Some(&file.statements.get(file.statements.partition_point(|one| one.line < line))?.value)
+    Some(&file.statements.get(file.statements.partition_point(|candidate| candidate.line < line))?.value)
 }
 
 /// Describes how Compose changes the value that Docker reads.

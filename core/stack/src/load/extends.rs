@@ -26,7 +26,7 @@ pub struct BaseFiles {
 }
 
 impl Loader<'_> {
-    /// A service that the document lacks may be in `earlier`, the documents before it.
+    /// Resolves `extends` in `document`. A base service that it lacks is looked up in `earlier`, the merged documents before it.
     pub(super) fn resolve_extends(
         &self,
         document: &mut Node,
@@ -68,6 +68,7 @@ impl Loader<'_> {
         variables: Lookup<'_>,
     ) -> Option<()> {
         let (mut chain, mut seen): (Vec<(ServiceId, At)>, _) = (Vec::new(), BTreeSet::new());
+        // Follow `extends` up to a service that extends nothing.
         while let Some(extends) = bases.services.get_mut(&id).and_then(|service| service.remove("extends")) {
             let base = self.base_of(&id, &extends, bases, variables)?;
             seen.insert(id.clone());
@@ -81,11 +82,13 @@ impl Loader<'_> {
             }
             chain.push((std::mem::replace(&mut id, base), extends.at));
         }
+        // Merge on the way back. `id` is always the base of `child`.
         while let Some((child, at)) = chain.pop() {
             let in_earlier = || earlier.get(id.name.as_str()).copied().filter(|_| id.file.is_none());
             let Some(base) = bases.services.get(&id).or_else(in_earlier) else {
-                let place = id.file.map(|file| format!(" in \"{file}\"")).unwrap_or_default();
-                self.findings.error(at, format!("cannot extend service \"{}\": not found{place}", id.name));
+                let location = id.file.map(|file| format!(" in \"{file}\"")).unwrap_or_default();
+                self.findings
+                    .error(at, format!("cannot extend service \"{}\": not found{location}", id.name));
                 return None;
             };
             self.spend(at, base.size())?;
@@ -129,19 +132,21 @@ impl Loader<'_> {
         let is_read = is_read.entry(file.clone()).or_insert_with(|| {
             let read = self.read_services(extends.at, &path, variables);
             let id = |name| ServiceId { file: Some(file.clone()), name };
-            read.map(|read| services.extend(read.into_iter().map(|(name, node)| (id(name), node)))).is_some()
+            let Some(read) = read else { return false };
+            services.extend(read.into_iter().map(|(name, node)| (id(name), node)));
+            true
         });
         is_read.then_some(ServiceId { file: Some(file), name })
     }
 
     fn read_services(&self, at: At, path: &str, variables: Lookup<'_>) -> Option<Vec<(String, Node)>> {
-        let errors = self.findings.errors.borrow().len();
+        let errors_before = self.findings.errors.borrow().len();
         let documents = self.parse(&self.read_source(at, path)?, &directory_of(path), variables);
         let root = documents.into_iter().reduce(|before, after| merge(&[], before, after));
         let services = match root.and_then(|mut root| root.remove("services")).map(|node| node.value) {
             Some(Value::Map(entries)) => entries.into_iter().map(|entry| (entry.key, entry.node)).collect(),
             _ => Vec::new(),
         };
-        (self.findings.errors.borrow().len() == errors).then_some(services)
+        (self.findings.errors.borrow().len() == errors_before).then_some(services)
     }
 }

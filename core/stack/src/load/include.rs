@@ -124,10 +124,9 @@ impl Loader<'_> {
         for path in paths {
             let (data, file) = (self.read(include.at, path)?, self.add_source(path));
             let at = |line| At { file, line, column: 1 };
-            let notes = read_env(&data, outer, &mut variables);
-            for EnvProblem { line, text } in
-                notes.map_err(|error| self.findings.error(at(error.line), error.text)).ok()?
-            {
+            let result = read_env(&data, outer, &mut variables);
+            let notes = result.map_err(|error| self.findings.error(at(error.line), error.text)).ok()?;
+            for EnvProblem { line, text } in notes {
                 self.findings.note(at(line), text);
             }
             self.incomplete_variables.borrow_mut().extend(variables.incomplete.iter().cloned());

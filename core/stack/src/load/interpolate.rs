@@ -28,7 +28,7 @@ impl Loader<'_> {
         Node { value, ..node }
     }
 
-    /// Records the variables that `expand` inserts as those at this position.
+    /// Runs `expand`, and records the variables that it inserts under the position `at`.
     fn recording<T>(&self, at: At, expand: impl FnOnce() -> T) -> T {
         let first = self.expander.borrow().inserted.len();
         let expanded = expand();

@@ -41,7 +41,7 @@ struct Loader<'i> {
     expander: RefCell<Expander>,
     substitutions: RefCell<Substitutions>,
     size: Cell<Size>,
-    /// Those of `options`, and those of included files.
+    /// The variables whose values refer to an unset variable, from `options` and from the env files of includes.
     incomplete_variables: RefCell<BTreeSet<String>>,
 }
 
@@ -116,7 +116,7 @@ impl Loader<'_> {
                 return None;
             }
         };
-        // Compose has no extensions among the services, but a key that cannot be a service is meant to hold an anchor.
+        // Compose treats `x-` keys here as services. One without an image cannot run, so it only holds a YAML anchor.
         let is_extension =
             |entry: &mut Entry| entry.key.starts_with("x-") && entry.node.get("image").is_none();
         for Entry { key, at, .. } in services.extract_if(.., is_extension) {

@@ -8,10 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub fn by_dependencies(services: Vec<StackService>, findings: &Findings) -> Option<Vec<StackService>> {
     let indexes: BTreeMap<&str, usize> =
         services.iter().map(|service| service.key.as_str()).zip(0..).collect();
-    // Each edge is in both sets, so that the edges from and to a service are ranges.
+    // `waits_for` has (dependent, dependency) pairs and `awaited_by` the reverse,
+    // so a range query finds a service's edges in either direction.
     let (mut waits_for, mut awaited_by) = (BTreeSet::new(), BTreeSet::new());
     for (index, service) in services.iter().enumerate() {
-        for &other in service.depends_on.iter().filter_map(|one| indexes.get(one.service.as_str())) {
+        for &other in
+            service.depends_on.iter().filter_map(|dependency| indexes.get(dependency.service.as_str()))
+        {
             waits_for.insert((index, other));
             awaited_by.insert((other, index));
         }
@@ -48,6 +51,7 @@ fn neighbors(edges: &BTreeSet<(usize, usize)>, index: usize) -> impl Iterator<It
 fn cycle(waits_for: &BTreeSet<(usize, usize)>, start: usize) -> Vec<usize> {
     let path = || std::iter::successors(Some(start), |index| neighbors(waits_for, *index).next());
     let mut seen = BTreeSet::new();
-    let repeated = path().find(|index| !seen.insert(*index));
-    path().take(seen.len()).skip_while(|index| Some(*index) != repeated).collect()
+    let first_repeated = path().find(|index| !seen.insert(*index));
+    // Drop the services that only lead to the cycle.
+    path().take(seen.len()).skip_while(|index| Some(*index) != first_repeated).collect()
 }

@@ -12,21 +12,21 @@ pub fn directory_of(path: &str) -> String {
 
 /// Turns a path relative to `directory` into one relative to the stack's directory. The same file always has the same path.
 pub fn join(directory: &str, path: &str) -> String {
-    let whole = match directory.is_empty() || path.starts_with(['/', '~']) {
+    let joined = match directory.is_empty() || path.starts_with(['/', '~']) {
         true => path.to_owned(),
         false => format!("{directory}/{path}"),
     };
-    let begin = if whole.starts_with('/') { "/" } else { "" };
+    let root = if joined.starts_with('/') { "/" } else { "" };
     let mut parts: Vec<&str> = Vec::new();
-    for part in whole.split('/').filter(|part| !part.is_empty() && *part != ".") {
+    for part in joined.split('/').filter(|part| !part.is_empty() && *part != ".") {
         match parts.last() {
             Some(last) if part == ".." && *last != ".." && *last != "~" => drop(parts.pop()),
             _ => parts.push(part),
         }
     }
-    let short = format!("{begin}{}", parts.join("/"));
+    let normalized = format!("{root}{}", parts.join("/"));
     // A mount whose source begins with anything else is a volume.
-    if short.starts_with(['/', '~', '.']) { short } else { format!("./{short}") }
+    if normalized.starts_with(['/', '~', '.']) { normalized } else { format!("./{normalized}") }
 }
 
 /// Rewrites the paths of a document, which are relative to `directory`.

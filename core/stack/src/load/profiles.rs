@@ -15,20 +15,25 @@ impl Loader<'_> {
     pub(super) fn remove_inactive(&self, services: &mut Vec<Entry>) -> Option<Vec<String>> {
         let (active, start) = (self.active_profiles(), services.first()?.at);
         let (mut inactive, mut known) = (Inactive::new(), BTreeSet::from(["*".into()]));
-        services.retain_mut(|service| {
+        for mut service in std::mem::take(services) {
             let profiles =
                 service.node.remove("profiles").map(|node| texts(&node, &self.findings)).unwrap_or_default();
-            let is_active = active.contains("*") || profiles.iter().any(|profile| active.contains(profile));
-            let needed = profiles.first().filter(|_| !is_active).cloned();
+            let is_enabled = active.contains("*") || profiles.iter().any(|profile| active.contains(profile));
+            match profiles.first() {
+                Some(profile) if !is_enabled => {
+                    self.findings.note(
+                        service.at,
+                        format!(
+                            "service \"{}\" is skipped; enable it with `--profile {profile}`",
+                            service.key
+                        ),
+                    );
+                    inactive.insert(service.key, profile.clone());
+                }
+                _ => services.push(service),
+            }
             known.extend(profiles);
-            let Some(profile) = needed else { return true };
-            self.findings.note(
-                service.at,
-                format!("service \"{}\" is skipped; enable it with `--profile {profile}`", service.key),
-            );
-            inactive.insert(service.key.clone(), profile);
-            false
-        });
+        }
         for profile in active.difference(&known) {
             self.findings.note(start, format!("no service has the profile \"{profile}\""));
         }
@@ -54,7 +59,7 @@ impl Loader<'_> {
         given.split(',').map(str::trim).filter(|profile| !profile.is_empty()).map(String::from).collect()
     }
 
-    /// As in Compose, a service cannot need one that is left out, unless the dependency has `required: false`. That one is dropped.
+    /// As in Compose, a reference to an inactive service is an error. A dependency with `required: false` is dropped instead.
     fn check_references(&self, service: &mut Entry, inactive: &Inactive) {
         let mut optional = BTreeSet::new();
         if let Some(Node { value: Value::Map(entries), .. }) = service.node.get_mut("depends_on") {

@@ -5,7 +5,7 @@ use crate::keyed::keyed;
 use crate::yaml::{MergeTag, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For one list. Further ranges are compared as a whole, so that a few bytes cannot fill the memory.
+/// How many ports the ranges of one list are split into. Further ranges stay unsplit, so that a small file cannot exhaust memory.
 const MAX_SPLIT_PORTS: usize = 256;
 
 /// Appends the later items. An item replaces an earlier one with the same identity.
@@ -49,12 +49,13 @@ pub fn merge_ports(path: &[&str], mut before: Node, mut after: Node) -> Node {
     }
     for list in [&mut before, &mut after] {
         let mut room = MAX_SPLIT_PORTS;
-        let split = |item: &Node| {
-            let ports = split_range(item, room).unwrap_or_else(|| [item.clone()].into());
-            room = room.saturating_sub(ports.len());
-            ports
-        };
-        list.value = Value::List(list.items().iter().flat_map(split).collect());
+        let mut ports = Vec::new();
+        for item in list.items() {
+            let split = split_range(item, room).unwrap_or_else(|| vec![item.clone()]);
+            room = room.saturating_sub(split.len());
+            ports.extend(split);
+        }
+        list.value = Value::List(ports);
     }
     merge_lists(path, before, after)
 }
@@ -92,7 +93,7 @@ fn port_identity(item: &Node) -> String {
     format!("{address}:{}:{}/{protocol}", published.unwrap_or_default(), target.unwrap_or_default())
 }
 
-/// A host can have several addresses, so later ones are added, unless the host has a tag.
+/// A host can have several addresses, so later ones are added, unless the host has `!override` or `!reset`.
 pub fn merge_hosts(path: &[&str], before: Node, mut after: Node) -> Node {
     let tagged = after.entries_mut().iter().filter(|entry| entry.node.merge_tag != MergeTag::None);
     let replaced: BTreeSet<String> = tagged.map(|entry| entry.key.clone()).collect();

@@ -71,8 +71,9 @@ pub fn fingerprint(node: &Node) -> String {
         Value::Text(text) => format!("{}:{text}", text.len()),
         Value::List(items) => format!("[{}]", items.iter().map(fingerprint).collect::<String>()),
         Value::Map(entries) => {
-            let one = |Entry { key, node, .. }: &Entry| format!("{}:{key}{}", key.len(), fingerprint(node));
-            format!("{{{}}}", String::from_iter(entries.iter().map(one).collect::<BTreeSet<_>>()))
+            let of_entry =
+                |Entry { key, node, .. }: &Entry| format!("{}:{key}{}", key.len(), fingerprint(node));
+            format!("{{{}}}", String::from_iter(entries.iter().map(of_entry).collect::<BTreeSet<_>>()))
         }
     }
 }

@@ -36,7 +36,7 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
     let (from, to) = (take(&mut before.task.container.image), take(&mut now.task.container.image));
     if image::canonical(&from) != image::canonical(&to) {
         changes.push(Change::Image { from, to });
-        // They follow from the image.
+        // The platforms come from the image, so they are not a separate change.
         before.task.placement.platforms.clone_from(&now.task.placement.platforms);
     }
     if let (Some(from), Some(to)) = (take_replicas(&mut before.mode), take_replicas(&mut now.mode)) {
@@ -49,17 +49,17 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
     changes
 }
 
-/// Adds the values that a file cannot have, so that no container is replaced without need. A tag that was not resolved again keeps its
-/// digest, and the platforms that came with it.
+/// Copies the values that a stack file cannot express from `existing`, so that no container is replaced needlessly.
+/// A tag that was not resolved again keeps its digest, and the platforms that came with it.
 pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> ServiceSpec {
     let (task, existing) = (&mut spec.task, &existing.task);
     task.force_update = existing.force_update;
     // If the path of an existing mount is missing on a node, so is its data. The task should keep failing there.
-    let has_no_creation = |known: &&Mount| !known.bind.create_mountpoint;
-    for known in existing.container.mounts.iter().filter(has_no_creation) {
-        let mut same = task.container.mounts.iter_mut();
-        if let Some(mount) =
-            same.find(|mount| (&mount.source, &mount.target) == (&known.source, &known.target))
+    let requires_source = |deployed_mount: &&Mount| !deployed_mount.bind.create_mountpoint;
+    for deployed_mount in existing.container.mounts.iter().filter(requires_source) {
+        let mut mounts = task.container.mounts.iter_mut();
+        if let Some(mount) = mounts
+            .find(|mount| (&mount.source, &mount.target) == (&deployed_mount.source, &deployed_mount.target))
         {
             mount.bind.create_mountpoint = false;
         }
@@ -82,7 +82,7 @@ fn take_replicas(mode: &mut Mode) -> Option<u32> {
 }
 
 fn changed_settings(mut before: ServiceSpec, mut now: ServiceSpec) -> impl Iterator<Item = &'static str> {
-    // Each comparison empties its part, so a parent that follows its fields stands for all its other fields.
+    // `differs` resets both values. So the order matters: a struct that is compared after some of its fields covers only the rest.
     fn differs<T: Default + PartialEq>(before: &mut T, now: &mut T) -> bool {
         take(before) != take(now)
     }

@@ -10,10 +10,13 @@ pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
     if let Some(problem) = similar_stack(name, stack, deployed) {
         return [problem].into();
     }
-    let networks = stack.networks.iter().filter_map(|one| Some((one.at, network_conflict(one, deployed)?)));
-    let files = stack.files.iter().filter_map(|one| Some((one.at, file_conflict(one, deployed)?)));
-    let services =
-        stack.services.iter().filter_map(|one| Some((one.at, service_conflict(name, one, deployed)?)));
+    let networks =
+        stack.networks.iter().filter_map(|network| Some((network.at, network_conflict(network, deployed)?)));
+    let files = stack.files.iter().filter_map(|file| Some((file.at, file_conflict(file, deployed)?)));
+    let services = stack
+        .services
+        .iter()
+        .filter_map(|service| Some((service.at, service_conflict(name, service, deployed)?)));
     networks.chain(files).chain(services).map(|(at, text)| Problem::new(at, text)).collect()
 }
 
@@ -76,7 +79,7 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
         return None;
     }
     let (from, to) = (&known.spec.mode, &service.spec.mode);
-    // Only a service that becomes a job is recreated. Otherwise that would be an outage, or turn a migration into an endless loop.
+    // A service is recreated only to become a job. Any other mode change would cause an outage, or rerun a migration forever.
     if to.is_job() {
         return known.has_irreplaceable_login.then(|| {
             format!("service \"{name}\" would lose its registry login when it is recreated as a job; add `--with-registry-auth`")

@@ -31,7 +31,7 @@ pub struct DeployedService {
     /// Names its networks instead of giving their IDs, as a spec from a file does.
     pub spec: ServiceSpec,
     pub registry_login: Comparison,
-    /// It has a registry login, and the deploy has none for it.
+    /// The service has a registry login, and this deploy sends none.
     pub has_irreplaceable_login: bool,
     /// The IDs of its secrets and configs that have newer data than it uses.
     pub outdated_files: BTreeSet<String>,
@@ -60,7 +60,8 @@ pub enum Comparison {
 }
 
 impl Deployed {
-    /// Otherwise new data of a secret or config updates its services at once, and failed tasks cannot be retried.
+    /// True if the cluster supports redeploys. Without them, new data of a secret or config updates its services at once, and failed
+    /// tasks cannot be retried.
     pub fn can_redeploy(&self) -> bool {
         self.feature_level >= SLOTS_LEVEL
     }

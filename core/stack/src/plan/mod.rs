@@ -118,6 +118,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     });
     let files = stack.files.iter().filter_map(|file| file_step(name, file, deployed));
     let mut steps: Vec<Step> = networks.chain(files).collect();
+    // Either all removed services are pruned, or all of them stay as orphans.
     let (pruned, orphans) = orphans::find(name, stack, deployed).into_iter().partition(|_| prune);
     let mut pruned = Pruned::new(pruned);
     steps.extend(services::steps(stack, deployed, &mut pruned));

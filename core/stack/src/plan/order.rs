@@ -39,8 +39,9 @@ struct Node<'s> {
     dependencies: Vec<Wait>,
     /// The services whose ports it takes over.
     holders: BTreeSet<usize>,
-    /// The ports that other services take over, and these services.
+    /// Its ports that other services take over.
     given_ports: BTreeSet<FixedPort>,
+    /// The services that take over `given_ports`.
     takers: BTreeSet<usize>,
     dependents: Vec<usize>,
     /// How many of its dependencies and holders are not ordered yet.
@@ -68,13 +69,15 @@ pub fn turns<'s>(stack: &'s Stack, deployed: &'s Deployed) -> Vec<Turn<'s>> {
         for index in unblocked {
             let Some(node) = nodes.get_mut(&index) else { continue };
             node.blockers = node.blockers.saturating_sub(1);
-            ready.extend((node.blockers == 0).then_some(index));
+            if node.blockers == 0 {
+                ready.insert(index);
+            }
         }
     }
     turns
 }
 
-/// Returns the services that lose a blocker.
+/// Adds the turn that deploys this service. Returns the services that lose a blocker.
 fn deploy<'s>(
     index: usize,
     nodes: &mut BTreeMap<usize, Node<'s>>,
@@ -95,14 +98,14 @@ fn deploy<'s>(
     node.dependents.into_iter().chain(node.takers).collect()
 }
 
-/// Returns the services that lose a blocker.
+/// Adds the turns that release the ports that `taker` needs. Returns the services that lose a blocker.
 fn release_for<'s>(
     taker: usize,
     nodes: &mut BTreeMap<usize, Node<'s>>,
     turns: &mut Vec<Turn<'s>>,
 ) -> Vec<usize> {
     let Some(taker) = nodes.get(&taker) else { return Vec::new() };
-    // The ports stay open if the service that takes them over will not be deployed.
+    // A release waits for the taker's dependencies, so the ports stay open if the taker will not be deployed.
     let (holders, after) = (taker.holders.clone(), taker.dependencies.clone());
     let mut unblocked = Vec::new();
     for holder in holders {
@@ -155,7 +158,11 @@ fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<
                 node.given_ports.insert(port);
                 node.takers.insert(taker);
             });
-            nodes.entry(taker).and_modify(|node| node.blockers += usize::from(node.holders.insert(holder)));
+            if let Some(node) = nodes.get_mut(&taker)
+                && node.holders.insert(holder)
+            {
+                node.blockers += 1;
+            }
         }
     }
     nodes

@@ -36,7 +36,7 @@ fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {
 }
 
 pub struct Pruned<'d> {
-    /// Those that have no step yet.
+    /// The pruned services that have no removal step yet.
     remaining: BTreeMap<&'d String, &'d DeployedService>,
     holders: BTreeMap<Claim, Vec<&'d String>>,
 }

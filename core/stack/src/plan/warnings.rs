@@ -8,8 +8,9 @@ use swarm_model::STACK_LABEL;
 use swarm_spec::{Driver, Mount, MountType};
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
-    let networks = stack.networks.iter().filter_map(|one| Some((one.at, changed_network(one, deployed)?)));
-    let files = stack.files.iter().filter_map(|one| Some((one.at, shared_file(name, one, deployed)?)));
+    let networks =
+        stack.networks.iter().filter_map(|network| Some((network.at, changed_network(network, deployed)?)));
+    let files = stack.files.iter().filter_map(|file| Some((file.at, shared_file(name, file, deployed)?)));
     // One warning for each volume, at its first service.
     let mut volumes = BTreeMap::new();
     for service in &stack.services {
@@ -19,7 +20,8 @@ pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
             }
         }
     }
-    let binds = stack.services.iter().filter_map(|one| Some((one.at, movable_bind(one, deployed)?)));
+    let binds =
+        stack.services.iter().filter_map(|service| Some((service.at, movable_bind(service, deployed)?)));
     networks
         .chain(files)
         .chain(volumes.into_values())
@@ -100,24 +102,27 @@ fn changed_volume(mount: &Mount, service: &StackService, deployed: &Deployed) ->
         .filter(|copy| !is_same_driver(&copy.driver, wanted))
         .map(|copy| copy.hostname.as_str())
         .collect();
-    let place = if hosts.is_empty() {
+    let location = if hosts.is_empty() {
         let mounts = &deployed.services.get(&service.name)?.spec.task.container.mounts;
-        named_volumes(mounts)
-            .find(|old| old.source == *name && !is_same_driver(&old.volume.driver, wanted))?;
+        let has_changed = named_volumes(mounts)
+            .any(|old| old.source == *name && !is_same_driver(&old.volume.driver, wanted));
+        if !has_changed {
+            return None;
+        }
         "nodes that already have it".into()
     } else {
         hosts.join(", ")
     };
     Some(format!(
-        "volume \"{name}\" keeps its old `driver` and `driver_opts` on {place}; rename it, or remove it there with `docker volume rm`"
+        "volume \"{name}\" keeps its old `driver` and `driver_opts` on {location}; rename it, or remove it there with `docker volume rm`"
     ))
 }
 
-fn is_same_driver(one: &Driver, other: &Driver) -> bool {
+fn is_same_driver(a: &Driver, b: &Driver) -> bool {
     fn key(driver: &Driver) -> (&str, &BTreeMap<String, String>) {
         // Engines add the tag to a plugin's name.
         let name = driver.name.strip_suffix(":latest").unwrap_or(&driver.name);
         (if name.is_empty() { "local" } else { name }, &driver.options)
     }
-    key(one) == key(other)
+    key(a) == key(b)
 }

@@ -91,7 +91,10 @@ impl<'t> Reader<'t> {
                 (Event::StreamEnd { .. }, _) => return Ok(documents),
                 (Event::DocumentStart { .. }, _) => {
                     let (event, at) = self.next()?;
-                    documents.extend(Some(self.node(event, at, 0)?).filter(|root| root.value != Value::Null));
+                    let root = self.node(event, at, 0)?;
+                    if root.value != Value::Null {
+                        documents.push(root);
+                    }
                     if documents.len() > MAX_DOCUMENTS {
                         return Err(Problem::new(
                             at,
@@ -152,7 +155,9 @@ impl<'t> Reader<'t> {
                 (Event::SequenceEnd { .. }, _) => return Ok(items),
                 (event, at) => {
                     let item = self.node(event, at, depth + 1)?;
-                    items.extend(Some(item).filter(|item| item.merge_tag != MergeTag::Reset));
+                    if item.merge_tag != MergeTag::Reset {
+                        items.push(item);
+                    }
                 }
             }
         }
@@ -197,9 +202,12 @@ impl<'t> Reader<'t> {
             let Value::Map(more) = node.value else {
                 return Err(Problem::new(node.at, "the value of `<<` must be a mapping"));
             };
-            entries.extend(
-                more.into_iter().filter(|entry| lines.insert(entry.key.clone(), entry.at.line).is_none()),
-            );
+            for entry in more {
+                let is_new = lines.insert(entry.key.clone(), entry.at.line).is_none();
+                if is_new {
+                    entries.push(entry);
+                }
+            }
         }
         Ok(entries)
     }
