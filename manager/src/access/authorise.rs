@@ -214,7 +214,7 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
         question::Kind::ReadLog(_) => permits_details(caller_role),
         question::Kind::FindVolumes(_) => permits(Method::AdoptVolumes, caller_role),
         question::Kind::ResolveImage(_) => permits(Method::ResolveImage, caller_role),
-        // The node's log may name everything that happens there, so only those who may make a backup can read it.
+        // The node's log may name everything that happens there, so only callers that may make a backup can read it.
         question::Kind::Describe(_) => permits(Method::Backup, caller_role),
         // A trace sends packets in the name of a sandbox.
         question::Kind::Trace(_)
@@ -304,7 +304,7 @@ fn caller_role(caller: &Caller, method: Method, records: &impl CallerRecords) ->
         }
     };
     check_cluster(identity.cluster, records)?;
-    let recorded = match records.node(identity.node) {
+    let recorded_role = match records.node(identity.node) {
         Some(node) if has_left(node) && !is_leave(method) => {
             return Err(Denied::NotMember { node: identity.node });
         }
@@ -321,7 +321,7 @@ fn caller_role(caller: &Caller, method: Method, records: &impl CallerRecords) ->
         None => return Err(Denied::NotMember { node: identity.node }),
     };
     // A node counts as a manager only if its certificate and its record both say so.
-    Ok(match (identity.role, recorded) {
+    Ok(match (identity.role, recorded_role) {
         (Role::Manager, Role::Manager) => CallerRole::Manager,
         (Role::Worker, _) | (_, Role::Worker) => CallerRole::Worker,
     })
@@ -341,8 +341,8 @@ pub fn authorise_by_certificate(caller: &CallingNode, method: Method) -> Result<
 }
 
 fn check_cluster(given: ClusterId, records: &impl CallerRecords) -> Result<(), Denied> {
-    match records.cluster().filter(|ours| *ours != given) {
-        Some(ours) => Err(Denied::OtherCluster { given, ours }),
-        None => Ok(()),
+    match records.cluster() {
+        Some(ours) if ours != given => Err(Denied::OtherCluster { given, ours }),
+        Some(_) | None => Ok(()),
     }
 }

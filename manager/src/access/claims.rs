@@ -20,7 +20,8 @@ pub struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// Checks all claims. Values that are on record already are not checked again.
+    /// Checks all claims. Values that are on record already are not checked again. `before`: the node's record, if
+    /// it has one.
     ///
     /// # Errors
     /// A sentence that names the wrong value and the reason.
@@ -60,18 +61,19 @@ impl Claim<'_> {
     /// Rejects an address family that no other node uses. A node sends VXLAN from one address, so it would reach none
     /// of them.
     fn check_family(&self, others: &[&Node]) -> Result<(), String> {
-        let mut of_others = others.iter().map(|node| node.data_path_addr).filter(|ip| !ip.is_loopback());
-        let same = |ip: IpAddr| ip.is_ipv4() == self.data_path_addr.is_ipv4();
-        match of_others.next() {
-            Some(first) if !same(first) && !of_others.any(same) => Err(format!(
-                "data-path address {} is {}, but the nodes of this cluster use {} (such as {first}); choose an {} address with `--data-path-addr`",
-                self.data_path_addr,
-                family(self.data_path_addr),
-                family(first),
-                family(first),
-            )),
-            Some(_) | None => Ok(()),
+        let mut other_addrs = others.iter().map(|node| node.data_path_addr).filter(|ip| !ip.is_loopback());
+        let is_same_family = |ip: IpAddr| ip.is_ipv4() == self.data_path_addr.is_ipv4();
+        let Some(first) = other_addrs.next() else { return Ok(()) };
+        if is_same_family(first) || other_addrs.any(is_same_family) {
+            return Ok(());
         }
+        Err(format!(
+            "data-path address {} is {}, but the nodes of this cluster use {} (such as {first}); choose an {} address with `--data-path-addr`",
+            self.data_path_addr,
+            family(self.data_path_addr),
+            family(first),
+            family(first),
+        ))
     }
 
     /// Rejects an address that belongs to another node that is Ready, because packets would go to that node. If the

@@ -52,11 +52,12 @@ impl Files {
     pub fn append(&mut self, lines: &str) -> io::Result<()> {
         let bytes = format!("{lines}\n").into_bytes();
         let added = bytes.len() as u64;
-        let most = self.limits.bytes;
-        if self.current().is_none() {
+        let max_bytes = self.limits.bytes;
+        self.close_if_moved();
+        if self.open.is_none() {
             self.open = Some(self.open_file()?);
         }
-        if self.open.as_ref().is_some_and(|open| open.size > 0 && open.size + added > most) {
+        if self.open.as_ref().is_some_and(|open| open.size > 0 && open.size + added > max_bytes) {
             self.open = None;
             self.rotate()?;
         }
@@ -75,13 +76,12 @@ impl Files {
         Ok(())
     }
 
-    /// The open file. `None` if it was moved or removed, because nobody would look for new lines there.
-    fn current(&mut self) -> Option<&Open> {
-        let there = fs::symlink_metadata(self.path()).map(|meta| identity(&meta)).ok();
-        if self.open.as_ref().is_some_and(|open| Some(open.identity) != there) {
+    /// Closes the file if it was moved or removed, because nobody would look for new lines there.
+    fn close_if_moved(&mut self) {
+        let at_path = fs::symlink_metadata(self.path()).map(|meta| identity(&meta)).ok();
+        if self.open.as_ref().is_some_and(|open| Some(open.identity) != at_path) {
             self.open = None;
         }
-        self.open.as_ref()
     }
 
     fn open_file(&self) -> io::Result<Open> {
@@ -89,11 +89,11 @@ impl Files {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
             _ => {}
         }
-        let mut how = OpenOptions::new();
-        how.create(true).read(true).append(true).mode(0o600).custom_flags(OFlag::O_NOFOLLOW.bits());
-        let mut file = how.open(self.path())?;
+        let mut options = OpenOptions::new();
+        options.create(true).read(true).append(true).mode(0o600).custom_flags(OFlag::O_NOFOLLOW.bits());
+        let mut file = options.open(self.path())?;
         let meta = file.metadata()?;
-        let size = whole_lines(&mut file, meta.len())?;
+        let size = length_of_complete_lines(&mut file, meta.len())?;
         if size < meta.len() {
             file.set_len(size)?;
         }
@@ -120,7 +120,7 @@ fn identity(meta: &Metadata) -> (u64, u64) {
 }
 
 /// The length of the file without an incomplete last line, which an interrupted write leaves.
-fn whole_lines(file: &mut File, size: u64) -> io::Result<u64> {
+fn length_of_complete_lines(file: &mut File, size: u64) -> io::Result<u64> {
     let from = size.saturating_sub(TAIL);
     let mut tail = Vec::new();
     file.seek(SeekFrom::Start(from))?;

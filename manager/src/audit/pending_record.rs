@@ -30,8 +30,10 @@ impl AuditObject {
 
 impl PendingRecord {
     pub(super) fn new(audit: Audit, who: CallerInfo, method: &'static str, what: String) -> Self {
-        let (outcome, said) = (Outcome::GivenUp, None);
-        let record = Record { at_ms: now_ms(), who, method, what, object: None, outcome, said, took_ms: 0 };
+        // `close` replaces this outcome. It remains only if the call is dropped before it completes.
+        let outcome = Outcome::GivenUp;
+        let record =
+            Record { at_ms: now_ms(), who, method, what, object: None, outcome, error: None, took_ms: 0 };
         Self { audit, began: Instant::now(), record: Some(record), object: AuditObject::default() }
     }
 
@@ -40,14 +42,13 @@ impl PendingRecord {
     }
 
     /// Runs the call and records its result.
-    pub async fn close<T>(self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-        let mut opened = self;
-        let answer = call.await;
-        if let Some(record) = &mut opened.record {
-            record.outcome = answer.as_ref().map_or_else(outcome, |_| Outcome::Done);
-            record.said = answer.as_ref().err().map(|status| status.message().to_owned());
+    pub async fn close<T>(mut self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+        let result = call.await;
+        if let Some(record) = &mut self.record {
+            record.outcome = result.as_ref().map_or_else(outcome, |_| Outcome::Done);
+            record.error = result.as_ref().err().map(|status| status.message().to_owned());
         }
-        answer
+        result
     }
 }
 

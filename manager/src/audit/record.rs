@@ -1,4 +1,4 @@
-//! One line of the audit log.
+//! Describes a call and its caller, and formats them as one line of the audit log.
 
 use crate::access::{ApiListener, CallOrigin, Caller};
 use crate::clock::now_ms;
@@ -108,7 +108,7 @@ pub struct Record {
     pub object: Option<String>,
     pub outcome: Outcome,
     /// The error message.
-    pub said: Option<String>,
+    pub error: Option<String>,
     pub took_ms: u64,
 }
 
@@ -157,7 +157,6 @@ impl Record {
     }
 
     pub fn line(&self) -> String {
-        let said = self.said.as_deref().map(cut);
         let line = Line {
             at: rfc3339(self.at_ms),
             who: cut(&self.who.who),
@@ -167,7 +166,7 @@ impl Record {
             what: cut(&self.what),
             object: self.object.as_deref().map(cut),
             result: self.outcome,
-            said,
+            said: self.error.as_deref().map(cut),
             took_ms: self.took_ms,
         };
         json(&line)
@@ -185,13 +184,16 @@ fn json(line: &impl Serialize) -> String {
     escape_json(&serde_json::to_string(line).unwrap_or_default())
 }
 
+/// The longest prefix of `text` that takes at most `MAX_FIELD_BYTES` in a JSON line.
 fn cut(text: &str) -> &str {
     let mut bytes = 0;
-    let end = text.char_indices().find(|(_, c)| {
-        bytes += json_len(*c);
-        bytes > MAX_FIELD_BYTES
-    });
-    end.and_then(|(end, _)| text.get(..end)).unwrap_or(text)
+    for (offset, c) in text.char_indices() {
+        bytes += json_len(c);
+        if bytes > MAX_FIELD_BYTES {
+            return text.get(..offset).unwrap_or(text);
+        }
+    }
+    text
 }
 
 /// The longest form of a character in a JSON line, in bytes.

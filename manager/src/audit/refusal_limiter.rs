@@ -13,7 +13,7 @@ pub struct RefusalRate {
 
 /// Maximum number of callers that have a limit of their own. All others share one.
 const MAX_CALLERS: usize = 1_024;
-const THE_REST: &str = "others";
+const SHARED_BUCKET: &str = "others";
 
 #[derive(Debug, Default)]
 pub struct RefusalLimiter(BTreeMap<String, Bucket>);
@@ -24,7 +24,7 @@ struct Bucket {
     used: f64,
     at: Option<Instant>,
     /// Rejections that were not logged. The next logged line says how many there were.
-    uncounted: u64,
+    unreported: u64,
 }
 
 impl Bucket {
@@ -42,7 +42,7 @@ impl Bucket {
         if fits {
             self.used += 1.0;
         } else {
-            self.uncounted += 1;
+            self.unreported += 1;
         }
         fits
     }
@@ -55,23 +55,23 @@ impl RefusalLimiter {
             return bucket.try_take(rate, now);
         }
         if self.0.len() >= MAX_CALLERS {
-            self.0.retain(|_, bucket| bucket.uncounted > 0 || bucket.still_used(rate, now) > 0.0);
+            self.0.retain(|_, bucket| bucket.unreported > 0 || bucket.still_used(rate, now) > 0.0);
         }
-        let known = if self.0.len() < MAX_CALLERS { who } else { THE_REST };
-        self.0.entry(known.to_owned()).or_default().try_take(rate, now)
+        let key = if self.0.len() < MAX_CALLERS { who } else { SHARED_BUCKET };
+        self.0.entry(key.to_owned()).or_default().try_take(rate, now)
     }
 
-    /// The callers whose rejections are missing in the log, each with the number that no line there has counted yet.
-    pub fn uncounted(&self) -> Vec<(String, u64)> {
-        let with_missing = self.0.iter().filter(|(_, bucket)| bucket.uncounted > 0);
-        with_missing.map(|(who, bucket)| (who.clone(), bucket.uncounted)).collect()
+    /// The callers whose rejections are missing in the log, each with the number of rejections not reported yet.
+    pub fn unreported(&self) -> Vec<(String, u64)> {
+        let with_missing = self.0.iter().filter(|(_, bucket)| bucket.unreported > 0);
+        with_missing.map(|(who, bucket)| (who.clone(), bucket.unreported)).collect()
     }
 
-    /// Notes that these numbers have been written.
+    /// Notes that the log has reported these numbers of missing rejections.
     pub fn mark_written(&mut self, numbers: &[(String, u64)]) {
         for (who, number) in numbers {
             if let Some(bucket) = self.0.get_mut(who) {
-                bucket.uncounted = bucket.uncounted.saturating_sub(*number);
+                bucket.unreported = bucket.unreported.saturating_sub(*number);
             }
         }
     }
@@ -90,10 +90,10 @@ mod tests {
         let mut written = |at| (0..1_000).filter(|_| refusals.allows("w1", RATE, at)).count();
         assert_eq!(written(start), 20);
         assert_eq!(written(start + Duration::from_secs(2)), 10);
-        let uncounted = refusals.uncounted();
-        assert_eq!(uncounted, [("w1".to_owned(), 2_000 - 30)]);
-        refusals.mark_written(&uncounted);
-        assert!(refusals.uncounted().is_empty());
+        let unreported = refusals.unreported();
+        assert_eq!(unreported, [("w1".to_owned(), 2_000 - 30)]);
+        refusals.mark_written(&unreported);
+        assert!(refusals.unreported().is_empty());
     }
 
     #[test]

@@ -151,11 +151,11 @@ impl AuditSummary for v1::UpdateNodeRequest {
             Ok(v1::Availability::Unspecified) | Err(_) => "",
         };
         let removed: Vec<String> = self.labels_remove.iter().map(|label| format!("-{label}")).collect();
-        let gone = match removed.is_empty() {
+        let removed_labels = match removed.is_empty() {
             true => String::new(),
             false => listed("", removed.iter().map(String::as_str)),
         };
-        format!("node {}{role}{availability}{}{gone}", self.reference, pairs(&self.labels_add))
+        format!("node {}{role}{availability}{}{removed_labels}", self.reference, pairs(&self.labels_add))
     }
 }
 
@@ -210,8 +210,9 @@ impl AuditSummary for v1::LeaveClusterRequest {
 
 impl AuditSummary for v1::CreateEndpointsRequest {
     fn audit_summary(&self) -> String {
-        let named = |one: &v1::NewEndpoint| format!("{} on network {}", one.name, one.network);
-        let named: Vec<String> = self.endpoints.iter().map(named).collect();
+        let describe =
+            |endpoint: &v1::NewEndpoint| format!("{} on network {}", endpoint.name, endpoint.network);
+        let named: Vec<String> = self.endpoints.iter().map(describe).collect();
         listed("endpoints", named.iter().map(String::as_str))
     }
 }

@@ -26,7 +26,7 @@ fn record(outcome: Outcome, kind: CallerKind) -> Record {
         what: "node \"x\"\n{}".into(),
         object: None,
         outcome,
-        said: Some("no".into()),
+        error: Some("no".into()),
         took_ms: 2,
     }
 }
@@ -185,7 +185,7 @@ proptest! {
         said in ".{0,2000}",
     ) {
         let mut record = record(Outcome::Failed, CallerKind::Node);
-        (record.what, record.said) = (what.clone(), Some(said));
+        (record.what, record.error) = (what.clone(), Some(said));
         let line = record.line();
         prop_assert!(!line.contains(swarm_model::is_control_character) && line.len() < 2_500);
         let parsed: serde_json::Value = serde_json::from_str(&line).unwrap();

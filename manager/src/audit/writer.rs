@@ -12,16 +12,16 @@ use tokio::sync::{mpsc, oneshot};
 /// Pause after a write, during which more lines can gather. The first line after a quiet time is written at once.
 const GATHER: Duration = Duration::from_millis(3);
 /// Maximum number of lines in one write.
-const MAX_AT_ONCE: usize = 64;
+const MAX_BATCH_LINES: usize = 64;
 /// How often the log says how many rejections were not written.
-const COUNT_EVERY: Duration = Duration::from_secs(1);
+const REFUSAL_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Writer {
     operators: LogFile,
     others: LogFile,
     counters: Arc<LineCounters>,
     /// When the log last said how many rejections were not written.
-    counted: Option<Instant>,
+    refusals_reported_at: Option<Instant>,
 }
 
 /// A log file and whether it can be written.
@@ -36,7 +36,7 @@ struct LogFile {
 struct Batch {
     operators: Vec<String>,
     others: Vec<String>,
-    flushed: Vec<oneshot::Sender<()>>,
+    flush_waiters: Vec<oneshot::Sender<()>>,
 }
 
 impl Batch {
@@ -44,7 +44,7 @@ impl Batch {
         match message {
             Message::Record(record) if record.belongs_to_others_file() => self.others.push(record.line()),
             Message::Record(record) => self.operators.push(record.line()),
-            Message::Flush(done) => self.flushed.push(done),
+            Message::Flush(done) => self.flush_waiters.push(done),
         }
     }
 
@@ -57,31 +57,32 @@ impl Writer {
     pub fn new(dir: &Path, name: &'static str, counters: Arc<LineCounters>) -> Self {
         let file =
             |name| LogFile { files: Files::new(dir.to_owned(), name, Limits::default()), failed: false };
-        Self { operators: file(name), others: file(OTHERS), counters, counted: None }
+        Self { operators: file(name), others: file(OTHERS), counters, refusals_reported_at: None }
     }
 
     /// Runs until the last sender is gone. Writes waiting lines together.
     pub fn run(mut self, mut messages: mpsc::Receiver<Message>) {
         while let Some(first) = messages.blocking_recv() {
             let mut batch = Batch::default();
-            let mut next = Some(first);
-            while let Some(message) = next {
+            batch.add(first);
+            while batch.lines() < MAX_BATCH_LINES
+                && let Ok(message) = messages.try_recv()
+            {
                 batch.add(message);
-                next = if batch.lines() < MAX_AT_ONCE { messages.try_recv().ok() } else { None };
             }
             let lines = batch.lines();
-            self.put(batch);
-            // No pause after a batch without lines, or after a full one, because more lines may be waiting.
-            if (1..MAX_AT_ONCE).contains(&lines) {
+            self.write_batch(batch);
+            // Pause only after a partial batch. An empty batch wrote nothing, and after a full one more lines may be waiting.
+            if (1..MAX_BATCH_LINES).contains(&lines) {
                 gather();
             }
         }
     }
 
-    fn put(&mut self, batch: Batch) {
+    fn write_batch(&mut self, batch: Batch) {
         self.write_lost_count();
-        let at_once = !batch.flushed.is_empty();
-        self.write_refusal_counts(at_once);
+        let is_flush = !batch.flush_waiters.is_empty();
+        self.write_refusal_counts(is_flush);
         let counters = &self.counters;
         for (file, lines) in [(&mut self.operators, &batch.operators), (&mut self.others, &batch.others)] {
             let count = lines.len() as u64;
@@ -91,7 +92,7 @@ impl Writer {
                 counters.lose(count);
             }
         }
-        for done in batch.flushed {
+        for done in batch.flush_waiters {
             // The receiver may have given up.
             let _ = done.send(());
         }
@@ -109,19 +110,23 @@ impl Writer {
         }
     }
 
-    fn write_refusal_counts(&mut self, at_once: bool) {
+    fn write_refusal_counts(&mut self, is_flush: bool) {
         let now = Instant::now();
-        if !at_once && self.counted.is_some_and(|at| now.saturating_duration_since(at) < COUNT_EVERY) {
+        if !is_flush
+            && self
+                .refusals_reported_at
+                .is_some_and(|at| now.saturating_duration_since(at) < REFUSAL_REPORT_INTERVAL)
+        {
             return;
         }
-        self.counted = Some(now);
-        let uncounted = self.counters.refusals.lock().uncounted();
+        self.refusals_reported_at = Some(now);
+        let unreported = self.counters.refusals.lock().unreported();
         let line = |(who, count): &(String, u64)| {
             missing(Some(who), *count, "further refusals of this caller were not written")
         };
-        let lines: Vec<String> = uncounted.iter().map(line).collect();
+        let lines: Vec<String> = unreported.iter().map(line).collect();
         if self.others.append(&lines) {
-            self.counters.refusals.lock().mark_written(&uncounted);
+            self.counters.refusals.lock().mark_written(&unreported);
         }
     }
 }

@@ -78,16 +78,19 @@ impl Header {
 
     /// The header, and what follows it in the file.
     pub fn read(file: &[u8]) -> Result<(Self, &[u8]), BackupError> {
-        let (header, version, rest) = checked(file)?;
+        let (header_bytes, version, rest) = verify_checksum(file)?;
         match version {
             0 => return Err(damaged("its version is 0")),
             VERSION => {}
             found => {
-                let (what, found, known) = ("format", found.into(), VERSION.into());
-                return Err(BackupError::Newer { what, found, known });
+                return Err(BackupError::Newer {
+                    what: "format",
+                    found: found.into(),
+                    known: VERSION.into(),
+                });
             }
         }
-        let fields = <&[u8; FIELDS_BYTES]>::try_from(header.get(FIXED_BYTES..).unwrap_or_default());
+        let fields = <&[u8; FIELDS_BYTES]>::try_from(header_bytes.get(FIXED_BYTES..).unwrap_or_default());
         let fields = fields.map_err(|_| damaged("invalid header length"))?;
         let header = Self::of_fields(fields).ok_or_else(|| damaged("invalid header fields"))?;
         if header.length == 0 || header.length > MAX_BYTES || !header.cost.is_within_limits() {
@@ -114,16 +117,16 @@ impl Header {
 
 /// Checks the header's checksum. Returns three values: the header before its checksum, the version, and the rest of
 /// the file.
-fn checked(file: &[u8]) -> Result<(&[u8], u16, &[u8]), BackupError> {
+fn verify_checksum(file: &[u8]) -> Result<(&[u8], u16, &[u8]), BackupError> {
     let rest = file.strip_prefix(MAGIC.as_slice()).ok_or(BackupError::NotABackup)?;
-    let cut_short = |expected: usize| cut_short(file.len(), expected as u64);
-    let (version, rest) = rest.split_first_chunk::<2>().ok_or_else(|| cut_short(HEADER_BYTES))?;
-    let (length, _) = rest.split_first_chunk::<2>().ok_or_else(|| cut_short(HEADER_BYTES))?;
+    let truncated = |expected: usize| cut_short(file.len(), expected as u64);
+    let (version, rest) = rest.split_first_chunk::<2>().ok_or_else(|| truncated(HEADER_BYTES))?;
+    let (length, _) = rest.split_first_chunk::<2>().ok_or_else(|| truncated(HEADER_BYTES))?;
     let length = usize::from(u16::from_be_bytes(*length));
     if !(FIXED_BYTES + SHA256_OUTPUT_LEN..=MAX_HEADER_BYTES).contains(&length) {
         return Err(damaged("invalid header length"));
     }
-    let (header, rest) = file.split_at_checked(length).ok_or_else(|| cut_short(length))?;
+    let (header, rest) = file.split_at_checked(length).ok_or_else(|| truncated(length))?;
     let (content, checksum) = header.split_at(length - SHA256_OUTPUT_LEN);
     if digest(&SHA256, content).as_ref() != checksum {
         return Err(damaged("invalid header"));

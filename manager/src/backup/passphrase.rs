@@ -4,8 +4,8 @@ use std::fmt;
 use unicode_normalization::UnicodeNormalization;
 use zeroize::Zeroizing;
 
-const SHORTEST: usize = 8;
-const LONGEST: usize = 1024;
+const MIN_BYTES: usize = 8;
+const MAX_BYTES: usize = 1024;
 
 /// A passphrase. Its memory is wiped when it is dropped, and `Debug` does not print it.
 #[derive(Clone)]
@@ -17,7 +17,7 @@ pub struct Passphrase {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PassphraseError {
-    #[error("the passphrase must be {SHORTEST} to {LONGEST} bytes long, not {0}")]
+    #[error("the passphrase must be {MIN_BYTES} to {MAX_BYTES} bytes long, not {0}")]
     Length(usize),
     #[error("the passphrase must be a single line; remove the other lines")]
     SeveralLines,
@@ -31,7 +31,7 @@ impl Passphrase {
             return Err(PassphraseError::SeveralLines);
         }
         match text.len() {
-            SHORTEST..=LONGEST => Ok(Self { text, as_given: None }),
+            MIN_BYTES..=MAX_BYTES => Ok(Self { text, as_given: None }),
             other => Err(PassphraseError::Length(other)),
         }
     }

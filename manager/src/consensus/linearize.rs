@@ -119,11 +119,11 @@ impl Linearizer {
     async fn read_index_at_leader(&self, member: &Member, deadline: Instant) -> Attempt {
         let call = async {
             let mut client = self.links.membership(member).await.ok()?;
-            let answer = client.read_index(v1::ReadIndexRequest {}).await;
-            answer.inspect_err(|_| self.links.failed(member)).ok()
+            let response = client.read_index(v1::ReadIndexRequest {}).await;
+            response.inspect_err(|_| self.links.failed(member)).ok()
         };
         match while_it_leads(&self.raft, member, deadline, call).await.flatten() {
-            Some(answer) => Attempt::Index(answer.into_inner().index),
+            Some(response) => Attempt::Index(response.into_inner().index),
             None => Attempt::NotNow,
         }
     }

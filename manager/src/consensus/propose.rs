@@ -190,12 +190,12 @@ impl Proposer {
     ) -> Result<Done, LeaderProposeFailed> {
         self.check_level(permit.request())?;
         // The text is checked here again, because managers of earlier releases forward commands without checking it.
-        let refused = self.replica.read(|state| {
-            let refusal = state.check_text(permit.request()).err()?;
-            Some(Done { index: state.revision(), reply: Reply::Refused(refusal) })
+        let refused = self.replica.read(|state| match state.check_text(permit.request()) {
+            Ok(()) => None,
+            Err(refusal) => Some(Done { index: state.revision(), reply: Reply::Refused(refusal) }),
         });
-        if let Some(refused) = refused {
-            return Ok(refused);
+        if let Some(done) = refused {
+            return Ok(done);
         }
         let entry = Entry { request: Some(request), now_ms: now_ms(), command: permit.request().clone() };
         let committed = self.raft.propose(entry.encode()?).await?;
@@ -237,10 +237,10 @@ impl Proposer {
         match while_it_leads(&self.raft, member, deadline, call).await {
             None => Attempt::Unconfirmed,
             Some(Err(attempt)) => attempt,
-            Some(Ok(answer)) => {
-                let answer = answer.into_inner();
-                match Reply::decode(&answer.reply) {
-                    Ok(reply) => Attempt::Done(Done { index: answer.index, reply }),
+            Some(Ok(response)) => {
+                let response = response.into_inner();
+                match Reply::decode(&response.reply) {
+                    Ok(reply) => Attempt::Done(Done { index: response.index, reply }),
                     Err(e) => Attempt::Failed(e.into()),
                 }
             }

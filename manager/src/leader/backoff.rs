@@ -5,35 +5,35 @@
 
 use std::time::{Duration, Instant};
 
-const FIRST: Duration = Duration::from_millis(500);
-const LONGEST: Duration = Duration::from_secs(10);
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// `On`: what the outcome depends on. When it changes, the next attempt is made at once.
-pub struct Backoff<On> {
-    last: Option<(On, Instant)>,
+/// `Inputs`: the values that the outcome depends on. When they change, the next attempt is made at once.
+pub struct Backoff<Inputs> {
+    last: Option<(Inputs, Instant)>,
     pause: Duration,
 }
 
-impl<On> Default for Backoff<On> {
+impl<Inputs> Default for Backoff<Inputs> {
     fn default() -> Self {
-        Self { last: None, pause: FIRST }
+        Self { last: None, pause: FIRST_PAUSE }
     }
 }
 
-impl<On: PartialEq> Backoff<On> {
-    /// Whether to try now. True counts as an attempt. While `on` stays the same, the pauses between attempts grow from
+impl<Inputs: PartialEq> Backoff<Inputs> {
+    /// Whether to try now. True counts as an attempt. While `inputs` stay the same, the pauses between attempts grow from
     /// half a second to ten seconds.
-    pub fn is_due(&mut self, on: On, now: Instant) -> bool {
+    pub fn is_due(&mut self, inputs: Inputs, now: Instant) -> bool {
         match &self.last {
-            Some((before, at)) if *before == on => {
+            Some((before, at)) if *before == inputs => {
                 if now.saturating_duration_since(*at) < self.pause {
                     return false;
                 }
-                self.pause = (self.pause * 2).min(LONGEST);
+                self.pause = (self.pause * 2).min(MAX_PAUSE);
             }
-            Some(_) | None => self.pause = FIRST,
+            Some(_) | None => self.pause = FIRST_PAUSE,
         }
-        self.last = Some((on, now));
+        self.last = Some((inputs, now));
         true
     }
 }

@@ -24,6 +24,7 @@ pub enum Departure {
 }
 
 pub fn next_departure(status: &Status, state: &State) -> Option<Departure> {
+    // Without the cluster's state, every member would seem to be leaving.
     state.cluster()?;
     let is_leaving = |node: &str| !stays_manager(node, state);
     let learner = status.learners.iter().find(|(_, member)| is_leaving(&member.node));
@@ -31,7 +32,7 @@ pub fn next_departure(status: &Status, state: &State) -> Option<Departure> {
         return Some(Departure::Remove { raft_id: *raft_id });
     }
     let leaving = status.voters.iter().filter(|(_, member)| is_leaving(&member.node));
-    // The leader is removed last, because it cannot remove others after it has handed over.
+    // The leader is removed last, because it cannot remove others after it has handed over (`false` sorts first).
     let (raft_id, member) = leaving.min_by_key(|(id, _)| **id == status.id)?;
     let blocked = || Departure::Blocked { raft_id: *raft_id, host: host(&member.node, state) };
     Some(if *raft_id == status.id {

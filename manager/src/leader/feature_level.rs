@@ -19,18 +19,13 @@ pub type KnownLevels = (BTreeSet<NodeId>, BTreeMap<NodeId, u32>);
 
 /// Proposes a higher level if all managers know it.
 pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<KnownLevels>) {
-    if ctx
-        .replica
-        .read(|state| state.cluster().is_none_or(|cluster| cluster.feature_level >= ctx.peers.features))
-    {
+    let own_level = ctx.peers.features;
+    let can_be_raised =
+        ctx.replica.read(|state| state.cluster().is_some_and(|cluster| cluster.feature_level < own_level));
+    if !can_be_raised {
         return;
     }
-    let heard: BTreeSet<NodeId> = status
-        .voters
-        .iter()
-        .filter(|(id, _)| status.heard.contains(id))
-        .filter_map(|(_, member)| member.node.parse().ok())
-        .collect();
+    let heard = super::heard_managers(status);
     let levels = |state: &State| {
         state.nodes().filter(|node| node.reads_log()).map(|node| (node.id, node.features)).collect()
     };
@@ -38,21 +33,19 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
         return;
     }
     let me = ctx.me().node;
-    let mut reports =
-        vec![ManagerReport { node: me, lineage: Lineage::default(), features: ctx.peers.features }];
+    let mut reports = vec![ManagerReport { node: me, lineage: Lineage::default(), features: own_level }];
     // Each manager is asked for its level, because this manager's record may be wrong. It is too low if this manager
     // had an older release until now, which dropped the field. It is too high if the other manager was rolled back.
-    for (peer, survey) in
-        survey::survey_managers(&ctx.peers, |node| node != me && heard.contains(&node)).await
-    {
+    let responses = survey::survey_managers(&ctx.peers, |node| node != me && heard.contains(&node)).await;
+    for (peer, response) in responses {
         reports.push(ManagerReport {
             node: peer.node,
-            lineage: survey::lineage_of(&survey),
-            features: survey.features,
+            lineage: survey::lineage_of(&response),
+            features: response.features,
         });
     }
     let Some((level, leader_records)) =
-        ctx.replica.read(|state| next_feature_level(state, &reports, ctx.peers.features))
+        ctx.replica.read(|state| next_feature_level(state, &reports, own_level))
     else {
         return;
     };
@@ -84,14 +77,14 @@ pub fn next_feature_level(
         .filter(|report| report.features > 0)
         .map(|report| (report.node, report.features))
         .collect();
-    let features = |node: &Node| reported_levels.get(&node.id).copied().unwrap_or(node.features);
-    let level = state.nodes().filter(|node| node.reads_log()).map(features).min()?.min(own);
-    let later = |latest: Lineage, report: &ManagerReport| match latest.relation_to(&report.lineage) {
+    let level_of = |node: &Node| reported_levels.get(&node.id).copied().unwrap_or(node.features);
+    let level = state.nodes().filter(|node| node.reads_log()).map(level_of).min()?.min(own);
+    let later_of = |latest: Lineage, report: &ManagerReport| match latest.relation_to(&report.lineage) {
         LineageRelation::Later => report.lineage.clone(),
         LineageRelation::Same | LineageRelation::Past | LineageRelation::OtherBranch => latest,
     };
-    let Lineage { epoch, past } = reports.iter().fold(cluster.lineage(), later);
-    let features = state.nodes().map(|node| (node.id, features(node))).collect();
+    let Lineage { epoch, past } = reports.iter().fold(cluster.lineage(), later_of);
+    let features = state.nodes().map(|node| (node.id, level_of(node))).collect();
     (cluster.feature_level < level).then_some((level, LeaderRecords { epoch, features, past }))
 }
 

@@ -28,35 +28,36 @@ pub async fn run_hand_overs(ctx: Arc<ManagerContext>, stop: CancellationToken) {
 
 async fn finish_hand_overs(ctx: &ManagerContext) {
     let mut changes = ctx.replica.watch_hand_overs();
-    let (mut batches, mut in_batches) = (FuturesUnordered::new(), BTreeSet::new());
+    let (mut batches, mut tasks_in_progress) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         tokio::select! {
             Ok(()) = changes.changed() => {}
             Some(finished) = batches.next() => {
                 let finished: Vec<TaskId> = finished;
                 for task in &finished {
-                    in_batches.remove(task);
+                    tasks_in_progress.remove(task);
                 }
             }
             else => return,
         }
         if batches.len() < MAX_BATCHES && leader_now(&ctx.raft) == Leader::Here {
-            let is_new = |task: &TaskId| !in_batches.contains(task);
+            let is_new = |task: &TaskId| !tasks_in_progress.contains(task);
             let tasks: Vec<TaskId> =
                 ctx.replica.read(|state| state.tasks_handing_over().filter(is_new).collect());
             if !tasks.is_empty() {
-                in_batches.extend(tasks.iter().copied());
+                tasks_in_progress.extend(tasks.iter().copied());
                 batches.push(finish_batch(ctx, tasks));
             }
         }
     }
 }
 
-/// Returns the tasks.
+/// Waits for the nodes and records the hand-overs. Returns `tasks`, also after a failure, so that the caller can put
+/// unfinished ones into a new batch.
 async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
     wait_for_nodes(ctx, &tasks).await;
-    for tasks in tasks.chunks(MAX_HAND_OVERS_PER_COMMAND) {
-        if let Err(reason) = ctx.write_own(Command::FinishHandOvers(tasks.to_vec())).await {
+    for chunk in tasks.chunks(MAX_HAND_OVERS_PER_COMMAND) {
+        if let Err(reason) = ctx.write_own(Command::FinishHandOvers(chunk.to_vec())).await {
             tracing::debug!(reason, "could not record the task handover yet");
             sleep(RETRY).await;
             break;
@@ -65,8 +66,8 @@ async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
     tasks
 }
 
-/// Waits for the acknowledgments of the nodes. If one is missing, the wait takes the full time, in which that node probably loads its
-/// rules.
+/// Waits for the acknowledgments of the nodes. If a node cannot acknowledge, this waits for all of
+/// `ACKNOWLEDGE_WITHIN`, which is probably enough for that node to load its rules.
 async fn wait_for_nodes(ctx: &ManagerContext, tasks: &[TaskId]) {
     let (begun, deadline) = (Instant::now(), Instant::now() + ACKNOWLEDGE_WITHIN);
     let (revision, nodes) = ctx.replica.read(|state| (state.revision(), state.nodes_to_acknowledge(tasks)));

@@ -56,10 +56,11 @@ impl Liveness {
         let mut unserved = BTreeMap::new();
         let mut changes = Vec::new();
         for (node, current) in nodes {
-            let Some(next) = next_state(current.state).filter(|_| !served.contains(&node)) else {
+            if served.contains(&node) {
                 continue;
-            };
-            let since = self.since(node, current, now);
+            }
+            let Some(next) = next_state(current.state) else { continue };
+            let since = self.unserved_since(node, current, now);
             let grace = if next == NodeState::Down { graces.down } else { graces.unknown };
             if missing.contains(&node) || now.saturating_duration_since(since) >= grace {
                 changes.push(StateChange { node, state: next });
@@ -70,7 +71,8 @@ impl Liveness {
         changes
     }
 
-    fn since(&self, node: NodeId, current: StateSince, now: Instant) -> Instant {
+    /// Since when the node has been without a session in its current state.
+    fn unserved_since(&self, node: NodeId, current: StateSince, now: Instant) -> Instant {
         match self.unserved.get(&node) {
             Some((known, since)) if *known == current => *since,
             _ => now,

@@ -1,5 +1,5 @@
 //! The periodic duties of a manager: it updates the states of nodes, and the leader also updates Raft's membership and the
-//! feature level, rotates secrets, and reconciles the tasks of services. May import `services` and what `services` may
+//! feature level, rotates secrets, and reconciles the tasks of services. May import `rpc` and what `rpc` may
 //! import.
 
 mod backoff;
@@ -186,8 +186,8 @@ impl ManagerView {
     /// The leader updates all nodes. Another manager updates only those that have a session with it, according to the
     /// record.
     fn is_responsible_for(&self, state: &State, node: &Node) -> bool {
-        let mine = state.session(&node.id).is_some_and(|session| session.manager == self.me);
-        self.leads || (mine && node.status.state == NodeState::Ready)
+        let has_session_here = state.session(&node.id).is_some_and(|session| session.manager == self.me);
+        self.leads || (has_session_here && node.status.state == NodeState::Ready)
     }
 
     /// Whether the node has a session: with this manager, or, according to the record, with another manager that
@@ -208,7 +208,7 @@ type DepartureAttempt = (Departure, BTreeSet<u64>);
 
 /// Removes managers from Raft that were demoted or have left. Does nothing while a manager joins or leaves.
 async fn remove_departing_managers(ctx: &ManagerContext, backoff: &mut Backoff<DepartureAttempt>) {
-    let Ok(_turn) = ctx.peers.membership_lock.try_lock() else {
+    let Ok(_membership_guard) = ctx.peers.membership_lock.try_lock() else {
         return;
     };
     loop {
@@ -262,7 +262,7 @@ async fn check_remaining_quorum(ctx: &ManagerContext, status: &Status, raft_id: 
 
 /// Corrects the record of managers to what Raft says. Does nothing while a manager joins or leaves.
 async fn correct_record(ctx: &ManagerContext, status: &Status) {
-    let Ok(_turn) = ctx.peers.membership_lock.try_lock() else {
+    let Ok(_membership_guard) = ctx.peers.membership_lock.try_lock() else {
         return;
     };
     let wrong = ctx.replica.read(|state| corrections(status, state.nodes()));

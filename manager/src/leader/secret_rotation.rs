@@ -19,7 +19,8 @@ pub struct NewestGeneration(Option<(u64, Instant)>);
 /// Creates another generation if it is due.
 pub async fn rotate_if_due(ctx: &ManagerContext, seen: &mut NewestGeneration) {
     let Some(after) = ctx.replica.read(|state| generation_due(state, seen, now_ms())) else { return };
-    let [gossip, pairs] = [(); 2].map(|()| SecretBytes(random::bytes()));
+    let gossip = SecretBytes(random::bytes());
+    let pairs = SecretBytes(random::bytes());
     match ctx.propose_own(Command::AddKeyGeneration(AddKeyGeneration { after, gossip, pairs })).await {
         Ok(_) => tracing::info!(generation = after + 1, "rotated the cluster's keys"),
         Err(e) => tracing::debug!(reason = %e, "could not rotate the cluster's keys yet"),
@@ -29,14 +30,14 @@ pub async fn rotate_if_due(ctx: &ManagerContext, seen: &mut NewestGeneration) {
 /// The newest generation, if it has to be replaced.
 fn generation_due(state: &State, seen: &mut NewestGeneration, now_ms: u64) -> Option<u64> {
     let cluster = state.cluster().filter(|cluster| cluster.feature_level >= FIRST_RELEASED_LEVEL)?;
-    let (newest, every_ms) = (cluster.ring.newest(), cluster.settings.key_rotation_ms);
+    let (newest, interval_ms) = (cluster.ring.newest(), cluster.settings.key_rotation_ms);
     let since = match seen.0 {
         Some((generation, since)) if generation == newest => since,
         _ => Instant::now(),
     };
     seen.0 = Some((newest, since));
-    let old = since.elapsed() >= Duration::from_millis(every_ms);
-    (old || cluster.ring.is_due(now_ms, every_ms)).then_some(newest)
+    let is_old = since.elapsed() >= Duration::from_millis(interval_ms);
+    (is_old || cluster.ring.is_due(now_ms, interval_ms)).then_some(newest)
 }
 
 #[cfg(test)]

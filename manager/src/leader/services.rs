@@ -31,12 +31,16 @@ struct Schedule {
     timers: Timers,
     /// When to plan it next.
     due: Option<Instant>,
+    /// The end of the pause after the last plan.
     not_before: Option<Instant>,
+    /// The service is planned again when a resource becomes free.
     is_waiting: bool,
+    /// Rejections in a row.
     rejections: u32,
 }
 
 impl Schedule {
+    /// Makes the service due at `at` or at the end of its pause, whichever is later, unless it is due sooner.
     fn plan_at(&mut self, at: Instant) {
         let at = self.not_before.map_or(at, |not_before| at.max(not_before));
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
@@ -46,17 +50,21 @@ impl Schedule {
 /// Runs until stopped.
 pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
     let work = async {
-        let (mut changes, begun) = (ctx.replica.service_changes().watch(), Instant::now());
-        let (mut schedules, mut leads, mut recheck) =
-            (BTreeMap::<ServiceId, Schedule>::new(), false, begun + RECHECK);
+        let mut changes = ctx.replica.service_changes().watch();
+        let begun = Instant::now();
+        let mut schedules = BTreeMap::<ServiceId, Schedule>::new();
+        let mut leads = false;
+        let mut recheck = begun + RECHECK;
         loop {
             let next = schedules.values().filter_map(|schedule| schedule.due).fold(recheck, Instant::min);
             // An error means that nothing has changed, but something is due.
             let _ = tokio::time::timeout_at(next, changes.changed()).await;
-            let was_leader = std::mem::replace(&mut leads, leader_now(&ctx.raft) == Leader::Here);
+            let was_leader = leads;
+            leads = leader_now(&ctx.raft) == Leader::Here;
             let (changed, now) = (ctx.replica.service_changes().take(), Instant::now());
             if !leads {
-                (schedules, recheck) = (BTreeMap::new(), now + RECHECK);
+                schedules.clear();
+                recheck = now + RECHECK;
                 continue;
             }
             let mut services = changed.services;
@@ -65,23 +73,38 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
                 recheck = now + RECHECK;
                 ctx.replica.read(|state| services.extend(state.services().map(|service| service.id)));
             }
-            services.extend(
-                schedules
-                    .iter()
-                    .filter(|(_, schedule)| changed.room && schedule.is_waiting)
-                    .map(|(id, _)| *id),
-            );
-            services.into_iter().for_each(|id| schedules.entry(id).or_default().plan_at(now));
-            let mut removed = Vec::new();
-            for (id, schedule) in
-                schedules.iter_mut().filter(|(_, schedule)| schedule.due.is_some_and(|due| due <= now))
-            {
-                removed.extend((!advance(&ctx, *id, schedule, begun).await).then_some(*id));
+            if changed.has_freed_resources {
+                let waiting = schedules.iter().filter(|(_, schedule)| schedule.is_waiting);
+                services.extend(waiting.map(|(id, _)| *id));
             }
-            removed.iter().for_each(|id| drop(schedules.remove(id)));
+            for id in services {
+                schedules.entry(id).or_default().plan_at(now);
+            }
+            plan_due_services(&ctx, &mut schedules, now, begun).await;
         }
     };
     stop.run_until_cancelled(work).await;
+}
+
+/// Plans the services that are due at `now`, and drops the schedules of removed services.
+async fn plan_due_services(
+    ctx: &ManagerContext,
+    schedules: &mut BTreeMap<ServiceId, Schedule>,
+    now: Instant,
+    begun: Instant,
+) {
+    let mut removed = Vec::new();
+    for (id, schedule) in schedules.iter_mut() {
+        if schedule.due.is_some_and(|due| due <= now) {
+            let exists = advance(ctx, *id, schedule, begun).await;
+            if !exists {
+                removed.push(*id);
+            }
+        }
+    }
+    for id in removed {
+        schedules.remove(&id);
+    }
 }
 
 /// Plans a service once and proposes the commands. Returns false if the service is gone. `begun` is the origin of the monotonic clock.
@@ -98,19 +121,21 @@ async fn advance(ctx: &ManagerContext, id: ServiceId, schedule: &mut Schedule, b
     let Some(plan) = plan else { return false };
     schedule.not_before =
         Some(Instant::now() + (started.elapsed() * PAUSE_PER_PLANNING_TIME).min(MAX_PLANNING_PAUSE));
-    (schedule.due, schedule.is_waiting) = (None, plan.is_waiting);
+    schedule.due = None;
+    schedule.is_waiting = plan.is_waiting;
     if let Some(due) =
         plan.due_in_ms.and_then(|due_in_ms| started.checked_add(Duration::from_millis(due_in_ms)))
     {
         schedule.plan_at(due);
     }
-    let has_acted = !plan.commands.is_empty();
+    let has_commands = !plan.commands.is_empty();
     match propose_all(ctx, plan.commands).await {
-        Ok(()) if has_acted => {
+        Ok(()) => {
             schedule.rejections = 0;
-            schedule.plan_at(Instant::now());
+            if has_commands {
+                schedule.plan_at(Instant::now());
+            }
         }
-        Ok(()) => schedule.rejections = 0,
         Err(reason) => {
             schedule.rejections = schedule.rejections.saturating_add(1);
             match schedule.rejections {

@@ -33,17 +33,18 @@ pub async fn end_stale_sessions(ctx: Arc<ManagerContext>, stop: CancellationToke
             let has_quorum = quorum.leader.is_some();
             ctx.peers.other_epochs.note_quorum_check(has_quorum, ctx.raft.timing().longest_election());
             let (now, timeout) = (Instant::now(), heartbeat(&ctx) * STALE_AFTER);
-            let behind = lag.of(leader_applied, ctx.raft.status().applied, now);
-            let problem = problem(has_quorum, ctx.raft.disk() != DiskState::Writable, behind >= timeout);
+            let behind_for = lag.update(leader_applied, ctx.raft.status().applied, now);
+            let is_disk_full = ctx.raft.disk() != DiskState::Writable;
+            let problem = problem(has_quorum, is_disk_full, behind_for >= timeout);
             // `Behind` needs no timer: it is only reported once the lag has lasted for the timeout.
-            let lasts = timer.of(problem, now) >= timeout || problem == Some(EndReason::Behind);
-            end_sessions(&ctx, problem.filter(|_| lasts)).await;
+            let has_lasted = timer.update(problem, now) >= timeout || problem == Some(EndReason::Behind);
+            end_sessions(&ctx, problem.filter(|_| has_lasted)).await;
         }
     };
     stop.run_until_cancelled(work).await;
 }
 
-/// The heartbeat from the cluster's settings. Large clusters have a longer one for each node, which does not matter here.
+/// The heartbeat from the cluster's settings. It is not scaled with the number of nodes, unlike `node_heartbeat`.
 fn heartbeat(ctx: &ManagerContext) -> Duration {
     let setting = ctx.replica.read(|state| state.cluster().map(|c| c.settings.heartbeat_ms));
     Duration::from_millis(setting.unwrap_or(ClusterSettings::DEFAULT_HEARTBEAT_MS))
@@ -96,7 +97,7 @@ struct Lag(Option<(u64, Instant)>);
 
 impl Lag {
     /// `leader_applied`: the last entry that the leader has applied. 0 if it does not say.
-    fn of(&mut self, leader_applied: u64, applied: u64, now: Instant) -> Duration {
+    fn update(&mut self, leader_applied: u64, applied: u64, now: Instant) -> Duration {
         match self.0 {
             Some((wanted, since)) if applied < wanted => now.saturating_duration_since(since),
             _ => {
@@ -112,7 +113,7 @@ impl Lag {
 struct ProblemTimer(Option<(EndReason, Instant)>);
 
 impl ProblemTimer {
-    fn of(&mut self, problem: Option<EndReason>, now: Instant) -> Duration {
+    fn update(&mut self, problem: Option<EndReason>, now: Instant) -> Duration {
         match (self.0, problem) {
             (Some((known, since)), Some(problem)) if known == problem => now.saturating_duration_since(since),
             _ => {
@@ -141,7 +142,7 @@ mod tests {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
         let mut lag = Lag::default();
         let mut behind =
-            |leader_applied, applied, after: u32| lag.of(leader_applied, applied, start + second * after);
+            |leader_applied, applied, after: u32| lag.update(leader_applied, applied, start + second * after);
         assert_eq!(behind(10, 10, 0), Duration::ZERO);
         assert_eq!([behind(20, 15, 1), behind(30, 20, 2), behind(40, 30, 3)], [Duration::ZERO; 3]);
         assert_eq!([behind(50, 39, 4), behind(60, 39, 9)], [second, second * 6]);
@@ -157,7 +158,7 @@ mod tests {
     fn each_problem_has_its_own_timer() {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
         let mut timer = ProblemTimer::default();
-        let mut lasted = |problem, after: u32| timer.of(problem, start + second * after);
+        let mut lasted = |problem, after: u32| timer.update(problem, start + second * after);
         assert_eq!(
             [lasted(Some(EndReason::Full), 0), lasted(Some(EndReason::Full), 3)],
             [Duration::ZERO, second * 3]

@@ -24,7 +24,7 @@ pub struct Figures {
     pub round_trips: BTreeMap<String, Duration>,
     pub networks: usize,
     pub endpoints: usize,
-    /// For each service, the containers that run and that should run.
+    /// For each service, `[running, desired]` containers.
     pub services: BTreeMap<String, [usize; 2]>,
     pub audit_lines: u64,
     pub audit_lines_lost: u64,

@@ -1,4 +1,4 @@
-//! Joins this manager to Raft or takes it out, by asking the leader. The leader's part is in `services/membership`.
+//! Joins this manager to Raft or takes it out, by asking the leader. The leader's part is in `rpc/membership`.
 
 use crate::lifecycle::{Manager, ManagerError};
 use crate::peers::{Leader, leader, next_leader, wait_for_leader};
@@ -23,17 +23,17 @@ const ASK_DEADLINE: Duration = Duration::from_secs(2);
 
 pub async fn join(manager: &Manager, managers: &[String]) -> Result<(), ManagerError> {
     let deadline = Instant::now() + JOIN_DEADLINE;
-    let mut last = Status::unavailable("no manager to join was specified; give at least one HOST:PORT");
+    let mut last_error = Status::unavailable("no manager to join was specified; give at least one HOST:PORT");
     loop {
         for addr in managers {
             match attempt(manager, addr).await {
                 Ok(()) => return wait_for_state(manager, deadline).await,
                 Err(status) if is_final(&status) => return Err(ManagerError::Refused(status)),
-                Err(status) => last = status,
+                Err(status) => last_error = status,
             }
         }
         if Instant::now() + PAUSE >= deadline || managers.is_empty() {
-            return Err(ManagerError::Refused(last));
+            return Err(ManagerError::Refused(last_error));
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -54,8 +54,8 @@ async fn attempt(manager: &Manager, addr: &str) -> Result<(), Status> {
     let addr_here = ctx.peers.addresses.own().addr.to_string();
     let request = v1::JoinRaftRequest { raft_id: ctx.raft.status().id, addr: addr_here };
     let mut client = MembershipClient::new(channel);
-    let late = |_| Status::deadline_exceeded(format!("{addr} did not accept this manager in time"));
-    timeout(ATTEMPT_DEADLINE, client.join_raft(request)).await.map_err(late)??;
+    let timed_out = |_| Status::deadline_exceeded(format!("{addr} did not accept this manager in time"));
+    timeout(ATTEMPT_DEADLINE, client.join_raft(request)).await.map_err(timed_out)??;
     Ok(())
 }
 
@@ -81,19 +81,19 @@ async fn wait_for_state(manager: &Manager, deadline: Instant) -> Result<(), Mana
 /// after the join.
 pub async fn undo_join(manager: &Manager, managers: &[String]) {
     let deadline = Instant::now() + LEAVE_DEADLINE;
-    let mut last = "no manager was specified".to_owned();
+    let mut last_error = "no manager was specified".to_owned();
     while Instant::now() < deadline {
         for addr in managers {
             match timeout_at(deadline, ask_to_remove_from_raft(manager, addr)).await {
                 Ok(Ok(())) => return,
-                Ok(Err(status)) => last = status.message().to_owned(),
-                Err(_) => last = format!("{addr} did not respond in time"),
+                Ok(Err(status)) => last_error = status.message().to_owned(),
+                Err(_) => last_error = format!("{addr} did not respond in time"),
             }
         }
         tokio::time::sleep(PAUSE).await;
     }
     tracing::warn!(
-        reason = last,
+        reason = last_error,
         "this node failed to join, but the managers may still count it as a member"
     );
 }
@@ -104,7 +104,7 @@ async fn ask_to_remove_from_raft(manager: &Manager, addr: &str) -> Result<(), St
     match MembershipClient::new(channel).leave_raft(v1::LeaveRaftRequest {}).await {
         // Raft has already removed this manager.
         Err(status) if status.code() == Code::PermissionDenied => Ok(()),
-        answer => answer.map(drop),
+        result => result.map(drop),
     }
 }
 
@@ -112,7 +112,7 @@ async fn ask_to_remove_from_raft(manager: &Manager, addr: &str) -> Result<(), St
 /// because it may have been rejected only while another manager leaves.
 const FORCE_AFTER: Duration = Duration::from_secs(5);
 
-enum Step {
+enum LeaveStep {
     Done,
     Again,
 }
@@ -120,14 +120,14 @@ enum Step {
 pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
     let deadline = Instant::now() + LEAVE_DEADLINE;
     let raft = &manager.ctx.raft;
-    let mut last =
+    let mut last_error =
         Status::unavailable("cannot remove this manager from Raft, because the managers have no leader");
     let mut first_refusal: Option<Instant> = None;
     loop {
         match try_leave(manager, force).await {
-            Ok(Step::Done) => return Ok(()),
-            Ok(Step::Again) => {}
-            Err(ManagerError::Refused(status)) if !is_final(&status) => last = status,
+            Ok(LeaveStep::Done) => return Ok(()),
+            Ok(LeaveStep::Again) => {}
+            Err(ManagerError::Refused(status)) if !is_final(&status) => last_error = status,
             // The time until `FORCE_AFTER` begins with the first rejection.
             Err(_) if force && first_refusal.get_or_insert_with(Instant::now).elapsed() >= FORCE_AFTER => {
                 return Ok(());
@@ -136,53 +136,57 @@ pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
             Err(error) => return Err(error),
         }
         if !wait_for_leader(raft, deadline).await {
-            return if force { Ok(()) } else { Err(ManagerError::Refused(last)) };
+            return if force { Ok(()) } else { Err(ManagerError::Refused(last_error)) };
         }
     }
 }
 
-async fn try_leave(manager: &Manager, force: bool) -> Result<Step, ManagerError> {
+async fn try_leave(manager: &Manager, force: bool) -> Result<LeaveStep, ManagerError> {
     let ctx = &manager.ctx;
     let status = ctx.raft.status();
     if status.voters.keys().all(|id| *id == status.id) {
-        return if force { Ok(Step::Done) } else { Err(ManagerError::LastManager) };
+        return if force { Ok(LeaveStep::Done) } else { Err(ManagerError::LastManager) };
     }
     match leader(&status) {
-        Leader::Here => hand_over(manager, &status).await.map(|()| Step::Again),
+        Leader::Here => hand_over(manager, &status).await.map(|()| LeaveStep::Again),
         Leader::Nowhere => ask_all_voters(manager, &status).await,
         Leader::There(member) => match ask_to_remove(manager, &member, LEAVE_DEADLINE).await {
             Err(ManagerError::Refused(refused)) if !is_final(&refused) => {
                 ask_all_voters(manager, &status).await
             }
-            answer => answer,
+            result => result,
         },
     }
 }
 
 /// Asks all voters to remove this manager. If Raft has already removed it, this manager does not learn of a new leader,
 /// and its own status names none or the last one. The other voters know the leader.
-async fn ask_all_voters(manager: &Manager, status: &RaftStatus) -> Result<Step, ManagerError> {
+async fn ask_all_voters(manager: &Manager, status: &RaftStatus) -> Result<LeaveStep, ManagerError> {
     let others = status.voters.iter().filter(|(id, _)| **id != status.id);
-    let asked = others.map(|(_, member)| ask_to_remove(manager, member, ASK_DEADLINE));
-    let answers = futures::future::join_all(asked).await;
-    match answers.iter().any(|answer| matches!(answer, Ok(Step::Done))) {
-        true => Ok(Step::Done),
-        false => Ok(Step::Again),
+    let calls = others.map(|(_, member)| ask_to_remove(manager, member, ASK_DEADLINE));
+    let results = futures::future::join_all(calls).await;
+    match results.iter().any(|result| matches!(result, Ok(LeaveStep::Done))) {
+        true => Ok(LeaveStep::Done),
+        false => Ok(LeaveStep::Again),
     }
 }
 
-async fn ask_to_remove(manager: &Manager, member: &Member, deadline: Duration) -> Result<Step, ManagerError> {
-    let asked = async {
+async fn ask_to_remove(
+    manager: &Manager,
+    member: &Member,
+    deadline: Duration,
+) -> Result<LeaveStep, ManagerError> {
+    let call = async {
         let client = manager.ctx.peers.links.membership(member).await;
         let mut client = client.map_err(|e| Status::unavailable(e.to_string()))?;
         client.leave_raft(v1::LeaveRaftRequest {}).await
     };
-    match timeout(deadline, asked).await {
-        Ok(Ok(_)) => Ok(Step::Done),
+    match timeout(deadline, call).await {
+        Ok(Ok(_)) => Ok(LeaveStep::Done),
         // Raft has already removed this manager.
-        Ok(Err(status)) if status.code() == Code::PermissionDenied => Ok(Step::Done),
+        Ok(Err(status)) if status.code() == Code::PermissionDenied => Ok(LeaveStep::Done),
         Ok(Err(status)) => Err(ManagerError::Refused(status)),
-        Err(_) => Ok(Step::Again),
+        Err(_) => Ok(LeaveStep::Again),
     }
 }
 

@@ -227,7 +227,7 @@ impl Manager {
     /// leader that was to promote it may be lost.
     pub fn has_joined(&self) -> bool {
         let status = self.ctx.raft.status();
-        // Until Raft has read its log, it reports no voters at all.
+        // Until Raft has read its log, it reports no voters at all, and the state alone decides.
         self.has_cluster() && (status.voters.is_empty() || status.voters.contains_key(&status.id))
     }
 
@@ -344,10 +344,9 @@ impl Manager {
         if self.ctx.raft.wait_recovered(Duration::ZERO).await.is_err() {
             return WantedLock::Unknown;
         }
-        self.ctx.replica.read(|state| match state.cluster().map(|cluster| cluster.unlock_key.clone()) {
+        self.ctx.replica.read(|state| match state.cluster() {
             None => WantedLock::Unknown,
-            Some(None) => WantedLock::Off,
-            Some(Some(key)) => WantedLock::On(key),
+            Some(cluster) => cluster.unlock_key.clone().map_or(WantedLock::Off, WantedLock::On),
         })
     }
 

@@ -44,11 +44,11 @@ pub async fn while_it_leads<T>(
     call: impl Future<Output = T>,
 ) -> Option<T> {
     let mut status = raft.watch_status();
-    let moved = status.wait_for(|now| leader(now) != Leader::There(member.clone()));
+    let leader_changed = status.wait_for(|now| leader(now) != Leader::There(member.clone()));
     tokio::select! {
         biased;
-        answer = call => Some(answer),
-        _ = moved => None,
+        result = call => Some(result),
+        _ = leader_changed => None,
         () = tokio::time::sleep_until(deadline) => None,
     }
 }

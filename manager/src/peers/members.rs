@@ -31,9 +31,9 @@ pub fn stays_manager(node: &str, state: &State) -> bool {
 pub fn next_leader(status: &Status, state: &State) -> Option<u64> {
     let others = || status.voters.iter().filter(|(id, _)| **id != status.id);
     let stays = |(_, member): &(&u64, &Member)| stays_manager(&member.node, state);
-    let somebody_stays = others().any(|voter| stays(&voter));
-    let answers = |(id, _): &(&u64, &Member)| status.heard.contains(*id);
-    let mut candidates = others().filter(|voter| answers(voter) && (!somebody_stays || stays(voter)));
+    let all_are_leaving = !others().any(|voter| stays(&voter));
+    let responds = |(id, _): &(&u64, &Member)| status.heard.contains(*id);
+    let mut candidates = others().filter(|voter| responds(voter) && (all_are_leaving || stays(voter)));
     candidates.next().map(|(id, _)| *id)
 }
 

@@ -17,7 +17,7 @@ use swarm_proto::v1;
 const MIN_REPORTERS: usize = 2;
 /// Forwarded reports expire after this time. The other manager repeats them in each of its rounds.
 const FORWARDED_VALID_FOR: Duration = Duration::from_secs(5);
-/// Reports that are accepted from one manager.
+/// Maximum number of reports that are accepted from one manager.
 const MAX_FORWARDED: usize = 10_000;
 
 /// Node `by` got no response from node `of`.
@@ -82,11 +82,10 @@ impl NoAnswerReports {
     /// The reports from this manager's own sessions, to be forwarded.
     pub fn own_reports(&self) -> Vec<NoAnswerReport> {
         let reports = self.0.lock();
-        let of_one = |(by, of): (&NodeId, &BTreeSet<NodeId>)| {
-            let by = *by;
-            of.iter().map(move |of| NoAnswerReport { by, of: *of }).collect::<Vec<_>>()
-        };
-        reports.own_sessions.iter().flat_map(of_one).take(MAX_FORWARDED).collect()
+        let all = reports.own_sessions.iter().flat_map(|(by, unreachable)| {
+            unreachable.iter().map(move |of| NoAnswerReport { by: *by, of: *of })
+        });
+        all.take(MAX_FORWARDED).collect()
     }
 
     /// The nodes that at least two others get no response from.

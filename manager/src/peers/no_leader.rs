@@ -40,24 +40,27 @@ pub async fn explain_missing_leader(
     }
     let answers = survey_all(links, &managers, me).await;
     let is_address_wrong =
-        answers.iter().flatten().count() > 0 && answers.iter().flatten().all(|answer| answer.misses_caller);
+        answers.iter().any(Option::is_some) && answers.iter().flatten().all(|answer| answer.misses_caller);
     let others: Vec<OtherManager> = managers
         .iter()
         .zip(answers)
         .filter(|((peer, _), _)| peer.node != me)
         .map(|((peer, host), answer)| OtherManager {
             name: format!("{host} ({})", peer.addr),
-            stays: replica
-                .read(|state| state.node(&peer.node).is_some_and(|node| node.role == Role::Manager)),
+            stays: has_manager_role(replica, peer.node),
             answers: answer.is_some(),
             leads_without_this_one: answer.is_some_and(|answer| answer.leads && answer.caller.is_none()),
         })
         .collect();
-    let stays = replica.read(|state| state.node(&me).is_some_and(|node| node.role == Role::Manager));
+    let stays = has_manager_role(replica, me);
     match no_leader_reason(stays, managers.len(), &others) {
         NoLeaderReason::NoAnswer(_) if is_address_wrong => NoLeaderReason::WrongAddress,
         why => why,
     }
+}
+
+fn has_manager_role(replica: &StateReplica, node: NodeId) -> bool {
+    replica.read(|state| state.node(&node).is_some_and(|record| record.role == Role::Manager))
 }
 
 /// Another manager and its response.
@@ -72,22 +75,22 @@ struct OtherManager {
 
 /// `stays`: this manager is not being demoted, by its own record, which may be out of date.
 fn no_leader_reason(stays: bool, managers: usize, others: &[OtherManager]) -> NoLeaderReason {
-    let names = |those: &dyn Fn(&&OtherManager) -> bool| -> Vec<&str> {
-        others.iter().filter(those).map(|other| other.name.as_str()).collect()
+    let names = |predicate: &dyn Fn(&&OtherManager) -> bool| -> Vec<&str> {
+        others.iter().filter(predicate).map(|other| other.name.as_str()).collect()
     };
-    let deciding = names(&|other| other.leads_without_this_one);
-    if !deciding.is_empty() {
-        return NoLeaderReason::Demoted(deciding.join(", "));
+    let leaders = names(&|other| other.leads_without_this_one);
+    if !leaders.is_empty() {
+        return NoLeaderReason::Demoted(leaders.join(", "));
     }
     let staying = others.iter().filter(|other| other.stays).count();
     let answering = names(&|other| other.stays && other.answers);
     if !stays && answering.len() > staying / 2 {
         return NoLeaderReason::Demoted(answering.join(", "));
     }
-    let away = names(&|other| !other.answers);
-    NoLeaderReason::NoAnswer(match away.len() {
+    let silent = names(&|other| !other.answers);
+    NoLeaderReason::NoAnswer(match silent.len() {
         0 => String::new(),
-        count => format!("{count} of {managers} managers are not responding: {}", away.join(", ")),
+        count => format!("{count} of {managers} managers are not responding: {}", silent.join(", ")),
     })
 }
 

@@ -36,21 +36,22 @@ pub async fn check_files(peers: Arc<Peers>, stop: CancellationToken) {
 async fn ask_others(peers: &Peers) {
     let others = other_voters(peers).await;
     let voters = u32::try_from(others.len() + 1).unwrap_or(u32::MAX);
-    let mut asked: FuturesUnordered<_> = others.iter().map(|peer| ask(peers, peer)).collect();
+    let mut calls: FuturesUnordered<_> = others.iter().map(|peer| ask(peers, peer)).collect();
     // This manager itself counts as the first response.
-    let (mut answered, mut until) = (1, None::<Instant>);
+    let mut answered = 1;
+    let mut deadline: Option<Instant> = None;
     loop {
         tokio::select! {
-            leads = asked.next() => {
+            leads = calls.next() => {
                 let Some(leads) = leads else { return };
                 answered += 1;
                 let grace = if leads { GRACE_WITH_LEADER } else { GRACE };
                 if leads || answered >= majority(voters) {
                     let end = Instant::now() + grace;
-                    until = Some(until.map_or(end, |until| until.min(end)));
+                    deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
                 }
             }
-            Some(()) = OptionFuture::from(until.map(sleep_until)) => return,
+            Some(()) = OptionFuture::from(deadline.map(sleep_until)) => return,
         }
     }
 }
@@ -72,12 +73,12 @@ async fn other_voters(peers: &Peers) -> Vec<ManagerPeer> {
 /// Asks one manager until it responds. Returns whether it leads with a majority.
 async fn ask(peers: &Peers, peer: &ManagerPeer) -> bool {
     loop {
-        if let Some(answer) = survey_manager(&peers.links, peer, survey_request(peers)).await {
-            let is_same_epoch = lineage_of(&answer).epoch == epochs::lineage(peers).epoch;
+        if let Some(response) = survey_manager(&peers.links, peer, survey_request(peers)).await {
+            let is_same_epoch = lineage_of(&response).epoch == epochs::lineage(peers).epoch;
             if is_same_epoch {
-                peers.raft.compare_with_report(&answer.caller_log).await;
+                peers.raft.compare_with_report(&response.caller_log).await;
             }
-            return answer.leads && is_same_epoch;
+            return response.leads && is_same_epoch;
         }
         sleep(PAUSE).await;
     }
@@ -92,11 +93,11 @@ pub async fn wait_until_replaceable(peers: &Peers) {
         return std::future::pending().await;
     }
     let own = epochs::lineage(peers).epoch;
-    while !survey_others(peers)
-        .await
-        .iter()
-        .any(|(_, answer)| answer.leads && lineage_of(answer).epoch == own)
-    {
+    loop {
+        let responses = survey_others(peers).await;
+        if responses.iter().any(|(_, response)| response.leads && lineage_of(response).epoch == own) {
+            return;
+        }
         sleep(LEADER_PAUSE).await;
     }
 }

@@ -12,7 +12,7 @@ use swarm_state::losses::Presence;
 const HEARD_DEADLINE: Duration = Duration::from_secs(1);
 /// Time for the leader to respond if there has been no quorum for a while. It is enough for a leader that has just come
 /// back.
-const HEARD_BRIEFLY: Duration = Duration::from_millis(150);
+const HEARD_DEADLINE_WITHOUT_QUORUM: Duration = Duration::from_millis(150);
 
 /// Shown for a manager that responds, but has no space for changes.
 const DISK_FULL: &str = "disk full";
@@ -64,7 +64,7 @@ impl ManagerReachability {
     }
 
     /// See [`describe_problem`].
-    pub fn trouble(&self, raft_id: u64) -> &'static str {
+    pub fn problem_text(&self, raft_id: u64) -> &'static str {
         describe_problem(self.presence(raft_id))
     }
 }
@@ -96,19 +96,18 @@ pub async fn reachability_without_survey(peers: &Peers) -> ManagerReachability {
 /// who responds, so all managers are asked.
 async fn survey_reachability(peers: &Peers, status: &Status) -> ManagerReachability {
     let quorum_was_lost = peers.other_epochs.lacks_quorum();
-    let mut known =
-        leader_reachability(peers, status, if quorum_was_lost { HEARD_BRIEFLY } else { HEARD_DEADLINE })
-            .await;
+    let deadline = if quorum_was_lost { HEARD_DEADLINE_WITHOUT_QUORUM } else { HEARD_DEADLINE };
+    let mut known = leader_reachability(peers, status, deadline).await;
     let has_quorum = count_quorum(status, &known).leader.is_some();
     if !has_quorum {
         // The leader that Raft still names has no majority.
         known.leader = None;
     }
-    let voter =
+    let raft_id_of =
         |node: NodeId| status.voters.iter().find(|(_, m)| m.node == node.to_string()).map(|(id, _)| *id);
-    let is_asked = |node| !has_quorum || voter(node).is_some_and(|id| known.heard.contains(&id));
+    let is_asked = |node| !has_quorum || raft_id_of(node).is_some_and(|id| known.heard.contains(&id));
     let me = peers.own_id();
-    // Do not wait for managers that have been silent for long.
+    // While the quorum stays lost, reuse the last responses instead of waiting for silent managers.
     let answers = match peers.last_answers.recent().filter(|_| quorum_was_lost && !has_quorum) {
         Some(answers) => answers,
         None => survey::survey_managers(peers, |node| node != me && is_asked(node)).await,
@@ -116,10 +115,10 @@ async fn survey_reachability(peers: &Peers, status: &Status) -> ManagerReachabil
     known.wrong_address = wrong_addresses(peers, status, survey::is_own_address_wrong(&answers));
     let recent = peers.last_answers.recent().into_iter().flatten();
     known.storage_problems = recent
-        .filter_map(|(peer, survey)| Some((voter(peer.node)?, survey::storage_problem(&survey)?)))
+        .filter_map(|(peer, survey)| Some((raft_id_of(peer.node)?, survey::storage_problem(&survey)?)))
         .collect();
     for (peer, survey) in answers {
-        let Some(id) = voter(peer.node) else { continue };
+        let Some(id) = raft_id_of(peer.node) else { continue };
         known.heard.insert(id);
         // This response is newer than the last round's.
         known.storage_problems.remove(&id);
@@ -166,6 +165,7 @@ fn to_reachability(status: &Status, answer: Option<(BTreeSet<u64>, u64)>) -> Man
     }
 }
 
+/// Returns the Raft IDs that the leader hears from, and its last applied index.
 async fn ask_leader(peers: &Peers, member: &Member, deadline: Duration) -> Option<(BTreeSet<u64>, u64)> {
     let call = async {
         let mut client = peers.links.membership(member).await.ok()?;
@@ -213,12 +213,12 @@ fn count_quorum(status: &Status, reachable: &ManagerReachability) -> Quorum {
     let heard = count(status.voters.keys().filter(|id| reachable.heard.contains(id)).count());
     // A manager with a full disk still votes, so a leader may have a majority with its help. But it stores no
     // entries, so it does not count as reachable.
-    let able = count(status.voters.keys().filter(|id| reachable.presence(**id).takes_part()).count());
+    let working = count(status.voters.keys().filter(|id| reachable.presence(**id).takes_part()).count());
     let leader = reachable.leader.filter(|_| heard >= majority(voters));
     let member = leader.and_then(|id| status.voters.get(&id));
     Quorum {
         voters,
-        reachable: able,
+        reachable: working,
         leader: member.and_then(|member| member.node.parse().ok()),
         term: status.term,
         applied: status.applied,
@@ -277,18 +277,18 @@ mod tests {
             ..to_reachability(&status, Some((status.heard.clone(), 9)))
         };
         let one = full(&[3]);
-        assert_eq!((one.of(3), one.trouble(3)), (Reachability::Unreachable, "disk full"));
-        assert_eq!((one.of(2), one.trouble(2)), (Reachability::Reachable, ""));
+        assert_eq!((one.of(3), one.problem_text(3)), (Reachability::Unreachable, "disk full"));
+        assert_eq!((one.of(2), one.problem_text(2)), (Reachability::Reachable, ""));
         let quorum = count_quorum(&status, &one);
         assert_eq!((quorum.reachable, quorum.survives(), quorum.leader.is_some()), (2, 0, true));
         // If most disks are full, the leader remains leader but can commit nothing.
         let most = full(&[1, 3]);
-        assert_eq!((most.of(1), most.trouble(1)), (Reachability::Leader, "disk full"));
+        assert_eq!((most.of(1), most.problem_text(1)), (Reachability::Leader, "disk full"));
         let quorum = count_quorum(&status, &most);
         assert_eq!((quorum.reachable, quorum.leader.is_some()), (1, true));
         // A manager that does not respond is shown without a problem of its own, such as a full disk.
         let silent = ManagerReachability { heard: BTreeSet::from([1, 2]), ..one };
-        assert_eq!((silent.of(3), silent.trouble(3)), (Reachability::Unreachable, ""));
+        assert_eq!((silent.of(3), silent.problem_text(3)), (Reachability::Unreachable, ""));
     }
 
     #[test]
@@ -304,7 +304,7 @@ mod tests {
             (Presence::DiskHangs, "disk does not answer"),
         ] {
             let known = with(problem);
-            assert_eq!((known.of(3), known.trouble(3)), (Reachability::Unreachable, shown));
+            assert_eq!((known.of(3), known.problem_text(3)), (Reachability::Unreachable, shown));
             let quorum = count_quorum(&status, &known);
             assert_eq!((quorum.reachable, quorum.survives(), quorum.leader.is_some()), (2, 0, true));
         }

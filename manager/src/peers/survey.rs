@@ -50,12 +50,14 @@ fn has_outdated_files(peers: &Peers) -> bool {
     matches!(*peers.raft.watch_files().borrow(), FileStatus::Outdated(_))
 }
 
-/// Why the responding manager stores no changes, if it does not.
+/// Why the responding manager cannot store changes. `None` if it can.
 pub fn storage_problem(answer: &v1::SurveyResponse) -> Option<Presence> {
-    match answer {
-        answer if answer.outdated => Some(Presence::Outdated),
-        answer if answer.disk_hangs => Some(Presence::DiskHangs),
-        answer => answer.disk_full.then_some(Presence::DiskFull),
+    if answer.outdated {
+        Some(Presence::Outdated)
+    } else if answer.disk_hangs {
+        Some(Presence::DiskHangs)
+    } else {
+        answer.disk_full.then_some(Presence::DiskFull)
     }
 }
 
@@ -81,11 +83,11 @@ pub async fn survey_managers(
     wanted: impl Fn(NodeId) -> bool,
 ) -> Vec<(ManagerPeer, v1::SurveyResponse)> {
     let managers = peers.replica.read(State::managers).into_iter();
-    let asked = managers.filter(|peer| wanted(peer.node)).map(|peer| async move {
+    let calls = managers.filter(|peer| wanted(peer.node)).map(|peer| async move {
         let answer = survey_manager(&peers.links, &peer, survey_request(peers)).await?;
         Some((peer, answer))
     });
-    futures::future::join_all(asked).await.into_iter().flatten().collect()
+    futures::future::join_all(calls).await.into_iter().flatten().collect()
 }
 
 /// Whether this manager's advertised address is wrong: some managers respond, and none of them can reach this one there.
@@ -95,11 +97,11 @@ pub fn is_own_address_wrong(answers: &[(ManagerPeer, v1::SurveyResponse)]) -> bo
 
 /// The feature levels that the managers report themselves. The record may be older than a manager's last upgrade.
 pub async fn feature_levels(links: &Links, replica: &StateReplica) -> BTreeMap<NodeId, u32> {
-    let asked = replica.read(State::managers).into_iter().map(|peer| async move {
+    let calls = replica.read(State::managers).into_iter().map(|peer| async move {
         let answer = survey_manager(links, &peer, v1::SurveyRequest::default()).await?;
         (answer.features > 0).then_some((peer.node, answer.features))
     });
-    futures::future::join_all(asked).await.into_iter().flatten().collect()
+    futures::future::join_all(calls).await.into_iter().flatten().collect()
 }
 
 pub async fn survey_manager(
@@ -127,34 +129,34 @@ pub async fn check_quorum_without(peers: &Peers, leaving: NodeId) -> Result<(), 
     let managers = peers.replica.read(|state| managers_with_hostnames(state, stays));
     let me = peers.own_id();
     let answers = survey_all(&peers.links, &managers, me).await;
-    let (mut away, mut full) = (Vec::new(), Vec::new());
+    let (mut silent, mut unwritable) = (Vec::new(), Vec::new());
     for ((peer, host), answer) in managers.iter().zip(answers) {
         match answer.or_else(|| (peer.node == me).then(|| own_survey(peers))) {
-            None => away.push(format!("{host} ({})", peer.addr)),
-            Some(answer) => full.extend(
+            None => silent.push(format!("{host} ({})", peer.addr)),
+            Some(answer) => unwritable.extend(
                 storage_problem(&answer).map(|problem| format!("{host} ({})", describe_problem(problem))),
             ),
         }
     }
     let left = managers.len();
     // The last manager is not rejected here: the replicated state refuses to remove it.
-    let working = left - away.len() - full.len();
+    let working = left - silent.len() - unwritable.len();
     if left == 0 || working > left / 2 {
         return Ok(());
     }
     let mut why = Vec::new();
-    if !away.is_empty() {
+    if !silent.is_empty() {
         why.push(format!(
             "{} of the {left} remaining managers are not responding: {}",
-            away.len(),
-            away.join(", ")
+            silent.len(),
+            silent.join(", ")
         ));
     }
-    if !full.is_empty() {
+    if !unwritable.is_empty() {
         why.push(format!(
             "{} of the {left} remaining managers cannot store changes: {}",
-            full.len(),
-            full.join(", ")
+            unwritable.len(),
+            unwritable.join(", ")
         ));
     }
     Err(why.join(", and "))
@@ -175,10 +177,10 @@ pub async fn survey_all(
     managers: &[(ManagerPeer, String)],
     me: NodeId,
 ) -> Vec<Option<v1::SurveyResponse>> {
-    let asked = managers.iter().map(|(peer, _)| async move {
+    let calls = managers.iter().map(|(peer, _)| async move {
         if peer.node == me { None } else { survey_manager(links, peer, v1::SurveyRequest::default()).await }
     });
-    futures::future::join_all(asked).await
+    futures::future::join_all(calls).await
 }
 
 /// Whether `other` may know something that this manager does not: it is in a later epoch, or its log goes further.

@@ -10,7 +10,7 @@ use swarm_proto::v1;
 /// The managers that would be left behind, and the response of each.
 pub struct OtherManagers {
     own: v1::SurveyResponse,
-    asked: Vec<(ManagerPeer, String)>,
+    managers: Vec<(ManagerPeer, String)>,
     answers: Vec<Option<v1::SurveyResponse>>,
 }
 
@@ -23,13 +23,13 @@ pub struct OtherManagers {
 pub async fn prepare_to_continue_alone(peers: &Peers) -> Result<OtherManagers, String> {
     peers.other_epochs.set_continuing_alone(true);
     let me = peers.own_id();
-    let asked = peers.replica.read(|state| managers_with_hostnames(state, |node| node.id != me));
-    let answers = ask_all(&peers.links, &asked).await;
-    let names = asked.iter().map(|(peer, host)| format!("{host} ({})", peer.addr));
+    let managers = peers.replica.read(|state| managers_with_hostnames(state, |node| node.id != me));
+    let answers = ask_all(&peers.links, &managers).await;
+    let names = managers.iter().map(|(peer, host)| format!("{host} ({})", peer.addr));
     let own = own_survey(peers);
-    let seen: Vec<_> = names.zip(&answers).collect();
-    match find_obstacle(&own, &seen) {
-        None => Ok(OtherManagers { own, asked, answers }),
+    let named_answers: Vec<_> = names.zip(&answers).collect();
+    match find_obstacle(&own, &named_answers) {
+        None => Ok(OtherManagers { own, managers, answers }),
         Some(reason) => {
             peers.other_epochs.set_continuing_alone(false);
             Err(reason)
@@ -44,29 +44,34 @@ impl OtherManagers {
     /// # Errors
     /// A sentence that says what has changed.
     pub async fn check_again(&self, credentials: Credentials) -> Result<(), String> {
-        let now = ask_all(&Links::new(Dialler::new(credentials)), &self.asked).await;
-        let names = self.asked.iter().map(|(peer, host)| format!("{host} ({})", peer.addr));
-        let seen: Vec<_> = names.zip(self.answers.iter().zip(&now)).collect();
-        find_change(&self.own, &seen).map_or(Ok(()), Err)
+        let now = ask_all(&Links::new(Dialler::new(credentials)), &self.managers).await;
+        let names = self.managers.iter().map(|(peer, host)| format!("{host} ({})", peer.addr));
+        let named_answers: Vec<_> = names.zip(self.answers.iter().zip(&now)).collect();
+        find_change(&self.own, &named_answers).map_or(Ok(()), Err)
     }
 
     pub fn peers(&self) -> impl Iterator<Item = &ManagerPeer> {
-        self.asked.iter().map(|(peer, _)| peer)
+        self.managers.iter().map(|(peer, _)| peer)
     }
 }
 
-async fn ask_all(links: &Links, asked: &[(ManagerPeer, String)]) -> Vec<Option<v1::SurveyResponse>> {
+async fn ask_all(links: &Links, managers: &[(ManagerPeer, String)]) -> Vec<Option<v1::SurveyResponse>> {
     futures::future::join_all(
-        asked.iter().map(|(peer, _)| survey_manager(links, peer, v1::SurveyRequest::default())),
+        managers.iter().map(|(peer, _)| survey_manager(links, peer, v1::SurveyRequest::default())),
     )
     .await
 }
 
 /// The reason why this manager must not continue alone, given the names and responses of the other managers.
-fn find_obstacle(own: &v1::SurveyResponse, seen: &[(String, &Option<v1::SurveyResponse>)]) -> Option<String> {
+fn find_obstacle(
+    own: &v1::SurveyResponse,
+    named_answers: &[(String, &Option<v1::SurveyResponse>)],
+) -> Option<String> {
+    // The names of the managers for which `matches(their response, own response)` holds.
     let names_where = |matches: fn(&v1::SurveyResponse, &v1::SurveyResponse) -> bool| {
-        let found =
-            seen.iter().filter(|(_, answer)| answer.as_ref().is_some_and(|answer| matches(answer, own)));
+        let found = named_answers
+            .iter()
+            .filter(|(_, answer)| answer.as_ref().is_some_and(|answer| matches(answer, own)));
         let names: Vec<&str> = found.map(|(name, _)| &**name).collect();
         (!names.is_empty()).then(|| names.join(", "))
     };
@@ -87,8 +92,11 @@ fn find_obstacle(own: &v1::SurveyResponse, seen: &[(String, &Option<v1::SurveyRe
 type Answer<'a> = &'a Option<v1::SurveyResponse>;
 
 /// The first change between the first and the second responses of the other managers that prevents the recovery.
-fn find_change(own: &v1::SurveyResponse, seen: &[(String, (Answer<'_>, Answer<'_>))]) -> Option<String> {
-    seen.iter().find_map(|(name, answers)| match answers {
+fn find_change(
+    own: &v1::SurveyResponse,
+    named_answers: &[(String, (Answer<'_>, Answer<'_>))],
+) -> Option<String> {
+    named_answers.iter().find_map(|(name, answers)| match answers {
         (Some(_), None) => Some(format!(
             "{name} has stopped responding and may itself be continuing alone; try again when it responds or is certainly down"
         )),

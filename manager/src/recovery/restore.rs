@@ -60,10 +60,8 @@ pub async fn restore(
     // The backed-up cluster may still run the services, and the backup may be older than their data.
     if state.services().len() > 0 && config.features >= SLOTS_LEVEL {
         let pause = SettingsChange { is_scheduling_paused: Some(true), ..SettingsChange::default() };
-        let (index, entry) = (
-            state.revision() + 1,
-            Entry { request: None, now_ms: now_ms(), command: Command::UpdateSettings(pause) },
-        );
+        let index = state.revision() + 1;
+        let entry = Entry { request: None, now_ms: now_ms(), command: Command::UpdateSettings(pause) };
         if let Reply::Refused(refusal) = swarm_state::apply(&mut state, index, &entry).reply {
             return Err(RecoverError::Refused(refusal.to_string()));
         }
@@ -80,10 +78,10 @@ pub async fn running_former_managers(
     managers: Vec<FormerManager>,
 ) -> Vec<FormerManager> {
     let links = Links::new(Dialler::new(credentials));
-    let asked = managers.into_iter().map(|former| {
+    let calls = managers.into_iter().map(|former| {
         let request = v1::SurveyRequest { epoch: epoch.as_u64(), ..v1::SurveyRequest::default() };
         let links = &links;
         async move { survey_manager(links, &former.peer, request).await.map(|_| former) }
     });
-    futures::future::join_all(asked).await.into_iter().flatten().collect()
+    futures::future::join_all(calls).await.into_iter().flatten().collect()
 }

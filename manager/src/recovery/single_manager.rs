@@ -117,7 +117,7 @@ fn with_only_manager(
         version: successor.version.clone(),
         features,
     };
-    // 0 would mean that there is no random number.
+    // The random part of the new epoch. It must not be 0.
     let random = u32::from_be_bytes(random::bytes()).max(1);
     let command = Command::ReplaceManagers(Box::new(ReplaceManagers { survivor, manager, random }));
     let entry = Entry { request: None, now_ms: now_ms(), command };

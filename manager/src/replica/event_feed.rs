@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Maximum number of events that wait for one slow watcher. A watcher that falls further behind misses some and gets a `Gap`.
 const BUFFERED_EVENTS: usize = 1024;
-/// The number is limited, because each watcher is a stream that this manager serves.
+/// Each watcher is a stream that this manager serves.
 const MAX_WATCHERS: usize = 64;
 const MAX_HISTORY: usize = 1000;
 const ENDPOINT: &str = "endpoint";
@@ -137,8 +137,14 @@ impl KnownService {
     }
 }
 
-/// Name and addresses of each endpoint.
-type KnownEndpoints = BTreeMap<EndpointId, (String, String)>;
+#[derive(Clone, Default)]
+struct KnownEndpoint {
+    name: String,
+    /// Separated by commas.
+    addresses: String,
+}
+
+type KnownEndpoints = BTreeMap<EndpointId, KnownEndpoint>;
 
 fn known_endpoints(state: &State) -> KnownEndpoints {
     state.endpoints().map(|endpoint| (endpoint.id, endpoint_details(endpoint))).collect()
@@ -169,13 +175,13 @@ impl KnownObjects {
     }
 
     /// `None` for internal changes, and for those that another event of the same entry covers.
-    fn make_event(&mut self, state: &State, what: &Event) -> Option<ClusterEvent> {
-        match *what {
+    fn make_event(&mut self, state: &State, change: &Event) -> Option<ClusterEvent> {
+        match *change {
             Event::NodeChanged(id) => {
                 let now = state.node(&id)?.clone();
-                let made = node_event(self.nodes.get(&id), &now);
+                let reported = node_event(self.nodes.get(&id), &now);
                 self.nodes.insert(id, now);
-                made
+                reported
             }
             Event::NodeRemoved(id) => {
                 let host = self.nodes.remove(&id).map(|node| node.hostname).unwrap_or_default();
@@ -226,7 +232,7 @@ impl KnownObjects {
         }
     }
 
-    fn remember_endpoint(&mut self, state: &State, id: EndpointId) -> Option<(String, String)> {
+    fn remember_endpoint(&mut self, state: &State, id: EndpointId) -> Option<KnownEndpoint> {
         let endpoints = self.endpoints.as_mut()?;
         let details = endpoint_details(state.endpoint(&id)?);
         endpoints.insert(id, details.clone());
@@ -266,7 +272,7 @@ impl KnownObjects {
         &self,
         action: &str,
         id: EndpointId,
-        (name, addresses): &(String, String),
+        KnownEndpoint { name, addresses }: &KnownEndpoint,
         (network, node): (NetworkId, NodeId),
     ) -> ClusterEvent {
         let network = self.networks.get(&network).cloned().unwrap_or_else(|| network.to_string());
@@ -276,9 +282,9 @@ impl KnownObjects {
     }
 }
 
-fn endpoint_details(endpoint: &Endpoint) -> (String, String) {
+fn endpoint_details(endpoint: &Endpoint) -> KnownEndpoint {
     let addresses: Vec<String> = endpoint.addresses.iter().map(ToString::to_string).collect();
-    (endpoint.name.to_string(), addresses.join(","))
+    KnownEndpoint { name: endpoint.name.to_string(), addresses: addresses.join(",") }
 }
 
 fn event<const N: usize>(
@@ -322,14 +328,14 @@ fn service_changes(before: &KnownService, now: &KnownService) -> BTreeMap<String
         ServiceMode::Global | ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => String::new(),
     };
     let image = |spec: &ServiceSpec| Some(TaskTemplate::parse(&spec.template).ok()?.container.image);
-    let each = |known: &KnownService| {
+    let attributes_of = |known: &KnownService| {
         [
             ("replicas", replicas(&known.spec)),
             ("image", image(&known.spec).unwrap_or_default()),
             ("updatestate", known.phase.map(|phase| phase.to_string()).unwrap_or_default()),
         ]
     };
-    changed_pairs(each(before), each(now))
+    changed_pairs(attributes_of(before), attributes_of(now))
 }
 
 /// `KEY.old` and `KEY.new` for each value that has changed.
@@ -353,7 +359,7 @@ fn node_event(before: Option<&Node>, now: &Node) -> Option<ClusterEvent> {
         let attributes = [("role", now.role.to_string()), ("address", now.addr.to_string())];
         return Some(event("node", "create", now.id.as_str(), &now.hostname, attributes));
     };
-    let attributes = changes(before, now);
+    let attributes = node_changes(before, now);
     if !attributes.is_empty() {
         return Some(ClusterEvent { attributes, ..with_action("update") });
     }
@@ -369,9 +375,9 @@ fn node_event(before: Option<&Node>, now: &Node) -> Option<ClusterEvent> {
     })
 }
 
-fn changes(before: &Node, now: &Node) -> BTreeMap<String, String> {
+fn node_changes(before: &Node, now: &Node) -> BTreeMap<String, String> {
     let in_raft = |node: &Node| node.manager.as_ref().map_or("none".into(), |m| m.member.to_string());
-    let each = |node: &Node| {
+    let attributes_of = |node: &Node| {
         [
             ("state", node.status.state.to_string()),
             ("role", node.role.to_string()),
@@ -383,7 +389,7 @@ fn changes(before: &Node, now: &Node) -> BTreeMap<String, String> {
             ("labels", labels(&node.labels)),
         ]
     };
-    let mut attributes = changed_pairs(each(before), each(now));
+    let mut attributes = changed_pairs(attributes_of(before), attributes_of(now));
     // Each changed label also gets an attribute of its own, because in the joined text the one label `note=x,rack=7`
     // looks like two.
     for (side, labels, others) in [("old", &before.labels, &now.labels), ("new", &now.labels, &before.labels)]
@@ -426,7 +432,7 @@ mod tests {
         };
         let one = labelled(&[("a", "1"), ("note", "x,rack=7")]);
         let two = labelled(&[("a", "1"), ("note", "x"), ("rack", "7")]);
-        let made: Vec<_> = changes(&one, &two).iter().map(|(k, v)| format!("{k}={v}")).collect();
+        let made: Vec<_> = node_changes(&one, &two).iter().map(|(k, v)| format!("{k}={v}")).collect();
         assert_eq!(made, ["label.note.new=x", "label.note.old=x,rack=7", "label.rack.new=7"]);
     }
 

@@ -48,11 +48,11 @@ pub fn fresh_id() -> u64 {
 }
 
 fn write(dir: &Path, id: u64) -> io::Result<()> {
-    write_whole(dir, NAME, format!("{id}\n").as_bytes())
+    write_atomically(dir, NAME, format!("{id}\n").as_bytes())
 }
 
 /// Writes a small file atomically: after a crash it is the old or the new one, never half of it.
-pub fn write_whole(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+pub fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let temporary = dir.join(format!(".{name}.new"));
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;

@@ -29,8 +29,8 @@ impl RecentEvents {
         self.events.push_back((index, event));
     }
 
-    /// Whether later events fill half of the buffer. A node that is still at this revision soon needs a complete assignment, should
-    /// it lose its session.
+    /// Whether later events fill half of the buffer. The events after this revision will then soon be dropped,
+    /// and a node at this revision would need a complete assignment if it lost its session.
     pub fn forgets_soon(&self, revision: Revision) -> bool {
         let half = self.events.len().checked_sub(MAX_EVENTS / 2);
         half.and_then(|half| self.events.get(half)).is_some_and(|(index, _)| *index > revision)

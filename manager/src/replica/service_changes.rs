@@ -13,13 +13,13 @@ pub struct Changed {
     /// Something that may concern every service.
     pub all: bool,
     /// A port, an address, a volume or a reservation may have become free, which concerns the services that wait.
-    pub room: bool,
+    pub has_freed_resources: bool,
 }
 
 #[derive(Default)]
 pub struct ServiceChanges {
     changed: Mutex<Changed>,
-    news: watch::Sender<()>,
+    notifier: watch::Sender<()>,
 }
 
 impl ServiceChanges {
@@ -30,17 +30,17 @@ impl ServiceChanges {
             match event {
                 Event::ServiceChanged(service) => self.note(|changed| {
                     changed.services.insert(*service);
-                    changed.room = true;
+                    changed.has_freed_resources = true;
                 }),
                 _ if !has_services => {}
                 Event::TaskChanged { task, .. } => self.note(|changed| {
                     let task = state.task(task);
                     changed.services.extend(task.map(|task| task.service));
-                    changed.room |= task.is_none_or(|task| !task.is_live());
+                    changed.has_freed_resources |= task.is_none_or(|task| !task.is_live());
                 }),
                 Event::NodeChanged(_) | Event::NodeRemoved(_) | Event::SettingsChanged => self.note_all(),
                 Event::EndpointReleased { .. } | Event::NetworkGrown(_) | Event::VolumesChanged => {
-                    self.note(|changed| changed.room = true)
+                    self.note(|changed| changed.has_freed_resources = true)
                 }
                 _ => {}
             }
@@ -49,7 +49,7 @@ impl ServiceChanges {
 
     fn note(&self, change: impl FnOnce(&mut Changed)) {
         change(&mut self.changed.lock());
-        self.news.send_replace(());
+        self.notifier.send_replace(());
     }
 
     pub fn note_all(&self) {
@@ -57,7 +57,7 @@ impl ServiceChanges {
     }
 
     pub fn watch(&self) -> watch::Receiver<()> {
-        self.news.subscribe()
+        self.notifier.subscribe()
     }
 
     pub fn take(&self) -> Changed {

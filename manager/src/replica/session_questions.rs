@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use swarm_proto::v1;
 use tokio::sync::oneshot;
 
-/// Maximum number of requests to one node at a time. A node responds that many at once.
+/// Maximum number of requests to one node at a time. A node handles that many concurrently.
 const MAX_OPEN: usize = 16;
 
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use swarm_model::{Assignment, Change, Revision};
 
 /// Maximum number of changes that are kept for a session that does not read them. With one more, the session starts
-/// again with a complete assignment. The size of that depends on what the node has, not on how long it was slow.
+/// again with a complete assignment. Its size depends on what is assigned to the node, not on how far the session fell behind.
 pub const MAX_CHANGES: usize = 4096;
 
 #[derive(Debug)]
@@ -65,7 +65,8 @@ impl Queue {
         }
         let mut changes = std::mem::take(&mut self.changes);
         changes.extend(members);
-        if changes.is_empty() && !(even_if_empty && revision > self.sent) {
+        let must_send_revision = even_if_empty && revision > self.sent;
+        if changes.is_empty() && !must_send_revision {
             return Next::Nothing;
         }
         let applies_to = std::mem::replace(&mut self.sent, revision);

@@ -12,7 +12,7 @@ use swarm_proto::v1;
 use swarm_state::{AffectedNodes, Event, State};
 use tokio::sync::{Notify, watch};
 
-/// Changes of gossip members wake all sessions, if there are no more than this. Otherwise each node that joins would cause a
+/// Changes of gossip members wake all sessions only while at most this many are open. Otherwise each node that joins would cause a
 /// message to every other one. Sessions also look for such changes with each heartbeat.
 const MAX_WOKEN: usize = 100;
 /// After all sessions were woken, the next wake-up waits this long per open session. That limits these messages to a
@@ -57,7 +57,7 @@ pub struct Outbox {
     pub session: SessionId,
     queue: Mutex<Queue>,
     pub questions: SessionQuestions,
-    news: Notify,
+    wakeup: Notify,
     node_changed: Notify,
     ended: watch::Sender<Option<EndReason>>,
     /// The revision that the node's kernel matches.
@@ -70,7 +70,7 @@ impl Outbox {
             session,
             queue: Mutex::new(Queue::starting_at(revision)),
             questions: SessionQuestions::default(),
-            news: Notify::new(),
+            wakeup: Notify::new(),
             node_changed: Notify::new(),
             ended: watch::Sender::new(None),
             programmed: watch::Sender::new(0),
@@ -79,7 +79,7 @@ impl Outbox {
 
     /// Makes the session look for changes.
     pub fn wake(&self) {
-        self.news.notify_one();
+        self.wakeup.notify_one();
     }
 
     pub fn restart_at(&self, revision: Revision) {
@@ -100,14 +100,14 @@ impl Outbox {
     /// Sends a request to the node and waits for the response. `None`: the session has ended.
     pub async fn ask(&self, question: v1::Question) -> Result<Option<v1::Answer>, NotSent> {
         let mut open = self.questions.add(question)?;
-        self.news.notify_one();
+        self.wakeup.notify_one();
         Ok(open.answer().await)
     }
 
     /// Waits until there is something to send. If nobody waits when that happens, the next call returns at
     /// once.
-    pub async fn news(&self) {
-        self.news.notified().await;
+    pub async fn wait_for_messages(&self) {
+        self.wakeup.notified().await;
     }
 
     /// Waits until the node's own record has changed.
@@ -218,29 +218,34 @@ impl SessionRegistry {
             return;
         }
         let mut sessions = self.sessions.lock();
-        let concerns_nobody = |event: &&Event| matches!(event, Event::NodeChanged(_) | Event::LockChanged);
-        let relevant = events.iter().filter(|event| !concerns_nobody(event));
-        relevant.for_each(|event| sessions.recent.push(index, *event));
+        for event in events {
+            let affects_no_assignment = matches!(event, Event::NodeChanged(_) | Event::LockChanged);
+            if !affects_no_assignment {
+                sessions.recent.push(index, *event);
+            }
+        }
         let (members, events): (Vec<Event>, Vec<Event>) =
             events.iter().copied().partition(|event| matches!(event, Event::MemberChanged(_)));
         if !members.is_empty() {
-            members.into_iter().for_each(|event| sessions.members.push(index, event));
+            for event in members {
+                sessions.members.push(index, event);
+            }
             sessions.wake_for_members(Instant::now());
         }
         if sessions.open.is_empty() {
             return;
         }
-        let tell = |node: &NodeId, outbox: &Arc<Outbox>| {
+        let queue_changes = |node: &NodeId, outbox: &Arc<Outbox>| {
             let changes = state.changes_for(node, &events);
             if !changes.is_empty() {
                 outbox.push(index, changes);
             }
         };
         match state.affected_nodes(&events) {
-            AffectedNodes::All => sessions.open.iter().for_each(|(node, outbox)| tell(node, outbox)),
+            AffectedNodes::All => sessions.open.iter().for_each(|(node, outbox)| queue_changes(node, outbox)),
             AffectedNodes::Nodes(nodes) => {
                 let open = nodes.iter().filter_map(|node| sessions.open.get_key_value(node));
-                open.for_each(|(node, outbox)| tell(node, outbox));
+                open.for_each(|(node, outbox)| queue_changes(node, outbox));
             }
         }
         for event in events {
@@ -261,13 +266,13 @@ impl SessionRegistry {
     /// Returns what a session has to send next. `state` is the current state.
     pub fn take(&self, state: &State, node: &NodeId, outbox: &Outbox) -> Next {
         let sent = outbox.queue.lock().sent();
-        let (members, is_outdated) = {
+        let (members, must_send_revision) = {
             let sessions = self.sessions.lock();
             (sessions.members.after(sent), sessions.recent.forgets_soon(sent))
         };
         let Some(members) = members else { return Next::StartOver };
         let changes = state.changes_for(node, &members);
-        outbox.queue.lock().take(state.revision(), changes, is_outdated)
+        outbox.queue.lock().take(state.revision(), changes, must_send_revision)
     }
 
     /// Makes every session start again with a complete assignment of this revision or a later one.

@@ -165,9 +165,9 @@ impl StateReplica {
             Next::Nothing => None,
             Next::Incremental(changes) => Some(*changes),
             Next::StartOver => {
-                let whole = state.assigned(&node);
-                outbox.restart_at(whole.revision);
-                Some(Assignment::Complete(whole))
+                let complete = state.assigned(&node);
+                outbox.restart_at(complete.revision);
+                Some(Assignment::Complete(complete))
             }
         }
     }
@@ -180,6 +180,8 @@ fn snapshot_settings(state: &State) -> Option<SnapshotSettings> {
     Some(SnapshotSettings { interval: snapshot_interval, keep, log_entries: log_entries_kept })
 }
 
+/// Whether the event may change the set of managers.
+///
 /// Workers that join do not count: thousands may do so within moments, and each would cause a round over all nodes.
 fn concerns_managers(state: &State, event: &Event) -> bool {
     let is_new_worker = |node: &Node| node.role == Role::Worker && node.status.state == NodeState::Pending;

@@ -31,7 +31,7 @@ impl Attachments for AttachmentsService {
         &self,
         request: Request<v1::CreateEndpointsRequest>,
     ) -> Result<Response<v1::CreateEndpointsResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::CreateEndpoints, &request);
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::CreateEndpoints, &request);
         let call = async {
             let permit =
                 self.ctx.access.admit(ApiListener::Tls, Method::CreateEndpoints, request).await?.permit;
@@ -51,14 +51,14 @@ impl Attachments for AttachmentsService {
                 other => Err(unexpected(&other)),
             }
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn release_endpoints(
         &self,
         request: Request<v1::ReleaseEndpointsRequest>,
     ) -> Result<Response<v1::ReleaseEndpointsResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::ReleaseEndpoints, &request);
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::ReleaseEndpoints, &request);
         let call = async {
             let permit =
                 self.ctx.access.admit(ApiListener::Tls, Method::ReleaseEndpoints, request).await?.permit;
@@ -71,24 +71,24 @@ impl Attachments for AttachmentsService {
                 other => Err(unexpected(&other)),
             }
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn name_endpoint(
         &self,
         request: Request<v1::NameEndpointRequest>,
     ) -> Result<Response<v1::NameEndpointResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::NameEndpoint, &request);
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::NameEndpoint, &request);
         let call = async {
             let permit = self.ctx.access.admit(ApiListener::Tls, Method::NameEndpoint, request).await?.permit;
             let id = request_id(&permit.request().request_id)?;
-            let named = named(calling_node(&permit)?, permit.request())?;
-            match self.ctx.proposer.propose(permit.map(|_| Command::NameEndpoint(named)), id).await?.reply {
+            let rename = name_command(calling_node(&permit)?, permit.request())?;
+            match self.ctx.proposer.propose(permit.map(|_| Command::NameEndpoint(rename)), id).await?.reply {
                 Reply::Endpoints { revision, .. } => Ok(Response::new(v1::NameEndpointResponse { revision })),
                 other => Err(unexpected(&other)),
             }
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn offer_networks(
@@ -120,7 +120,7 @@ impl Attachments for AttachmentsService {
         }
         let endpoint: EndpointId = parse("endpoint", &endpoint, ID)?;
         let node = self.ctx.replica.read(|state| {
-            check_ends(state, caller, endpoint, &question)?;
+            check_trace_endpoints(state, caller, endpoint, &question)?;
             Ok::<_, Status>(host_of_neighbour(state, caller, endpoint))
         })?;
         let node = node.ok_or_else(|| {
@@ -136,7 +136,7 @@ impl Attachments for AttachmentsService {
         &self,
         request: Request<v1::FetchFileRequest>,
     ) -> Result<Response<v1::FetchFileResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::FetchFile, &request);
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::FetchFile, &request);
         let call = async {
             let permit = self.ctx.access.admit(ApiListener::Tls, Method::FetchFile, request).await?.permit;
             let node = calling_node(&permit)?;
@@ -154,30 +154,30 @@ impl Attachments for AttachmentsService {
             })?;
             Ok(Response::new(v1::FetchFileResponse { data: data.0.clone() }))
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 }
 
 /// The node of an endpoint, if the caller has an endpoint on the same network.
 fn host_of_neighbour(state: &State, caller: NodeId, endpoint: EndpointId) -> Option<NodeId> {
-    let asked = state.endpoint(&endpoint)?;
-    state.endpoints_of(&caller).any(|own| own.network == asked.network).then_some(asked.node)
+    let target = state.endpoint(&endpoint)?;
+    state.endpoints_of(&caller).any(|own| own.network == target.network).then_some(target.node)
 }
 
 /// A node may trace packets only between the endpoint of its request and an endpoint of its own on the same network.
-fn check_ends(
+fn check_trace_endpoints(
     state: &State,
     caller: NodeId,
     endpoint: EndpointId,
     question: &v1::Question,
 ) -> Result<(), Status> {
     let Some(Kind::WatchPackets(watch)) = &question.kind else { return Ok(()) };
-    let asked: EndpointId = parse("endpoint", &watch.endpoint, ID)?;
+    let watched: EndpointId = parse("endpoint", &watch.endpoint, ID)?;
     let other: EndpointId = parse("other", &watch.other, ID)?;
     let own_network = state.endpoint(&other).filter(|own| own.node == caller).map(|own| own.network);
     let target_network = state.endpoint(&endpoint).map(|target| target.network);
     let is_same_network = own_network.is_some() && own_network == target_network;
-    match asked == endpoint && is_same_network {
+    match watched == endpoint && is_same_network {
         true => Ok(()),
         false => {
             Err(Status::permission_denied("a node may trace packets only to and from its own endpoints"))
@@ -190,8 +190,11 @@ fn offered_networks(state: &State) -> v1::OfferNetworksResponse {
     v1::OfferNetworksResponse { revision: state.revision(), networks }
 }
 
-fn named(node: NodeId, request: &v1::NameEndpointRequest) -> Result<NameEndpoint, swarm_proto::ConvertError> {
-    check_new("name", &request.name, &request.aliases)?;
+fn name_command(
+    node: NodeId,
+    request: &v1::NameEndpointRequest,
+) -> Result<NameEndpoint, swarm_proto::ConvertError> {
+    check_not_reserved("name", &request.name, &request.aliases)?;
     Ok(NameEndpoint {
         node,
         endpoint: parse("id", &request.id, ID)?,
@@ -202,7 +205,7 @@ fn named(node: NodeId, request: &v1::NameEndpointRequest) -> Result<NameEndpoint
 }
 
 /// Rejects reserved names. `apply` rejects them too, but only once all managers have a release that does so.
-fn check_new(field: &str, name: &str, aliases: &[String]) -> Result<(), ConvertError> {
+fn check_not_reserved(field: &str, name: &str, aliases: &[String]) -> Result<(), ConvertError> {
     let mut names = aliases.iter().map(String::as_str).chain([name]);
     match names.find(|name| check_new_name(name).is_err()) {
         None => Ok(()),
@@ -213,8 +216,8 @@ fn check_new(field: &str, name: &str, aliases: &[String]) -> Result<(), ConvertE
 impl AttachmentsService {
     /// Resolves network references. If a network is not found, the records may be out of date. So they are updated,
     /// and the references are resolved again.
-    async fn resolve(&self, asked: &[v1::NewEndpoint]) -> Result<Vec<NewEndpoint>, Status> {
-        let resolve_now = || self.ctx.replica.read(|state| resolve_all(state, asked));
+    async fn resolve(&self, requested: &[v1::NewEndpoint]) -> Result<Vec<NewEndpoint>, Status> {
+        let resolve_now = || self.ctx.replica.read(|state| resolve_all(state, requested));
         match resolve_now() {
             Err(NotResolved::Network(Refusal::NetworkNotFound(_))) => self.ctx.linearizer.barrier().await?,
             resolved => return resolved.map_err(Status::from),
@@ -238,40 +241,41 @@ impl From<NotResolved> for Status {
     }
 }
 
-fn resolve_all(state: &State, asked: &[v1::NewEndpoint]) -> Result<Vec<NewEndpoint>, NotResolved> {
-    asked.iter().map(|endpoint| resolve(state, endpoint)).collect()
+fn resolve_all(state: &State, requested: &[v1::NewEndpoint]) -> Result<Vec<NewEndpoint>, NotResolved> {
+    requested.iter().map(|endpoint| resolve(state, endpoint)).collect()
 }
 
-fn resolve(state: &State, asked: &v1::NewEndpoint) -> Result<NewEndpoint, NotResolved> {
-    let network = state.resolve_network(&asked.network, Purpose::Change).map_err(NotResolved::Network)?.id;
+fn resolve(state: &State, requested: &v1::NewEndpoint) -> Result<NewEndpoint, NotResolved> {
+    let network =
+        state.resolve_network(&requested.network, Purpose::Change).map_err(NotResolved::Network)?.id;
     let level = state.feature_level();
     let convert = || {
-        check_new("endpoints.name", &asked.name, &asked.aliases)?;
+        check_not_reserved("endpoints.name", &requested.name, &requested.aliases)?;
         Ok(NewEndpoint {
-            id: parse("endpoints.id", &asked.id, ID)?,
+            id: parse("endpoints.id", &requested.id, ID)?,
             network,
-            sandbox: parse("endpoints.sandbox", &asked.sandbox, ID)?,
-            name: parse("endpoints.name", &asked.name, NAME)?,
-            aliases: aliases("endpoints.aliases", &asked.aliases)?,
-            ip: optional("endpoints.ip", &asked.ip, "an IP address")?,
-            second_ip: optional("endpoints.second_ip", &asked.second_ip, "an IP address")?,
-            mac: optional("endpoints.mac", &asked.mac, "a MAC address as in 02:42:0a:00:00:05")?,
-            ports: ports(&asked.ports)?,
-            is_router: asked.is_router,
+            sandbox: parse("endpoints.sandbox", &requested.sandbox, ID)?,
+            name: parse("endpoints.name", &requested.name, NAME)?,
+            aliases: aliases("endpoints.aliases", &requested.aliases)?,
+            ip: optional("endpoints.ip", &requested.ip, "an IP address")?,
+            second_ip: optional("endpoints.second_ip", &requested.second_ip, "an IP address")?,
+            mac: optional("endpoints.mac", &requested.mac, "a MAC address as in 02:42:0a:00:00:05")?,
+            ports: ports(&requested.ports)?,
+            is_router: requested.is_router,
             // Managers of an older release could not read this field. Without it, the endpoint counts as new.
-            existed: asked.existed && level >= RESTARTS_LEVEL,
+            existed: requested.existed && level >= RESTARTS_LEVEL,
             // Without this field, the endpoint gets connections at once.
-            readiness: if level >= READINESS_LEVEL { asked.readiness().into() } else { Readiness::Ready },
+            readiness: if level >= READINESS_LEVEL { requested.readiness().into() } else { Readiness::Ready },
             virtuals: Vec::new(),
         })
     };
     convert().map_err(NotResolved::Field)
 }
 
-fn ports(asked: &[v1::PublishedPort]) -> Result<Vec<PublishedPort>, ConvertError> {
+fn ports(requested: &[v1::PublishedPort]) -> Result<Vec<PublishedPort>, ConvertError> {
     let convert =
         |port: &v1::PublishedPort| PublishedPort::try_from(*port).map_err(|e| e.within("endpoints.ports"));
-    asked.iter().map(convert).collect()
+    requested.iter().map(convert).collect()
 }
 
 #[cfg(test)]

@@ -80,9 +80,11 @@ impl ManagerContext {
 
     /// The time between two heartbeats of a node.
     pub fn node_heartbeat(&self) -> Duration {
-        let of_each =
+        let heartbeat_ms =
             |state: &State| Some(state.cluster()?.settings.heartbeat_of_each_ms(state.nodes().len()));
-        Duration::from_millis(self.replica.read(of_each).unwrap_or(ClusterSettings::DEFAULT_HEARTBEAT_MS))
+        Duration::from_millis(
+            self.replica.read(heartbeat_ms).unwrap_or(ClusterSettings::DEFAULT_HEARTBEAT_MS),
+        )
     }
 
     /// Runs a call to its end even if the caller disconnects. A join that stopped halfway would leave a voter in Raft

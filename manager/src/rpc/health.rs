@@ -51,20 +51,20 @@ impl ClusterHealth {
     }
 
     /// Like [`Self::findings`], but includes newer reports of nodes. `silent`: nodes that have just been asked and do not
-    /// respond. `counts`: the nodes whose reports are used. Also returns the nodes that are dead.
+    /// respond. `uses_reports_of`: the nodes whose reports are used. Also returns the nodes that are dead.
     pub fn examined(
         &self,
         ctx: &ManagerContext,
         newer: BTreeMap<NodeId, Vec<Finding>>,
         silent: BTreeSet<NodeId>,
-        counts: impl Fn(&NodeId) -> bool,
+        uses_reports_of: impl Fn(&NodeId) -> bool,
     ) -> (Vec<ClusterFinding>, BTreeSet<NodeId>) {
         let answers = Answers { answered: newer.keys().copied().collect(), silent };
         let mut reports = ctx.findings.all(Instant::now());
         reports.extend(newer);
         let facts = facts(ctx, &reports, &answers);
         let ClusterReport { findings, dead } = self.check.lock().check(&facts, &answers);
-        reports.retain(|node, _| counts(node));
+        reports.retain(|node, _| uses_reports_of(node));
         (merge(findings, reports.into_values().flatten().collect(), &dead), dead)
     }
 }
@@ -102,18 +102,18 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
         let not_renewed: BTreeSet<NodeId> = state.not_renewed().map(|node| node.id).collect();
         let is_suspect = |node: &&Node| {
             // A node of an older release reports its problem in its status message.
-            let has_trouble_message = node.features < QUESTIONS_LEVEL && !node.status.message.is_empty();
+            let has_problem_message = node.features < QUESTIONS_LEVEL && !node.status.message.is_empty();
             let ManagerFacts { away, full, hanging, outdated, .. } = &managers;
             let has_known_problem = [away, full, hanging, outdated, &not_renewed, silent]
                 .iter()
                 .any(|nodes| nodes.contains(&node.id));
-            node.status.state != NodeState::Ready || has_trouble_message || has_known_problem
+            node.status.state != NodeState::Ready || has_problem_message || has_known_problem
         };
-        let facts = |node| node_facts(state, node, &not_renewed);
+        let facts_of = |node| node_facts(state, node, &not_renewed);
         let cluster = state.cluster();
         ClusterFacts {
             now_ms,
-            nodes: state.nodes().filter(is_suspect).map(facts).collect(),
+            nodes: state.nodes().filter(is_suspect).map(facts_of).collect(),
             rotation_since_ms: cluster.and_then(|cluster| Some(cluster.rotation.as_ref()?.started_ms)),
             shared_names: SharedName::find(
                 state
@@ -170,14 +170,14 @@ fn manager_facts(
     let (me, own_survey) = (ctx.me().node, survey::own_survey(&ctx.peers));
     let answered = last_answers.iter().map(|(peer, answer)| (peer.node, answer)).chain([(me, &own_survey)]);
     let with_problem = |problem| {
-        let has_it =
+        let has_problem =
             |(_, answer): &(NodeId, &SurveyResponse)| survey::storage_problem(answer) == Some(problem);
-        answered.clone().filter(has_it).map(|(node, _)| node).collect()
+        answered.clone().filter(has_problem).map(|(node, _)| node).collect()
     };
     let (hanging, outdated) = (with_problem(Presence::DiskHangs), with_problem(Presence::Outdated));
     if is_leaderless {
-        // There is no leader to report on the managers, so this manager has asked them itself. With a quorum, a response
-        // may have come over the session of the manager's host, which says nothing about its port.
+        // There is no leader to report on the managers, so this manager has asked them itself. With a quorum, these
+        // responses do not count: one may have come over the node's session while its manager port is unreachable.
         answering.extend(&answers.answered);
     }
     let voters =

@@ -19,9 +19,9 @@ use tonic::{Code, Status};
 /// Time for a node to respond, if the request does not say.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(2);
 /// The longest deadline that a request can set.
-const LONGEST_DEADLINE: Duration = Duration::from_secs(60);
+const MAX_DEADLINE: Duration = Duration::from_secs(60);
 /// Time for the request to reach the node, and for the response to come back. Added to the node's own time.
-const TRANSFER: Duration = Duration::from_millis(400);
+const TRANSFER_TIME: Duration = Duration::from_millis(400);
 
 /// Handles requests to this manager's own host.
 pub type AnswerQuestion = Arc<dyn Fn(v1::Question) -> BoxFuture<'static, v1::Answer> + Send + Sync>;
@@ -36,8 +36,8 @@ impl OwnHost {
     }
 
     async fn ask(&self, question: v1::Question) -> Option<v1::Answer> {
-        let answer = self.0.read().clone()?;
-        Some(answer(question).await)
+        let handler = self.0.read().clone()?;
+        Some(handler(question).await)
     }
 }
 
@@ -71,14 +71,14 @@ impl From<AskFailed> for Status {
 }
 
 /// How a request reaches a node.
-enum Way {
-    Direct(DirectWay),
+enum Route {
+    Direct(DirectRoute),
     /// Through the manager that runs on the node, or holds its session.
     Manager(ManagerPeer),
 }
 
 /// How this manager reaches a node without another manager.
-enum DirectWay {
+enum DirectRoute {
     OwnHost,
     Session(Arc<Outbox>),
 }
@@ -89,7 +89,7 @@ pub async fn ask(
     node: NodeId,
     question: v1::Question,
 ) -> Result<answer::Kind, AskFailed> {
-    let (host, way) = ctx.replica.read(|state| {
+    let (host, route) = ctx.replica.read(|state| {
         let Some(record) = state.node(&node) else {
             return Err(AskFailed::NotConnected { host: node.to_string() });
         };
@@ -97,14 +97,14 @@ pub async fn ask(
         if record.features < QUESTIONS_LEVEL && node != ctx.me().node {
             return Err(AskFailed::TooOld { host, version: record.version.clone() });
         }
-        match way_to(ctx, state, record) {
-            Some(way) => Ok((host, way)),
+        match route_to(ctx, state, record) {
+            Some(route) => Ok((host, route)),
             None => Err(AskFailed::NotConnected { host }),
         }
     })?;
-    match way {
-        Way::Manager(peer) => ask_through(ctx, &peer, node, host, question).await,
-        Way::Direct(way) => ask_directly(ctx, way, host, question).await,
+    match route {
+        Route::Manager(peer) => ask_through(ctx, &peer, node, host, question).await,
+        Route::Direct(route) => ask_directly(ctx, route, host, question).await,
     }
 }
 
@@ -117,44 +117,44 @@ pub async fn ask_for_manager(
 ) -> Result<answer::Kind, AskFailed> {
     let host = ctx.replica.read(|state| state.node(&node).map(|record| record.hostname.clone()));
     let host = host.unwrap_or_else(|| node.to_string());
-    match direct_way(ctx, node) {
-        Some(way) => ask_directly(ctx, way, host, question).await,
+    match direct_route(ctx, node) {
+        Some(route) => ask_directly(ctx, route, host, question).await,
         None => Err(AskFailed::NotConnected { host }),
     }
 }
 
-fn direct_way(ctx: &ManagerContext, node: NodeId) -> Option<DirectWay> {
+fn direct_route(ctx: &ManagerContext, node: NodeId) -> Option<DirectRoute> {
     match node == ctx.me().node {
-        true => Some(DirectWay::OwnHost),
-        false => ctx.replica.sessions().session_of(node).map(DirectWay::Session),
+        true => Some(DirectRoute::OwnHost),
+        false => ctx.replica.sessions().session_of(node).map(DirectRoute::Session),
     }
 }
 
-fn way_to(ctx: &ManagerContext, state: &State, node: &Node) -> Option<Way> {
-    direct_way(ctx, node.id).map(Way::Direct).or_else(|| {
+fn route_to(ctx: &ManagerContext, state: &State, node: &Node) -> Option<Route> {
+    direct_route(ctx, node.id).map(Route::Direct).or_else(|| {
         let managers = state.managers();
         let manager =
             |id: NodeId| managers.iter().find(|peer| peer.node == id && id != ctx.me().node).cloned();
         // A manager responds for its own host, even if its worker has no session now.
         let holder = || manager(state.session(&node.id)?.manager);
-        manager(node.id).or_else(holder).map(Way::Manager)
+        manager(node.id).or_else(holder).map(Route::Manager)
     })
 }
 
 async fn ask_directly(
     ctx: &ManagerContext,
-    way: DirectWay,
+    route: DirectRoute,
     host: String,
     question: v1::Question,
 ) -> Result<answer::Kind, AskFailed> {
-    let within = deadline(&question) + TRANSFER;
-    let asked = async {
-        match way {
-            DirectWay::Session(session) => session.ask(question).await,
-            DirectWay::OwnHost => Ok(ctx.own_host.ask(question).await),
+    let within = deadline(&question) + TRANSFER_TIME;
+    let call = async {
+        match route {
+            DirectRoute::Session(session) => session.ask(question).await,
+            DirectRoute::OwnHost => Ok(ctx.own_host.ask(question).await),
         }
     };
-    match timeout(within, asked).await {
+    match timeout(within, call).await {
         Err(_) => Err(AskFailed::Silent { host, within }),
         Ok(Err(NotSent::Busy)) => Err(AskFailed::Busy { host }),
         Ok(Err(NotSent::Closed) | Ok(None)) => Err(AskFailed::NotConnected { host }),
@@ -169,7 +169,7 @@ async fn ask_through(
     host: String,
     question: v1::Question,
 ) -> Result<answer::Kind, AskFailed> {
-    let within = deadline(&question) + TRANSFER * 2;
+    let within = deadline(&question) + TRANSFER_TIME * 2;
     let request = v1::PassQuestionRequest { node: node.to_string(), question: Some(question) };
     let call = async {
         // The Recovery service has the calls that work without a quorum, also this one.
@@ -206,6 +206,6 @@ async fn ask_through(
 fn deadline(question: &v1::Question) -> Duration {
     match question.deadline_ms {
         0 => DEFAULT_DEADLINE,
-        ms => Duration::from_millis(ms).min(LONGEST_DEADLINE),
+        ms => Duration::from_millis(ms).min(MAX_DEADLINE),
     }
 }

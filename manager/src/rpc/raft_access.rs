@@ -62,8 +62,9 @@ impl RaftAccess {
         // All Raft methods have the same permissions, so only `Append` is checked.
         let authorised = self.replica.read(|state| authorise(caller.clone(), Method::Append, (), state));
         match authorised {
-            Err(denied) if !self.may_records_be_old(caller, &denied) => Err(denied),
-            Ok(_) | Err(_) => Ok(()),
+            Ok(_) => Ok(()),
+            Err(denied) if self.may_records_be_old(caller, &denied) => Ok(()),
+            Err(denied) => Err(denied),
         }
     }
 
@@ -82,8 +83,8 @@ impl RaftAccess {
             )
     }
 
-    /// Checks the sender of Raft messages, repeatedly while its stream lasts, and that its certificate belongs to the
-    /// Raft ID it sends for. An unknown ID is accepted from any manager, because this manager may be just joining.
+    /// Returns the check that Raft repeats while a stream lasts: the sender must be a manager, and its certificate must
+    /// belong to the Raft ID it sends for. An unknown ID is accepted from any manager, because this manager may be just joining.
     pub fn check_sender(&self) -> SenderCheck {
         let access = self.clone();
         Arc::new(move |extensions: &Extensions, id: u64, member: Option<&Member>| {

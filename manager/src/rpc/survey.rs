@@ -68,7 +68,8 @@ impl Recovery for RecoveryService {
         let answer = match questions::ask_for_manager(&self.ctx, node, required("question", question)?).await
         {
             Err(AskFailed::Refused(status)) => Err(status),
-            asked => Ok(asked?),
+            Err(failed) => return Err(failed.into()),
+            Ok(answer) => Ok(answer),
         };
         Ok(Response::new(v1::PassQuestionResponse { answer: Some(v1::Answer::new(0, answer)) }))
     }

@@ -13,20 +13,22 @@ const UNPLACED_MS: u64 = 1_000;
 const MANY_FAILURES: u32 = 3;
 
 pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
-    let troubles = |service| match [failing(state, service, now_ms), unplaced(state, service, now_ms)] {
-        [None, None] => [paused(service), None],
-        found => found,
-    };
-    let facts = state.services().flat_map(|service| {
-        let troubles = troubles(service).into_iter().flatten();
-        troubles.map(|trouble| ServiceFacts {
+    let mut facts = Vec::new();
+    for service in state.services() {
+        let mut problems: Vec<ServiceTrouble> =
+            failing(state, service, now_ms).into_iter().chain(unplaced(state, service, now_ms)).collect();
+        // A paused rollout is reported only if the service has no other problem.
+        if problems.is_empty() {
+            problems.extend(paused(service));
+        }
+        facts.extend(problems.into_iter().map(|problem| ServiceFacts {
             name: service.spec.name.to_string(),
             wanted: count_wanted(state, service, now_ms),
             running: count_running(state, service, now_ms),
-            trouble,
-        })
-    });
-    facts.collect()
+            trouble: problem,
+        }));
+    }
+    facts
 }
 
 fn paused(service: &Service) -> Option<ServiceTrouble> {
@@ -45,9 +47,10 @@ pub fn details_of_failure(state: &State, service: &Service, now_ms: u64) -> Stri
     let Some(Task { status, .. }) = failing_task(state, service, now_ms) else {
         return paused.map_or("", |update| update.split_details().1).to_owned();
     };
-    let hidden = Some(status.failure_message())
+    // The finding has the failure message without details. The full message is added only if it differs.
+    let full_message = Some(status.failure_message())
         .filter(|message| *message != status.without_details().failure_message());
-    let details = hidden.into_iter().chain([status.output.as_str()]).filter(|text| !text.is_empty());
+    let details = full_message.into_iter().chain([status.output.as_str()]).filter(|text| !text.is_empty());
     details.collect::<Vec<_>>().join(": ")
 }
 
@@ -88,7 +91,7 @@ fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTroub
     })
 }
 
-/// The failures of a task. Those of the task that it has replaced count once it has failed too.
+/// The failures of a task. `earlier`: the failures of the task that it replaced, which count only once this task has failed too.
 fn failures(status: &TaskStatus, earlier: u32) -> u32 {
     if status.failures == 0 { 0 } else { status.failures.saturating_add(earlier) }
 }

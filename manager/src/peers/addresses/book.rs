@@ -41,7 +41,7 @@ struct Unanswered {
 #[derive(Debug, Clone, Copy)]
 struct Announced {
     address: AdvertisedAddress,
-    /// How many connections in a row another address has responded first.
+    /// The number of consecutive connections on which another address responded first.
     others_first: u32,
 }
 
@@ -108,10 +108,10 @@ impl AddressBook {
 
     /// Whether a manager runs but does not respond at its addresses.
     pub fn has_wrong_address(&self, node: NodeId, now: Instant) -> bool {
-        let long_ago = |at: Instant, time| now.saturating_duration_since(at) >= time;
+        let age = |at: Instant| now.saturating_duration_since(at);
         self.unanswered.get(&node).is_some_and(|unanswered| {
-            long_ago(unanswered.since, WRONG_ADDRESS_AFTER)
-                && unanswered.called.is_some_and(|at| !long_ago(at, CALL_VALID_FOR))
+            age(unanswered.since) >= WRONG_ADDRESS_AFTER
+                && unanswered.called.is_some_and(|at| age(at) < CALL_VALID_FOR)
         })
     }
 

@@ -28,10 +28,11 @@ pub async fn last_known_address(
     managers: &[String],
     listed: &BTreeSet<NodeId>,
 ) -> Option<AdvertisedAddress> {
-    let mut asked: FuturesUnordered<_> = managers.iter().map(|addr| ask(dialler, addr, listed)).collect();
-    let (mut deadline, mut latest) = (Instant::now() + ANSWER_DEADLINE, None::<AdvertisedAddress>);
-    while let Ok(Some(answer)) = timeout_at(deadline, asked.next()).await {
-        let Some(address) = answer else { continue };
+    let mut calls: FuturesUnordered<_> = managers.iter().map(|addr| ask(dialler, addr, listed)).collect();
+    let mut deadline = Instant::now() + ANSWER_DEADLINE;
+    let mut latest: Option<AdvertisedAddress> = None;
+    while let Ok(Some(response)) = timeout_at(deadline, calls.next()).await {
+        let Some(address) = response else { continue };
         deadline = deadline.min(Instant::now() + GRACE);
         if latest.is_none_or(|latest| address.moves >= latest.moves) {
             latest = Some(address);
@@ -41,17 +42,17 @@ pub async fn last_known_address(
 }
 
 async fn ask(dialler: &Dialler, addr: &str, listed: &BTreeSet<NodeId>) -> Option<AdvertisedAddress> {
-    let mut survey = survey(dialler.to_manager(addr).await.ok()?).await?;
+    let mut survey = send_survey(dialler.to_manager(addr).await.ok()?).await?;
     if !listed.is_empty() {
         // So far the manager that responded has only claimed an ID. It is asked again, over a connection that checks
         // its certificate.
         let node = survey.node.parse().ok().filter(|node| listed.contains(node))?;
-        survey = self::survey(dialler.to_node(addr.parse::<Address>().ok()?, node).await.ok()?).await?;
+        survey = send_survey(dialler.to_node(addr.parse::<Address>().ok()?, node).await.ok()?).await?;
     }
     let caller = survey.caller?;
     Some(AdvertisedAddress { addr: caller.addr.parse().ok()?, moves: caller.moves })
 }
 
-async fn survey(channel: Channel) -> Option<v1::SurveyResponse> {
+async fn send_survey(channel: Channel) -> Option<v1::SurveyResponse> {
     Some(RecoveryClient::new(channel).survey(v1::SurveyRequest::default()).await.ok()?.into_inner())
 }

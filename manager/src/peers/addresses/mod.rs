@@ -42,7 +42,7 @@ pub struct Addresses {
     /// Set, with the reason, once another process with this manager's identity is the valid one.
     duplicate: watch::Sender<Option<String>>,
     /// Wakes `greet_others`, because an address is new.
-    news: Notify,
+    changed: Notify,
 }
 
 impl Addresses {
@@ -52,7 +52,7 @@ impl Addresses {
             seeds: Mutex::default(),
             run_id: u64::from_be_bytes(random::bytes()),
             duplicate: watch::Sender::new(None),
-            news: Notify::new(),
+            changed: Notify::new(),
         }
     }
 
@@ -63,13 +63,13 @@ impl Addresses {
     /// Changes this manager's address and tells the others.
     pub fn set_own(&self, addr: SocketAddr, moves: u64) {
         self.own.send_replace(AdvertisedAddress { addr, moves });
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     /// Sets the addresses that the operator gave, and greets the managers there at once.
     pub fn set_seeds(&self, seeds: Vec<String>) {
         *self.seeds.lock() = seeds;
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     pub fn seeds(&self) -> Vec<String> {
@@ -117,7 +117,7 @@ fn to_proto(node: NodeId, address: AdvertisedAddress) -> ManagerAddress {
 
 /// Stores the address that a manager announced itself. The caller must have received it over a connection that was
 /// checked for that manager's certificate.
-fn note_own_address(peers: &Peers, node: NodeId, address: Option<ManagerAddress>) {
+fn note_announced_address(peers: &Peers, node: NodeId, address: Option<ManagerAddress>) {
     let address = address.and_then(|address| {
         Some(AdvertisedAddress { addr: address.addr.parse().ok()?, moves: address.moves })
     });
@@ -130,14 +130,14 @@ fn note_own_address(peers: &Peers, node: NodeId, address: Option<ManagerAddress>
 /// Stores addresses that a manager reported about others. They are only additional addresses to try. True:
 /// something is new.
 fn note_hints(peers: &Peers, hints: impl IntoIterator<Item = ManagerAddress>) -> bool {
-    let mut news = false;
-    for one in hints.into_iter().take(MAX_HINTS) {
+    let mut has_new_hint = false;
+    for hint in hints.into_iter().take(MAX_HINTS) {
         // Entries that cannot be parsed are skipped; the rest is still useful.
-        let (Ok(node), Ok(addr)) = (one.node.parse(), one.addr.parse()) else { continue };
-        let address = AdvertisedAddress { addr, moves: one.moves };
-        news |= is_other_manager(peers, node) && peers.links.book().add_hint(node, address);
+        let (Ok(node), Ok(addr)) = (hint.node.parse(), hint.addr.parse()) else { continue };
+        let address = AdvertisedAddress { addr, moves: hint.moves };
+        has_new_hint |= is_other_manager(peers, node) && peers.links.book().add_hint(node, address);
     }
-    news
+    has_new_hint
 }
 
 /// Whether the node is a manager on record, and not this one.

@@ -29,42 +29,42 @@ const COPY_DEADLINE: Duration = Duration::from_millis(1_500);
 /// The other manager belongs to an earlier epoch or another branch, cannot be reached at its address, or runs on a copy
 /// of another manager's files.
 pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -> Result<Greeting, Status> {
-    let own = received.own.unwrap_or_default();
-    let addr: SocketAddr = parse("own.addr", &own.addr, "an address such as 192.0.2.1:2377")?;
+    let announced = received.own.unwrap_or_default();
+    let addr: SocketAddr = parse("own.addr", &announced.addr, "an address such as 192.0.2.1:2377")?;
     let lineage = swarm_proto::lineage(received.epoch, &received.past);
     if !is_other_manager(peers, node) {
         // The sender is unknown here, so its own address is not stored.
         note_hints(peers, received.others);
         return Ok(greeting(peers));
     }
-    let here = epochs::lineage(peers);
-    if here.relation_to(&lineage) != LineageRelation::Same {
+    let own_lineage = epochs::lineage(peers);
+    if own_lineage.relation_to(&lineage) != LineageRelation::Same {
         epochs::note_epoch(peers, &lineage, (Some(node), &addr.to_string()));
         epochs::confirm_epoch(peers, node, addr).await;
     }
-    if let Some(reason) = here.refusal(&lineage) {
+    if let Some(reason) = own_lineage.refusal(&lineage) {
         return Err(Status::failed_precondition(format!("the address announcement was ignored: {reason}")));
     }
-    let address = AdvertisedAddress { addr, moves: own.moves };
+    let address = AdvertisedAddress { addr, moves: announced.moves };
     let is_new = peers.links.book().would_change(node, address);
     if !is_new && peers.links.book().advertised(node).is_some_and(|known| known != address) {
         // This address is older than the known one. The manager may have been suspended, or another process
         // has its identity now.
-        refuse_copy(peers, node, (address, received.life)).await?;
+        refuse_copy(peers, node, address, received.life).await?;
     }
     if is_new {
         tokio::try_join!(
-            refuse_copy(peers, node, (address, received.life)),
+            refuse_copy(peers, node, address, received.life),
             check_reachable(peers, node, addr)
         )?;
         if peers.links.book().set(node, address) {
             tracing::info!(%node, %addr, "a manager announced its address");
             peers.links.forget(node);
-            peers.addresses.news.notify_one();
+            peers.addresses.changed.notify_one();
         }
     }
     if note_hints(peers, received.others) {
-        peers.addresses.news.notify_one();
+        peers.addresses.changed.notify_one();
     }
     Ok(greeting(peers))
 }
@@ -76,9 +76,9 @@ async fn check_reachable(peers: &Peers, node: NodeId, addr: SocketAddr) -> Resul
         Ok(Err(reason)) => reason,
         Err(_) => format!("no response within {} s", DIAL_DEADLINE.as_secs()),
     };
-    let here = peers.addresses.own().addr;
+    let own_addr = peers.addresses.own().addr;
     Err(Status::failed_precondition(format!(
-        "cannot reach {addr} from {here}: {reason}; check `--advertise-addr`"
+        "cannot reach {addr} from {own_addr}: {reason}; check `--advertise-addr`"
     )))
 }
 
@@ -87,18 +87,21 @@ async fn check_reachable(peers: &Peers, node: NodeId, addr: SocketAddr) -> Resul
 async fn refuse_copy(
     peers: &Peers,
     node: NodeId,
-    (address, run_id): (AdvertisedAddress, u64),
+    address: AdvertisedAddress,
+    run_id: u64,
 ) -> Result<(), Status> {
     let recorded = peers.replica.read(|state| state.node(&node)?.manager.as_ref().map(|m| m.addr));
-    let before = peers.links.book().advertised(node).map(|known| known.addr).or(recorded);
-    let Some(before) = before.filter(|before| *before != address.addr) else { return Ok(()) };
-    let there = async {
-        let channel = peers.links.dial(before, node).await.ok()?;
+    let previous_addr = peers.links.book().advertised(node).map(|known| known.addr).or(recorded);
+    let Some(previous_addr) = previous_addr.filter(|previous_addr| *previous_addr != address.addr) else {
+        return Ok(());
+    };
+    let call = async {
+        let channel = peers.links.dial(previous_addr, node).await.ok()?;
         MembershipClient::new(channel).greet(greeting(peers)).await.ok()
     };
-    match timeout(COPY_DEADLINE, there).await.ok().flatten() {
-        Some(answer) if answer.get_ref().life != run_id => Err(Status::already_exists(format!(
-            "another swarmd with the identity of node {node} responds at {before}, so this one runs on a copy of its files; stop \
+    match timeout(COPY_DEADLINE, call).await.ok().flatten() {
+        Some(response) if response.get_ref().life != run_id => Err(Status::already_exists(format!(
+            "another swarmd with the identity of node {node} responds at {previous_addr}, so this one runs on a copy of its files; stop \
              one of them, and run `swarmctl leave --force` on the copy before it joins as a new node"
         ))),
         _ => Ok(()),

@@ -1,7 +1,7 @@
 //! Sends greetings to the other managers: at the start, when an address or the leader has changed, and every 30
 //! seconds.
 
-use super::{AdvertisedAddress, greeting, note_hints, note_own_address, raft_addresses, to_proto};
+use super::{AdvertisedAddress, greeting, note_announced_address, note_hints, raft_addresses, to_proto};
 use crate::peers::{Peers, epochs, survey};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub async fn greet_others(peers: Arc<Peers>, stop: CancellationToken) {
             let pause = if results.accepted_by_all() && are_recorded { PAUSE } else { RETRY_PAUSE };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = peers.addresses.news.notified() => {}
+                () = peers.addresses.changed.notified() => {}
                 Ok(()) = roles.changed() => {}
                 // A new leader has to record the addresses that managers have announced to it.
                 Ok(()) = async { status.wait_for(|now| now.leader != known_leader).await.map(drop) } => {}
@@ -86,16 +86,16 @@ async fn greet_all(peers: &Peers) -> GreetingResults {
     let others = managers.into_iter().filter(|peer| peer.node != peers.own_id());
     let recorded = others.map(|peer| async move {
         let channel = peers.links.connect(peer.node, peer.addr).await.map_err(Status::unavailable)?;
-        greet(peers, &peer.addr.to_string(), (Some(peer.node), channel)).await
+        greet(peers, &peer.addr.to_string(), Some(peer.node), channel).await
     });
     let seeded = seeds.into_iter().map(|addr| async move { greet_at(peers, &addr).await });
-    let (recorded, _) = tokio::join!(
-        futures::future::join_all(recorded.map(|one| timeout(DEADLINE, one))),
-        futures::future::join_all(seeded.map(|one| timeout(DEADLINE, one))),
+    let (results, _) = tokio::join!(
+        futures::future::join_all(recorded.map(|call| timeout(DEADLINE, call))),
+        futures::future::join_all(seeded.map(|call| timeout(DEADLINE, call))),
     );
     GreetingResults {
-        others: recorded.len(),
-        accepted: recorded.iter().filter(|one| matches!(one, Ok(Ok(())))).count(),
+        others: results.len(),
+        accepted: results.iter().filter(|result| matches!(result, Ok(Ok(())))).count(),
     }
 }
 
@@ -105,7 +105,7 @@ async fn greet_at(peers: &Peers, addr: &str) -> Result<(), Status> {
     if *addr == peers.addresses.own().addr.to_string() {
         return Ok(());
     }
-    greet(peers, addr, (None, dial(peers, addr).await?)).await
+    greet(peers, addr, None, dial(peers, addr).await?).await
 }
 
 async fn dial(peers: &Peers, addr: &str) -> Result<Channel, Status> {
@@ -114,22 +114,22 @@ async fn dial(peers: &Peers, addr: &str) -> Result<Channel, Status> {
 
 /// Sends one greeting and stores the addresses in the response. `node`: the node whose certificate the channel was
 /// checked for. `None` if the channel was not checked for a certain node.
-async fn greet(peers: &Peers, addr: &str, (node, channel): (Option<NodeId>, Channel)) -> Result<(), Status> {
+async fn greet(peers: &Peers, addr: &str, node: Option<NodeId>, channel: Channel) -> Result<(), Status> {
     // This survey is answered even if this manager is in an earlier epoch. From the response this manager learns that
     // the cluster has continued without it.
     let request = survey::survey_request(peers);
     let survey = RecoveryClient::new(channel.clone()).survey(request).await?.into_inner();
     let reported = survey::lineage_of(&survey);
     if reported.epoch != epochs::lineage(peers).epoch {
-        note_other_epoch(peers, &reported, (survey.node.parse().ok(), addr)).await;
+        note_other_epoch(peers, &reported, survey.node.parse().ok(), addr).await;
         return Err(Status::failed_precondition("it is in another epoch of the cluster"));
     }
-    let answer = match MembershipClient::new(channel).greet(greeting(peers)).await {
-        Ok(answer) => answer.into_inner(),
+    let response = match MembershipClient::new(channel).greet(greeting(peers)).await {
+        Ok(response) => response.into_inner(),
         Err(status) => {
             match status.code() {
                 Code::AlreadyExists => {
-                    drop(peers.addresses.duplicate.send_replace(Some(status.message().to_owned())))
+                    peers.addresses.duplicate.send_replace(Some(status.message().to_owned()));
                 }
                 // The other manager's release has no greetings. It reads addresses from the record.
                 Code::Unimplemented => return Ok(()),
@@ -143,20 +143,21 @@ async fn greet(peers: &Peers, addr: &str, (node, channel): (Option<NodeId>, Chan
             return Err(status);
         }
     };
-    let claimed = match node {
+    // The responder's own address is only a hint, unless the channel was checked for its certificate.
+    let unverified = match node {
         Some(node) => {
-            note_own_address(peers, node, answer.own);
+            note_announced_address(peers, node, response.own);
             None
         }
-        None => answer.own,
+        None => response.own,
     };
     // New addresses are tried with the next connection.
-    note_hints(peers, claimed.into_iter().chain(answer.others));
+    note_hints(peers, unverified.into_iter().chain(response.others));
     Ok(())
 }
 
 /// Notes that the manager at this address is in another epoch. `node`: the node that it claims to be.
-async fn note_other_epoch(peers: &Peers, reported: &Lineage, (node, addr): (Option<NodeId>, &str)) {
+async fn note_other_epoch(peers: &Peers, reported: &Lineage, node: Option<NodeId>, addr: &str) {
     epochs::note_epoch(peers, reported, (node, addr));
     if let (Some(node), Ok(addr)) = (node, addr.parse()) {
         epochs::confirm_epoch(peers, node, addr).await;
@@ -173,8 +174,8 @@ pub async fn check_future_address(
     address: AdvertisedAddress,
 ) -> Result<(), Status> {
     let greeting = v1::Greeting { own: Some(to_proto(peers.own_id(), address)), ..greeting(peers) };
-    let asked = async { MembershipClient::new(dial(peers, addr).await?).greet(greeting).await };
-    match timeout(DEADLINE, asked).await {
+    let call = async { MembershipClient::new(dial(peers, addr).await?).greet(greeting).await };
+    match timeout(DEADLINE, call).await {
         Ok(Err(status)) if status.code() != Code::Unimplemented => Err(status),
         Ok(_) => Ok(()),
         Err(_) => Err(timed_out(addr)),
@@ -191,7 +192,7 @@ fn timed_out(addr: &str) -> Status {
 /// Nobody responds at this address, or no manager of this cluster does.
 pub async fn identify_manager(dialler: &Dialler, epoch: Epoch, addr: &str) -> Result<FoundManager, Status> {
     let request = v1::SurveyRequest { epoch: epoch.as_u64(), ..v1::SurveyRequest::default() };
-    let asked = async {
+    let call = async {
         let channel = dialler.to_manager(addr).await.map_err(|e| e.to_status())?;
         let survey = RecoveryClient::new(channel).survey(request).await?.into_inner();
         let node = swarm_proto::optional("node", &survey.node, "an id: 25 characters of 0-9a-z")?;
@@ -199,5 +200,5 @@ pub async fn identify_manager(dialler: &Dialler, epoch: Epoch, addr: &str) -> Re
         let declined_epochs = survey.stayed.into_iter().map(Epoch::from_u64).collect();
         Ok(FoundManager { node, host: survey.hostname, lineage, declined_epochs })
     };
-    timeout(DEADLINE, asked).await.map_err(|_| timed_out(addr))?
+    timeout(DEADLINE, call).await.map_err(|_| timed_out(addr))?
 }

@@ -2,7 +2,7 @@
 //! with it.
 
 use super::other_epochs::EpochAnswer;
-use crate::replica::member_file::write_whole;
+use crate::replica::member_file::write_atomically;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
@@ -52,7 +52,7 @@ impl SavedEpochs {
 
     pub fn store(&self, dir: &Path) -> io::Result<()> {
         let bytes = encode("the epoch file", self).map_err(io::Error::other)?;
-        write_whole(dir, FILE_NAME, &bytes)
+        write_atomically(dir, FILE_NAME, &bytes)
     }
 
     pub fn follow(&mut self, later: Lineage, follow_source: FollowSource) {
@@ -68,8 +68,8 @@ impl SavedEpochs {
             Some(FollowSource::Manager(node)) => match current_answer(node) {
                 EpochAnswer::NotAManager => true,
                 EpochAnswer::NoAnswer => false,
-                EpochAnswer::Epoch(now) => {
-                    !matches!(follows.relation_to(&now), LineageRelation::Same | LineageRelation::Later)
+                EpochAnswer::Epoch(reported) => {
+                    !matches!(follows.relation_to(&reported), LineageRelation::Same | LineageRelation::Later)
                 }
             },
             None => true,

@@ -20,15 +20,15 @@ pub async fn watch_former_managers(peers: Arc<Peers>, former: Vec<SocketAddr>, s
         loop {
             tokio::time::sleep(ROUND_PAUSE).await;
             let epoch = lineage(&peers).epoch;
-            let asked = former.iter().map(|addr| {
+            let calls = former.iter().map(|addr| {
                 let dialler = &dialler;
                 async move { (addr, identify_manager(dialler, epoch, &addr.to_string()).await) }
             });
-            for (addr, answer) in futures::future::join_all(asked).await {
-                if let Ok(found) = answer {
-                    let who = (found.node, &*addr.to_string());
-                    note_epoch(&peers, &found.lineage, who);
-                    note_past_epoch(&peers, &found.lineage, &found.declined_epochs, who);
+            for (addr, response) in futures::future::join_all(calls).await {
+                if let Ok(found) = response {
+                    let reporter = (found.node, &*addr.to_string());
+                    note_epoch(&peers, &found.lineage, reporter);
+                    note_past_epoch(&peers, &found.lineage, &found.declined_epochs, reporter);
                 }
             }
         }

@@ -35,10 +35,11 @@ pub fn lineage(peers: &Peers) -> Lineage {
     peers.replica.read(|state| state.cluster().map(Cluster::lineage)).unwrap_or_default()
 }
 
-/// Notes an epoch that a node reports without proof. It can only cause a warning.
-pub fn note_epoch(peers: &Peers, reported: &Lineage, who: (Option<NodeId>, &str)) {
-    if let Some(who) = display_name(peers, who) {
-        peers.other_epochs.note_unconfirmed(&lineage(peers), reported.clone(), &who);
+/// Notes an epoch that a node reports without proof. It can only cause a warning. `reporter`: the node's ID, if
+/// known, and its address.
+pub fn note_epoch(peers: &Peers, reported: &Lineage, reporter: (Option<NodeId>, &str)) {
+    if let Some(name) = display_name(peers, reporter) {
+        peers.other_epochs.note_unconfirmed(&lineage(peers), reported.clone(), &name);
     }
 }
 
@@ -48,32 +49,32 @@ pub fn note_past_epoch(
     peers: &Peers,
     reported: &Lineage,
     declined_epochs: &[Epoch],
-    who: (Option<NodeId>, &str),
+    reporter: (Option<NodeId>, &str),
 ) {
-    if let Some(who) = display_name(peers, who) {
-        peers.other_epochs.note_past(&lineage(peers), reported.clone(), declined_epochs, &who);
+    if let Some(name) = display_name(peers, reporter) {
+        peers.other_epochs.note_past(&lineage(peers), reported.clone(), declined_epochs, &name);
     }
 }
 
 /// Notes an epoch that a manager on record reported with its own certificate. Such a report is believed.
 fn note_confirmed_epoch(peers: &Peers, reported: &Lineage, node: NodeId, addr: SocketAddr) {
     if is_manager(peers, node)
-        && let Some(who) = display_name(peers, (Some(node), &addr.to_string()))
+        && let Some(name) = display_name(peers, (Some(node), &addr.to_string()))
     {
-        peers.other_epochs.note_confirmed(&lineage(peers), reported.clone(), node, &who);
+        peers.other_epochs.note_confirmed(&lineage(peers), reported.clone(), node, &name);
     }
 }
 
-/// Asks a manager on record for its epoch, because it is said to be in another one. `addr`: where it is said to respond.
+/// Asks a manager on record for its epoch, to verify an unconfirmed report of another epoch. `addr`: the reported address.
 pub async fn confirm_epoch(peers: &Peers, node: NodeId, addr: SocketAddr) {
     if !is_manager(peers, node) {
         return;
     }
-    let asked = async {
+    let call = async {
         let channel = peers.links.dial(addr, node).await.ok()?;
         Some(RecoveryClient::new(channel).survey(survey_request(peers)).await.ok()?.into_inner())
     };
-    if let Ok(Some(survey)) = timeout(ANSWER_DEADLINE, asked).await {
+    if let Ok(Some(survey)) = timeout(ANSWER_DEADLINE, call).await {
         note_confirmed_epoch(peers, &lineage_of(&survey), node, addr);
     }
 }
@@ -102,12 +103,8 @@ pub async fn wait_for_later_epoch(peers: Arc<Peers>) -> Lineage {
         {
             return later;
         }
-        tokio::time::sleep(if peers.other_epochs.has_quorum() {
-            ROUND_PAUSE
-        } else {
-            ROUND_PAUSE_WITHOUT_QUORUM
-        })
-        .await;
+        let pause = if peers.other_epochs.has_quorum() { ROUND_PAUSE } else { ROUND_PAUSE_WITHOUT_QUORUM };
+        tokio::time::sleep(pause).await;
     }
 }
 

@@ -49,7 +49,7 @@ struct Inner {
     later: Option<LaterEpoch>,
     quorum: QuorumHistory,
     /// Whether the other managers have been asked since this manager started.
-    asked_before: bool,
+    has_surveyed: bool,
 }
 
 /// A later epoch that a manager on record confirmed itself.
@@ -82,11 +82,11 @@ enum EpochChoice {
     Decline,
 }
 
-/// `asked_before`: since its start, this manager has already asked the other managers for their epochs. Managers that
+/// `has_surveyed`: since its start, this manager has already asked the other managers for their epochs. Managers that
 /// restart together have a quorum within a second, but must first learn whether the cluster continued without them.
-fn choose_epoch(asked_before: bool, quorum_for: Option<Duration>) -> EpochChoice {
+fn choose_epoch(has_surveyed: bool, quorum_for: Option<Duration>) -> EpochChoice {
     match quorum_for {
-        Some(quorum_for) if asked_before && quorum_for >= QUORUM_STABLE_AFTER => EpochChoice::Decline,
+        Some(quorum_for) if has_surveyed && quorum_for >= QUORUM_STABLE_AFTER => EpochChoice::Decline,
         _ => EpochChoice::Follow,
     }
 }
@@ -100,7 +100,7 @@ impl OtherEpochs {
             reports: Vec::new(),
             later: None,
             quorum: QuorumHistory::default(),
-            asked_before: false,
+            has_surveyed: false,
         };
         Self { dir, inner: Mutex::new(inner), continuing_alone: Mutex::default() }
     }
@@ -108,7 +108,7 @@ impl OtherEpochs {
     /// Notes that `manager` is said to be in epoch `reported`; this manager is in `own`. This only leads to a
     /// warning.
     pub fn note_unconfirmed(&self, own: &Lineage, reported: Lineage, manager: &str) {
-        if !matches!(own.relation_to(&reported), LineageRelation::Same | LineageRelation::Past) {
+        if matches!(own.relation_to(&reported), LineageRelation::Later | LineageRelation::OtherBranch) {
             self.inner.lock().add_report(own, reported, manager);
         }
     }
@@ -116,6 +116,7 @@ impl OtherEpochs {
     /// Notes an epoch that manager `node` confirmed itself. It may be followed.
     pub fn note_confirmed(&self, own: &Lineage, reported: Lineage, node: NodeId, manager: &str) {
         let mut inner = self.inner.lock();
+        // Earlier releases stored the epoch to follow without its source.
         if inner.saved.follow_source.is_none() && inner.saved.follows.as_ref() == Some(&reported) {
             inner.saved.follow_source = Some(FollowSource::Manager(node));
             inner.store(&self.dir);
@@ -143,7 +144,9 @@ impl OtherEpochs {
     pub fn add_declined_epochs(&self, epochs: impl IntoIterator<Item = Epoch>) {
         let mut inner = self.inner.lock();
         let before = inner.saved.declined_epochs.len();
-        epochs.into_iter().for_each(|epoch| inner.saved.decline(epoch));
+        for epoch in epochs {
+            inner.saved.decline(epoch);
+        }
         if inner.saved.declined_epochs.len() > before {
             inner.store(&self.dir);
         }
@@ -167,9 +170,9 @@ impl OtherEpochs {
         current_answer: &dyn Fn(NodeId) -> EpochAnswer,
     ) -> Option<Lineage> {
         let mut inner = self.inner.lock();
-        let asked_before = std::mem::replace(&mut inner.asked_before, true);
+        let has_surveyed = std::mem::replace(&mut inner.has_surveyed, true);
         let quorum_for = inner.quorum.held_for(Instant::now());
-        if quorum_for.is_some_and(|long| long >= QUORUM_STABLE_AFTER)
+        if quorum_for.is_some_and(|held| held >= QUORUM_STABLE_AFTER)
             && inner.saved.is_withdrawn(current_answer)
         {
             inner.stop_following(&self.dir);
@@ -183,12 +186,15 @@ impl OtherEpochs {
         let LaterEpoch { lineage: later, node, manager } = inner.later.as_ref()?;
         if own.relation_to(later) != LineageRelation::Later
             || inner.saved.declined_epochs.contains(&later.epoch)
-            || (asked_before && inner.quorum.is_in_doubt())
         {
             return None;
         }
+        // The managers may only be electing a leader, so the decision waits.
+        if has_surveyed && inner.quorum.is_in_doubt() {
+            return None;
+        }
         let (later, node, manager) = (later.clone(), *node, manager.clone());
-        match choose_epoch(asked_before, quorum_for) {
+        match choose_epoch(has_surveyed, quorum_for) {
             EpochChoice::Follow => {
                 inner.saved.follow(later.clone(), FollowSource::Manager(node));
                 inner.store(&self.dir);
@@ -294,7 +300,7 @@ fn abandoned_managers_warning(own: &Lineage, past: &[&EpochReport]) -> Option<St
     let there = past.first()?.lineage.epoch;
     let names: Vec<&str> = past.iter().map(|report| report.manager.as_str()).collect();
     let manager = match names.as_slice() {
-        [one] => format!("the manager {one}"),
+        [name] => format!("the manager {name}"),
         more => format!("the managers {}", more.join(" and ")),
     };
     Some(format!(

@@ -29,7 +29,7 @@ pub async fn collect_findings(peers: Arc<Peers>, reports: Arc<FindingReports>, s
         loop {
             let mut tasks = JoinSet::new();
             for manager in managers.keys().copied() {
-                tasks.spawn(follow(peers.clone(), reports.clone(), manager));
+                tasks.spawn(poll_manager(peers.clone(), reports.clone(), manager));
             }
             let before = managers.clone();
             while managers == before {
@@ -60,14 +60,14 @@ fn other_managers(peers: &Peers) -> BTreeMap<NodeId, ManagerPeer> {
 }
 
 /// Asks one manager for its findings again and again. `seen` is the version of its last response; 0 asks for everything.
-async fn follow(peers: Arc<Peers>, reports: Arc<FindingReports>, manager: NodeId) {
+async fn poll_manager(peers: Arc<Peers>, reports: Arc<FindingReports>, manager: NodeId) {
     let mut seen = 0;
     loop {
         match timeout(ANSWER_DEADLINE, ask(&peers, manager, seen)).await.ok().and_then(Result::ok) {
-            Some(answer) if answer.version == seen => {}
-            Some(answer) => {
-                seen = answer.version;
-                reports.set_forwarded(manager, by_node(&peers, answer.nodes));
+            Some(response) if response.version == seen => {}
+            Some(response) => {
+                seen = response.version;
+                reports.set_forwarded(manager, by_node(&peers, response.nodes));
             }
             None => {
                 seen = 0;
@@ -92,11 +92,11 @@ async fn ask(peers: &Peers, manager: NodeId, seen: u64) -> Result<v1::CollectFin
 
 /// Leaves out nodes that are not on record.
 fn by_node(peers: &Peers, reports: Vec<v1::Findings>) -> ByNode {
-    let of_one = |findings: v1::Findings| {
+    let accept = |findings: v1::Findings| {
         let findings = findings.readable();
         let id = findings.first()?.node.as_ref()?.id;
         let hostname = peers.replica.read(|state| state.node(&id).map(|node| node.hostname.clone()))?;
         Some((id, accept_report(&NodeRef { id, hostname }, findings)))
     };
-    reports.into_iter().filter_map(of_one).collect()
+    reports.into_iter().filter_map(accept).collect()
 }

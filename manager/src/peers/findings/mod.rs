@@ -17,20 +17,20 @@ use swarm_proto::v1;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Findings that one manager sends to another.
+/// Maximum number of findings that one manager sends to another.
 const MAX_FORWARDED: usize = 5_000;
 /// How long a manager waits for a change before it responds to another one. The caller's own timeout is longer.
 const CHANGE_WAIT: Duration = Duration::from_secs(20);
 /// How long findings are kept after the session that reported them, or the manager that forwarded them, was lost.
-const KEPT: Duration = Duration::from_secs(15);
+const ORPHAN_TTL: Duration = Duration::from_secs(15);
 /// How long the reason for rejecting a node is kept. A node that runs asks again at least once a minute.
-const REFUSAL_KEPT: Duration = Duration::from_secs(150);
+const REFUSAL_TTL: Duration = Duration::from_secs(150);
 
 type ByNode = BTreeMap<NodeId, Vec<Finding>>;
 
 pub struct FindingReports {
     reports: Mutex<Reports>,
-    /// Changes with the reports of this manager's own sessions. Begins with the time, so that another manager notices
+    /// Changes with the reports of this manager's own sessions. Starts at the wall-clock time, so that another manager notices
     /// a restart.
     own_version: watch::Sender<u64>,
     /// Changes with each new report, also a forwarded one.
@@ -115,16 +115,15 @@ impl FindingReports {
     /// All findings, by node. A node that has just moved to another manager is listed once.
     pub fn all(&self, now: Instant) -> BTreeMap<NodeId, Vec<Finding>> {
         let mut reports = self.reports.lock();
-        reports.orphaned.retain(|_, (since, _)| now.saturating_duration_since(*since) < KEPT);
-        let Reports { refused, own_sessions, .. } = &mut *reports;
-        refused.retain(|node, at| {
-            let has_ended = now.saturating_duration_since(*at) >= REFUSAL_KEPT;
-            if has_ended {
-                own_sessions.remove(node);
-                self.own_version.send_modify(|version| *version += 1);
-            }
-            !has_ended
-        });
+        reports.orphaned.retain(|_, (since, _)| now.saturating_duration_since(*since) < ORPHAN_TTL);
+        let is_expired = |at: Instant| now.saturating_duration_since(at) >= REFUSAL_TTL;
+        let expired: Vec<NodeId> =
+            reports.refused.iter().filter(|(_, at)| is_expired(**at)).map(|(node, _)| *node).collect();
+        for node in expired {
+            reports.refused.remove(&node);
+            reports.own_sessions.remove(&node);
+            self.own_version.send_modify(|version| *version += 1);
+        }
         let orphaned = reports.orphaned.iter().map(|(node, (_, findings))| (*node, findings.clone()));
         let mut all: ByNode = orphaned.collect();
         all.extend(reports.forwarded.values().flat_map(Clone::clone));
@@ -148,12 +147,13 @@ impl FindingReports {
         let version = *self.own_version.borrow();
         let reports = self.reports.lock();
         let mut left = MAX_FORWARDED;
-        let nodes = reports.own_sessions.values().map(|findings| {
+        let mut nodes = Vec::new();
+        for findings in reports.own_sessions.values() {
             let sent = findings.get(..findings.len().min(left)).unwrap_or_default();
             left -= sent.len();
-            v1::Findings::new(sent)
-        });
-        v1::CollectFindingsResponse { version, nodes: nodes.collect() }
+            nodes.push(v1::Findings::new(sent));
+        }
+        v1::CollectFindingsResponse { version, nodes }
     }
 }
 
@@ -193,10 +193,10 @@ mod tests {
         reports.set_forwarded(node(9), [(node(2), vec![finding(2, "b")])].into());
         reports.session_ended(node(1), now);
         reports.manager_lost(node(9), now);
-        assert_eq!(codes(&reports, now + KEPT / 2), ["a", "b"]);
+        assert_eq!(codes(&reports, now + ORPHAN_TTL / 2), ["a", "b"]);
         reports.set_reports_of(node(1), Vec::new());
-        assert_eq!(codes(&reports, now + KEPT / 2), ["b"], "the node has a new session, and is well");
-        assert!(codes(&reports, now + KEPT).is_empty());
+        assert_eq!(codes(&reports, now + ORPHAN_TTL / 2), ["b"], "the node has a new session, and is well");
+        assert!(codes(&reports, now + ORPHAN_TTL).is_empty());
     }
 
     #[tokio::test]
@@ -226,7 +226,7 @@ mod tests {
         let (reports, now) = (FindingReports::new(1), Instant::now());
         [1, 2].into_iter().for_each(|of| reports.set_refusal_of(node(of), finding(of, "refused"), now));
         reports.set_reports_of(node(2), vec![finding(2, "clock")]);
-        assert_eq!(reports.all(now + KEPT).len(), 2);
-        assert_eq!(reports.all(now + REFUSAL_KEPT), [(node(2), vec![finding(2, "clock")])].into());
+        assert_eq!(reports.all(now + ORPHAN_TTL).len(), 2);
+        assert_eq!(reports.all(now + REFUSAL_TTL), [(node(2), vec![finding(2, "clock")])].into());
     }
 }

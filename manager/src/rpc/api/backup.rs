@@ -23,7 +23,7 @@ const PART_DEADLINE: Duration = Duration::from_secs(30);
 /// Starts a backup. There is one at a time, because each holds the whole state in memory and deriving the key takes
 /// 64 MiB more.
 pub async fn backup(ctx: &ManagerContext, passphrase: Passphrase) -> Result<BackupStream, Status> {
-    let turn = ctx.backups.clone().try_acquire_owned().map_err(|_| {
+    let slot = ctx.backups.clone().try_acquire_owned().map_err(|_| {
         Status::resource_exhausted(
             "another backup of this manager is in progress; try again when it has finished",
         )
@@ -31,7 +31,7 @@ pub async fn backup(ctx: &ManagerContext, passphrase: Passphrase) -> Result<Back
     let term = ctx.raft.status().term;
     let taken = ctx.replica.read(|state| TakenBackup::of(state, term)).ok_or_else(super::no_cluster)?;
     let (parts, stream) = mpsc::channel(PARTS_IN_FLIGHT);
-    tokio::spawn(send_parts(taken, passphrase, parts, turn));
+    tokio::spawn(send_parts(taken, passphrase, parts, slot));
     Ok(ReceiverStream::new(stream))
 }
 
@@ -68,7 +68,7 @@ async fn send_parts(
     taken: TakenBackup,
     passphrase: Passphrase,
     parts: mpsc::Sender<Result<BackupPart, Status>>,
-    _turn: OwnedSemaphorePermit,
+    _slot: OwnedSemaphorePermit,
 ) {
     let sealed = tokio::task::spawn_blocking(move || taken.seal(&passphrase)).await;
     let (summary, sealer) = match sealed.map_err(|_| BackupError::Seal).and_then(|sealed| sealed) {

@@ -72,36 +72,36 @@ impl StateCopy {
     fn command(&self, change: v1::PlannedChange) -> Result<(Command, v1::ChangeResult), Status> {
         let state = &self.state;
         let (command, warnings, has_new_data) = match required("request", change.request)? {
-            Request::CreateNetwork(asked) => {
-                let create = network::create_command(state, &self.routes, asked)?;
+            Request::CreateNetwork(params) => {
+                let create = network::create_command(state, &self.routes, params)?;
                 let warnings = self.routes.warnings(create.spec.given_subnets()).collect();
                 (Command::CreateNetwork(create), warnings, false)
             }
-            Request::CreateFile(asked) => {
+            Request::CreateFile(params) => {
                 let id =
                     change.file_id.parse().map_err(|_| Status::invalid_argument("file_id must be an ID"))?;
-                (Command::CreateFile(secrets_and_configs::create_command(id, asked)?), Vec::new(), true)
+                (Command::CreateFile(secrets_and_configs::create_command(id, params)?), Vec::new(), true)
             }
-            Request::UpdateFile(asked) => {
-                let before = secrets_and_configs::find(state, asked.kind, &asked.reference)?;
-                let update = secrets_and_configs::update_command(&before, asked)?;
+            Request::UpdateFile(params) => {
+                let before = secrets_and_configs::find(state, params.kind, &params.reference)?;
+                let update = secrets_and_configs::update_command(&before, params)?;
                 let has_new_data = update.data.as_ref().is_some_and(|data| *data != before.data);
                 (Command::UpdateFile(update), Vec::new(), has_new_data)
             }
-            Request::CreateService(asked) => {
-                let (create, warnings) = service::create_command(state, &asked)?;
+            Request::CreateService(params) => {
+                let (create, warnings) = service::create_command(state, &params)?;
                 let has_login = create.spec.login.is_some();
                 (Command::CreateService(Box::new(create)), warnings, has_login)
             }
-            Request::UpdateService(asked) => {
-                let before = service::find(state, &asked.reference)?;
-                let (update, warnings) = service::update_command(state, &before, &asked)?;
+            Request::UpdateService(params) => {
+                let before = service::find(state, &params.reference)?;
+                let (update, warnings) = service::update_command(state, &before, &params)?;
                 let has_new_login = matches!(&update.change,
                     ServiceChange::To(spec) if spec.login.is_some() && spec.login != before.spec.login);
                 (Command::UpdateService(Box::new(update)), warnings, has_new_login)
             }
-            Request::RemoveService(asked) => {
-                let service = service::find(state, &asked.reference)?.id;
+            Request::RemoveService(params) => {
+                let service = service::find(state, &params.reference)?.id;
                 (Command::RemoveService { service }, Vec::new(), false)
             }
         };

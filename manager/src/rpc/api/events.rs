@@ -71,6 +71,7 @@ impl Watch {
         self.leader = leader_id(&self.status.borrow_and_update());
         let mut known = self.findings.borrow_and_update().clone();
         loop {
+            // A response without an event tells the watcher that it has missed some.
             let event = tokio::select! {
                 _ = permission_checks.tick() => match self.ctx.access.still_permits(&self.permit) {
                     true => continue,
@@ -134,8 +135,8 @@ fn finding_events(before: &[ClusterFinding], now: &[ClusterFinding], at_ms: u64)
                 .collect(),
         }
     };
-    let gone = new_findings(now, before).map(|merged| event("end", merged));
-    gone.chain(new_findings(before, now).map(|merged| event("begin", merged))).collect()
+    let ended = new_findings(now, before).map(|merged| event("end", merged));
+    ended.chain(new_findings(before, now).map(|merged| event("begin", merged))).collect()
 }
 
 fn leader_id(status: &RaftStatus) -> Option<String> {

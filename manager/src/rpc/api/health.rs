@@ -22,7 +22,7 @@ use tonic::Status;
 
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(ATTEMPT_PAUSE_MS);
 /// Nodes that are examined at a time.
-const AT_ONCE: usize = 256;
+const MAX_CONCURRENT_NODES: usize = 256;
 
 /// The result of examining one node.
 enum Examined {
@@ -40,8 +40,8 @@ pub async fn examine(
     ctx: &ManagerContext,
     permit: &Authorized<v1::ExamineRequest>,
 ) -> Result<v1::ExamineResponse, Status> {
-    let asked = permit.request();
-    let wanted: BTreeSet<NodeId> = asked
+    let params = permit.request();
+    let wanted: BTreeSet<NodeId> = params
         .references
         .iter()
         .map(|reference| node::resolve(ctx, reference, Purpose::Show))
@@ -50,8 +50,8 @@ pub async fn examine(
     let partners = partners(&wanted, &ctx.health.findings());
     let is_asked = |node: &NodeId| is_wanted(node) || partners.contains(node);
     let nodes: Vec<NodeRef> = ctx.replica.read(|state| {
-        let refer = |node: &Node| NodeRef { id: node.id, hostname: node.hostname.clone() };
-        state.nodes().filter(|node| is_asked(&node.id)).map(refer).collect()
+        let to_ref = |node: &Node| NodeRef { id: node.id, hostname: node.hostname.clone() };
+        state.nodes().filter(|node| is_asked(&node.id)).map(to_ref).collect()
     });
     let mut results = Results::default();
     results.add(ctx, nodes, |node| ctx.health.names_dead(node)).await;
@@ -60,9 +60,9 @@ pub async fn examine(
     };
     let (mut findings, mut dead) = evaluate(&results);
     // Some nodes counted as dead when they were asked, but no longer do by the new reports. Ask them again.
-    let returned: Vec<NodeRef> = results.dead.extract_if(.., |node| !dead.contains(&node.id)).collect();
-    if !returned.is_empty() {
-        results.add(ctx, returned, |_| false).await;
+    let revived: Vec<NodeRef> = results.dead.extract_if(.., |node| !dead.contains(&node.id)).collect();
+    if !revived.is_empty() {
+        results.add(ctx, revived, |_| false).await;
         (findings, dead) = evaluate(&results);
     }
     let Results { reports, not_possible, .. } = results;
@@ -97,10 +97,10 @@ fn add_details(state: &State, finding: &mut v1::Finding) {
 /// The nodes that report a problem with one of the requested nodes. They are queried too, because only they may know whether
 /// it persists.
 fn partners(wanted: &BTreeSet<NodeId>, known: &[ClusterFinding]) -> BTreeSet<NodeId> {
-    let is_between = |merged: &&ClusterFinding| {
+    let involves_wanted_node = |merged: &&ClusterFinding| {
         merged.finding.other.is_some() && merged.nodes().any(|node| wanted.contains(&node.id))
     };
-    known.iter().filter(is_between).flat_map(ClusterFinding::nodes).map(|node| node.id).collect()
+    known.iter().filter(involves_wanted_node).flat_map(ClusterFinding::nodes).map(|node| node.id).collect()
 }
 
 #[derive(Default)]
@@ -128,16 +128,18 @@ impl Results {
                 (node, examined)
             }
         };
-        let mut examined =
-            futures::stream::iter(nodes.into_iter().map(examine_one)).buffer_unordered(AT_ONCE);
-        while let Some((node, examined)) = examined.next().await {
+        let mut examinations =
+            futures::stream::iter(nodes.into_iter().map(examine_one)).buffer_unordered(MAX_CONCURRENT_NODES);
+        while let Some((node, examined)) = examinations.next().await {
             match examined {
                 Examined::Done(findings) => {
                     self.reports.insert(node.id, accept_report(&node, findings.readable()));
                 }
                 Examined::Dead => self.dead.push(node),
                 Examined::Absent => {}
-                Examined::Silent => drop(self.silent.insert(node.id)),
+                Examined::Silent => {
+                    self.silent.insert(node.id);
+                }
                 Examined::NotPossible(why) => self.not_possible.entry(why).or_default().push(node),
             }
         }
@@ -190,7 +192,7 @@ async fn examine_node(
 async fn ask_to_examine(ctx: &ManagerContext, node: NodeId) -> Result<answer::Kind, AskFailed> {
     let ask_for = |kind, deadline_ms| ask(ctx, node, v1::Question { number: 0, deadline_ms, kind });
     match ask_for(None, PRESENCE_MS).await {
-        // Every node rejects an empty request at once.
+        // The empty request is a ping: every node rejects it at once.
         Ok(_) | Err(AskFailed::Refused(_)) => {}
         Err(failed) => return Err(failed),
     }

@@ -48,12 +48,15 @@ pub async fn resolve(
     Ok(v1::ImageResolution { error, ..Default::default() })
 }
 
-/// The node gets the login and chooses the digest. So workers are asked only if no manager has an engine.
+/// Other nodes that can look up an image. Such a node gets the registry login and chooses the digest, so
+/// workers are asked only if no manager has an engine.
 fn other_engines(state: &State, me: NodeId) -> Vec<NodeId> {
     let with_engine = || state.nodes().filter(|node| node.engine.is_some());
-    let has_manager = with_engine().any(|node| node.manager.is_some());
+    let a_manager_has_engine = with_engine().any(|node| node.manager.is_some());
     let is_candidate = |node: &&Node| {
-        node.id != me && node.status.state == NodeState::Ready && node.manager.is_some() == has_manager
+        node.id != me
+            && node.status.state == NodeState::Ready
+            && node.manager.is_some() == a_manager_has_engine
     };
     with_engine().filter(is_candidate).map(|node| node.id).take(MAX_OTHER_NODES).collect()
 }

@@ -86,7 +86,7 @@ impl<'a> LivenessView<'a> {
             }
             Some(manager) => SessionHolder::There { answers: self.manager_answers(state, manager) },
         };
-        let session = standing(node.status.state, holder);
+        let session = session_status(node.status.state, holder);
         let held_by = manager.filter(|_| session == SessionStanding::Held);
         v1::Liveness {
             gossip: gossip.into(),
@@ -117,7 +117,7 @@ enum SessionHolder {
     },
 }
 
-fn standing(state: NodeState, holder: SessionHolder) -> SessionStanding {
+fn session_status(state: NodeState, holder: SessionHolder) -> SessionStanding {
     match (holder, state) {
         (SessionHolder::Here { open: true }, _) => SessionStanding::Held,
         (SessionHolder::Nobody | SessionHolder::Here { open: false }, _) => SessionStanding::None,
@@ -145,7 +145,7 @@ mod tests {
             (NodeState::Down, there(true), None),
             (NodeState::Down, SessionHolder::Nobody, None),
         ] {
-            assert_eq!(standing(state, holder), expected, "{state:?} {holder:?}");
+            assert_eq!(session_status(state, holder), expected, "{state:?} {holder:?}");
         }
     }
 }

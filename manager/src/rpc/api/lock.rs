@@ -15,7 +15,7 @@ pub async fn set(
     permit: Authorized<v1::SetLockRequest>,
 ) -> Result<v1::UnlockKeyResponse, Status> {
     let request = request_id(&permit.request().request_id)?;
-    let key = offered(&permit.request().key)?;
+    let key = new_key(&permit.request().key)?;
     let set = match permit.request().lock() {
         v1::Lock::Off => SetLock::Off,
         v1::Lock::On => SetLock::On(key),
@@ -30,10 +30,10 @@ pub async fn set(
     self::key(ctx)
 }
 
-/// The new unlock key. Except for a new cluster, `swarmctl` makes the key and sends it, so that the operator has it
-/// before any manager uses it. If the key were made here, and all managers stopped before the caller had read the
-/// response, nobody could unlock their files.
-fn offered(text: &str) -> Result<UnlockSecret, Status> {
+/// Parses the new unlock key, or generates one if `text` is empty. Except for a new cluster, `swarmctl` makes the key and
+/// sends it, so that the operator has it before any manager uses it. If the key were made here, and all managers stopped
+/// before the caller had read the response, nobody could unlock their files.
+fn new_key(text: &str) -> Result<UnlockSecret, Status> {
     let key = match text {
         "" => UnlockKey::generate(),
         text => text.parse().map_err(|e: UnlockKeyError| Status::invalid_argument(e.to_string()))?,

@@ -69,7 +69,7 @@ impl ControlService {
     }
 
     /// Begins the audit record of a call that changes something or shows a secret.
-    fn open<R: AuditSummary>(&self, method: Method, request: &Request<R>) -> PendingRecord {
+    fn begin_audit<R: AuditSummary>(&self, method: Method, request: &Request<R>) -> PendingRecord {
         self.ctx.audit.open(self.listener, method, request)
     }
 
@@ -110,7 +110,7 @@ impl ControlService {
         }
     }
 
-    /// How long a caller that accepts an old response waits for a leader: as long as an election takes, or only briefly
+    /// How long a caller that accepts a stale response waits for a leader: as long as an election takes, or only briefly
     /// if there is no quorum.
     fn leader_wait(&self) -> Duration {
         match self.ctx.peers.other_epochs.lacks_quorum() {
@@ -119,7 +119,7 @@ impl ControlService {
         }
     }
 
-    /// Admits a read. Callers on the local socket may accept an old response (`ACCEPT_STALE`). They get one, marked as
+    /// Admits a read. Callers on the local socket may accept a stale response (`ACCEPT_STALE`). They get one, marked as
     /// such, if there is no quorum, or if this manager is behind the leader, for example because its disk is full.
     async fn admit_read<R>(
         &self,
@@ -183,39 +183,39 @@ impl Control for ControlService {
     }
 
     async fn get_join_token(&self, request: Request<GetJoinTokenRequest>) -> Answer<JoinTokenResponse> {
-        let opened = self.open(Method::GetJoinToken, &request);
+        let audit_record = self.begin_audit(Method::GetJoinToken, &request);
         let call = async {
             let permit = self.admit_fresh(Method::GetJoinToken, request).await?;
             cluster::join_token(&self.ctx, permit.request()).map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn rotate_join_token(&self, request: Request<RotateJoinTokenRequest>) -> Answer<JoinTokenResponse> {
-        let opened = self.open(Method::RotateJoinToken, &request);
+        let audit_record = self.begin_audit(Method::RotateJoinToken, &request);
         let call = async {
             let permit = self.admit(Method::RotateJoinToken, request).await?;
             cluster::rotate(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn update_cluster(&self, request: Request<UpdateClusterRequest>) -> Answer<UpdateClusterResponse> {
-        let opened = self.open(Method::UpdateCluster, &request);
+        let audit_record = self.begin_audit(Method::UpdateCluster, &request);
         let call = async {
             let permit = self.admit(Method::UpdateCluster, request).await?;
             root::update(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn rotate_root(&self, request: Request<RotateRootRequest>) -> Answer<RotateRootResponse> {
-        let opened = self.open(Method::RotateRoot, &request);
+        let audit_record = self.begin_audit(Method::RotateRoot, &request);
         let call = async {
             let permit = self.admit_fresh(Method::RotateRoot, request).await?;
             root::rotate(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn list_nodes(&self, request: Request<ListNodesRequest>) -> Answer<ListNodesResponse> {
@@ -229,35 +229,35 @@ impl Control for ControlService {
     }
 
     async fn update_node(&self, request: Request<UpdateNodeRequest>) -> Answer<UpdateNodeResponse> {
-        let opened = self.open(Method::UpdateNode, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::UpdateNode, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit(Method::UpdateNode, request).await?;
-            if !node::needs_no_barrier(&self.ctx, permit.request()) {
+            if node::needs_barrier(&self.ctx, permit.request()) {
                 self.barrier().await?;
             }
             node::update(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Answer<RemoveNodeResponse> {
-        let opened = self.open(Method::RemoveNode, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::RemoveNode, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::RemoveNode, request).await?;
             node::remove(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn create_network(&self, request: Request<CreateNetworkRequest>) -> Answer<CreateNetworkResponse> {
-        let opened = self.open(Method::CreateNetwork, &request);
+        let audit_record = self.begin_audit(Method::CreateNetwork, &request);
         let call = async {
             let permit = self.admit(Method::CreateNetwork, request).await?;
             network::create(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn list_networks(&self, request: Request<ListNetworksRequest>) -> Answer<ListNetworksResponse> {
@@ -271,22 +271,22 @@ impl Control for ControlService {
     }
 
     async fn remove_network(&self, request: Request<RemoveNetworkRequest>) -> Answer<RemoveNetworkResponse> {
-        let opened = self.open(Method::RemoveNetwork, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::RemoveNetwork, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::RemoveNetwork, request).await?;
             network::remove(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn prune_networks(&self, request: Request<PruneNetworksRequest>) -> Answer<PruneNetworksResponse> {
-        let opened = self.open(Method::PruneNetworks, &request);
+        let audit_record = self.begin_audit(Method::PruneNetworks, &request);
         let call = async {
             let permit = self.admit(Method::PruneNetworks, request).await?;
             network::prune(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn list_endpoints(&self, request: Request<ListEndpointsRequest>) -> Answer<ListEndpointsResponse> {
@@ -295,50 +295,50 @@ impl Control for ControlService {
     }
 
     async fn set_lock(&self, request: Request<SetLockRequest>) -> Answer<UnlockKeyResponse> {
-        let opened = self.open(Method::SetLock, &request);
+        let audit_record = self.begin_audit(Method::SetLock, &request);
         let call = async {
             let permit = self.admit(Method::SetLock, request).await?;
             lock::set(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn get_unlock_key(&self, request: Request<GetUnlockKeyRequest>) -> Answer<UnlockKeyResponse> {
-        let opened = self.open(Method::GetUnlockKey, &request);
+        let audit_record = self.begin_audit(Method::GetUnlockKey, &request);
         let call = async {
             self.admit_fresh(Method::GetUnlockKey, request).await?;
             lock::key(&self.ctx).map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn create_service(&self, request: Request<CreateServiceRequest>) -> Answer<CreateServiceResponse> {
-        let opened = self.open(Method::CreateService, &request);
+        let audit_record = self.begin_audit(Method::CreateService, &request);
         let call = async {
             let permit = self.admit_fresh(Method::CreateService, request).await?;
             service::create(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn update_service(&self, request: Request<UpdateServiceRequest>) -> Answer<UpdateServiceResponse> {
-        let opened = self.open(Method::UpdateService, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::UpdateService, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::UpdateService, request).await?;
             service::update(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn remove_service(&self, request: Request<RemoveServiceRequest>) -> Answer<RemoveServiceResponse> {
-        let opened = self.open(Method::RemoveService, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::RemoveService, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::RemoveService, request).await?;
             service::remove(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn list_services(&self, request: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
@@ -365,32 +365,32 @@ impl Control for ControlService {
     }
 
     async fn create_file(&self, request: Request<CreateFileRequest>) -> Answer<CreateFileResponse> {
-        let opened = self.open(Method::CreateFile, &request);
+        let audit_record = self.begin_audit(Method::CreateFile, &request);
         let call = async {
             let permit = self.admit(Method::CreateFile, request).await?;
             secrets_and_configs::create(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn update_file(&self, request: Request<UpdateFileRequest>) -> Answer<UpdateFileResponse> {
-        let opened = self.open(Method::UpdateFile, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::UpdateFile, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::UpdateFile, request).await?;
             secrets_and_configs::update(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn remove_file(&self, request: Request<RemoveFileRequest>) -> Answer<RemoveFileResponse> {
-        let opened = self.open(Method::RemoveFile, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::RemoveFile, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::RemoveFile, request).await?;
             secrets_and_configs::remove(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn list_files(&self, request: Request<ListFilesRequest>) -> Answer<ListFilesResponse> {
@@ -404,48 +404,48 @@ impl Control for ControlService {
     }
 
     async fn adopt_volumes(&self, request: Request<AdoptVolumesRequest>) -> Answer<AdoptVolumesResponse> {
-        let opened = self.open(Method::AdoptVolumes, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::AdoptVolumes, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::AdoptVolumes, request).await?;
             volume::adopt(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn forget_volume(&self, request: Request<ForgetVolumeRequest>) -> Answer<ForgetVolumeResponse> {
-        let opened = self.open(Method::ForgetVolume, &request);
+        let audit_record = self.begin_audit(Method::ForgetVolume, &request);
         let call = async {
             let permit = self.admit_fresh(Method::ForgetVolume, request).await?;
             volume::forget(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     type BackupStream = BackupStream;
 
     async fn backup(&self, request: Request<BackupRequest>) -> Answer<BackupStream> {
-        let opened = self.open(Method::Backup, &request);
+        let audit_record = self.begin_audit(Method::Backup, &request);
         let call = async {
-            let (_, asked) = self.admit(Method::Backup, request).await?.split();
+            let (_, params) = self.admit(Method::Backup, request).await?.split();
             let passphrase =
-                Passphrase::new(asked.passphrase).map_err(|e| Status::invalid_argument(e.to_string()))?;
+                Passphrase::new(params.passphrase).map_err(|e| Status::invalid_argument(e.to_string()))?;
             self.barrier().await?;
             backup::backup(&self.ctx, passphrase).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn create_join_token(
         &self,
         request: Request<CreateJoinTokenRequest>,
     ) -> Answer<CreateJoinTokenResponse> {
-        let opened = self.open(Method::CreateJoinToken, &request);
+        let audit_record = self.begin_audit(Method::CreateJoinToken, &request);
         let call = async {
             let permit = self.admit_fresh(Method::CreateJoinToken, request).await?;
             token::create(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn list_join_tokens(
@@ -460,22 +460,22 @@ impl Control for ControlService {
         &self,
         request: Request<RevokeJoinTokenRequest>,
     ) -> Answer<RevokeJoinTokenResponse> {
-        let opened = self.open(Method::RevokeJoinToken, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::RevokeJoinToken, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::RevokeJoinToken, request).await?;
             token::revoke(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn create_user(&self, request: Request<CreateUserRequest>) -> Answer<CreateUserResponse> {
-        let opened = self.open(Method::CreateUser, &request);
+        let audit_record = self.begin_audit(Method::CreateUser, &request);
         let call = async {
             let permit = self.admit_fresh(Method::CreateUser, request).await?;
             user::create(&self.ctx, permit).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn list_users(&self, request: Request<ListUsersRequest>) -> Answer<ListUsersResponse> {
@@ -484,13 +484,13 @@ impl Control for ControlService {
     }
 
     async fn remove_user(&self, request: Request<RemoveUserRequest>) -> Answer<RemoveUserResponse> {
-        let opened = self.open(Method::RemoveUser, &request);
-        let object = opened.object();
+        let audit_record = self.begin_audit(Method::RemoveUser, &request);
+        let object = audit_record.object();
         let call = async {
             let permit = self.admit_fresh(Method::RemoveUser, request).await?;
             user::remove(&self.ctx, permit, &object).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn examine(&self, request: Request<ExamineRequest>) -> Answer<ExamineResponse> {
@@ -501,14 +501,14 @@ impl Control for ControlService {
     async fn ask_node(&self, request: Request<AskNodeRequest>) -> Answer<AskNodeResponse> {
         // A trace sends packets in a sandbox's name. Other requests change nothing, and `top` sends them every second.
         let kind = request.get_ref().question.as_ref().and_then(|question| question.kind.as_ref());
-        let opened =
-            matches!(kind, Some(question::Kind::Trace(_))).then(|| self.open(Method::AskNode, &request));
+        let audit_record = matches!(kind, Some(question::Kind::Trace(_)))
+            .then(|| self.begin_audit(Method::AskNode, &request));
         let call = async {
             let permit = self.admit(Method::AskNode, request).await?;
             health::ask_node(&self.ctx, permit).await.map(Response::new)
         };
-        match opened {
-            Some(opened) => opened.close(call).await,
+        match audit_record {
+            Some(audit_record) => audit_record.close(call).await,
             None => call.await,
         }
     }

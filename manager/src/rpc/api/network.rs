@@ -7,9 +7,9 @@ use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use ipnet::IpNet;
 use swarm_identity::random;
-use swarm_model::{HOST_NETWORKS, HostRoutes, NetworkSpec, Purpose, check_network_name};
+use swarm_model::{HOST_NETWORKS, HostRoutes, NetworkId, NetworkSpec, Purpose, check_network_name};
 use swarm_proto::{required, v1};
-use swarm_state::{Command, CreateNetwork, Refusal, Reply, Verb, routes_to_avoid};
+use swarm_state::{Command, CreateNetwork, Refusal, Reply, State, Verb, routes_to_avoid};
 use tonic::Status;
 
 pub async fn create(
@@ -18,8 +18,8 @@ pub async fn create(
 ) -> Result<v1::CreateNetworkResponse, Status> {
     let request = request_id(&permit.request().request_id)?;
     let routes = (ctx.host_routes)();
-    let command =
-        permit.try_map(|asked| create_command(&*ctx.replica, &routes, asked).map(Command::CreateNetwork))?;
+    let command = permit
+        .try_map(|params| create_command(&*ctx.replica, &routes, params).map(Command::CreateNetwork))?;
     match ctx.proposer.propose(command, request).await?.reply {
         Reply::Network(network) => Ok(v1::CreateNetworkResponse {
             warnings: routes.warnings(network.spec.given_subnets()).collect(),
@@ -32,10 +32,10 @@ pub async fn create(
 pub fn create_command(
     records: &impl Records,
     routes: &HostRoutes,
-    asked: v1::CreateNetworkRequest,
+    params: v1::CreateNetworkRequest,
 ) -> Result<CreateNetwork, Status> {
-    let is_ingress = asked.is_ingress;
-    let spec: NetworkSpec = required("spec", asked.spec)?.try_into()?;
+    let is_ingress = params.is_ingress;
+    let spec: NetworkSpec = required("spec", params.spec)?.try_into()?;
     check_network_name(spec.name.as_str()).map_err(|e| Status::invalid_argument(e.to_string()))?;
     if is_ingress && spec.attachable {
         // Containers could attach, but would reach nothing. The message is Docker's.
@@ -70,33 +70,44 @@ pub async fn remove(
     object: &AuditObject,
 ) -> Result<v1::RemoveNetworkResponse, Status> {
     let request = request_id(&permit.request().request_id)?;
-    let (reference, even_ingress) = (permit.request().reference.as_str(), permit.request().even_ingress);
+    let reference = permit.request().reference.as_str();
     if HOST_NETWORKS.contains(&reference) {
         return Err(Status::failed_precondition(format!(
             "network {reference} is predefined and cannot be removed"
         )));
     }
     // The earlier response and the network are looked up under one lock: if this request repeats an earlier one, that
-    // one may be removing the network at this moment. `Err` holds the final response, if nothing is to be proposed.
-    let network = ctx.replica.read(|state| match state.answered(&request, Verb::RemoveNetwork) {
-        Some(reply) => Err(removed(&reply)),
-        None => match state.resolve_network(reference, Purpose::Change) {
-            Ok(network) if network.predefined && !even_ingress => {
-                Err(Err(refusal(&Refusal::NetworkPredefined(network.name().clone()))))
-            }
-            Ok(network) => {
-                object.set(network.name().as_str(), network.id.as_str());
-                Ok(network.id)
-            }
-            Err(e) => Err(Err(refusal(&e))),
-        },
+    // one may be removing the network at this moment.
+    let removal = ctx.replica.read(|state| match state.answered(&request, Verb::RemoveNetwork) {
+        Some(reply) => removed(&reply).map(Removal::AlreadyDone),
+        None => find_removable(state, permit.request(), object).map(Removal::Propose),
     });
-    let network = match network {
-        Ok(network) => network,
-        Err(answer) => return answer,
+    let network = match removal? {
+        Removal::AlreadyDone(response) => return Ok(response),
+        Removal::Propose(network) => network,
     };
     let command = permit.map(|_| Command::RemoveNetwork { network });
     removed(&ctx.proposer.propose(command, request).await?.reply)
+}
+
+enum Removal {
+    /// The request repeats an earlier one, which got this response.
+    AlreadyDone(v1::RemoveNetworkResponse),
+    Propose(NetworkId),
+}
+
+/// Finds the network to remove, and passes it to the audit log.
+fn find_removable(
+    state: &State,
+    params: &v1::RemoveNetworkRequest,
+    object: &AuditObject,
+) -> Result<NetworkId, Status> {
+    let network = state.resolve_network(&params.reference, Purpose::Change).map_err(|e| refusal(&e))?;
+    if network.predefined && !params.even_ingress {
+        return Err(refusal(&Refusal::NetworkPredefined(network.name().clone())));
+    }
+    object.set(network.name().as_str(), network.id.as_str());
+    Ok(network.id)
 }
 
 fn removed(reply: &Reply) -> Result<v1::RemoveNetworkResponse, Status> {

@@ -51,10 +51,10 @@ pub async fn update(
     permit: Authorized<v1::UpdateNodeRequest>,
     object: &AuditObject,
 ) -> Result<v1::UpdateNodeResponse, Status> {
-    let asked = permit.request();
-    let request = request_id(&asked.request_id)?;
-    let (node, _) = resolve_to_change(ctx, &asked.reference, object)?;
-    let (update, if_revision) = (NodeUpdate::try_from(asked)?, asked.if_revision);
+    let params = permit.request();
+    let request = request_id(&params.request_id)?;
+    let (node, _) = resolve_to_change(ctx, &params.reference, object)?;
+    let (update, if_revision) = (NodeUpdate::try_from(params)?, params.if_revision);
     if update.role.is_some() && !permits_role(permit.caller_role()) {
         return Err(Denied::RoleNotPermitted { caller_role: permit.caller_role() }.into());
     }
@@ -70,7 +70,7 @@ pub async fn update(
                 endpoints: state
                     .endpoints_of(&node.id)
                     // Tasks of services move to other nodes.
-                    .filter(|one| !is_router(state, one) && state.task_with(one).is_none())
+                    .filter(|endpoint| !is_router(state, endpoint) && state.task_with(endpoint).is_none())
                     .map(Into::into)
                     .collect(),
                 tasks: u32::try_from(state.live_tasks_on(&node.id)).unwrap_or(u32::MAX),
@@ -86,21 +86,21 @@ fn is_router(state: &State, endpoint: &Endpoint) -> bool {
     endpoint.is_router() && state.network(&endpoint.network).is_some_and(|network| network.predefined)
 }
 
-/// Whether a change can be proposed without first waiting for current records. The records are used only to find the
-/// node that the reference names. If that node has been removed in the meantime, `apply` rejects the change.
-pub fn needs_no_barrier(ctx: &ManagerContext, asked: &v1::UpdateNodeRequest) -> bool {
-    asked.role() == v1::Role::Unspecified && resolve(ctx, &asked.reference, Purpose::Change).is_ok()
+/// Whether a change must wait for current records: it changes the role, or the node is not found. Otherwise the records
+/// are used only to find the node, and `apply` rejects the change if that node has been removed since.
+pub fn needs_barrier(ctx: &ManagerContext, params: &v1::UpdateNodeRequest) -> bool {
+    params.role() != v1::Role::Unspecified || resolve(ctx, &params.reference, Purpose::Change).is_err()
 }
 
 /// Checks that the managers keep a quorum without this node. The managers are asked directly, because the replicated
 /// state shows a lost node only after some seconds.
 async fn check_demotion(ctx: &ManagerContext, node: NodeId) -> Result<(), Status> {
-    let has_vote_beside_others = ctx.replica.read(|state| {
+    let is_one_of_several_voters = ctx.replica.read(|state| {
         let votes = state.node(&node).is_some_and(Node::votes);
         votes && state.managers().len() > 1
     });
     // A node without a vote does not change the quorum. `apply` decides about the last manager.
-    if !has_vote_beside_others {
+    if !is_one_of_several_voters {
         return Ok(());
     }
     survey::check_quorum_without(&ctx.peers, node).await.map_err(|reason| {
@@ -115,9 +115,9 @@ pub async fn remove(
     permit: Authorized<v1::RemoveNodeRequest>,
     object: &AuditObject,
 ) -> Result<v1::RemoveNodeResponse, Status> {
-    let asked = permit.request();
-    let (request, force) = (request_id(&asked.request_id)?, asked.force);
-    let (node, name) = resolve_to_change(ctx, &asked.reference, object)?;
+    let params = permit.request();
+    let (request, force) = (request_id(&params.request_id)?, params.force);
+    let (node, name) = resolve_to_change(ctx, &params.reference, object)?;
     match ctx.proposer.propose(permit.map(|_| Command::RemoveNode { node, force }), request).await {
         Ok(done) if done.reply == Reply::Done => Ok(v1::RemoveNodeResponse { id: node.to_string(), name }),
         Ok(done) => Err(unexpected(&done.reply)),
@@ -164,7 +164,7 @@ fn to_proto(state: &State, node: &Node, reachable: &ManagerReachability) -> v1::
     shown.tls = tls_status(state, node).into();
     if let (Some(wire), Some(manager)) = (&mut shown.manager, &node.manager) {
         wire.reachability = reachable.of(manager.raft_id).into();
-        reachable.trouble(manager.raft_id).clone_into(&mut wire.trouble);
+        reachable.problem_text(manager.raft_id).clone_into(&mut wire.trouble);
     }
     shown
 }

@@ -19,8 +19,8 @@ pub async fn update(
     let request = request_id(&permit.request().request_id)?;
     let settings = ctx.replica.read(|state| state.cluster().map(|cluster| cluster.settings.clone()));
     let settings = settings.ok_or_else(no_cluster)?;
-    let command = permit.try_map(|asked| {
-        let change = change(&asked);
+    let command = permit.try_map(|params| {
+        let change = settings_change(&params);
         change
             .applied_to(&settings)
             .check_requested()
@@ -34,17 +34,17 @@ pub async fn update(
     Ok(v1::UpdateClusterResponse { cluster: Some(cluster.ok_or_else(no_cluster)?) })
 }
 
-fn change(asked: &v1::UpdateClusterRequest) -> SettingsChange {
+fn settings_change(params: &v1::UpdateClusterRequest) -> SettingsChange {
     SettingsChange {
-        cert_expiry_ms: asked.cert_expiry_ms,
-        cert_grace_ms: asked.cert_grace_ms,
-        heartbeat_ms: asked.heartbeat_ms,
-        key_rotation_ms: asked.key_rotation_ms,
-        snapshot_interval: asked.snapshot_interval,
-        max_snapshots: asked.max_snapshots,
-        task_history: asked.task_history,
-        log_entries_kept: asked.log_entries_kept,
-        is_scheduling_paused: asked.is_scheduling_paused,
+        cert_expiry_ms: params.cert_expiry_ms,
+        cert_grace_ms: params.cert_grace_ms,
+        heartbeat_ms: params.heartbeat_ms,
+        key_rotation_ms: params.key_rotation_ms,
+        snapshot_interval: params.snapshot_interval,
+        max_snapshots: params.max_snapshots,
+        task_history: params.task_history,
+        log_entries_kept: params.log_entries_kept,
+        is_scheduling_paused: params.is_scheduling_paused,
     }
 }
 
@@ -60,22 +60,24 @@ pub async fn rotate(
         return Ok(v1::RotateRootResponse {});
     }
     let cluster = cluster.ok_or_else(no_cluster)?;
-    let command = permit
-        .try_map(|asked| successor(&cluster, &asked).map(|rotate| Command::RotateRoot(Box::new(rotate))))?;
+    let command = permit.try_map(|params| {
+        rotate_command(&cluster, &params).map(|rotate| Command::RotateRoot(Box::new(rotate)))
+    })?;
     match ctx.proposer.propose(command, request).await?.reply {
         Reply::Done => Ok(v1::RotateRootResponse {}),
         other => Err(unexpected(&other)),
     }
 }
 
-fn successor(cluster: &Cluster, asked: &v1::RotateRootRequest) -> Result<RotateRoot, Status> {
+/// The command that replaces the root CA with the given one, or with a generated one.
+fn rotate_command(cluster: &Cluster, params: &v1::RotateRootRequest) -> Result<RotateRoot, Status> {
     let now_ms = now_ms();
     let invalid = |e: &dyn std::fmt::Display| Status::invalid_argument(e.to_string());
     let old = RootCa::from_pem(&cluster.root_ca_cert, &cluster.root_ca_key).map_err(|e| invalid(&e))?;
-    let new = match (asked.ca_cert.as_str(), asked.ca_key.as_str()) {
+    let new = match (params.ca_cert.as_str(), params.ca_key.as_str()) {
         ("", "") => RootCa::successor(cluster.id, now_ms),
         (cert, key) => {
-            let lifetime_ms = asked.cert_expiry_ms.unwrap_or(cluster.settings.cert_expiry_ms);
+            let lifetime_ms = params.cert_expiry_ms.unwrap_or(cluster.settings.cert_expiry_ms);
             RootCa::external(cert, key, now_ms, lifetime_ms)
         }
     };
@@ -95,8 +97,8 @@ fn successor(cluster: &Cluster, asked: &v1::RotateRootRequest) -> Result<RotateR
         root_ca_cert: new.cert_pem().to_owned(),
         root_ca_key: new.key_pem().map_err(|e| invalid(&e))?.to_string(),
         cross_cert: old.cross_sign(&new, now_ms).map_err(|e| invalid(&e))?,
-        cert_expiry_ms: asked.cert_expiry_ms,
-        force_rotate: asked.force_rotate,
+        cert_expiry_ms: params.cert_expiry_ms,
+        force_rotate: params.force_rotate,
     })
 }
 
@@ -168,9 +170,9 @@ mod tests {
 
         let (ca_cert, ca_key) = (cluster.root_ca_cert.clone(), cluster.root_ca_key.clone());
         let again = v1::RotateRootRequest { ca_cert, ca_key, ..Default::default() };
-        let refused = successor(&cluster, &again).map(drop).unwrap_err();
+        let refused = rotate_command(&cluster, &again).map(drop).unwrap_err();
         assert!(refused.message().contains("already uses"), "{}", refused.message());
-        let next = successor(&cluster, &v1::RotateRootRequest::default()).unwrap();
+        let next = rotate_command(&cluster, &v1::RotateRootRequest::default()).unwrap();
         assert_eq!(next.replaces, cluster.root_ca_cert, "`apply` compares this text with the root on record");
         assert!(!next.root_ca_cert.contains("PRIVATE KEY") && !next.cross_cert.contains("PRIVATE KEY"));
     }

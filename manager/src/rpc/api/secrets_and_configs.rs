@@ -17,21 +17,21 @@ pub async fn create(
     ctx: &ManagerContext,
     permit: Authorized<v1::CreateFileRequest>,
 ) -> Result<v1::CreateFileResponse, Status> {
-    let (permit, asked) = permit.split();
-    let request = request_id(&asked.request_id)?;
-    let create = create_command(random::new_id(), asked)?;
-    let named = naming(format!("{} {:?}", create.kind, create.name));
+    let (permit, params) = permit.split();
+    let request = request_id(&params.request_id)?;
+    let create = create_command(random::new_id(), params)?;
+    let name_object = naming(format!("{} {:?}", create.kind, create.name));
     let command = permit.map(|()| Command::CreateFile(create));
-    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
+    match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
         Reply::File(id) => Ok(v1::CreateFileResponse { id: id.to_string() }),
         other => Err(unexpected(&other)),
     }
 }
 
-pub fn create_command(id: SecretOrConfigId, asked: v1::CreateFileRequest) -> Result<CreateFile, Status> {
-    let kind = enum_field("kind", asked.kind)?;
-    let SecretOrConfigSpec { name, document, is_template } = read(kind, &asked.document)?;
-    let data = Arc::new(SecretOrConfigData(asked.data));
+pub fn create_command(id: SecretOrConfigId, params: v1::CreateFileRequest) -> Result<CreateFile, Status> {
+    let kind = enum_field("kind", params.kind)?;
+    let SecretOrConfigSpec { name, document, is_template } = read(kind, &params.document)?;
+    let data = Arc::new(SecretOrConfigData(params.data));
     Ok(CreateFile { id, kind, name, document: document.into(), data, is_template })
 }
 
@@ -49,33 +49,33 @@ pub async fn update(
     permit: Authorized<v1::UpdateFileRequest>,
     object: &AuditObject,
 ) -> Result<v1::UpdateFileResponse, Status> {
-    let (permit, asked) = permit.split();
-    let request = request_id(&asked.request_id)?;
-    let before = find(&*ctx.replica, asked.kind, &asked.reference)?;
+    let (permit, params) = permit.split();
+    let request = request_id(&params.request_id)?;
+    let before = find(&*ctx.replica, params.kind, &params.reference)?;
     object.set(&before.name, before.id.as_str());
-    let update = update_command(&before, asked)?;
-    let named = naming(format!("{} {:?}", before.kind, before.name));
+    let update = update_command(&before, params)?;
+    let name_object = naming(format!("{} {:?}", before.kind, before.name));
     let command = permit.map(|()| Command::UpdateFile(update));
-    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
+    match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
         Reply::File(_) => Ok(v1::UpdateFileResponse {}),
         other => Err(unexpected(&other)),
     }
 }
 
-pub fn update_command(before: &SecretOrConfig, asked: v1::UpdateFileRequest) -> Result<UpdateFile, Status> {
-    let SecretOrConfigSpec { name, document, .. } = read(before.kind, &asked.document)?;
+pub fn update_command(before: &SecretOrConfig, params: v1::UpdateFileRequest) -> Result<UpdateFile, Status> {
+    let SecretOrConfigSpec { name, document, .. } = read(before.kind, &params.document)?;
     if name != before.name {
         return Err(Status::invalid_argument("only updates to Labels and Data are allowed"));
     }
-    let data = Some(SecretOrConfigData(asked.data)).filter(|data| !data.0.is_empty()).map(Arc::new);
-    let deferred = asked.deferred_services.iter().map(|id| id.parse()).collect::<Result<_, _>>();
+    let data = Some(SecretOrConfigData(params.data)).filter(|data| !data.0.is_empty()).map(Arc::new);
+    let deferred = params.deferred_services.iter().map(|id| id.parse()).collect::<Result<_, _>>();
     let deferred =
         deferred.map_err(|_| Status::invalid_argument("deferred_services must be IDs of services"))?;
     Ok(UpdateFile {
         file: before.id,
         document: document.into(),
         data,
-        if_revision: asked.if_revision,
+        if_revision: params.if_revision,
         deferred,
     })
 }
@@ -94,12 +94,12 @@ pub async fn remove(
     permit: Authorized<v1::RemoveFileRequest>,
     object: &AuditObject,
 ) -> Result<v1::RemoveFileResponse, Status> {
-    let asked = permit.request();
-    let request = request_id(&asked.request_id)?;
+    let params = permit.request();
+    let request = request_id(&params.request_id)?;
     if ctx.replica.read(|state| state.answered(&request, Verb::RemoveFile)) == Some(Reply::Done) {
         return Ok(v1::RemoveFileResponse::default());
     }
-    let SecretOrConfig { id, name, .. } = find(&*ctx.replica, asked.kind, &asked.reference)?;
+    let SecretOrConfig { id, name, .. } = find(&*ctx.replica, params.kind, &params.reference)?;
     object.set(&name, id.as_str());
     match ctx.proposer.propose(permit.map(|_| Command::RemoveFile { file: id }), request).await?.reply {
         Reply::Done => Ok(v1::RemoveFileResponse { id: id.to_string(), name }),

@@ -22,9 +22,9 @@ pub async fn create(
 ) -> Result<v1::CreateServiceResponse, Status> {
     let request = request_id(&permit.request().request_id)?;
     let (create, warnings) = create_command(&*ctx.replica, permit.request())?;
-    let named = naming(format!("service \"{}\"", create.spec.name));
+    let name_object = naming(format!("service \"{}\"", create.spec.name));
     let command = permit.map(|_| Command::CreateService(Box::new(create)));
-    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
+    match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
         Reply::Service { service, .. } => {
             let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
             Ok(v1::CreateServiceResponse { id: service.to_string(), warnings })
@@ -36,12 +36,12 @@ pub async fn create(
 /// Returns the command and the warnings about its spec.
 pub fn create_command(
     records: &impl Records,
-    asked: &v1::CreateServiceRequest,
+    params: &v1::CreateServiceRequest,
 ) -> Result<(CreateService, Vec<String>), Status> {
     let id: ServiceId = random::new_id();
     let name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
     let AcceptedService { spec, warnings } =
-        read_spec(records, &asked.document, &asked.registry_login, &name, None)?;
+        read_spec(records, &params.document, &params.registry_login, &name, None)?;
     Ok((CreateService { id, spec }, warnings))
 }
 
@@ -73,14 +73,14 @@ pub async fn update(
     permit: Authorized<v1::UpdateServiceRequest>,
     object: &AuditObject,
 ) -> Result<v1::UpdateServiceResponse, Status> {
-    let asked = permit.request();
-    let request = request_id(&asked.request_id)?;
-    let before = find(&*ctx.replica, &asked.reference)?;
+    let params = permit.request();
+    let request = request_id(&params.request_id)?;
+    let before = find(&*ctx.replica, &params.reference)?;
     object.set(before.spec.name.as_str(), before.id.as_str());
-    let (update, warnings) = update_command(&*ctx.replica, &before, asked)?;
-    let named = naming(format!("service \"{}\"", before.spec.name));
+    let (update, warnings) = update_command(&*ctx.replica, &before, params)?;
+    let name_object = naming(format!("service \"{}\"", before.spec.name));
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
-    match ctx.proposer.propose(command, request).await.map_err(named)?.reply {
+    match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
         Reply::Service { .. } => {
             let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
             Ok(v1::UpdateServiceResponse { warnings })
@@ -93,24 +93,26 @@ pub async fn update(
 pub fn update_command(
     records: &impl Records,
     before: &Service,
-    asked: &v1::UpdateServiceRequest,
+    params: &v1::UpdateServiceRequest,
 ) -> Result<(UpdateService, Vec<String>), Status> {
-    if asked.rollback && asked.is_redeploy {
+    if params.rollback && params.is_redeploy {
         return Err(Status::invalid_argument("a rollback cannot be a redeploy"));
     }
-    let (change, warnings) = if asked.rollback {
+    let (change, warnings) = if params.rollback {
         (ServiceChange::Back, Vec::new())
     } else {
-        let restored = if asked.knows_host_ip { None } else { with_host_ips(&asked.document, &before.spec) };
-        let document = restored.as_ref().unwrap_or(&asked.document);
+        // An older client drops the `HostIP` of ports, so it is copied from the current spec.
+        let restored =
+            if params.knows_host_ip { None } else { with_host_ips(&params.document, &before.spec) };
+        let document = restored.as_ref().unwrap_or(&params.document);
         let AcceptedService { mut spec, mut warnings } =
-            read_spec(records, document, &asked.registry_login, &before.spec.name, Some(&before.spec))?;
+            read_spec(records, document, &params.registry_login, &before.spec.name, Some(&before.spec))?;
         warnings.extend(restored.map(|_| "kept HostIP, which this client does not know".to_owned()));
         warnings.extend(inherit_login(&mut spec, before));
         (ServiceChange::To(Box::new(spec)), warnings)
     };
-    // A rollback is for the version that the caller has seen, even if it does not say so.
-    let if_revision = asked.if_revision.or(asked.rollback.then_some(before.revision));
+    // A rollback applies only to the revision that was read here, unless the caller names a revision.
+    let if_revision = params.if_revision.or(params.rollback.then_some(before.revision));
     let same_container = match &change {
         ServiceChange::To(spec) => before
             .versions()
@@ -119,7 +121,7 @@ pub fn update_command(
             .collect(),
         ServiceChange::Back => Vec::new(),
     };
-    let is_redeploy = asked.is_redeploy;
+    let is_redeploy = params.is_redeploy;
     Ok((UpdateService { service: before.id, change, if_revision, same_container, is_redeploy }, warnings))
 }
 
@@ -133,12 +135,12 @@ pub async fn remove(
     permit: Authorized<v1::RemoveServiceRequest>,
     object: &AuditObject,
 ) -> Result<v1::RemoveServiceResponse, Status> {
-    let asked = permit.request();
-    let request = request_id(&asked.request_id)?;
+    let params = permit.request();
+    let request = request_id(&params.request_id)?;
     if ctx.replica.read(|state| state.answered(&request, Verb::RemoveService)) == Some(Reply::Done) {
         return Ok(v1::RemoveServiceResponse::default());
     }
-    let Service { id, spec, .. } = find(&*ctx.replica, &asked.reference)?;
+    let Service { id, spec, .. } = find(&*ctx.replica, &params.reference)?;
     object.set(spec.name.as_str(), id.as_str());
     match ctx.proposer.propose(permit.map(|_| Command::RemoveService { service: id }), request).await?.reply {
         Reply::Done => Ok(v1::RemoveServiceResponse { id: id.to_string(), name: spec.name.to_string() }),

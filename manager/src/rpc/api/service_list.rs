@@ -41,8 +41,8 @@ struct Listed {
 
 impl Listed {
     fn new(state: &State, service: &Service, has_details: bool) -> Self {
-        let previous =
-            service.last_changed.as_ref().or(service.previous.as_ref().filter(|_| !state.has_slots()));
+        let fallback = if state.has_slots() { None } else { service.previous.as_ref() };
+        let previous = service.last_changed.as_ref().or(fallback);
         Self {
             message: to_message(state, service, has_details),
             spec: Arc::clone(&service.spec),
@@ -70,7 +70,7 @@ fn select(
         page => Some(page.parse().map_err(|_| invalid_page())?),
     };
     let (mut page, mut budget) = (Vec::new(), PageBudget::new(request.page.as_deref()));
-    for service in state.services().filter(|service| Some(service.id) >= first) {
+    for service in state.services().filter(|service| first.is_none_or(|first| service.id >= first)) {
         if budget.is_spent() {
             return Ok((page, Some(service.id)));
         }
@@ -88,7 +88,7 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
         Some(v1::ServiceAddress { network: network.to_string(), address: address.to_string() })
     };
     let ingress = state.ingress().filter(|_| !service.ports.is_empty()).map(|network| network.id);
-    let networks = ingress.into_iter().chain(spec.networks.iter().map(|one| one.network));
+    let networks = ingress.into_iter().chain(spec.networks.iter().map(|attachment| attachment.network));
     v1::Service {
         id: service.id.to_string(),
         name: spec.name.to_string(),

@@ -36,6 +36,7 @@ fn stop_first_warning(spec: &ServiceSpec) -> Option<String> {
 fn separate_copies_warning(spec: &ServiceSpec) -> Option<String> {
     let ServiceMode::Replicated { replicas: 2.. } = spec.mode else { return None };
     let name = |source: &str, slot| volume_name(source, &spec.name, Id::from_random([0; 16]), slot);
+    // The name is the same in every slot unless it is a template that depends on the slot.
     let is_shared = |source: &&String| name(source, 1).is_some() && name(source, 1) == name(source, 2);
     let volume = spec.local_volumes.iter().find(is_shared)?;
     Some(format!(

@@ -10,12 +10,12 @@ use swarm_state::State;
 pub fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -> v1::Task {
     let mut status = v1::TaskStatus::from(&task.status);
     if task.is_held && task.is_live() && status.message.is_empty() {
-        let usual = if status.is_prepared {
+        let default_message = if status.is_prepared {
             "waiting for its turn to replace the previous task"
         } else {
             "preparing"
         };
-        status.message = held.get(&task.id).map_or(usual, String::as_str).to_owned();
+        status.message = held.get(&task.id).map_or(default_message, String::as_str).to_owned();
     }
     let endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
     let addresses = endpoints.flat_map(|endpoint| {
@@ -46,15 +46,12 @@ pub fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -
 pub fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
     let last = task.status.last_attempt.as_ref().map_or(0, |attempt| attempt.number);
     // A task that ended without another attempt shows the last one itself.
-    let is_repeated =
+    let was_restarted =
         move |attempt: &&FailedAttempt| task.status.state != TaskState::Failed || attempt.end.number != last;
-    task.failed_attempts.iter().filter(is_repeated).map(move |FailedAttempt { end, exit_code, ended_ms }| {
+    let attempts = task.failed_attempts.iter().filter(was_restarted);
+    attempts.map(move |FailedAttempt { end, exit_code, ended_ms }| {
         v1::Task {
-            // An ID has 25 characters, and lists show only its beginning.
-            id: format!("{:05x}", end.number % 0x10_0000)
-                .chars()
-                .chain(task.id.as_str().chars().take(20))
-                .collect(),
+            id: prefixed_id(&format!("{:05x}", end.number % 0x10_0000), task.id),
             service: task.service.to_string(),
             service_name: task.service_name.to_string(),
             version: task.version,
@@ -69,12 +66,18 @@ pub fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
                 last_attempt: Some(end.into()),
                 ..v1::TaskStatus::default()
             }),
-            // Clients sort the tasks of a slot by this time, and take the latest for the current one.
+            // Clients treat the newest task of a slot as the current one. So attempts are dated before the task, 1 ms apart.
             created_ms: task.created_ms.saturating_sub(u64::from(last.saturating_sub(end.number)) + 1),
             revision: task.revision,
             ..v1::Task::default()
         }
     })
+}
+
+/// A 25-character ID for an attempt: the 5 characters of `prefix` come first, because lists show only the beginning of
+/// an ID.
+fn prefixed_id(prefix: &str, task: TaskId) -> String {
+    prefix.chars().chain(task.as_str().chars().take(20)).collect()
 }
 
 /// A task that has no record yet, because no node can run it.

@@ -66,9 +66,9 @@ fn select(
     };
     let mut page = Page::new(state, request, has_details)?;
     for service in services.into_iter().filter(|id| start.is_none_or(|start| *id >= start.service)) {
-        let from = start.filter(|start| start.service == service);
-        if let Some(next) = page.add_service(from.unwrap_or(Position { service, after: None, unrecorded: 0 }))
-        {
+        let beginning = Position { service, after: None, unrecorded: 0 };
+        let from = start.filter(|start| start.service == service).unwrap_or(beginning);
+        if let Some(next) = page.add_service(from) {
             page.response.next_page = next.to_string();
             break;
         }
@@ -101,7 +101,7 @@ impl<'a> Page<'a> {
             "" => None,
             reference => Some(state.resolve_node(reference, Purpose::Show)?.id),
         };
-        // A reference must be unique in the whole list.
+        // A lookup by reference is not paged, because the reference must be unique in the whole list.
         let budget = PageBudget::new(request.page.as_deref().filter(|_| request.reference.is_empty()));
         let (id_prefix, versions, response) =
             (request.reference.to_ascii_lowercase(), BTreeSet::new(), v1::ListTasksResponse::default());
@@ -115,15 +115,16 @@ impl<'a> Page<'a> {
         let (mut held, mut pending) = (BTreeMap::new(), Vec::new());
         for waiting in service.into_iter().flat_map(|service| waiting(state, service, now_ms())) {
             match waiting.task {
-                Some(task) => drop(held.insert(task, waiting.reason)),
+                Some(task) => {
+                    held.insert(task, waiting.reason);
+                }
                 None if is_on_node(waiting.slot.and_then(SlotId::node)) => pending.push(waiting),
                 None => {}
             }
         }
         let after = at.after;
-        for task in
-            state.tasks_of(&at.service).filter(|task| Some(task.id) > after && is_on_node(Some(task.node)))
-        {
+        let unlisted = state.tasks_of(&at.service).filter(|task| after.is_none_or(|after| task.id > after));
+        for task in unlisted.filter(|task| is_on_node(Some(task.node))) {
             if self.budget.is_spent() {
                 return Some(at);
             }
@@ -131,7 +132,9 @@ impl<'a> Page<'a> {
                 if self.has_details { Cow::Borrowed(task) } else { Cow::Owned(task.without_details()) };
             self.add(at.service, to_message(state, &task, &held));
             if self.request.with_failed_attempts {
-                failed_attempts(&task).for_each(|attempt| self.add(at.service, attempt));
+                for attempt in failed_attempts(&task) {
+                    self.add(at.service, attempt);
+                }
             }
             at.after = Some(task.id);
         }

@@ -40,18 +40,18 @@ pub async fn create(
     Ok(v1::CreateJoinTokenResponse { token: text.to_string(), record })
 }
 
-fn to_command(asked: &v1::CreateJoinTokenRequest, digest: [u8; 32]) -> Result<CreateToken, Status> {
-    let expires_ms = match asked.ttl_ms {
+fn to_command(params: &v1::CreateJoinTokenRequest, digest: [u8; 32]) -> Result<CreateToken, Status> {
+    let expires_ms = match params.ttl_ms {
         0 => None,
         ttl if IssuedToken::TTL_MS.contains(&ttl) => Some(now_ms().saturating_add(ttl)),
         _ => return Err(Status::invalid_argument("the time to live must be between 10s and 10 years")),
     };
     Ok(CreateToken {
         token: random::new_id(),
-        role: enum_field("role", asked.role)?,
+        role: enum_field("role", params.role)?,
         digest,
-        labels: asked.labels.clone(),
-        uses: Some(asked.uses).filter(|uses| *uses > 0),
+        labels: params.labels.clone(),
+        uses: Some(params.uses).filter(|uses| *uses > 0),
         expires_ms,
     })
 }
@@ -70,8 +70,8 @@ pub async fn revoke(
     permit: Authorized<v1::RevokeJoinTokenRequest>,
     object: &AuditObject,
 ) -> Result<v1::RevokeJoinTokenResponse, Status> {
-    let asked = permit.request();
-    let (request, token) = (request_id(&asked.request_id)?, resolve(ctx, &asked.reference)?);
+    let params = permit.request();
+    let (request, token) = (request_id(&params.request_id)?, resolve(ctx, &params.reference)?);
     object.set("", token.as_str());
     match ctx.proposer.propose(permit.map(|_| Command::RevokeToken { token }), request).await?.reply {
         Reply::Done => Ok(v1::RevokeJoinTokenResponse { id: token.to_string() }),

@@ -33,16 +33,16 @@ pub async fn create(
     Ok(v1::CreateUserResponse { user: Some(v1::User::at(&user, now_ms())), certificate_chain })
 }
 
-fn to_command(asked: &v1::CreateUserRequest, cluster: &Cluster) -> Result<CreateUser, Status> {
-    let expiry_ms = match asked.expiry_ms {
+fn to_command(params: &v1::CreateUserRequest, cluster: &Cluster) -> Result<CreateUser, Status> {
+    let expiry_ms = match params.expiry_ms {
         0 => cluster.settings.cert_expiry_ms,
         expiry if User::EXPIRY_MS.contains(&expiry) => expiry,
         _ => return Err(Status::invalid_argument("the expiry must be between 1m and 10 years")),
     };
     Ok(CreateUser {
         user: random::new_id(),
-        name: asked.name.clone(),
-        role: enum_field("role", asked.role)?,
+        name: params.name.clone(),
+        role: enum_field("role", params.role)?,
         expires_ms: now_ms().saturating_add(expiry_ms),
     })
 }
@@ -69,9 +69,9 @@ pub async fn remove(
     permit: Authorized<v1::RemoveUserRequest>,
     object: &AuditObject,
 ) -> Result<v1::RemoveUserResponse, Status> {
-    let asked = permit.request();
-    let request = request_id(&asked.request_id)?;
-    let (user, name) = resolve(ctx, &asked.reference)?;
+    let params = permit.request();
+    let request = request_id(&params.request_id)?;
+    let (user, name) = resolve(ctx, &params.reference)?;
     object.set(&name, user.as_str());
     match ctx.proposer.propose(permit.map(|_| Command::RemoveUser { user }), request).await?.reply {
         Reply::Done => Ok(v1::RemoveUserResponse { id: user.to_string(), name }),

@@ -24,14 +24,15 @@ pub async fn renew(
     admitted: Admitted<v1::RenewExpiredRequest>,
 ) -> Result<v1::IssueResponse, Status> {
     let from = admitted.addr.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    let asked = admitted.permit.request();
-    let (cluster, peer) = throttle::check_with_limit(ctx, throttle, from, || check_proof(ctx, asked)).await?;
+    let params = admitted.permit.request();
+    let (cluster, peer) =
+        throttle::check_with_limit(ctx, throttle, from, || check_proof(ctx, params)).await?;
     let grace_ms = cluster.settings.cert_grace_ms;
     check_grace(&peer, cluster.id, grace_ms, now_ms())
         .inspect_err(|e| report_refusal(ctx, &peer, *e))
         .map_err(|e| Status::permission_denied(e.to_string()))?;
     tracing::info!(node = %peer.node, "renewing an expired certificate");
-    super::renew(ctx, peer.node, &asked.csr_der)
+    super::renew(ctx, peer.node, &params.csr_der)
 }
 
 /// Lets `doctor` say why the node is missing. A node that is ready has a valid certificate, so the request came from an old copy.
@@ -45,10 +46,11 @@ fn report_refusal(ctx: &ManagerContext, peer: &Peer, error: GraceError) {
     }
 }
 
-fn check_proof(ctx: &ManagerContext, asked: &v1::RenewExpiredRequest) -> Result<(Cluster, Peer), Status> {
+fn check_proof(ctx: &ManagerContext, params: &v1::RenewExpiredRequest) -> Result<(Cluster, Peer), Status> {
     let cluster = ctx.replica.read(|state| state.cluster().cloned()).ok_or_else(no_cluster)?;
-    let peer = verify_renewal_proof(&asked.certificate_chain, &cluster.roots(), &asked.csr_der, &asked.proof)
-        .map_err(|e| Status::permission_denied(e.to_string()))?;
+    let peer =
+        verify_renewal_proof(&params.certificate_chain, &cluster.roots(), &params.csr_der, &params.proof)
+            .map_err(|e| Status::permission_denied(e.to_string()))?;
     Ok((cluster, peer))
 }
 

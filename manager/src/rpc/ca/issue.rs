@@ -24,28 +24,28 @@ pub async fn issue(
 ) -> Result<v1::IssueResponse, Status> {
     let Admitted { permit, addr, .. } = admitted;
     let from = addr.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    let asked = permit.request();
+    let params = permit.request();
     // Checked against current records: a token that was just rotated through another manager must not be
     // accepted.
     let (cluster, token) =
-        throttle::check_with_limit(ctx, throttle, from, || check_token(ctx, &asked.token)).await?;
-    let request = tie_to_key(&asked.request_id, &asked.csr_der)?;
+        throttle::check_with_limit(ctx, throttle, from, || check_token(ctx, &params.token)).await?;
+    let request = tie_to_key(&params.request_id, &params.csr_der)?;
     let role = token.role();
-    let admit = new_record(asked, role, from)?;
-    check_claim(ctx, &admit, from, asked.is_translated)?;
+    let admit = new_record(params, role, from)?;
+    check_claim(ctx, &admit, from, params.is_translated)?;
     // Signed once before the node is recorded, as a check: an invalid request must not leave a node behind.
     let subject = Subject { node: admit.node, role, cluster: cluster.id };
-    certificate(&cluster, &subject, &asked.csr_der)?;
+    certificate(&cluster, &subject, &params.csr_der)?;
     if role == Role::Manager {
-        dial_back(asked.listen_port, admit.addr).await?;
+        dial_back(params.listen_port, admit.addr).await?;
     }
-    let (permit, asked) = permit.split();
+    let (permit, params) = permit.split();
     let permit = permit.map(|()| admission_command(token, admit));
-    let (here, throttle) = (ctx.clone(), throttle.clone());
+    let (task_ctx, throttle) = (ctx.clone(), throttle.clone());
     // From here on the call continues even if the caller disconnects. Until the token was checked, a disconnect ended
     // the call, so that an unauthenticated client cannot leave work behind.
     ctx.run_to_completion(async move {
-        let proposed = here.proposer.propose(permit, request).await;
+        let proposed = task_ctx.proposer.propose(permit, request).await;
         let done = proposed.map_err(Status::from).inspect_err(|status| {
             // The token is used up, expired or revoked. This counts as a failed attempt like any other.
             if status.code() == Code::PermissionDenied {
@@ -57,8 +57,8 @@ pub async fn issue(
         let Reply::Node(node) = done.reply else {
             return Err(unexpected(&done.reply));
         };
-        here.linearizer.applied_here(done.index).await?;
-        let issued = renew(&here, node.id, &asked.csr_der)?;
+        task_ctx.linearizer.applied_here(done.index).await?;
+        let issued = renew(&task_ctx, node.id, &params.csr_der)?;
         Ok(v1::IssueResponse { caller_addr: from.to_canonical().to_string(), ..issued })
     })
     .await
@@ -92,19 +92,19 @@ fn admission_command(token: MatchedToken, admit: AdmitNode) -> Command {
     }
 }
 
-fn new_record(asked: &v1::IssueRequest, role: Role, from: IpAddr) -> Result<AdmitNode, ConvertError> {
-    let addr = optional("addr", &asked.addr, "an IP address")?.unwrap_or(from).to_canonical();
-    let data_path = optional::<IpAddr>("data_path_addr", &asked.data_path_addr, "an IP address")?;
+fn new_record(params: &v1::IssueRequest, role: Role, from: IpAddr) -> Result<AdmitNode, ConvertError> {
+    let addr = optional("addr", &params.addr, "an IP address")?.unwrap_or(from).to_canonical();
+    let data_path = optional::<IpAddr>("data_path_addr", &params.data_path_addr, "an IP address")?;
     Ok(AdmitNode {
         node: random::new_id(),
-        hostname: asked.hostname.clone(),
+        hostname: params.hostname.clone(),
         role,
-        availability: enum_field_or("availability", asked.availability, Availability::Active)?,
-        labels: asked.labels.clone(),
+        availability: enum_field_or("availability", params.availability, Availability::Active)?,
+        labels: params.labels.clone(),
         addr,
         data_path_addr: data_path.unwrap_or(addr).to_canonical(),
-        version: asked.version.clone(),
-        features: asked.features,
+        version: params.version.clone(),
+        features: params.features,
     })
 }
 

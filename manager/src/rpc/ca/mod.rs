@@ -44,34 +44,34 @@ impl Ca for CaService {
     }
 
     async fn issue(&self, request: Request<v1::IssueRequest>) -> Result<Response<v1::IssueResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::Issue, &request);
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::Issue, &request);
         let call = async {
             let admitted = self.ctx.access.admit(ApiListener::Tls, Method::Issue, request).await?;
             issue::issue(&self.ctx, &self.throttle, admitted).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::IssueResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::Renew, &request);
-        opened.close(self.renewed(request)).await
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::Renew, &request);
+        audit_record.close(self.admit_and_renew(request)).await
     }
 
     async fn renew_expired(
         &self,
         request: Request<v1::RenewExpiredRequest>,
     ) -> Result<Response<v1::IssueResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::RenewExpired, &request);
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::RenewExpired, &request);
         let call = async {
             let admitted = self.ctx.access.admit(ApiListener::Tls, Method::RenewExpired, request).await?;
             expired::renew(&self.ctx, &self.throttle, admitted).await.map(Response::new)
         };
-        opened.close(call).await
+        audit_record.close(call).await
     }
 }
 
 impl CaService {
-    async fn renewed(
+    async fn admit_and_renew(
         &self,
         request: Request<v1::RenewRequest>,
     ) -> Result<Response<v1::IssueResponse>, Status> {
@@ -90,7 +90,7 @@ pub fn renew(ctx: &ManagerContext, id: NodeId, csr_der: &[u8]) -> Result<v1::Iss
         Ok::<_, Status>((cluster, node.ok_or_else(|| Status::permission_denied("the node was removed"))?))
     })?;
     let chain = sign(&cluster, &node, csr_der)?;
-    Ok(answer(ctx, &node, chain))
+    Ok(issue_response(ctx, &node, chain))
 }
 
 /// Signs a certificate with the node's role on record, whatever the old certificate says.
@@ -114,7 +114,7 @@ pub fn issuing_ca(cluster: &Cluster) -> Result<RootCa, Status> {
     Ok(ca.with_intermediates(&format!("{}{old}", issuer.intermediate)))
 }
 
-fn answer(ctx: &ManagerContext, node: &Node, certificate_chain: String) -> v1::IssueResponse {
+fn issue_response(ctx: &ManagerContext, node: &Node, certificate_chain: String) -> v1::IssueResponse {
     let raft = ctx.raft.status();
     ctx.replica.read(|state| v1::IssueResponse {
         node: node.id.to_string(),

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 
 /// Failures that an address may have in a row. A person who mistypes a token stays below this.
 const BURST: u32 = 20;
-/// An address gets one attempt back in this time. That is 28,800 guesses a day, of 2^128.
+/// An address gets one attempt back in this time.
 const REFILL: Duration = Duration::from_secs(3);
 /// Maximum number of addresses that are remembered. A new one evicts the address whose last failure is the oldest.
 const MAX_ADDRESSES: usize = 4096;
@@ -91,16 +91,19 @@ impl Throttle {
     pub fn count_failure(&mut self, addr: IpAddr, now: Instant) {
         let addr = key(addr);
         if self.failed.len() >= MAX_ADDRESSES && !self.failed.contains_key(&addr) {
-            self.forget_one(now);
+            self.make_room(now);
         }
         let failures = self.failed.get(&addr).map_or(0, |bucket| bucket.failures_at(now));
         self.failed.insert(addr, Bucket { failures: failures.saturating_add(1).min(BURST), last: now });
     }
 
-    fn forget_one(&mut self, now: Instant) {
+    fn make_room(&mut self, now: Instant) {
         self.failed.retain(|_, bucket| bucket.failures_at(now) > 0);
+        if self.failed.len() < MAX_ADDRESSES {
+            return;
+        }
         let oldest = self.failed.iter().min_by_key(|(_, bucket)| bucket.last).map(|(addr, _)| *addr);
-        if let Some(addr) = oldest.filter(|_| self.failed.len() >= MAX_ADDRESSES) {
+        if let Some(addr) = oldest {
             self.failed.remove(&addr);
         }
     }

@@ -24,8 +24,8 @@ impl IncarnationReport {
 
     /// The value to write now, if the record has another one.
     pub fn to_write(&self, record: Option<&Node>, now: Instant) -> Option<Incarnation> {
-        let early = self.next_write.is_some_and(|at| now < at);
-        if early || self.write_task.as_ref().is_some_and(|task| !task.is_finished()) {
+        let is_too_early = self.next_write.is_some_and(|at| now < at);
+        if is_too_early || self.write_task.as_ref().is_some_and(|task| !task.is_finished()) {
             return None;
         }
         self.reported.filter(|reported| record.is_some_and(|node| node.incarnation != Some(*reported)))

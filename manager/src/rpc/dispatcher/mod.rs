@@ -81,14 +81,14 @@ impl Dispatcher for DispatcherService {
         &self,
         request: Request<v1::LeaveClusterRequest>,
     ) -> Result<Response<v1::LeaveClusterResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::Leave, &request);
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::Leave, &request);
         let ctx = self.ctx.clone();
         let call = async move {
             let permit = ctx.access.admit(ApiListener::Tls, Method::Leave, request).await?.permit;
             leave::leave(&ctx, permit).await.map(Response::new)
         };
         // The call is completed even if the node disconnects before the response, so the audit log has its result.
-        self.ctx.run_to_completion(opened.close(call)).await
+        self.ctx.run_to_completion(audit_record.close(call)).await
     }
 }
 

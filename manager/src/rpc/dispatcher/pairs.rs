@@ -20,12 +20,12 @@ impl hkdf::KeyType for Length {
 /// Adds the secrets that `node` shares with other nodes.
 pub fn add_secrets(assignment: &mut Assignment, node: NodeId, ring: &SecretRing) {
     match assignment {
-        Assignment::Complete(whole) => {
-            whole.pairs.values_mut().for_each(|pair| pair.ring = of_pair(ring, node, pair.node));
+        Assignment::Complete(complete) => {
+            complete.pairs.values_mut().for_each(|pair| pair.ring = pair_ring(ring, node, pair.node));
         }
         Assignment::Incremental { changes, .. } => changes.iter_mut().for_each(|change| {
             if let Change::PutPair(pair) = change {
-                pair.ring = of_pair(ring, node, pair.node);
+                pair.ring = pair_ring(ring, node, pair.node);
             }
         }),
     }
@@ -33,15 +33,15 @@ pub fn add_secrets(assignment: &mut Assignment, node: NodeId, ring: &SecretRing)
 
 /// The pair's secrets, one for each generation. The newest is the current one, because a removed node may know the
 /// older ones.
-fn of_pair(ring: &SecretRing, one: NodeId, other: NodeId) -> PairRing {
-    let secret = |generation: &Generation| Some((generation.number, derive(generation, one, other)?));
+fn pair_ring(ring: &SecretRing, node: NodeId, other: NodeId) -> PairRing {
+    let secret = |generation: &Generation| Some((generation.number, derive(generation, node, other)?));
     let secrets: BTreeMap<_, _> = ring.generations.iter().filter_map(secret).collect();
     PairRing { current: ring.newest(), secrets }
 }
 
 /// Derives one secret. The order of the nodes does not matter.
-fn derive(generation: &Generation, one: NodeId, other: NodeId) -> Option<PairSecret> {
-    let (low, high) = if one < other { (one, other) } else { (other, one) };
+fn derive(generation: &Generation, node: NodeId, other: NodeId) -> Option<PairSecret> {
+    let (low, high) = if node < other { (node, other) } else { (other, node) };
     let root = hkdf::Salt::new(hkdf::HKDF_SHA256, SALT).extract(&generation.pairs.0);
     // All IDs have the same length, so the concatenation is unambiguous.
     let info = [low.as_str().as_bytes(), high.as_str().as_bytes()];
@@ -73,8 +73,8 @@ mod tests {
         let ring = ring();
         let mut all = BTreeSet::new();
         for (one, other) in (0..25).map(|n| (n / 5, n % 5)).filter(|(one, other)| one < other) {
-            let made = of_pair(&ring, id(one), id(other));
-            assert_eq!(made, of_pair(&ring, id(other), id(one)));
+            let made = pair_ring(&ring, id(one), id(other));
+            assert_eq!(made, pair_ring(&ring, id(other), id(one)));
             assert_eq!((made.current, made.secrets.len()), (4, 3));
             all.extend(made.secrets.values().map(|secret| secret.0));
         }
@@ -93,7 +93,7 @@ mod tests {
             add_secrets(&mut assignment, id(1), &ring());
             let mut held = NodeAssignment { revision: 1, ..NodeAssignment::default() };
             held.apply(assignment).unwrap();
-            assert_eq!(held.pairs[&id(2)].ring, of_pair(&ring(), id(1), id(2)));
+            assert_eq!(held.pairs[&id(2)].ring, pair_ring(&ring(), id(1), id(2)));
         }
     }
 }

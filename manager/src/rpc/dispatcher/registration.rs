@@ -96,13 +96,13 @@ impl Registration {
     /// The recorded session, if it belongs to this manager and the record matches the registration. In that case
     /// nothing has to be written, so a restarted manager continues its sessions without a single Raft entry.
     pub fn recorded_session(&self, node: &Node, session: Option<&Session>, me: NodeId) -> Option<SessionId> {
-        let same = node.status.state == NodeState::Ready
+        let matches_record = node.status.state == NodeState::Ready
             && node.hostname == self.hostname
             && node.addr == self.addr
             && node.data_path_addr == self.data_path_addr
             && node.version == self.version
             && node.features == self.features;
-        session.filter(|session| same && session.manager == me).map(|session| session.id)
+        session.filter(|session| matches_record && session.manager == me).map(|session| session.id)
     }
 
     /// Whether this process runs on a copy of another node's files: the node has a session that this process
@@ -127,13 +127,13 @@ impl Registration {
     /// must be the cluster's newest one.
     pub fn must_report_endpoints(&self, state: &State) -> bool {
         let own = state.cluster().map(Cluster::lineage).unwrap_or_default();
-        let is_newer = match self.lineage.relation_to(&own) {
+        let is_node_ahead = match self.lineage.relation_to(&own) {
             LineageRelation::Same => self.listed_at > state.revision(),
             // The cluster was restored, or recovered by force.
             LineageRelation::Later => true,
             LineageRelation::Past | LineageRelation::OtherBranch => false,
         };
-        is_newer && self.features >= REPORTS_LEVEL && self.endpoints.is_none() && !self.held.is_empty()
+        is_node_ahead && self.features >= REPORTS_LEVEL && self.endpoints.is_none() && !self.held.is_empty()
     }
 
     /// The worker's statements about itself, to be checked before others rely on them.
@@ -191,7 +191,7 @@ pub enum SessionValidity {
     NodeGone,
 }
 
-/// Checks a session, given by its ID and feature level, against the record.
+/// Checks a session against the record. `features`: the feature level that the node registered with.
 pub fn session_validity(
     node: Option<&Node>,
     current: Option<&Session>,

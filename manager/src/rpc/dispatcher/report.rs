@@ -40,7 +40,9 @@ impl<R> Default for Reports<R> {
 impl<R: Report> Reports<R> {
     pub fn update(&mut self, ctx: &Arc<ManagerContext>, node: NodeId, report: R) {
         match &self.latest {
-            Some(latest) => drop(latest.send_replace(report)),
+            Some(latest) => {
+                latest.send_replace(report);
+            }
             None => {
                 let latest = watch::Sender::new(report);
                 let mut reports = latest.subscribe();
@@ -56,7 +58,8 @@ async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: wa
     while latest.changed().await.is_ok() {
         loop {
             let reported = latest.borrow_and_update().clone();
-            let Some((command, is_readable)) = ctx.replica.read(|state| next(state, node, &reported)) else {
+            let Some((command, is_readable)) = ctx.replica.read(|state| next_command(state, node, &reported))
+            else {
                 break;
             };
             let pause = match is_readable {
@@ -78,7 +81,7 @@ async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: wa
 }
 
 /// The next command, and whether all managers can read it.
-fn next(state: &State, node: NodeId, reported: &impl Report) -> Option<(Command, bool)> {
+fn next_command(state: &State, node: NodeId, reported: &impl Report) -> Option<(Command, bool)> {
     let command = reported.next(state, node)?;
     let level = state.feature_level();
     let is_readable = level >= command.level();
@@ -92,8 +95,9 @@ pub struct ReportedReadiness(Vec<(EndpointId, Readiness)>);
 impl From<v1::ReadinessReport> for ReportedReadiness {
     /// Leaves out endpoints with an invalid ID.
     fn from(report: v1::ReadinessReport) -> Self {
-        let one = |one: &v1::EndpointReadiness| Some((one.endpoint.parse().ok()?, one.readiness().into()));
-        Self(report.endpoints.iter().filter_map(one).collect())
+        let parse =
+            |entry: &v1::EndpointReadiness| Some((entry.endpoint.parse().ok()?, entry.readiness().into()));
+        Self(report.endpoints.iter().filter_map(parse).collect())
     }
 }
 
@@ -113,8 +117,8 @@ pub struct ReportedTasks(Vec<(TaskId, TaskStatus)>);
 impl From<v1::TaskReport> for ReportedTasks {
     /// Leaves out tasks with an invalid ID or without a status.
     fn from(report: v1::TaskReport) -> Self {
-        let one = |one: v1::ReportedTask| Some((one.task.parse().ok()?, one.status?.into()));
-        Self(report.tasks.into_iter().filter_map(one).collect())
+        let parse = |entry: v1::ReportedTask| Some((entry.task.parse().ok()?, entry.status?.into()));
+        Self(report.tasks.into_iter().filter_map(parse).collect())
     }
 }
 

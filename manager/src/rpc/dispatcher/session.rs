@@ -4,7 +4,7 @@ use super::incarnation::IncarnationReport;
 use super::pairs;
 use super::registration::{Registration, SessionValidity, session_validity};
 use super::report::{ReportedEngine, ReportedReadiness, ReportedTasks, Reports};
-use super::trouble::TroubleReport;
+use super::trouble::ProblemReport;
 use super::write_registration;
 use crate::access::Authorized;
 use crate::clock::now_ms;
@@ -28,7 +28,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
-/// A message to the worker, or why the session ends. Boxed, because a channel has room for 32 of them from the start.
+/// A message to the worker, or why the session ends. Boxed, because a channel allocates 32 slots up front.
 pub type Outgoing = Result<Box<v1::ManagerMessage>, Status>;
 type Out = mpsc::Sender<Outgoing>;
 
@@ -45,7 +45,7 @@ pub struct LiveSession {
     /// The root CA that has issued the node's certificate, as the node reports.
     trusted_root: Option<CaDigest>,
     noting_renewal: Option<JoinHandle<()>>,
-    trouble: TroubleReport,
+    problem: ProblemReport,
     incarnation: IncarnationReport,
     readiness: Reports<ReportedReadiness>,
     tasks: Reports<ReportedTasks>,
@@ -118,7 +118,7 @@ impl LiveSession {
             registering: None,
             trusted_root: None,
             noting_renewal: None,
-            trouble: TroubleReport::default(),
+            problem: ProblemReport::default(),
             incarnation: IncarnationReport::default(),
             readiness: Reports::default(),
             tasks: Reports::default(),
@@ -162,8 +162,8 @@ impl LiveSession {
     pub async fn run(mut self, inbound: Streaming<v1::WorkerMessage>) {
         let end = self.serve(inbound).await;
         self.outbox.questions.close();
-        let current = self.ctx.replica.sessions().close(self.registration.node, &self.outbox);
-        if current {
+        let is_current = self.ctx.replica.sessions().close(self.registration.node, &self.outbox);
+        if is_current {
             self.ctx.no_answer_reports.remove_reports_of(self.registration.node);
             self.ctx.findings.session_ended(self.registration.node, Instant::now().into_std());
         }
@@ -172,7 +172,7 @@ impl LiveSession {
             // If the stream is full or closed, only the reason is lost.
             let _ = self.out.try_send(Err(status));
         }
-        if let Some(message) = end.loss().filter(|_| current) {
+        if let Some(message) = end.loss().filter(|_| is_current) {
             self.report_loss(message).await;
         }
     }
@@ -207,8 +207,8 @@ impl LiveSession {
                     SessionValidity::Superseded => return SessionEnd::ByManager(EndReason::Replaced),
                     SessionValidity::NodeGone => return SessionEnd::NodeGone,
                 },
-                () = outbox.news(), if !may_have_messages => may_have_messages = true,
-                slot = out.reserve(), if may_have_messages => match (slot, self.next()) {
+                () = outbox.wait_for_messages(), if !may_have_messages => may_have_messages = true,
+                slot = out.reserve(), if may_have_messages => match (slot, self.next_message()) {
                     (Err(_), _) => return SessionEnd::Closed,
                     (Ok(slot), Some(message)) => slot.send(Ok(Box::new(message))),
                     (Ok(_), None) => may_have_messages = false,
@@ -231,18 +231,18 @@ impl LiveSession {
                     self.register_again();
                 }
                 self.note_renewed();
-                self.note_trouble();
+                self.note_problem();
                 self.note_incarnation();
             }
             Some(worker_message::Message::Incarnation(message)) => {
-                if let Ok(drawn) = swarm_proto::incarnation(&message.drawn) {
-                    self.incarnation.update(drawn);
+                if let Ok(incarnation) = swarm_proto::incarnation(&message.drawn) {
+                    self.incarnation.update(incarnation);
                     self.note_incarnation();
                 }
             }
-            Some(worker_message::Message::Trouble(trouble)) => {
-                self.trouble.update(&trouble.sentence);
-                self.note_trouble();
+            Some(worker_message::Message::Trouble(report)) => {
+                self.problem.update(&report.sentence);
+                self.note_problem();
             }
             Some(worker_message::Message::Doubts(message)) => {
                 let unreachable = NoAnswerReport::reported_nodes(&message);
@@ -293,19 +293,19 @@ impl LiveSession {
     }
 
     /// Records the problem that the node reports, in a task of its own.
-    fn note_trouble(&mut self) {
+    fn note_problem(&mut self) {
         let (node, session) = (self.registration.node, self.outbox.session);
-        let due = self.ctx.replica.read(|state| self.trouble.to_write(state.node(&node), Instant::now()));
+        let due = self.ctx.replica.read(|state| self.problem.to_write(state.node(&node), Instant::now()));
         let Some(message) = due else { return };
         let ctx = self.ctx.clone();
-        let noted = self.ctx.tasks.spawn(async move {
+        let write_task = self.ctx.tasks.spawn(async move {
             let (state, session) = (NodeState::Ready, Some(session));
             let command = Command::SetNodeStatus { node, state, message, session };
             if let Err(e) = ctx.propose_own(command).await {
                 tracing::debug!(%node, reason = %e, "could not record a node's problem report yet");
             }
         });
-        self.trouble.write_started(noted, Instant::now());
+        self.problem.write_started(write_task, Instant::now());
     }
 
     /// Records the node's incarnation, in a task of its own.
@@ -314,13 +314,13 @@ impl LiveSession {
         let due = self.ctx.replica.read(|state| self.incarnation.to_write(state.node(&node), Instant::now()));
         let Some(incarnation) = due else { return };
         let ctx = self.ctx.clone();
-        let noted = self.ctx.tasks.spawn(async move {
+        let write_task = self.ctx.tasks.spawn(async move {
             let command = Command::NoteIncarnation(NoteIncarnation { node, session, incarnation });
             if let Err(e) = ctx.propose_own(command).await {
                 tracing::debug!(%node, reason = %e, "could not record a node's incarnation yet");
             }
         });
-        self.incarnation.write_started(noted, Instant::now());
+        self.incarnation.write_started(write_task, Instant::now());
     }
 
     /// Records that the node's daemon comes back soon. Otherwise its tasks would be started elsewhere.
@@ -331,7 +331,7 @@ impl LiveSession {
         }
     }
 
-    fn next(&mut self) -> Option<v1::ManagerMessage> {
+    fn next_message(&mut self) -> Option<v1::ManagerMessage> {
         if let Some(question) = self.outbox.questions.next() {
             return Some(v1::ManagerMessage { message: Some(Message::Question(question)) });
         }

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 use swarm_model::{NodeId, Revision};
 
-/// Maximum number of sessions that a node may open within `WITHIN`. A node that loses its manager opens one, and so
+/// Maximum number of sessions that a node may open within `WINDOW`. A node that loses its manager opens one, and so
 /// does a daemon that is restarted by hand.
 const MAX_SESSIONS: usize = 3;
-const WITHIN: Duration = Duration::from_secs(8);
+const WINDOW: Duration = Duration::from_secs(8);
 /// Maximum number of nodes that are remembered. A new one evicts the node whose last session is the oldest.
 const MAX_NODES: usize = 10_000;
 
@@ -32,17 +32,17 @@ impl SessionLimiter {
     /// `changed`: the revision in which an operator last changed the node.
     pub fn admit(&mut self, node: NodeId, changed: Revision, now: Instant) -> Result<(), TooOften> {
         if self.recent.len() >= MAX_NODES && !self.recent.contains_key(&node) {
-            self.forget(now);
+            self.make_room(now);
         }
         let sessions = self.recent.entry(node).or_default();
         if sessions.changed != changed {
             *sessions = RecentSessions { changed, times: VecDeque::new() };
         }
         let times = &mut sessions.times;
-        times.retain(|time| now.saturating_duration_since(*time) < WITHIN);
+        times.retain(|time| now.saturating_duration_since(*time) < WINDOW);
         match times.front() {
             Some(first) if times.len() >= MAX_SESSIONS => {
-                Err(TooOften { wait: WITHIN.saturating_sub(now.saturating_duration_since(*first)) })
+                Err(TooOften { wait: WINDOW.saturating_sub(now.saturating_duration_since(*first)) })
             }
             _ => {
                 times.push_back(now);
@@ -51,13 +51,16 @@ impl SessionLimiter {
         }
     }
 
-    fn forget(&mut self, now: Instant) {
+    fn make_room(&mut self, now: Instant) {
         let last = |sessions: &RecentSessions| sessions.times.back().copied();
         self.recent.retain(|_, sessions| {
-            last(sessions).is_some_and(|time| now.saturating_duration_since(time) < WITHIN)
+            last(sessions).is_some_and(|time| now.saturating_duration_since(time) < WINDOW)
         });
+        if self.recent.len() < MAX_NODES {
+            return;
+        }
         let oldest = self.recent.iter().min_by_key(|(_, sessions)| last(sessions)).map(|(node, _)| *node);
-        if let Some(node) = oldest.filter(|_| self.recent.len() >= MAX_NODES) {
+        if let Some(node) = oldest {
             self.recent.remove(&node);
         }
     }
@@ -66,7 +69,7 @@ impl SessionLimiter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this node has opened {MAX_SESSIONS} sessions with this manager within {} s; try again in {} s, or use another manager",
-    WITHIN.as_secs(),
+    WINDOW.as_secs(),
     .wait.as_secs() + 1
 )]
 pub struct TooOften {

@@ -1,4 +1,4 @@
-//! Takes over the endpoints of nodes into a state that is older than the nodes' assignments.
+//! Recreates the endpoints that run on nodes when the replicated state is older than the nodes' assignments.
 //!
 //! The state is older if the cluster was restored from a backup or recovered by force, or if the disk of its only manager was
 //! restored from a snapshot. What runs on the nodes keeps its addresses: each node lists its endpoints before it gets an
@@ -21,9 +21,9 @@ pub fn ask_for_endpoints(ctx: &ManagerContext, registration: &Registration) -> R
     if !ctx.replica.read(|state| registration.must_report_endpoints(state)) {
         return Ok(());
     }
-    let mut asked = Status::failed_precondition("this manager's state is older than the node's assignment");
-    asked.metadata_mut().insert(REPORT_ENDPOINTS, MetadataValue::from_static("1"));
-    Err(asked)
+    let mut status = Status::failed_precondition("this manager's state is older than the node's assignment");
+    status.metadata_mut().insert(REPORT_ENDPOINTS, MetadataValue::from_static("1"));
+    Err(status)
 }
 
 /// Creates the listed endpoints that the state has lost.
@@ -81,7 +81,10 @@ async fn create(
 fn lost_endpoints(state: &State, listed: &[Endpoint]) -> Vec<NewEndpoint> {
     let level = state.feature_level();
     let to_new = |endpoint: &Endpoint| {
-        let network = state.network(&endpoint.network).filter(|_| state.endpoint(&endpoint.id).is_none())?;
+        if state.endpoint(&endpoint.id).is_some() {
+            return None;
+        }
+        let network = state.network(&endpoint.network)?;
         let mut ips = endpoint.ips();
         Some(NewEndpoint {
             id: endpoint.id,

@@ -12,26 +12,26 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_CHARACTERS: usize = 200;
 
 #[derive(Default)]
-pub struct TroubleReport {
+pub struct ProblemReport {
     /// The last reported message. `None` if there was none, or the node has an older release.
     message: Option<String>,
     write_task: Option<JoinHandle<()>>,
     next_write: Option<Instant>,
 }
 
-impl TroubleReport {
+impl ProblemReport {
     /// Control characters are escaped here, because older releases print the recorded message as it is.
     pub fn update(&mut self, sentence: &str) {
         // The first truncation limits the work. The second is needed because escaping makes the text longer.
-        let begin: String = sentence.chars().take(MAX_CHARACTERS).collect();
-        self.message = Some(Escaped(&begin).to_string().chars().take(MAX_CHARACTERS).collect());
+        let truncated: String = sentence.chars().take(MAX_CHARACTERS).collect();
+        self.message = Some(Escaped(&truncated).to_string().chars().take(MAX_CHARACTERS).collect());
     }
 
     /// The message to write now, if a Ready node's record has another one.
     pub fn to_write(&self, record: Option<&Node>, now: Instant) -> Option<String> {
         let message = self.message.as_ref()?;
-        let early = self.next_write.is_some_and(|at| now < at);
-        if early || self.write_task.as_ref().is_some_and(|task| !task.is_finished()) {
+        let is_too_early = self.next_write.is_some_and(|at| now < at);
+        if is_too_early || self.write_task.as_ref().is_some_and(|task| !task.is_finished()) {
             return None;
         }
         let status = &record?.status;
@@ -56,7 +56,7 @@ mod tests {
 
     #[tokio::test]
     async fn message_is_written_once_and_not_too_often() {
-        let (now, mut report) = (Instant::now(), TroubleReport::default());
+        let (now, mut report) = (Instant::now(), ProblemReport::default());
         let ready = record(NodeState::Ready, "");
         assert_eq!(report.to_write(Some(&ready), now), None, "an older release reports no messages");
         report.update("no\u{1b}[31m disk");

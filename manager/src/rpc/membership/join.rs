@@ -44,7 +44,7 @@ impl Joiner {
 
 /// Returns when the joining manager votes and is on record. When repeated, it skips the steps that are done.
 pub async fn join(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
-    let _turn = timeout(OTHER_CHANGES_DEADLINE, ctx.peers.membership_lock.lock())
+    let _membership_guard = timeout(OTHER_CHANGES_DEADLINE, ctx.peers.membership_lock.lock())
         .await
         .map_err(|_| Status::unavailable("another manager is joining or leaving; try again shortly"))?;
     if !ctx.replica.read(|state| stays_manager(&joiner.node.to_string(), state)) {
@@ -86,7 +86,7 @@ async fn make_voter(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status>
     remove_earlier_members(ctx, joiner).await?;
     let added = match ctx.raft.add_learner(joiner.raft_id, joiner.member()).await {
         Ok(()) => ctx.raft.promote(joiner.raft_id).await,
-        failed => failed,
+        Err(error) => Err(error),
     };
     let Err(error) = added else {
         return Ok(());

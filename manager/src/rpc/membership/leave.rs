@@ -27,8 +27,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub async fn leave(ctx: &ManagerContext, node: NodeId) -> Result<(), Status> {
     let deadline = Instant::now() + OTHER_CHANGES_DEADLINE;
     record_as_worker(ctx, node).await?;
-    let another = || Status::unavailable("another manager is joining or leaving; try again shortly");
-    let _turn = timeout_at(deadline, ctx.peers.membership_lock.lock()).await.map_err(|_| another())?;
+    let busy = || Status::unavailable("another manager is joining or leaving; try again shortly");
+    let _membership_guard =
+        timeout_at(deadline, ctx.peers.membership_lock.lock()).await.map_err(|_| busy())?;
     for id in raft_ids_of(&ctx.raft.status(), node) {
         wait_until_others_answer(ctx, id, deadline).await?;
         let removed = ctx.raft.remove(id).await;
@@ -58,7 +59,7 @@ pub async fn record_as_worker(ctx: &ManagerContext, node: NodeId) -> Result<(), 
         Err(failed) => match Status::from(failed) {
             // The worker on this manager's node has left already, so the leader no longer accepts this manager's
             // proposals.
-            gone if gone.code() == Code::PermissionDenied => Ok(()),
+            denied if denied.code() == Code::PermissionDenied => Ok(()),
             failed => Err(failed),
         },
     }

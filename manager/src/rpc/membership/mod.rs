@@ -31,38 +31,38 @@ impl Membership for MembershipService {
         &self,
         request: Request<v1::JoinRaftRequest>,
     ) -> Result<Response<v1::JoinRaftResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::JoinRaft, &request);
-        let here = self.clone();
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::JoinRaft, &request);
+        let service = self.clone();
         let call = async move {
             let Admitted { permit, forwarded, .. } =
-                here.ctx.access.admit(ApiListener::Tls, Method::JoinRaft, request).await?;
-            if let Some(mut leader) = here.other_leader(forwarded).await? {
+                service.ctx.access.admit(ApiListener::Tls, Method::JoinRaft, request).await?;
+            if let Some(mut leader) = service.other_leader(forwarded).await? {
                 return leader.join_raft(forwarded_request(permit)?).await;
             }
             let node = calling_node(&permit)?;
             let joiner = join::Joiner::read(node, permit.request())?;
-            join::join(&here.ctx, &joiner).await?;
+            join::join(&service.ctx, &joiner).await?;
             Ok(Response::new(v1::JoinRaftResponse {}))
         };
-        self.ctx.run_to_completion(opened.close(call)).await
+        self.ctx.run_to_completion(audit_record.close(call)).await
     }
 
     async fn leave_raft(
         &self,
         request: Request<v1::LeaveRaftRequest>,
     ) -> Result<Response<v1::LeaveRaftResponse>, Status> {
-        let opened = self.ctx.audit.open(ApiListener::Tls, Method::LeaveRaft, &request);
-        let here = self.clone();
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::LeaveRaft, &request);
+        let service = self.clone();
         let call = async move {
             let Admitted { permit, forwarded, .. } =
-                here.ctx.access.admit(ApiListener::Tls, Method::LeaveRaft, request).await?;
-            if let Some(mut leader) = here.other_leader(forwarded).await? {
+                service.ctx.access.admit(ApiListener::Tls, Method::LeaveRaft, request).await?;
+            if let Some(mut leader) = service.other_leader(forwarded).await? {
                 return leader.leave_raft(forwarded_request(permit)?).await;
             }
-            leave::leave(&here.ctx, calling_node(&permit)?).await?;
+            leave::leave(&service.ctx, calling_node(&permit)?).await?;
             Ok(Response::new(v1::LeaveRaftResponse {}))
         };
-        self.ctx.run_to_completion(opened.close(call)).await
+        self.ctx.run_to_completion(audit_record.close(call)).await
     }
 
     async fn read_index(
@@ -116,13 +116,13 @@ impl Membership for MembershipService {
         request: Request<v1::ProposeRequest>,
     ) -> Result<Response<v1::ProposeResponse>, Status> {
         let (connection, caller) = callers(&request)?;
-        let asked = request.into_inner();
+        let params = request.into_inner();
         self.ctx.access.authorise_caller(connection, Method::Propose, ()).await?;
-        let method = Method::from_name(&asked.method)
-            .ok_or_else(|| Status::invalid_argument(format!("unknown method {:?}", asked.method)))?;
-        let command = Command::decode(&asked.command).map_err(|e| failure::codec(&e))?;
+        let method = Method::from_name(&params.method)
+            .ok_or_else(|| Status::invalid_argument(format!("unknown method {:?}", params.method)))?;
+        let command = Command::decode(&params.command).map_err(|e| failure::codec(&e))?;
         let permit = self.ctx.access.authorise_caller(caller, method, command).await?;
-        let done = self.ctx.proposer.propose_as_leader(&permit, request_id(&asked.request_id)?).await?;
+        let done = self.ctx.proposer.propose_as_leader(&permit, request_id(&params.request_id)?).await?;
         let reply = done.reply.encode().map_err(|e| failure::codec(&e))?;
         Ok(Response::new(v1::ProposeResponse { index: done.index, reply }))
     }
@@ -154,8 +154,8 @@ fn callers<T>(request: &Request<T>) -> Result<(Caller, Caller), Status> {
 
 fn forwarded_request<R>(permit: Authorized<R>) -> Result<Request<R>, Status> {
     let caller = permit.caller().to_metadata()?;
-    let (_, asked) = permit.split();
-    let mut request = Request::new(asked);
+    let (_, params) = permit.split();
+    let mut request = Request::new(params);
     request.metadata_mut().insert(FORWARDED, caller);
     Ok(request)
 }

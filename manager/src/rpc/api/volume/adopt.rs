@@ -22,9 +22,9 @@ pub async fn adopt(
     permit: Authorized<v1::AdoptVolumesRequest>,
     object: &AuditObject,
 ) -> Result<v1::AdoptVolumesResponse, Status> {
-    let (permit, asked) = permit.split();
-    let request = request_id(&asked.request_id)?;
-    let target = ctx.replica.read(|state| find_target(state, &asked.node).cloned())?;
+    let (permit, params) = permit.split();
+    let request = request_id(&params.request_id)?;
+    let target = ctx.replica.read(|state| find_target(state, &params.node).cloned())?;
     object.set(&target.hostname, target.id.as_str());
     let hostname = target.hostname.clone();
     if let Some(Reply::Volumes(names)) =
@@ -32,7 +32,7 @@ pub async fn adopt(
     {
         return Ok(v1::AdoptVolumesResponse { hostname, names, warnings: Vec::new() });
     }
-    let sources = find_sources(ctx.replica.read(holders), &target, &asked.from)?;
+    let sources = find_sources(ctx.replica.read(holders), &target, &params.from)?;
     let warnings = check_engine(ctx, &target, &sources).await?;
     let mut names = BTreeSet::new();
     for (index, source) in sources.iter().enumerate() {
@@ -55,9 +55,14 @@ fn find_target<'s>(state: &'s State, reference: &str) -> Result<&'s Node, Status
         [node] => *node,
         _ => state.resolve_node(reference, Purpose::Change).map_err(|e| refusal(&e))?,
     };
-    Some(node).filter(is_ready).ok_or_else(|| {
-        Status::failed_precondition(format!("node {:?} is {}, and only a ready node can adopt volumes; start swarmd on that host, or join it again", node.hostname, node.status.state.as_str()))
-    })
+    if !is_ready(&node) {
+        return Err(Status::failed_precondition(format!(
+            "node {:?} is {}, and only a ready node can adopt volumes; start swarmd on that host, or join it again",
+            node.hostname,
+            node.status.state.as_str()
+        )));
+    }
+    Ok(node)
 }
 
 /// The former nodes whose volumes `target` gets. `from`: empty for those with the target's hostname.
@@ -83,10 +88,10 @@ fn find_sources(mut holders: Vec<Holder>, target: &Node, from: &str) -> Result<V
         return Err(Status::failed_precondition(format!("{message}; {help}")));
     }
     for volume in sources.iter().flat_map(|source| &source.volumes) {
-        let rivals: Vec<&Holder> = sources.iter().filter(|source| source.holds(&volume.name)).collect();
-        if rivals.len() > 1 {
+        let owners: Vec<&Holder> = sources.iter().filter(|source| source.holds(&volume.name)).collect();
+        if owners.len() > 1 {
             let message = format!("several former nodes {reference:?} hold volume {:?}", volume.name);
-            let help = format!("pass one of these IDs to `--from`: {}", ids(rivals));
+            let help = format!("pass one of these IDs to `--from`: {}", ids(owners));
             return Err(Status::failed_precondition(format!("{message}; {help}")));
         }
     }
