@@ -137,7 +137,7 @@ impl Daemon {
     pub async fn shutdown(&self) {
         match self.phase() {
             Phase::Member(running) => {
-                if !systemd::host_stops().await {
+                if !systemd::is_host_stopping().await {
                     running.worker.announce_stop().await;
                 }
                 running.shutdown().await;

@@ -54,28 +54,30 @@ fn main() -> ExitCode {
         let filter = log::filter(&config.log_level)?;
         Ok((config, filter))
     });
-    let done = match settings {
-        Ok((config, filter)) => start(config, filter),
+    let (config, filter) = match settings {
+        Ok(settings) => settings,
         Err(error) => {
             print_error(error);
             return ExitCode::from(USAGE);
         }
     };
-    done.map_or_else(
-        |error| {
+    match start(config, filter) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
             print_error(error);
             ExitCode::FAILURE
-        },
-        |()| ExitCode::SUCCESS,
-    )
+        }
+    }
 }
 
 fn start(config: args::Config, filter: log::LogFilter) -> anyhow::Result<()> {
     core_dumps::disable()?;
     privileges::check()?;
     log::start(config.log_format, filter)?;
-    config.host_pid.map_or(Ok(()), swarm_worker::make_names_in_mounts_of)?;
-    let locks = folder_locks::FolderLocks::acquire(&config.state_dir, &config.run_dir)?;
+    if let Some(pid) = config.host_pid {
+        swarm_worker::make_names_in_mounts_of(pid)?;
+    }
+    let locks = folder_locks::DirectoryLocks::acquire(&config.state_dir, &config.run_dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("swarmd").build()?;
     let outcome = runtime.block_on(run(config));
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));

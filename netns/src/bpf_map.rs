@@ -69,13 +69,15 @@ pub fn read_entries<const K: usize, const V: usize>(
         };
         // SAFETY: both buffers have room for `count` items of the map's sizes, and `next` for more than a bucket's number.
         let read = unsafe { call(LOOKUP_BATCH, map, &mut batch) };
-        // `ENOENT` marks the end of the map. That call may still have returned entries.
-        if !matches!(read, Ok(()) | Err(Errno::ENOENT)) {
-            read?;
-        }
+        let is_last_batch = match read {
+            Ok(()) => false,
+            // `ENOENT` marks the end of the map. That call may still have returned entries.
+            Err(Errno::ENOENT) => true,
+            Err(errno) => return Err(errno.into()),
+        };
         let count = usize::try_from(batch.count).unwrap_or_default();
         found.extend(keys.iter().copied().zip(values.iter().copied()).take(count));
-        if read.is_err() {
+        if is_last_batch {
             return Ok(found);
         }
         from = next;
@@ -94,8 +96,8 @@ unsafe fn call(command: libc::c_int, map: BorrowedFd<'_>, batch: &mut Batch) -> 
 /// Returns an error unless this is a hash map with keys and values of these sizes. For another one, the kernel would use more memory than
 /// the buffers have.
 fn check_sizes<const K: usize, const V: usize>(map: BorrowedFd<'_>) -> io::Result<()> {
-    let described = FdInfo::read(map)?;
-    let field = |name| described.field(name).and_then(|value| value.parse::<u64>().ok());
+    let fd_info = FdInfo::read(map)?;
+    let field = |name| fd_info.field(name).and_then(|value| value.parse::<u64>().ok());
     let sizes = [field("map_type"), field("key_size"), field("value_size")];
     if sizes == [Some(HASH), Some(K as u64), Some(V as u64)] {
         Ok(())

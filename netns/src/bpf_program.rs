@@ -28,7 +28,7 @@ struct Load {
     name: [u8; 16],
 }
 
-/// A program in the kernel, which keeps it as long as this or a device uses it.
+/// A loaded program. The kernel keeps it as long as `fd` is open or the program is attached to a device.
 pub struct BpfProgram {
     pub fd: OwnedFd,
     pub id: u32,
@@ -38,8 +38,8 @@ pub struct BpfProgram {
 
 /// Loads a program that classifies the packets of a network device (tc). `name`: at most 15 bytes are used.
 pub fn load_classifier(instructions: &[[u8; 8]], license: &CStr, name: &str) -> io::Result<BpfProgram> {
-    let mut shown = [0; 16];
-    shown.iter_mut().take(15).zip(name.bytes()).for_each(|(to, from)| *to = from);
+    let mut name_bytes = [0; 16];
+    name_bytes.iter_mut().take(15).zip(name.bytes()).for_each(|(to, from)| *to = from);
     let load = Load {
         program_type: CLASSIFIER,
         instruction_count: u32::try_from(instructions.len()).map_err(|_| io::ErrorKind::InvalidInput)?,
@@ -48,7 +48,7 @@ pub fn load_classifier(instructions: &[[u8; 8]], license: &CStr, name: &str) -> 
         log: [0; 2],
         kernel_version: 0,
         flags: 0,
-        name: shown,
+        name: name_bytes,
     };
     // SAFETY: `load` is the beginning of a `bpf_attr`. It and what it points to live until the call has returned, and the kernel only reads
     // them. The result is a new file descriptor, which nothing else owns.
@@ -57,9 +57,9 @@ pub fn load_classifier(instructions: &[[u8; 8]], license: &CStr, name: &str) -> 
         let fd = i32::try_from(Errno::result(loaded)?).map_err(io::Error::other)?;
         OwnedFd::from_raw_fd(fd)
     };
-    let described = FdInfo::read(fd.as_fd())?;
+    let fd_info = FdInfo::read(fd.as_fd())?;
     let field = |name: &str| {
-        described
+        fd_info
             .field(name)
             .ok_or_else(|| io::Error::other(format!("the kernel does not report the program's {name}")))
     };

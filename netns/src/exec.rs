@@ -19,7 +19,7 @@ pub struct ExecSpec {
 
 /// Starts the command as a child of the caller. Returns after the child's exec.
 pub fn exec_in(spec: &ExecSpec) -> Result<Spawned, SpawnError> {
-    let held = match spec.start_ticks {
+    let process = match spec.start_ticks {
         Some(start_ticks) => Process::reopen(ProcessId { pid: spec.pid, start_ticks })?,
         None => Process::open(spec.pid)?,
     };
@@ -38,7 +38,7 @@ pub fn exec_in(spec: &ExecSpec) -> Result<Spawned, SpawnError> {
         detached: false,
     };
     // If the process has exited, the opened files may belong to another process with the same pid.
-    if held.has_exited() {
+    if process.has_exited() {
         return Err(crate::NsError::NoSuchProcess { pid: spec.pid }.into());
     }
     start(&spec.command, &spec.env, steps)

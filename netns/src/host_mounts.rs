@@ -37,19 +37,21 @@ pub fn viewpoint() -> i32 {
     HOST.get().map_or_else(|| std::process::id().cast_signed(), |host| host.pid)
 }
 
-/// Runs `act` in the host's mount namespace. Some files are read-only in this process's own mount namespace
+/// Runs `work` in the host's mount namespace. Some files are read-only in this process's own mount namespace
 /// but can be written in the host's.
-pub fn with_host_mounts<T: Send>(act: impl FnOnce() -> T + Send) -> Result<T, NsError> {
-    in_host_mounts(|| Ok(act()))
+pub fn with_host_mounts<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, NsError> {
+    in_host_mounts(|| Ok(work()))
 }
 
-/// Runs `act` in the mount namespace where names are made: the host's, or this process's own if
+/// Runs `work` in the mount namespace where names are made: the host's, or this process's own if
 /// `make_names_in_mounts_of` was not called.
-pub(crate) fn in_host_mounts<T: Send>(act: impl FnOnce() -> Result<T, NsError> + Send) -> Result<T, NsError> {
-    let Some(host) = HOST.get() else { return act() };
+pub(crate) fn in_host_mounts<T: Send>(
+    work: impl FnOnce() -> Result<T, NsError> + Send,
+) -> Result<T, NsError> {
+    let Some(host) = HOST.get() else { return work() };
     on_thread(|| {
         enter(&host.mounts).map_err(|e| NsError::system("enter the host's mount namespace", e))?;
-        act()
+        work()
     })?
 }
 

@@ -12,17 +12,17 @@ use std::path::Path;
 /// Mounts `source` at `path` and creates the file for it. An existing file or mount there is covered. The file
 /// is only opened if it is new, because the kernel refuses to open a mounted namespace for writing.
 pub(crate) fn bind_file(source: &str, path: &Path) -> Result<(), NsError> {
-    let act = || format!("mount a network namespace at {}", path.display());
-    let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    match made {
-        Err(e) if e.kind() != ErrorKind::AlreadyExists => return Err(NsError::system(act(), e)),
+    let action = || format!("mount a network namespace at {}", path.display());
+    let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    match created {
+        Err(e) if e.kind() != ErrorKind::AlreadyExists => return Err(NsError::system(action(), e)),
         Err(_) if path.is_symlink() => {
-            return Err(NsError::system(act(), std::io::Error::from(ErrorKind::InvalidInput)));
+            return Err(NsError::system(action(), std::io::Error::from(ErrorKind::InvalidInput)));
         }
         Ok(_) | Err(_) => {}
     }
     let bound = mount(Some(source), path, None::<&str>, MsFlags::MS_BIND, None::<&str>);
-    bound.map_err(|e| NsError::system(act(), e))
+    bound.map_err(|e| NsError::system(action(), e))
 }
 
 /// Unmounts everything at `path` and removes the file. Succeeds if it does not exist. The namespace ends when

@@ -92,34 +92,34 @@ impl NetNs {
         in_host_mounts(|| mounts::bind_file(&source, path))
     }
 
-    /// Runs `act` on a temporary thread in this namespace and waits for it. Sockets opened there stay in this
+    /// Runs `work` on a temporary thread in this namespace and waits for it. Sockets opened there stay in this
     /// namespace and can be used from any thread.
-    pub fn run<T: Send>(&self, act: impl FnOnce() -> T + Send) -> Result<T, NsError> {
+    pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, NsError> {
         on_thread(|| {
             setns(&self.file, CloneFlags::CLONE_NEWNET)
                 .map_err(|e| NsError::system("enter a network namespace", e))?;
-            Ok(act())
+            Ok(work())
         })?
     }
 
-    /// Like [`NetNs::run`], without blocking the runtime. `act` runs in the runtime's context, so it can
+    /// Like [`NetNs::run`], without blocking the runtime. `work` runs in the runtime's context, so it can
     /// register tokio sockets.
-    pub async fn run_async<T, F>(&self, act: F) -> Result<T, NsError>
+    pub async fn run_async<T, F>(&self, work: F) -> Result<T, NsError>
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let (answer, answered) = tokio::sync::oneshot::channel();
+        let (sender, receiver) = tokio::sync::oneshot::channel();
         let (namespace, runtime) = (self.file.clone(), tokio::runtime::Handle::current());
         let enter = move || {
             let _context = runtime.enter();
             let entered = setns(&namespace, CloneFlags::CLONE_NEWNET)
                 .map_err(|e| NsError::system("enter a network namespace", e));
-            // Sending fails if the caller was cancelled. Then nobody needs the answer.
-            let _ = answer.send(entered.map(|()| act()));
+            // Sending fails if the caller was cancelled. Then nobody needs the result.
+            let _ = sender.send(entered.map(|()| work()));
         };
         thread_builder().spawn(enter).map_err(|e| NsError::system("start a thread", e))?;
-        answered.await.unwrap_or_else(|_| Err(thread_error()))
+        receiver.await.unwrap_or_else(|_| Err(thread_error()))
     }
 }
 

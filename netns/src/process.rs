@@ -31,14 +31,14 @@ impl Process {
         // The start time is read after the pidfd is open. If another process got the pid in between, the
         // process of the pidfd has ended, which the check below notices.
         let start_ticks = start_ticks(pid)?;
-        let held = Self { id: ProcessId { pid, start_ticks }, pidfd };
-        if held.has_exited() { Err(NsError::NoSuchProcess { pid }) } else { Ok(held) }
+        let process = Self { id: ProcessId { pid, start_ticks }, pidfd };
+        if process.has_exited() { Err(NsError::NoSuchProcess { pid }) } else { Ok(process) }
     }
 
     /// Opens a known process if it is still running.
     pub fn reopen(id: ProcessId) -> Result<Self, NsError> {
-        let held = Self::open(id.pid)?;
-        if held.id == id { Ok(held) } else { Err(NsError::OtherProcess { pid: id.pid }) }
+        let process = Self::open(id.pid)?;
+        if process.id == id { Ok(process) } else { Err(NsError::OtherProcess { pid: id.pid }) }
     }
 
     pub fn id(&self) -> ProcessId {

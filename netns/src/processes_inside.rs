@@ -22,9 +22,9 @@ pub fn processes_inside_any(namespaces: &[NetNs]) -> io::Result<Vec<Process>> {
     let is_inside = |pid: i32| netns_of(pid).is_some_and(|id| namespaces.contains(&id));
     let entries = std::fs::read_dir("/proc")?.flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    let held = pids.filter(|pid| is_inside(*pid)).filter_map(|pid| Process::open(pid).ok());
+    let candidates = pids.filter(|pid| is_inside(*pid)).filter_map(|pid| Process::open(pid).ok());
     // Checked again now that the handle is open, because the pid may have been reused before.
-    Ok(held.filter(|process| is_inside(process.id().pid)).collect())
+    Ok(candidates.filter(|process| is_inside(process.id().pid)).collect())
 }
 
 fn netns_of(pid: i32) -> Option<NsId> {

@@ -85,13 +85,13 @@ pub struct PreparedSpawn {
 
 impl PreparedSpawn {
     pub fn begin() -> Self {
-        let (specs, wanted) = mpsc::channel::<SpawnSpec>();
-        let (done, results) = mpsc::channel();
+        let (specs, spec_receiver) = mpsc::channel::<SpawnSpec>();
+        let (result_sender, results) = mpsc::channel();
         let work = move || {
             let isolation = if isolate_mounts().is_ok() { Isolation::AllButMounts } else { Isolation::All };
-            if let Ok(spec) = wanted.recv() {
+            if let Ok(spec) = spec_receiver.recv() {
                 // The child inherits the mount namespace of the thread that starts it.
-                let _ = done.send(spawn(&spec, isolation));
+                let _ = result_sender.send(spawn(&spec, isolation));
                 // This thread must not end: the kernel would send the child the signal that it may have asked for (`PR_SET_PDEATHSIG`).
                 loop {
                     std::thread::park();
@@ -145,10 +145,10 @@ fn mounts_unless_own(pid: i32) -> Result<Option<File>, SpawnError> {
     let open = |path: String| {
         File::open(&path).map_err(|e| SpawnError::Step { step: format!("open {path}"), source: e })
     };
-    let (theirs, ours) = (open(format!("/proc/{pid}/ns/mnt"))?, open("/proc/self/ns/mnt".into())?);
-    match (theirs.metadata(), ours.metadata()) {
+    let (other, own) = (open(format!("/proc/{pid}/ns/mnt"))?, open("/proc/self/ns/mnt".into())?);
+    match (other.metadata(), own.metadata()) {
         (Ok(a), Ok(b)) if (a.dev(), a.ino()) == (b.dev(), b.ino()) => Ok(None),
-        _ => Ok(Some(theirs)),
+        _ => Ok(Some(other)),
     }
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn start(
         prepared.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     }
     let (reader, writer) = io::pipe().map_err(SpawnError::Fork)?;
-    let labels: Vec<_> = steps.binds.iter().map(|(_, target)| target.clone()).collect();
+    let bind_targets: Vec<_> = steps.binds.iter().map(|(_, target)| target.clone()).collect();
     let enter = move || {
         steps.run(&writer).map_err(|(step, errno)| {
             crate::steps::report(&writer, Report::Failed(step, errno));
@@ -192,16 +192,16 @@ pub(crate) fn start(
     drop(prepared);
     let report = crate::steps::read_report(reader);
     match (spawned, report) {
-        (Ok(mut first), Some(Report::Pid(pid))) if detached => {
+        (Ok(mut direct_child), Some(Report::Pid(pid))) if detached => {
             // The direct child has forked the command and exits at once.
-            first.wait().map_err(SpawnError::Fork)?;
+            direct_child.wait().map_err(SpawnError::Fork)?;
             Ok(Spawned { pid, child: None })
         }
         (Ok(_), _) if detached => {
             Err(SpawnError::Fork(io::Error::other("the child process did not report its status")))
         }
         (Ok(child), _) => Ok(Spawned { pid: child.id().cast_signed(), child: Some(child) }),
-        (Err(e), Some(Report::Failed(step, _))) => Err(step_error(step, &labels, e)),
+        (Err(e), Some(Report::Failed(step, _))) => Err(step_error(step, &bind_targets, e)),
         (Err(e), _) => Err(exec_error(program.into(), e)),
     }
 }

@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, AsRawFd};
 const INFO_BYTES: usize = 24;
 const OPTIONS_AT: usize = 5;
 const SEGMENT_SIZE_AT: std::ops::Range<usize> = 16..20;
-const WITH_TIMESTAMPS: u8 = 1;
+const TCPI_OPT_TIMESTAMPS: u8 = 1;
 /// Bytes that the timestamp option takes in each segment.
 const TIMESTAMPS_BYTES: u32 = 12;
 const TCP_HEADER_BYTES: u32 = 20;
@@ -28,7 +28,7 @@ pub fn largest_payload(stream: &impl AsFd) -> io::Result<u32> {
         return Err(io::Error::last_os_error());
     }
     let segment = info.get(SEGMENT_SIZE_AT).and_then(|bytes| bytes.try_into().ok()).map(u32::from_ne_bytes);
-    let has_timestamps = info.get(OPTIONS_AT).is_some_and(|options| options & WITH_TIMESTAMPS != 0);
+    let has_timestamps = info.get(OPTIONS_AT).is_some_and(|options| options & TCPI_OPT_TIMESTAMPS != 0);
     let timestamps = if has_timestamps { TIMESTAMPS_BYTES } else { 0 };
     Ok(segment.unwrap_or_default() + timestamps + TCP_HEADER_BYTES)
 }

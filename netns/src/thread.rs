@@ -7,10 +7,10 @@ pub fn thread_builder() -> std::thread::Builder {
     std::thread::Builder::new().name("netns".into()).stack_size(256 * 1024)
 }
 
-pub(crate) fn on_thread<T: Send>(act: impl FnOnce() -> T + Send) -> Result<T, NsError> {
+pub(crate) fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, NsError> {
     std::thread::scope(|scope| {
         let running =
-            thread_builder().spawn_scoped(scope, act).map_err(|e| NsError::system("start a thread", e))?;
+            thread_builder().spawn_scoped(scope, work).map_err(|e| NsError::system("start a thread", e))?;
         running.join().map_err(|_| thread_error())
     })
 }

@@ -37,9 +37,9 @@ impl Args {
         let hostname = match self.hostname.or(file.hostname) {
             Some(name) => name,
             None => {
-                let own = nix::unistd::gethostname()
+                let system_hostname = nix::unistd::gethostname()
                     .context("cannot read the system's hostname; set one with `--hostname`")?;
-                as_dns_name(&own.to_string_lossy())
+                as_dns_name(&system_hostname.to_string_lossy())
             }
         };
         if !is_dns_name(&hostname) {
@@ -71,32 +71,34 @@ impl Args {
     }
 }
 
-fn is_none(path: Option<&PathBuf>) -> bool {
+fn is_disabled(path: Option<&PathBuf>) -> bool {
     path.is_some_and(|path| path.as_os_str().eq_ignore_ascii_case("none"))
 }
 
 fn docker(socket: Option<PathBuf>, plugins: Option<PathBuf>) -> anyhow::Result<Option<DockerConfig>> {
-    if is_none(socket.as_ref()) {
+    if is_disabled(socket.as_ref()) {
         return Ok(None);
     }
     let socket = absolute(socket, "/var/run/docker.sock")?;
     Ok(Some(DockerConfig { socket, plugins: absolute(plugins, "/run/docker/plugins")? }))
 }
 
-/// The Docker API socket. `engine`: the engine's own, to which requests are passed on.
+/// The path of the Docker API socket. `engine` is the Docker engine's socket, to which requests are forwarded.
 fn docker_api(
     given: Option<PathBuf>,
     run_dir: &Path,
     engine: Option<&Path>,
 ) -> anyhow::Result<Option<PathBuf>> {
-    if is_none(given.as_ref()) {
+    if is_disabled(given.as_ref()) {
         return Ok(None);
     }
     let socket = absolute(Some(given.unwrap_or_else(|| run_dir.join("docker.sock"))), "")?;
     // Directories are compared with their links resolved, because /var/run is a link to /run.
-    let place = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
-    let is_at =
-        |other: &Path| socket == other || place(&socket).is_some_and(|here| Some(here) == place(other));
+    let resolve_links = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
+    let is_at = |other: &Path| {
+        socket == other
+            || resolve_links(&socket).is_some_and(|resolved| Some(resolved) == resolve_links(other))
+    };
     if engine.is_some_and(is_at) {
         bail!(
             "`docker-socket` and `docker-api-socket` are both {}; `docker-socket` is the Docker engine's socket, and \
@@ -112,15 +114,16 @@ fn docker_api(
 
 /// Turns the system's hostname into a DNS name, and says so on stderr if the two differ. The kernel allows any bytes in a hostname,
 /// but other nodes print and look up the name.
-pub(super) fn as_dns_name(own: &str) -> String {
-    let plain: String =
-        own.chars().map(|c| if c == '.' || is_allowed_in_label(c) { c } else { '-' }).collect();
-    let edges = |label: &str| label.trim_matches(['-', '_']).to_owned();
-    let labels: Vec<String> = plain.split('.').map(edges).filter(|label| !label.is_empty()).collect();
+pub(super) fn as_dns_name(system_hostname: &str) -> String {
+    let sanitized: String =
+        system_hostname.chars().map(|c| if c == '.' || is_allowed_in_label(c) { c } else { '-' }).collect();
+    let trim_label = |label: &str| label.trim_matches(['-', '_']).to_owned();
+    let labels: Vec<String> =
+        sanitized.split('.').map(trim_label).filter(|label| !label.is_empty()).collect();
     let name = labels.join(".");
-    if name != own {
+    if name != system_hostname {
         eprintln!(
-            "swarmd: hostname {own:?} is not a DNS name, so the node is named {name:?}; choose another name with `--hostname`"
+            "swarmd: hostname {system_hostname:?} is not a DNS name, so the node is named {name:?}; choose another name with `--hostname`"
         );
     }
     name

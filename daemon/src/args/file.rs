@@ -34,10 +34,9 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Args> {
 /// Reads the configuration file by turning each setting into the flag of the same name. Empty settings are ignored.
 pub(super) fn parse(text: &str) -> anyhow::Result<Args> {
     let mut flags = vec!["swarmd".to_owned()];
-    let settings = toml::from_str::<toml::Table>(text);
-    for (key, value) in
-        settings.map_err(|error| without_quotes(text, &error).unwrap_or_else(|| error.into()))?
-    {
+    let settings = toml::from_str::<toml::Table>(text)
+        .map_err(|error| missing_quotes_error(text, &error).unwrap_or_else(|| error.into()))?;
+    for (key, value) in settings {
         let name = key.to_ascii_lowercase().replace('_', "-");
         if !KEYS.contains(&name.as_str()) {
             bail!("unknown setting `{key}`, expected one of {}", KEYS.join(", "));
@@ -59,20 +58,22 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Args> {
     }
     Args::try_parse_from(flags).map_err(|error| {
         // clap's message ends with an empty line and a hint to `--help`. Both are left out, because the error is in the file.
-        let said = error.to_string();
-        let said = said.split("\n\n").next().unwrap_or_default();
-        anyhow::Error::msg(said.strip_prefix("error: ").unwrap_or(said).to_owned())
+        let message = error.to_string();
+        let first_paragraph = message.split("\n\n").next().unwrap_or_default();
+        anyhow::Error::msg(first_paragraph.strip_prefix("error: ").unwrap_or(first_paragraph).to_owned())
     })
 }
 
 /// A message for the most common mistake: an unquoted string, as in `log-level = info`. `None` for any other mistake.
-fn without_quotes(text: &str, error: &toml::de::Error) -> Option<anyhow::Error> {
+fn missing_quotes_error(text: &str, error: &toml::de::Error) -> Option<anyhow::Error> {
     let before = text.get(..error.span()?.start)?;
-    let number = before.matches('\n').count() + 1;
-    let (key, value) = text.lines().nth(number - 1)?.split_once('=')?;
+    let line_number = before.matches('\n').count() + 1;
+    let (key, value) = text.lines().nth(line_number - 1)?.split_once('=')?;
     let (key, value) = (key.trim(), value.split('#').next()?.trim());
-    let is_text = !value.is_empty() && !value.contains(['"', '\'']) && value.parse::<i64>().is_err();
-    is_text.then(|| anyhow::anyhow!("line {number}: strings must be quoted, as in `{key} = \"{value}\"`"))
+    let is_unquoted_string =
+        !value.is_empty() && !value.contains(['"', '\'']) && value.parse::<i64>().is_err();
+    is_unquoted_string
+        .then(|| anyhow::anyhow!("line {line_number}: strings must be quoted, as in `{key} = \"{value}\"`"))
 }
 
 fn is_relative(path: &str) -> bool {

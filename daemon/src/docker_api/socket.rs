@@ -44,7 +44,7 @@ fn fd_store_name(path: &Path) -> Option<String> {
 
 /// Removes the file when the daemon stops, unless systemd keeps the socket.
 pub fn close(path: &Path) {
-    if !systemd::is_there() {
+    if !systemd::is_present() {
         let _ = fs::remove_file(path);
     }
 }

@@ -11,7 +11,7 @@ use swarm_worker::{CachedReading, addresses_in_use};
 const GATEWAY_BRIDGE: &str = "swarm_gwbridge";
 
 /// Prefixes of bridges that container engines, libvirt and swarmd create. Other hosts cannot reach their addresses.
-const NOT_THE_UNDERLAY: [&str; 5] = ["docker", "br-", GATEWAY_BRIDGE, "cni", "virbr"];
+const LOCAL_BRIDGE_PREFIXES: [&str; 5] = ["docker", "br-", GATEWAY_BRIDGE, "cni", "virbr"];
 
 /// The addresses of this host that another host could reach. They belong to interfaces that are up, and are neither loopback nor
 /// link-local addresses.
@@ -23,9 +23,10 @@ fn underlay_addresses(all: Vec<(String, IpAddr)>) -> Vec<HostAddress> {
     let mut found: Vec<HostAddress> = Vec::new();
     for (interface, ip) in all {
         let address = HostAddress { interface, ip };
-        let is_underlay = !NOT_THE_UNDERLAY.iter().any(|prefix| address.interface.starts_with(prefix));
+        let is_local_bridge =
+            LOCAL_BRIDGE_PREFIXES.iter().any(|prefix| address.interface.starts_with(prefix));
         // An interface can have an address twice, with different prefixes.
-        if is_underlay && !found.contains(&address) {
+        if !is_local_bridge && !found.contains(&address) {
             found.push(address);
         }
     }

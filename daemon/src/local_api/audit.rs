@@ -12,11 +12,11 @@ pub trait Audited {
 }
 
 macro_rules! audited {
-    ($($request:ident as $method:literal: |$asked:ident| $summary:expr;)+) => {
+    ($($request:ident as $method:literal: |$binding:ident| $summary:expr;)+) => {
         $(impl Audited for pb::$request {
             const METHOD: &'static str = $method;
             fn summary(&self) -> String {
-                let $asked = self;
+                let $binding = self;
                 $summary
             }
         })+
@@ -24,39 +24,39 @@ macro_rules! audited {
 }
 
 audited! {
-    InitRequest as "Local/Init": |asked| match asked.force_new_cluster {
+    InitRequest as "Local/Init": |request| match request.force_new_cluster {
         true => "continue alone with the cluster of this host".to_owned(),
-        false => at("a new cluster", &asked.advertise_addr),
+        false => with_address("a new cluster", &request.advertise_addr),
     };
-    JoinRequest as "Local/Join": |asked| format!("through {}", asked.remote_addrs.join(", "));
-    AskHostRequest as "Local/AskHost": |asked| match asked.question.as_ref().and_then(|question| question.kind.as_ref()) {
+    JoinRequest as "Local/Join": |request| format!("through {}", request.remote_addrs.join(", "));
+    AskHostRequest as "Local/AskHost": |request| match request.question.as_ref().and_then(|question| question.kind.as_ref()) {
         Some(pb::question::Kind::Trace(trace)) => format!("trace from {} to {}", trace.from, trace.to),
         _ => String::new(),
     };
-    LeaveRequest as "Local/Leave": |asked| by_force("the cluster", asked.force);
+    LeaveRequest as "Local/Leave": |request| by_force("the cluster", request.force);
     RejoinRequest as "Local/Rejoin":
-        |asked| at(&format!("through {}", asked.remote_addrs.join(", ")), &asked.advertise_addr);
-    UnlockRequest as "Local/Unlock": |_asked| "this manager's files".to_owned();
-    RestoreBegin as "Local/Restore": |asked| at("a cluster from a backup", &asked.advertise_addr);
-    RunCreate as "Local/Run": |asked| sandbox(&asked.name, asked.attachments.iter());
-    AttachRequest as "Local/Attach": |asked| sandbox(&asked.name, asked.attachment.iter());
-    DetachRequest as "Local/Detach": |asked| match asked.network.as_str() {
-        "" => format!("sandbox {}", asked.reference),
-        network => format!("sandbox {} from {network}", asked.reference),
+        |request| with_address(&format!("through {}", request.remote_addrs.join(", ")), &request.advertise_addr);
+    UnlockRequest as "Local/Unlock": |_request| "this manager's files".to_owned();
+    RestoreBegin as "Local/Restore": |request| with_address("a cluster from a backup", &request.advertise_addr);
+    RunCreate as "Local/Run": |request| sandbox(&request.name, request.attachments.iter());
+    AttachRequest as "Local/Attach": |request| sandbox(&request.name, request.attachment.iter());
+    DetachRequest as "Local/Detach": |request| match request.network.as_str() {
+        "" => format!("sandbox {}", request.reference),
+        network => format!("sandbox {} from {network}", request.reference),
     };
     RemoveSandboxRequest as "Local/RemoveSandbox":
-        |asked| by_force(&format!("sandbox {}", asked.reference), asked.force);
-    ConnectRequest as "Local/ConnectNetwork": |asked| sandbox(&asked.target, asked.attachment.iter());
+        |request| by_force(&format!("sandbox {}", request.reference), request.force);
+    ConnectRequest as "Local/ConnectNetwork": |request| sandbox(&request.target, request.attachment.iter());
     DisconnectRequest as "Local/DisconnectNetwork":
-        |asked| by_force(&format!("sandbox {} from {}", asked.target, asked.network), asked.force);
+        |request| by_force(&format!("sandbox {} from {}", request.target, request.network), request.force);
     CreateLocalNetworkRequest as "Local/CreateLocalNetwork":
-        |asked| format!("network {}", asked.spec.as_ref().map_or("", |spec| &spec.name));
-    RemoveLocalNetworkRequest as "Local/RemoveLocalNetwork": |asked| format!("network {}", asked.reference);
+        |request| format!("network {}", request.spec.as_ref().map_or("", |spec| &spec.name));
+    RemoveLocalNetworkRequest as "Local/RemoveLocalNetwork": |request| format!("network {}", request.reference);
     PruneLocalNetworksRequest as "Local/PruneLocalNetworks":
-        |_asked| "networks of this host that nothing uses".to_owned();
+        |_request| "networks of this host that nothing uses".to_owned();
 }
 
-fn at(what: &str, advertise: &str) -> String {
+fn with_address(what: &str, advertise: &str) -> String {
     match advertise {
         "" => what.to_owned(),
         advertise => format!("{what} at {advertise}"),
@@ -67,9 +67,9 @@ fn by_force(what: &str, force: bool) -> String {
     format!("{what}{}", if force { " by force" } else { "" })
 }
 
-fn sandbox<'a>(name: &str, on: impl Iterator<Item = &'a pb::Attachment>) -> String {
+fn sandbox<'a>(name: &str, attachments: impl Iterator<Item = &'a pb::Attachment>) -> String {
     let name = if name.is_empty() { "without a name" } else { name };
-    let networks: Vec<&str> = on.map(|attachment| attachment.network.as_str()).collect();
+    let networks: Vec<&str> = attachments.map(|attachment| attachment.network.as_str()).collect();
     match networks.as_slice() {
         [] => format!("sandbox {name}"),
         networks => format!("sandbox {name} on {}", networks.join(", ")),

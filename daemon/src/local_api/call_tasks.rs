@@ -21,7 +21,7 @@ use tower::{Service, ServiceExt};
 /// start, as after a crash.
 pub const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
-type Answer = Result<http::Response<Body>, Infallible>;
+type HttpResult = Result<http::Response<Body>, Infallible>;
 
 /// The services of the local socket. All clones share the tasks.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ impl CallTasks {
 impl Service<http::Request<Body>> for CallTasks {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Answer> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = HttpResult> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
@@ -55,11 +55,11 @@ impl Service<http::Request<Body>> for CallTasks {
         let ends_with_caller = ends_with_caller(request.uri().path());
         let call = self.routes.clone().oneshot(request);
         if ends_with_caller {
-            answer(AbortOnDropHandle::new(tokio::spawn(call)))
+            response_of(AbortOnDropHandle::new(tokio::spawn(call)))
         } else if self.changes.is_closed() {
             Box::pin(async { Ok(stopping()) })
         } else {
-            answer(self.changes.spawn(call))
+            response_of(self.changes.spawn(call))
         }
     }
 }
@@ -71,9 +71,9 @@ fn ends_with_caller(path: &str) -> bool {
     reads || matches!(method, "Info" | "Join" | "Backup" | "WatchEvents" | "CheckChanges" | "ResolveImage")
 }
 
-fn answer(
-    task: impl Future<Output = Result<Answer, JoinError>> + Send + 'static,
-) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
+fn response_of(
+    task: impl Future<Output = Result<HttpResult, JoinError>> + Send + 'static,
+) -> Pin<Box<dyn Future<Output = HttpResult> + Send>> {
     Box::pin(async move { task.await.unwrap_or_else(|error| Ok(task_failed(&error))) })
 }
 

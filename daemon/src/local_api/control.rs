@@ -36,9 +36,9 @@ macro_rules! pass_on {
                 &self,
                 request: Request<pb::SetLockRequest>,
             ) -> Result<Response<pb::UnlockKeyResponse>, Status> {
-                let answer = self.0.control()?.set_lock(request).await?;
+                let response = self.0.control()?.set_lock(request).await?;
                 crate::upkeep::lock::wait_until_sealed(&self.0).await?;
-                Ok(answer)
+                Ok(response)
             }
 
             async fn check_changes(

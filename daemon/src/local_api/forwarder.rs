@@ -18,7 +18,7 @@ use tonic::server::NamedService;
 use tonic::transport::Channel;
 use tower::{Service, ServiceExt};
 
-type Answer = Result<http::Response<Body>, Infallible>;
+type HttpResult = Result<http::Response<Body>, Infallible>;
 
 #[derive(Clone)]
 pub struct ControlForwarder {
@@ -33,7 +33,7 @@ impl NamedService for ControlForwarder {
 impl Service<http::Request<Body>> for ControlForwarder {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Answer> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = HttpResult> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
@@ -43,11 +43,11 @@ impl Service<http::Request<Body>> for ControlForwarder {
         let Self { daemon, local } = self.clone();
         Box::pin(async move {
             let server = daemon.running().ok().and_then(|running| running.manager_server());
-            let other = match &server {
+            let other_manager = match &server {
                 Some(server) => server.manager.other_manager_to_ask().await,
                 None => None,
             };
-            match other {
+            match other_manager {
                 Some(channel) => {
                     Ok(forward(channel, request).await.unwrap_or_else(|status| status.into_http()))
                 }
@@ -60,8 +60,8 @@ impl Service<http::Request<Body>> for ControlForwarder {
 async fn forward(channel: Channel, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
     let metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
     *request.headers_mut() = as_local_operator(metadata)?.into_headers();
-    let answer = channel.oneshot(request).await;
-    answer.map_err(|e| {
+    let response = channel.oneshot(request).await;
+    response.map_err(|e| {
         Status::unavailable(format!("the manager that this request was forwarded to stopped responding: {e}"))
     })
 }

@@ -12,9 +12,9 @@ use tonic::{Code, Extensions, Request, Response, Status};
 /// This host is outside any cluster, or the manager on it rejects the request.
 pub async fn list(
     daemon: &Daemon,
-    asked: Request<pb::ListLocalNetworksRequest>,
+    request: Request<pb::ListLocalNetworksRequest>,
 ) -> Result<Response<pb::ListLocalNetworksResponse>, Status> {
-    let local_only = asked.get_ref().own;
+    let local_only = request.get_ref().own;
     let worker = if local_only { daemon.local_worker()? } else { daemon.worker()? };
     let mut networks = worker.networks();
     let mut metadata = MetadataMap::new();
@@ -24,13 +24,13 @@ pub async fn list(
     }
     if let Ok(control) = daemon.control() {
         // The caller says whether it accepts an outdated response. The manager says whether its response may be outdated.
-        let mut request = Request::new(pb::ListNetworksRequest {});
-        copy_key(ACCEPT_STALE, asked.metadata(), request.metadata_mut());
-        match control.list_networks(request).await {
-            Ok(answer) => {
-                copy_key(STALE, answer.metadata(), &mut metadata);
+        let mut control_request = Request::new(pb::ListNetworksRequest {});
+        copy_key(ACCEPT_STALE, request.metadata(), control_request.metadata_mut());
+        match control.list_networks(control_request).await {
+            Ok(response) => {
+                copy_key(STALE, response.metadata(), &mut metadata);
                 networks.retain(|n| n.scope == "local");
-                networks.extend(answer.into_inner().networks.into_iter().map(of_cluster));
+                networks.extend(response.into_inner().networks.into_iter().map(to_local_network));
             }
             Err(status) if status.code() == Code::Unavailable => {
                 tracing::warn!(reason = status.message(), "listing networks from this node's assignment");
@@ -48,7 +48,7 @@ fn copy_key(key: &'static str, from: &MetadataMap, to: &mut MetadataMap) {
     }
 }
 
-fn of_cluster(network: pb::Network) -> pb::LocalNetwork {
+fn to_local_network(network: pb::Network) -> pb::LocalNetwork {
     let spec = network.spec.clone().unwrap_or_default();
     let driver = swarm_model::Driver::try_from(spec.driver()).map_or("overlay", swarm_model::Driver::as_str);
     pb::LocalNetwork {

@@ -17,14 +17,14 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Timeout for the caller of `run` to start its command, from the event Ready to the step Started.
+/// How long the caller of `run` may take to send `Started` after it has received `Ready`.
 const START_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Calls that need a manager use `Daemon::worker`. The others use `Daemon::local_worker`, which also works while this host's manager
 /// is locked.
 pub struct LocalService(pub Arc<Daemon>);
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 struct NameAndId {
     name: String,
@@ -36,10 +36,11 @@ impl LocalService {
     async fn audited<R: Audited, T>(
         &self,
         request: Request<R>,
-        call: impl AsyncFnOnce(R) -> Answer<T>,
-    ) -> Answer<T> {
-        let opened = self.0.audit.open(LocalCaller::of(&request), R::METHOD, request.get_ref().summary());
-        opened.close(call(request.into_inner())).await
+        call: impl AsyncFnOnce(R) -> RpcResult<T>,
+    ) -> RpcResult<T> {
+        let audit_entry =
+            self.0.audit.open(LocalCaller::of(&request), R::METHOD, request.get_ref().summary());
+        audit_entry.close(call(request.into_inner())).await
     }
 
     /// Like [`Self::audited`], for a change of one sandbox. The log and `call` get its name and ID, because the request may have only a
@@ -48,10 +49,11 @@ impl LocalService {
         &self,
         request: Request<R>,
         reference: impl FnOnce(&R) -> &str,
-        call: impl AsyncFnOnce(R, NameAndId) -> Answer<T>,
-    ) -> Answer<T> {
-        let opened = self.0.audit.open(LocalCaller::of(&request), R::METHOD, request.get_ref().summary());
-        let object = opened.object();
+        call: impl AsyncFnOnce(R, NameAndId) -> RpcResult<T>,
+    ) -> RpcResult<T> {
+        let audit_entry =
+            self.0.audit.open(LocalCaller::of(&request), R::METHOD, request.get_ref().summary());
+        let object = audit_entry.object();
         let found =
             self.0.local_worker().and_then(|worker| Ok(worker.name_and_id(reference(request.get_ref()))?));
         let call = async {
@@ -59,7 +61,7 @@ impl LocalService {
             object.set(&name, &id);
             call(request.into_inner(), NameAndId { name, id }).await
         };
-        opened.close(call).await
+        audit_entry.close(call).await
     }
 }
 
@@ -67,35 +69,35 @@ impl LocalService {
 impl Local for LocalService {
     type RunStream = Pin<Box<dyn Stream<Item = Result<pb::RunEvent, Status>> + Send>>;
 
-    async fn init(&self, request: Request<pb::InitRequest>) -> Answer<pb::InitResponse> {
-        self.audited(request, async |asked| init::init(&self.0, asked).await.map(Response::new)).await
+    async fn init(&self, request: Request<pb::InitRequest>) -> RpcResult<pb::InitResponse> {
+        self.audited(request, async |message| init::init(&self.0, message).await.map(Response::new)).await
     }
 
-    async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinResponse> {
-        self.audited(request, async |asked| join::join(&self.0, asked).await.map(Response::new)).await
+    async fn join(&self, request: Request<pb::JoinRequest>) -> RpcResult<pb::JoinResponse> {
+        self.audited(request, async |message| join::join(&self.0, message).await.map(Response::new)).await
     }
 
-    async fn leave(&self, request: Request<pb::LeaveRequest>) -> Answer<pb::LeaveResponse> {
-        self.audited(request, async |asked: pb::LeaveRequest| {
-            leave::leave(&self.0, asked.force).await.map(Response::new)
+    async fn leave(&self, request: Request<pb::LeaveRequest>) -> RpcResult<pb::LeaveResponse> {
+        self.audited(request, async |message: pb::LeaveRequest| {
+            leave::leave(&self.0, message.force).await.map(Response::new)
         })
         .await
     }
 
-    async fn rejoin(&self, request: Request<pb::RejoinRequest>) -> Answer<pb::RejoinResponse> {
-        self.audited(request, async |asked| rejoin::rejoin(&self.0, asked).await.map(Response::new)).await
+    async fn rejoin(&self, request: Request<pb::RejoinRequest>) -> RpcResult<pb::RejoinResponse> {
+        self.audited(request, async |message| rejoin::rejoin(&self.0, message).await.map(Response::new)).await
     }
 
-    async fn info(&self, _: Request<pb::InfoRequest>) -> Answer<pb::InfoResponse> {
+    async fn info(&self, _: Request<pb::InfoRequest>) -> RpcResult<pb::InfoResponse> {
         Ok(Response::new(super::info::info(&self.0).await))
     }
 
-    async fn ask_host(&self, request: Request<pb::AskHostRequest>) -> Answer<pb::AskHostResponse> {
+    async fn ask_host(&self, request: Request<pb::AskHostRequest>) -> RpcResult<pb::AskHostResponse> {
         // A trace sends packets in a sandbox's name. Other requests change nothing.
         let kind = request.get_ref().question.as_ref().and_then(|question| question.kind.as_ref());
         let is_trace = matches!(kind, Some(question::Kind::Trace(_)));
-        let ask = async |asked: pb::AskHostRequest| {
-            let question = required("question", asked.question)?;
+        let ask = async |message: pb::AskHostRequest| {
+            let question = required("question", message.question)?;
             let answer = self.0.local_worker()?.answer(question).await;
             Ok(Response::new(pb::AskHostResponse { answer: Some(answer) }))
         };
@@ -105,23 +107,23 @@ impl Local for LocalService {
         }
     }
 
-    async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Answer<pb::UnlockResponse> {
-        let unlock = async |asked| {
-            unlock::unlock(&self.0, asked).await?;
+    async fn unlock(&self, request: Request<pb::UnlockRequest>) -> RpcResult<pb::UnlockResponse> {
+        let unlock = async |message| {
+            unlock::unlock(&self.0, message).await?;
             Ok(Response::new(pb::UnlockResponse {}))
         };
         self.audited(request, unlock).await
     }
 
-    async fn restore(&self, request: Request<Streaming<pb::RestorePart>>) -> Answer<pb::RestoreResponse> {
+    async fn restore(&self, request: Request<Streaming<pb::RestorePart>>) -> RpcResult<pb::RestoreResponse> {
         let caller = LocalCaller::of(&request);
         let mut parts = request.into_inner();
         let begin = restore::read_begin(&mut parts).await?;
-        let opened = self.0.audit.open(caller, pb::RestoreBegin::METHOD, begin.summary());
-        opened.close(restore::restore(&self.0, begin, parts)).await.map(Response::new)
+        let audit_entry = self.0.audit.open(caller, pb::RestoreBegin::METHOD, begin.summary());
+        audit_entry.close(restore::restore(&self.0, begin, parts)).await.map(Response::new)
     }
 
-    async fn run(&self, request: Request<Streaming<pb::RunStep>>) -> Answer<Self::RunStream> {
+    async fn run(&self, request: Request<Streaming<pb::RunStep>>) -> RpcResult<Self::RunStream> {
         let (events, stream) = mpsc::channel(2);
         let caller = LocalCaller::of(&request);
         let (daemon, steps) = (self.0.clone(), request.into_inner());
@@ -133,103 +135,105 @@ impl Local for LocalService {
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
-    async fn attach(&self, request: Request<pb::AttachRequest>) -> Answer<pb::SandboxResponse> {
-        self.audited(request, async |asked| Ok(answer(self.0.worker()?.attach(asked).await?))).await
+    async fn attach(&self, request: Request<pb::AttachRequest>) -> RpcResult<pb::SandboxResponse> {
+        self.audited(request, async |message| Ok(sandbox_response(self.0.worker()?.attach(message).await?)))
+            .await
     }
 
-    async fn detach(&self, request: Request<pb::DetachRequest>) -> Answer<pb::DetachResponse> {
-        let detach = async |asked, NameAndId { name, id }| {
-            self.0.local_worker()?.detach(asked).await?;
+    async fn detach(&self, request: Request<pb::DetachRequest>) -> RpcResult<pb::DetachResponse> {
+        let detach = async |message, NameAndId { name, id }| {
+            self.0.local_worker()?.detach(message).await?;
             Ok(Response::new(pb::DetachResponse { id, name }))
         };
-        self.audited_sandbox(request, |asked| &asked.reference, detach).await
+        self.audited_sandbox(request, |message| &message.reference, detach).await
     }
 
     async fn list_sandboxes(
         &self,
         request: Request<pb::ListSandboxesRequest>,
-    ) -> Answer<pb::ListSandboxesResponse> {
+    ) -> RpcResult<pb::ListSandboxesResponse> {
         let worker = self.0.local_worker()?;
         let sandboxes = worker.list(request.into_inner().all);
         let status = worker.status();
         // If managers reject this node, the cluster may no longer know the sandboxes listed here.
-        let refused = status.is_refused.then_some(status.session_error);
-        let warnings =
-            refused.map(|why| format!("no manager accepts this node: {why}")).into_iter().collect();
+        let mut warnings = Vec::new();
+        if status.is_refused {
+            warnings.push(format!("no manager accepts this node: {}", status.session_error));
+        }
         Ok(Response::new(pb::ListSandboxesResponse { sandboxes, warnings }))
     }
 
-    async fn get_sandbox(&self, request: Request<pb::GetSandboxRequest>) -> Answer<pb::SandboxResponse> {
-        let asked = request.into_inner();
+    async fn get_sandbox(&self, request: Request<pb::GetSandboxRequest>) -> RpcResult<pb::SandboxResponse> {
+        let message = request.into_inner();
         // `swarmctl exec` also looks for its sandbox by this request.
-        let purpose = if asked.only_shown { Purpose::Show } else { Purpose::Change };
-        let sandbox = self.0.local_worker()?.get(&asked.reference, purpose)?;
-        Ok(answer(sandbox))
+        let purpose = if message.only_shown { Purpose::Show } else { Purpose::Change };
+        let sandbox = self.0.local_worker()?.get(&message.reference, purpose)?;
+        Ok(sandbox_response(sandbox))
     }
 
     async fn remove_sandbox(
         &self,
         request: Request<pb::RemoveSandboxRequest>,
-    ) -> Answer<pb::RemoveSandboxResponse> {
-        let remove = async |asked: pb::RemoveSandboxRequest, NameAndId { name, .. }| {
-            let id = self.0.local_worker()?.remove(&asked.reference, asked.force).await?;
+    ) -> RpcResult<pb::RemoveSandboxResponse> {
+        let remove = async |message: pb::RemoveSandboxRequest, NameAndId { name, .. }| {
+            let id = self.0.local_worker()?.remove(&message.reference, message.force).await?;
             Ok(Response::new(pb::RemoveSandboxResponse { id, name }))
         };
-        self.audited_sandbox(request, |asked| &asked.reference, remove).await
+        self.audited_sandbox(request, |message| &message.reference, remove).await
     }
 
-    async fn connect_network(&self, request: Request<pb::ConnectRequest>) -> Answer<pb::SandboxResponse> {
-        let connect = async |asked, _| Ok(answer(self.0.worker()?.connect(asked).await?));
-        self.audited_sandbox(request, |asked| &asked.target, connect).await
+    async fn connect_network(&self, request: Request<pb::ConnectRequest>) -> RpcResult<pb::SandboxResponse> {
+        let connect = async |message, _| Ok(sandbox_response(self.0.worker()?.connect(message).await?));
+        self.audited_sandbox(request, |message| &message.target, connect).await
     }
 
     async fn disconnect_network(
         &self,
         request: Request<pb::DisconnectRequest>,
-    ) -> Answer<pb::DisconnectResponse> {
-        let disconnect = async |asked, NameAndId { name, id }| {
-            self.0.worker()?.disconnect(asked).await?;
+    ) -> RpcResult<pb::DisconnectResponse> {
+        let disconnect = async |message, NameAndId { name, id }| {
+            self.0.worker()?.disconnect(message).await?;
             Ok(Response::new(pb::DisconnectResponse { id, name }))
         };
-        self.audited_sandbox(request, |asked| &asked.target, disconnect).await
+        self.audited_sandbox(request, |message| &message.target, disconnect).await
     }
 
     async fn list_local_networks(
         &self,
         request: Request<pb::ListLocalNetworksRequest>,
-    ) -> Answer<pb::ListLocalNetworksResponse> {
+    ) -> RpcResult<pb::ListLocalNetworksResponse> {
         super::networks::list(&self.0, request).await
     }
 
     async fn create_local_network(
         &self,
         request: Request<pb::CreateLocalNetworkRequest>,
-    ) -> Answer<pb::CreateLocalNetworkResponse> {
-        let create = async |asked| Ok(Response::new(self.0.local_worker()?.create_network(asked).await?));
+    ) -> RpcResult<pb::CreateLocalNetworkResponse> {
+        let create = async |message| Ok(Response::new(self.0.local_worker()?.create_network(message).await?));
         self.audited(request, create).await
     }
 
     async fn remove_local_network(
         &self,
         request: Request<pb::RemoveLocalNetworkRequest>,
-    ) -> Answer<pb::RemoveLocalNetworkResponse> {
+    ) -> RpcResult<pb::RemoveLocalNetworkResponse> {
         // `swarmctl network rm` sends this request first, even for a network of the cluster. That changes nothing here, so it gets
         // no entry in the audit log.
         let (name, id) = self.0.local_worker()?.network_name_and_id(&request.get_ref().reference)?;
         let (method, what) = (pb::RemoveLocalNetworkRequest::METHOD, request.get_ref().summary());
-        let opened = self.0.audit.open(LocalCaller::of(&request), method, what);
-        opened.object().set(&name, &id);
+        let audit_entry = self.0.audit.open(LocalCaller::of(&request), method, what);
+        audit_entry.object().set(&name, &id);
         let remove = async {
             let id = self.0.local_worker()?.remove_network(request.into_inner().reference).await?;
             Ok(Response::new(pb::RemoveLocalNetworkResponse { id, name }))
         };
-        opened.close(remove).await
+        audit_entry.close(remove).await
     }
 
     async fn prune_local_networks(
         &self,
         request: Request<pb::PruneLocalNetworksRequest>,
-    ) -> Answer<pb::PruneLocalNetworksResponse> {
+    ) -> RpcResult<pb::PruneLocalNetworksResponse> {
         let prune = async |_| {
             let names = self.0.local_worker()?.prune_networks().await?;
             Ok(Response::new(pb::PruneLocalNetworksResponse { names }))
@@ -238,7 +242,7 @@ impl Local for LocalService {
     }
 }
 
-fn answer(sandbox: pb::Sandbox) -> Response<pb::SandboxResponse> {
+fn sandbox_response(sandbox: pb::Sandbox) -> Response<pb::SandboxResponse> {
     Response::new(pb::SandboxResponse { sandbox: Some(sandbox) })
 }
 
@@ -254,12 +258,12 @@ async fn run(
     let Some(Step::Create(create)) = next(&mut steps).await? else {
         return Err(Status::invalid_argument("the first step of a run must be Create"));
     };
-    let opened = daemon.audit.open(caller, pb::RunCreate::METHOD, create.summary());
-    let begun = async {
+    let audit_entry = daemon.audit.open(caller, pb::RunCreate::METHOD, create.summary());
+    let starting = async {
         let worker = daemon.worker()?;
         Ok((begin(&worker, create, &mut steps, events).await?, worker))
     };
-    let (Some(id), worker) = opened.close(begun).await? else { return Ok(()) };
+    let (Some(id), worker) = audit_entry.close(starting).await? else { return Ok(()) };
     // The stream ends only when the sandbox is gone. Its name and address are then free for the caller's next command.
     tokio::select! {
         () = worker.wait_until_ended(&id) => {}
@@ -276,7 +280,7 @@ async fn begin(
     events: &mpsc::Sender<Result<pb::RunEvent, Status>>,
 ) -> Result<Option<String>, Status> {
     let pending: PendingRun = tokio::select! {
-        made = worker.run(create) => made?,
+        created = worker.run(create) => created?,
         () = events.closed() => return Ok(None),
     };
     let ready = pb::RunEvent { event: Some(Event::Ready(pending.sandbox().clone())) };

@@ -27,12 +27,12 @@ pub async fn init(daemon: &Arc<Daemon>, request: pb::InitRequest) -> Result<pb::
     }
     let guard = daemon.lock_membership().await;
     daemon.must_be_outside()?;
-    let refuse = |e: String| Status::invalid_argument(e);
+    let invalid = |e: String| Status::invalid_argument(e);
     let chosen = address::choose(address_flags(&request), &host::addresses())?;
     check_level(&request, daemon.config.features)?;
     let settings = settings(&request)?;
-    settings.check_requested().map_err(|e| refuse(e.to_string()))?;
-    check_labels(&request.labels.clone().into_iter().collect()).map_err(|e| refuse(e.to_string()))?;
+    settings.check_requested().map_err(|e| invalid(e.to_string()))?;
+    check_labels(&request.labels.clone().into_iter().collect()).map_err(|e| invalid(e.to_string()))?;
 
     daemon.launcher.check_disk_space(0)?;
     let pool_warnings = pool_warnings(&settings);
@@ -45,7 +45,7 @@ pub async fn init(daemon: &Arc<Daemon>, request: pb::InitRequest) -> Result<pb::
             warnings.extend(pool_warnings);
             warnings.extend(daemon.launcher.swarm_mode_conflict().await.map(str::to_owned));
             let unlock_key = if request.autolock { lock(daemon).await? } else { String::new() };
-            Ok(pb::InitResponse { warnings, unlock_key, ..answer(daemon, chosen.advertise).await? })
+            Ok(pb::InitResponse { warnings, unlock_key, ..init_response(daemon, chosen.advertise).await? })
         }
         Err(status) => {
             if let Err(error) = daemon.state.forget() {
@@ -78,9 +78,9 @@ fn pool_warnings(settings: &ClusterSettings) -> Vec<String> {
 /// key is lost, `swarmctl unlock-key` shows the key while this manager runs.
 async fn lock(daemon: &Daemon) -> Result<String, Status> {
     let request = pb::SetLockRequest { lock: pb::Lock::On.into(), ..Default::default() };
-    let answer = daemon.control()?.set_lock(Request::new(request)).await?;
+    let response = daemon.control()?.set_lock(Request::new(request)).await?;
     wait_until_sealed(daemon).await?;
-    Ok(answer.into_inner().key)
+    Ok(response.into_inner().key)
 }
 
 async fn start_first_manager(
@@ -155,7 +155,7 @@ fn settings(request: &pb::InitRequest) -> Result<ClusterSettings, Status> {
         [] => vec![ClusterSettings::DEFAULT_POOL.to_owned()],
         given => given.to_vec(),
     };
-    let pool = |text: &String| {
+    let parse_pool = |text: &String| {
         text.parse::<Ipv4Net>().map_err(|_| {
             Status::invalid_argument(format!(
                 "default address pool {text:?} is not an IPv4 CIDR as in 10.0.0.0/8"
@@ -163,20 +163,20 @@ fn settings(request: &pb::InitRequest) -> Result<ClusterSettings, Status> {
         })
     };
     // In the request, 0 means "not set".
-    let or = |given: u64, default: u64| if given == 0 { default } else { given };
-    let prefix = or(request.subnet_prefix.into(), ClusterSettings::DEFAULT_SUBNET_PREFIX.into());
-    let port = or(request.data_path_port.into(), ClusterSettings::DEFAULT_DATA_PATH_PORT.into());
+    let or_default = |given: u64, default: u64| if given == 0 { default } else { given };
+    let prefix = or_default(request.subnet_prefix.into(), ClusterSettings::DEFAULT_SUBNET_PREFIX.into());
+    let port = or_default(request.data_path_port.into(), ClusterSettings::DEFAULT_DATA_PATH_PORT.into());
     let data_path_port = u16::try_from(port).map_err(|_| {
         Status::invalid_argument(format!("data path port {port} is not in valid range: 1024 to 49151"))
     })?;
-    let pools = pools.iter().map(pool).collect::<Result<_, _>>()?;
+    let pools = pools.iter().map(parse_pool).collect::<Result<_, _>>()?;
     Ok(ClusterSettings {
         // `ClusterSettings::check_requested` rejects a length that is too large.
         subnet_prefix: u8::try_from(prefix).unwrap_or(u8::MAX),
         data_path_port,
-        cert_expiry_ms: or(request.cert_expiry_ms, ClusterSettings::DEFAULT_CERT_EXPIRY_MS),
-        heartbeat_ms: or(request.heartbeat_ms, ClusterSettings::DEFAULT_HEARTBEAT_MS),
-        snapshot_interval: or(request.snapshot_interval, ClusterSettings::DEFAULT_SNAPSHOT_INTERVAL),
+        cert_expiry_ms: or_default(request.cert_expiry_ms, ClusterSettings::DEFAULT_CERT_EXPIRY_MS),
+        heartbeat_ms: or_default(request.heartbeat_ms, ClusterSettings::DEFAULT_HEARTBEAT_MS),
+        snapshot_interval: or_default(request.snapshot_interval, ClusterSettings::DEFAULT_SNAPSHOT_INTERVAL),
         max_snapshots: request.max_snapshots,
         task_history: request.task_history.unwrap_or(ClusterSettings::DEFAULT_TASK_HISTORY),
         log_entries_kept: request.log_entries_kept,
@@ -194,7 +194,7 @@ fn unique_local(random: [u8; 5]) -> Ipv6Net {
     Ipv6Net::new(address, 48).unwrap_or_default()
 }
 
-pub async fn answer(daemon: &Daemon, advertise: SocketAddr) -> Result<pb::InitResponse, Status> {
+pub async fn init_response(daemon: &Daemon, advertise: SocketAddr) -> Result<pb::InitResponse, Status> {
     let running = daemon.running()?;
     let request = pb::GetJoinTokenRequest { role: pb::Role::Worker.into() };
     let token = daemon.control()?.get_join_token(Request::new(request)).await?.into_inner().token;

@@ -35,16 +35,16 @@ pub async fn leave(daemon: &Arc<Daemon>, force: bool) -> Result<LeaveResponse, S
         )),
         Phase::Locked(locked) => {
             locked.worker.stop_tasks().await;
-            let left = locked.worker.leave().await?;
+            let outcome = locked.worker.leave().await?;
             forget(daemon)?;
-            Ok(answer(left))
+            Ok(leave_response(outcome))
         }
         Phase::Member(running) => {
             check_may_leave(&running, force || was_joining)?;
             running.stop.cancel();
-            let left = leave_as_member(&running).await?;
+            let outcome = leave_as_member(&running).await?;
             forget(daemon)?;
-            Ok(answer(left))
+            Ok(leave_response(outcome))
         }
     }
 }
@@ -81,13 +81,13 @@ async fn leave_as_member(running: &RunningNode) -> Result<LeaveOutcome, Status> 
     if running.is_manager() {
         running.leave_as_manager().await?;
     }
-    let left = running.worker.leave().await?;
+    let outcome = running.worker.leave().await?;
     running.stop_manager_server().await;
-    Ok(left)
+    Ok(outcome)
 }
 
-fn answer(left: LeaveOutcome) -> LeaveResponse {
-    let LeaveOutcome { sandboxes, containers, leave_notice, reason } = left;
+fn leave_response(outcome: LeaveOutcome) -> LeaveResponse {
+    let LeaveOutcome { sandboxes, containers, leave_notice, reason } = outcome;
     LeaveResponse { sandboxes, containers, farewell: leave_notice.into(), reason }
 }
 

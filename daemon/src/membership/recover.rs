@@ -42,7 +42,7 @@ pub async fn force_new_cluster(daemon: &Arc<Daemon>, advertise: &str) -> Result<
     let server = restart_manager(daemon, &running).await;
     outcome?;
     server?.wait_for_quorum().await?;
-    super::init::answer(daemon, member.advertise).await
+    super::init::init_response(daemon, member.advertise).await
 }
 
 fn with_advertise_address(member: Membership, advertise: &str) -> Result<Membership, Status> {
@@ -97,8 +97,8 @@ async fn continue_alone(
         recover(&config, &survivor).await.map_err(|e| internal(e.to_string()))?;
     let epoch = recovered.cluster.epoch;
     // Building the new directory took a while, and the other managers may be back.
-    let again = others.check_again(running.credentials.clone()).await;
-    again.map_err(|reason| Status::failed_precondition(format!("{reason} (nothing was changed)")))?;
+    let recheck = others.check_again(running.credentials.clone()).await;
+    recheck.map_err(|reason| Status::failed_precondition(format!("{reason} (nothing was changed)")))?;
     daemon.state.set_identity(&recovered.identity).map_err(|e| internal(e.to_string()))?;
     let former = others.peers().map(|peer| peer.addr).collect();
     let member =
@@ -113,8 +113,7 @@ async fn continue_alone(
 /// Starts the manager from the files on disk.
 async fn restart_manager(daemon: &Arc<Daemon>, running: &RunningNode) -> Result<Arc<ManagerServer>, Status> {
     let internal = |e: String| Status::internal(e);
-    let kept = daemon.state.identity();
-    let identity = kept.map_err(|e| internal(e.to_string()))?;
+    let identity = daemon.state.identity().map_err(|e| internal(e.to_string()))?;
     if let Some(identity) = identity {
         running.credentials.replace(identity).map_err(|e| internal(e.to_string()))?;
     }

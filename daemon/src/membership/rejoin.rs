@@ -28,7 +28,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// # Errors
 /// This host is not a member, or no manager of its cluster responds at the given addresses. Nothing was changed then.
 pub async fn rejoin(daemon: &Arc<Daemon>, request: pb::RejoinRequest) -> Result<pb::RejoinResponse, Status> {
-    let (running, answer, lost) = {
+    let (running, response, lost_interfaces) = {
         let _guard = daemon.lock_membership().await;
         daemon.must_be_unlocked()?;
         let Phase::Member(running) = daemon.phase() else {
@@ -48,19 +48,19 @@ pub async fn rejoin(daemon: &Arc<Daemon>, request: pb::RejoinRequest) -> Result<
         check_still_member(&running, &addr).await?;
         check_reachable(&running, &addr, &member).await?;
         addresses::apply(daemon, &running, member.with_named_managers(&remotes)).await?;
-        let lost = running.worker.lost_to_next_session();
+        let lost_interfaces = running.worker.lost_to_next_session();
         follow_epoch(&running, &found.lineage);
         use_managers(&running, remotes, &running.member());
-        let answer = answer(&running, addr, &found);
-        (running, answer, lost)
+        let response = rejoin_response(&running, addr, &found);
+        (running, response, lost_interfaces)
     };
-    // `lost` completes only when there is a new session. On a manager that may have to wait for a quorum, so a manager does not
-    // report which sandboxes lose an interface.
-    let warnings = if running.is_manager() { Vec::new() } else { lost.await };
-    Ok(pb::RejoinResponse { quorum: wait_for_quorum(&running).await, warnings, ..answer })
+    // `lost_interfaces` completes only with a new session. A manager may need a quorum for that session, so only a worker
+    // reports which sandboxes lose an interface.
+    let warnings = if running.is_manager() { Vec::new() } else { lost_interfaces.await };
+    Ok(pb::RejoinResponse { quorum: wait_for_quorum(&running).await, warnings, ..response })
 }
 
-fn answer(running: &RunningNode, addr: String, found: &FoundManager) -> pb::RejoinResponse {
+fn rejoin_response(running: &RunningNode, addr: String, found: &FoundManager) -> pb::RejoinResponse {
     pb::RejoinResponse {
         manager: found.node.map(|node| node.to_string()).unwrap_or_default(),
         addr,
@@ -74,8 +74,8 @@ fn answer(running: &RunningNode, addr: String, found: &FoundManager) -> pb::Rejo
 /// Fails if this node was removed from the cluster while it was away. If the manager cannot respond, for example because it has no
 /// quorum yet, the node counts as a member.
 async fn check_still_member(running: &RunningNode, addr: &str) -> Result<(), Status> {
-    let asked = tokio::time::timeout(MEMBER_WITHIN, certificate::refusal_reason(running, addr)).await;
-    match asked {
+    let refusal = tokio::time::timeout(MEMBER_WITHIN, certificate::refusal_reason(running, addr)).await;
+    match refusal {
         Ok(Some(why)) => Err(Status::failed_precondition(format!(
             "according to {addr}, this node is not a member anymore ({why}); run `swarmctl leave --force` here and join \
              again (nothing was changed)"
@@ -126,20 +126,20 @@ fn with_requested_addresses(
             .and_then(|next| member.with_next_addresses(next));
         return Ok(next.unwrap_or_else(|| member.clone()));
     }
-    let refuse = |error: AddressError| {
+    let to_status = |error: AddressError| {
         let refused = Status::from(error);
         Status::new(refused.code(), format!("{} (nothing was changed)", refused.message()))
     };
     let host = host::addresses();
     let typed = address::retype(member.typed_addresses.as_ref(), &member.addresses(), requested, &host);
-    let found = address::choose(typed.effective.flags(), &host).map_err(refuse)?;
+    let found = address::choose(typed.effective.flags(), &host).map_err(to_status)?;
     let peers: Vec<IpAddr> = peers.iter().map(SocketAddr::ip).collect();
-    address::check_reachable(&peers, typed.effective.flags(), &found, &host).map_err(refuse)?;
+    address::check_reachable(&peers, typed.effective.flags(), &found, &host).map_err(to_status)?;
     // A worker's address is checked here. A manager's is checked by another manager, which connects to it (`check_reachable`).
     let is_translated = found.advertised_data_path == Some(found.advertise.ip());
     if member.role == Role::Worker && !request.advertise_addr.is_empty() && !is_translated {
         let given = &request.advertise_addr;
-        address::check_worker_address(given, found.advertise.ip(), &host).map_err(refuse)?;
+        address::check_worker_address(given, found.advertise.ip(), &host).map_err(to_status)?;
     }
     Ok(member.with_addresses(found, typed.stored))
 }
@@ -150,9 +150,9 @@ async fn find_manager(running: &RunningNode, remotes: &[String]) -> Result<(Stri
     let dialler = Dialler::new(running.credentials.clone());
     let (mut failures, mut code) = (Vec::new(), Code::Unavailable);
     let epoch = running.lineage().epoch;
-    let asked = remotes.iter().map(|addr| identify_manager(&dialler, epoch, addr));
-    for (addr, answer) in remotes.iter().zip(futures::future::join_all(asked).await) {
-        match answer.and_then(|found| check_manager(running, addr, found)) {
+    let requests = remotes.iter().map(|addr| identify_manager(&dialler, epoch, addr));
+    for (addr, result) in remotes.iter().zip(futures::future::join_all(requests).await) {
+        match result.and_then(|found| check_manager(running, addr, found)) {
             Ok(found) => return Ok((addr.clone(), found)),
             Err(status) => {
                 if status.code() != Code::Unavailable {
@@ -173,39 +173,33 @@ fn check_manager(running: &RunningNode, addr: &str, found: FoundManager) -> Resu
         )));
     }
     let own = running.lineage();
-    match own.refusal(&found.lineage) {
-        // A worker has no copy of the replicated state, so an operator may move it to another branch.
-        Some(_)
-            if own.relation_to(&found.lineage) == LineageRelation::OtherBranch && !running.is_manager() =>
-        {
-            Ok(found)
-        }
-        Some(_) if may_return_to(&own, &found) && !running.is_manager() => Ok(found),
-        Some(reason) => {
-            Err(Status::permission_denied(format!("this node cannot rejoin through {addr}: {reason}")))
-        }
-        None => Ok(found),
+    let Some(reason) = own.refusal(&found.lineage) else { return Ok(found) };
+    // A worker has no copy of the replicated state, so an operator may move it to another branch or back to an earlier epoch.
+    let is_other_branch = own.relation_to(&found.lineage) == LineageRelation::OtherBranch;
+    if (is_other_branch || may_return_to(&own, &found)) && !running.is_manager() {
+        return Ok(found);
     }
+    Err(Status::permission_denied(format!("this node cannot rejoin through {addr}: {reason}")))
 }
 
 /// True if this host may return to the manager's earlier epoch, because the managers there know of this host's epoch and declined
 /// to follow it.
 fn may_return_to(own: &Lineage, found: &FoundManager) -> bool {
-    let is_ours = |epoch: &Epoch| *epoch == own.epoch || own.past.contains(epoch);
-    own.relation_to(&found.lineage) == LineageRelation::Past && found.declined_epochs.iter().any(is_ours)
+    let is_own_epoch = |epoch: &Epoch| *epoch == own.epoch || own.past.contains(epoch);
+    own.relation_to(&found.lineage) == LineageRelation::Past && found.declined_epochs.iter().any(is_own_epoch)
 }
 
 /// Makes this host change to the epoch of the manager that the operator named.
-fn follow_epoch(running: &RunningNode, theirs: &Lineage) {
+fn follow_epoch(running: &RunningNode, manager_lineage: &Lineage) {
     if let Some(server) = running.manager_server()
-        && running.lineage().relation_to(theirs) == LineageRelation::Later
+        && running.lineage().relation_to(manager_lineage) == LineageRelation::Later
     {
-        server.manager.follow(theirs.clone());
+        server.manager.follow(manager_lineage.clone());
     }
-    match running.lineage().relation_to(theirs) {
-        LineageRelation::Past => running.worker.return_to_epoch(theirs.clone()),
+    match running.lineage().relation_to(manager_lineage) {
+        LineageRelation::Past => running.worker.return_to_epoch(manager_lineage.clone()),
         LineageRelation::Same | LineageRelation::Later | LineageRelation::OtherBranch => {
-            running.worker.expect_epoch(theirs.clone())
+            running.worker.expect_epoch(manager_lineage.clone())
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! As in `recover`, the cluster continues with a single manager and gets a new epoch. But its state comes from a file, and the
 //! manager is a new node. The former managers are not told of the new epoch: they could change to it, and a restore that was only a
-//! trial must not end the cluster that still runs. Until the manager has started and `node.json` is written, this host is outside
+//! test must not end the cluster that still runs. Until the manager has started and `node.json` is written, this host is outside
 //! any cluster, even after a crash.
 
 use crate::daemon::Daemon;
@@ -51,18 +51,18 @@ pub async fn restore(
 ) -> Result<pb::RestoreResponse, Status> {
     daemon.must_be_outside()?;
     let passphrase = Passphrase::given(std::mem::take(&mut begin.passphrase));
-    let newcomer = NewManager::read(daemon, begin)?;
-    let file = collect(&mut parts).await?;
+    let new_manager = NewManager::read(daemon, begin)?;
+    let file = receive_backup(&mut parts).await?;
     daemon.launcher.check_disk_space(file.len())?;
     let opened = tokio::task::spawn_blocking(move || OpenedBackup::open(&file, &passphrase)).await;
     let backup = opened.map_err(|e| Status::internal(e.to_string()))?.map_err(unusable)?;
     let _guard = daemon.lock_membership().await;
     daemon.must_be_outside()?;
     let (summary, former) = (backup.summary(), backup.managers());
-    match make(daemon, newcomer, backup).await {
+    match start_from_backup(daemon, new_manager, backup).await {
         Ok(running) => {
             become_member(daemon, running.clone());
-            answer(daemon, &running, summary, former).await
+            restore_response(daemon, &running, summary, former).await
         }
         Err(status) => {
             if let Err(error) = daemon.state.forget() {
@@ -82,7 +82,7 @@ struct NewManager {
 
 impl NewManager {
     fn read(daemon: &Daemon, begin: pb::RestoreBegin) -> Result<Self, Status> {
-        let refuse = |e: String| Status::invalid_argument(e);
+        let invalid = |e: String| Status::invalid_argument(e);
         let typed = AddressFlags {
             advertise: &begin.advertise_addr,
             listen: &begin.listen_addr,
@@ -91,7 +91,7 @@ impl NewManager {
         };
         let chosen = address::choose(typed, &host::addresses())?;
         let typed_addresses = typed.to_stored();
-        check_labels(&begin.labels).map_err(|e| refuse(e.to_string()))?;
+        check_labels(&begin.labels).map_err(|e| invalid(e.to_string()))?;
         let successor = Successor {
             node: random::new_id(),
             hostname: daemon.config.hostname.clone(),
@@ -124,19 +124,19 @@ impl NewManager {
     }
 }
 
-async fn make(
+async fn start_from_backup(
     daemon: &Arc<Daemon>,
-    newcomer: NewManager,
+    new_manager: NewManager,
     backup: OpenedBackup,
 ) -> Result<Arc<RunningNode>, Status> {
     let internal = |e: String| Status::internal(e);
     let cluster = backup.state.cluster().cloned();
     let cluster = cluster.ok_or_else(|| Status::invalid_argument("the backup contains no cluster"))?;
-    let member = newcomer.member(&cluster);
+    let member = new_manager.member(&cluster);
     let made_by = backup.made.version.clone();
     daemon.state.mark_unfinished().map_err(|e| internal(e.to_string()))?;
     let config = daemon.launcher.manager_config(&member)?;
-    let recovered = build_raft(&config, backup, &newcomer.successor).await;
+    let recovered = build_raft(&config, backup, &new_manager.successor).await;
     let recovered: PreparedRecovery = recovered.map_err(|e| internal(e.to_string()))?;
     daemon.state.set_identity(&recovered.identity).map_err(|e| internal(e.to_string()))?;
     let credentials = stored_credentials(&daemon.state)?;
@@ -156,21 +156,21 @@ fn stored_credentials(state: &StateDir) -> Result<Credentials, Status> {
     stored().map_err(|e| Status::internal(format!("{e:#}")))
 }
 
-async fn answer(
+async fn restore_response(
     daemon: &Daemon,
     running: &RunningNode,
     backup: pb::BackupSummary,
     former: Vec<FormerManager>,
 ) -> Result<pb::RestoreResponse, Status> {
     let pb::InitResponse { node, join_token_worker, advertise_addr, .. } =
-        super::init::answer(daemon, running.member().advertise).await?;
+        super::init::init_response(daemon, running.member().advertise).await?;
     let running_managers =
         running_former_managers(running.credentials.clone(), running.lineage().epoch, former).await;
     let still_there = running_managers.iter().map(|f| format!("{} ({})", f.hostname, f.peer.addr)).collect();
-    let locked = |server: Arc<ManagerServer>| {
+    let has_autolock = |server: Arc<ManagerServer>| {
         server.manager.read(|state| state.cluster().is_some_and(|cluster| cluster.unlock_key.is_some()))
     };
-    let autolock = running.manager_server().is_some_and(locked);
+    let autolock = running.manager_server().is_some_and(has_autolock);
     let is_scheduling_paused = running
         .manager_server()
         .is_some_and(|server| server.manager.read(|state| state.is_scheduling_paused()));
@@ -194,7 +194,7 @@ fn unusable(error: BackupError) -> Status {
     }
 }
 
-async fn collect(parts: &mut Streaming<pb::RestorePart>) -> Result<Vec<u8>, Status> {
+async fn receive_backup(parts: &mut Streaming<pb::RestorePart>) -> Result<Vec<u8>, Status> {
     let mut file = Vec::new();
     while let Some(part) = next(parts).await? {
         let Part::Piece(piece) = part else {
@@ -216,7 +216,7 @@ async fn collect(parts: &mut Streaming<pb::RestorePart>) -> Result<Vec<u8>, Stat
 
 async fn next(parts: &mut Streaming<pb::RestorePart>) -> Result<Option<Part>, Status> {
     let part = tokio::time::timeout(PIECE_DEADLINE, parts.message()).await;
-    let late =
+    let timed_out =
         |_| Status::deadline_exceeded("timed out waiting for the rest of the backup (nothing was changed)");
-    Ok(part.map_err(late)??.and_then(|part| part.part))
+    Ok(part.map_err(timed_out)??.and_then(|part| part.part))
 }

@@ -26,11 +26,11 @@ pub async fn resume(daemon: &Arc<Daemon>) -> anyhow::Result<()> {
         return Ok(());
     }
     let dir = daemon.state.path().display().to_string();
-    if let Some(there) = daemon.state.file_without_membership()? {
+    if let Some(file) = daemon.state.file_without_membership()? {
         anyhow::bail!(
             "node.json is missing in {dir}, but {} exists; restore it from a backup, or move the whole directory away \
              and join again",
-            there.display()
+            file.display()
         );
     }
     daemon.state.forget().with_context(|| format!("cannot remove the files of a failed join from {dir}"))

@@ -39,15 +39,14 @@ pub async fn samples(daemon: &Daemon) -> Vec<Metric> {
 }
 
 fn memberships(phase: &Phase) -> [(&'static str, u64); 5] {
-    let is = |it: bool| u64::from(it);
-    let manages = matches!(phase, Phase::Member(running) if running.member().role == Role::Manager);
+    let is_manager = matches!(phase, Phase::Member(running) if running.member().role == Role::Manager);
     let is_member = matches!(phase, Phase::Member(_));
     [
-        ("inactive", is(matches!(phase, Phase::Outside { .. }))),
-        ("pending", is(matches!(phase, Phase::Joining(_)))),
-        ("worker", is(is_member && !manages)),
-        ("manager", is(manages)),
-        ("locked", is(matches!(phase, Phase::Locked(_)))),
+        ("inactive", u64::from(matches!(phase, Phase::Outside { .. }))),
+        ("pending", u64::from(matches!(phase, Phase::Joining(_)))),
+        ("worker", u64::from(is_member && !is_manager)),
+        ("manager", u64::from(is_manager)),
+        ("locked", u64::from(matches!(phase, Phase::Locked(_)))),
     ]
 }
 
@@ -84,7 +83,7 @@ fn count_findings<'a>(
 
 fn of_certificate(running: &RunningNode) -> Vec<Metric> {
     let renewals = &running.renewals;
-    let failing = !renewals.trouble().is_empty();
+    let failing = !renewals.last_error().is_empty();
     vec![
         Metric::gauge(
             "swarmd_certificate_expiry_timestamp_seconds",
@@ -162,7 +161,7 @@ fn of_worker(worker: &WorkerHandle) -> Vec<Metric> {
 }
 
 fn of_manager(figures: &Figures) -> Vec<Metric> {
-    let flag = |it: bool| number(u64::from(it));
+    let flag = |value: bool| number(u64::from(value));
     let round_trip = |(node, took): (&String, &Duration)| (vec![("node", node.clone())], took.as_secs_f64());
     let nodes = figures.nodes.iter().map(|(state, count)| (state, *count as u64));
     vec![

@@ -15,7 +15,7 @@ use swarm_identity::{Cap, PendingConnections, bind_port_when_possible, counted_a
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Connections at the same time. Above the limit, a new one replaces the oldest that waits for its caller.
+/// Limits for open connections. Above a limit, a new connection replaces the oldest one that is waiting for its client.
 const CONNECTIONS: Cap = Cap { total: 64, per_address: 16 };
 /// Time to read a request and send the response.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -46,18 +46,18 @@ async fn serve_page<P: Future<Output = String> + Send + 'static>(
                 let Some(slot) = connections.enter_unless_spared(counted_address(from.ip())) else {
                     continue;
                 };
-                let page = page();
+                let render = page();
                 tokio::spawn(async move {
-                    let page = async {
+                    let protected_render = async {
                         // While the metrics are collected, no newer connection may take this slot.
                         slot.spare(true);
-                        let page = page.await;
+                        let body = render.await;
                         slot.spare(false);
-                        page
+                        body
                     };
                     // A client that disconnects or is too slow gets no response.
-                    let answer = tokio::time::timeout(DEADLINE, answer(stream, page));
-                    let _ = slot.ended.run_until_cancelled(answer).await;
+                    let response = tokio::time::timeout(DEADLINE, respond(stream, protected_render));
+                    let _ = slot.ended.run_until_cancelled(response).await;
                 });
             }
             Err(error) => {
@@ -68,7 +68,7 @@ async fn serve_page<P: Future<Output = String> + Send + 'static>(
     }
 }
 
-async fn answer(mut stream: TcpStream, page: impl Future<Output = String>) -> std::io::Result<()> {
+async fn respond(mut stream: TcpStream, page: impl Future<Output = String>) -> std::io::Result<()> {
     let head = read_head(&mut stream).await?;
     let (status, body) = match request_kind(&head) {
         RequestKind::Metrics => ("200 OK", page.await),

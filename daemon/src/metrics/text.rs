@@ -30,7 +30,9 @@ impl Metric {
 
     /// Replaces the metric's single value with one value for each value of the label.
     pub fn by(self, label: &'static str, values: impl IntoIterator<Item = (impl ToString, u64)>) -> Self {
-        let sample = |(word, value): (_, u64)| (vec![(label, ToString::to_string(&word))], number(value));
+        let sample = |(label_value, value): (_, u64)| {
+            (vec![(label, ToString::to_string(&label_value))], number(value))
+        };
         Self { samples: values.into_iter().map(sample).collect(), ..self }
     }
 }

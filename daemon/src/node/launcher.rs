@@ -46,8 +46,8 @@ impl Launcher {
     /// Starts the first manager of a new cluster.
     pub async fn bootstrap(&self, start: Start, cluster: NewCluster) -> Result<Arc<RunningNode>, Status> {
         let server = self.start_manager(&start).await?;
-        let made = server.manager.bootstrap(cluster).await.map_err(to_status);
-        self.finish_start(start, server, made).await
+        let has_cluster = server.manager.bootstrap(cluster).await.map_err(to_status);
+        self.finish_start(start, server, has_cluster).await
     }
 
     /// Starts the only manager of a restored cluster, whose Raft directory is already complete.
@@ -88,11 +88,11 @@ impl Launcher {
         server: ManagerServer,
         has_cluster: Result<(), Status>,
     ) -> Result<Arc<RunningNode>, Status> {
-        let made = match has_cluster {
+        let started = match has_cluster {
             Ok(()) => self.start_worker_and_store(&start, Some(&server)).await,
             Err(error) => Err(error),
         };
-        match made {
+        match started {
             Ok(worker) => Ok(RunningNode::new(start.member, start.credentials, worker, Some(server))),
             Err(error) => {
                 server.stop().await;
@@ -125,12 +125,12 @@ impl Launcher {
         let next = member
             .next_addresses(&CurrentNetwork::read(), None)
             .and_then(|next| member.with_next_addresses(next));
-        let member = next.map_or(member, |next| {
-            if next.addresses() != before.addresses() {
-                tracing::info!(from = %before.advertise, to = %next.advertise, "this node's addresses have changed since the last start");
-            }
-            next
-        });
+        if let Some(next) = &next
+            && next.addresses() != before.addresses()
+        {
+            tracing::info!(from = %before.advertise, to = %next.advertise, "this node's addresses have changed since the last start");
+        }
+        let member = next.unwrap_or(member);
         if member != before {
             self.state.set_member(&member)?;
         }
@@ -279,8 +279,8 @@ impl Launcher {
     /// manager cannot store log entries and so cannot take part in decisions.
     pub fn check_disk_space(&self, state_bytes: usize) -> Result<(), Status> {
         let state_bytes = u64::try_from(state_bytes).unwrap_or(u64::MAX);
-        let room = check_space_for_manager(&self.state.raft(), state_bytes);
-        room.map_err(|e| {
+        let space_check = check_space_for_manager(&self.state.raft(), state_bytes);
+        space_check.map_err(|e| {
             Status::failed_precondition(format!(
                 "{e}; free some space, or use another disk (`swarmd --state-dir`). Nothing was changed"
             ))

@@ -16,7 +16,7 @@ const QUORUM_WITHIN: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(20);
 const STOP_DEADLINE: Duration = Duration::from_secs(1);
 /// Time to send the last responses before connections are closed. Streams to other managers do not end by themselves.
-const LAST_ANSWERS: Duration = Duration::from_millis(100);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub struct ManagerServer {
     pub manager: Manager,
@@ -48,7 +48,7 @@ impl ManagerServer {
             tracing::info!(addr = %listener.local_addr(), "listening for nodes");
         }
         let server = tokio::spawn(serve(listener, manager.clone(), stop.port.clone()));
-        tokio::spawn(end_with_raft(fatal, manager.clone(), stop.manager.clone()));
+        tokio::spawn(report_unexpected_stop(fatal, manager.clone(), stop.manager.clone()));
         Ok(Self { manager, connections, stop, server: parking_lot::Mutex::new(Some(server)) })
     }
 
@@ -71,18 +71,18 @@ impl ManagerServer {
     /// `None` while the manager has no state yet. The worker then uses another manager.
     pub fn address_for_worker(&self, member: &Membership) -> Option<SocketAddr> {
         let host_has_advertised = crate::host::addresses().iter().any(|a| a.ip == member.advertise.ip());
-        let found = match member.listen.ip() {
+        let address = match member.listen.ip() {
             _ if host_has_advertised => member.advertise,
             ip if ip.is_unspecified() => SocketAddr::new(Ipv4Addr::LOCALHOST.into(), member.listen.port()),
             _ => member.listen,
         };
-        Some(found).filter(|_| !self.manager.is_blank())
+        if self.manager.is_blank() { None } else { Some(address) }
     }
 
     /// Hands over leadership, ends sessions and closes the port. Can be called more than once.
     pub async fn stop(&self) {
         let server = self.server.lock().take();
-        end(&self.manager, &self.stop, server, &self.connections).await;
+        shut_down(&self.manager, &self.stop, server, &self.connections).await;
     }
 }
 
@@ -95,17 +95,22 @@ impl Drop for ManagerServer {
         };
         let (manager, stop, connections) =
             (self.manager.clone(), self.stop.clone(), self.connections.clone());
-        runtime.spawn(async move { end(&manager, &stop, Some(server), &connections).await });
+        runtime.spawn(async move { shut_down(&manager, &stop, Some(server), &connections).await });
     }
 }
 
 /// Keeps the port open until Raft has ended: the next leader may need this manager's vote, which arrives on that port.
-async fn end(manager: &Manager, stop: &Stop, server: Option<JoinHandle<()>>, connections: &Connections) {
+async fn shut_down(
+    manager: &Manager,
+    stop: &Stop,
+    server: Option<JoinHandle<()>>,
+    connections: &Connections,
+) {
     stop.manager.cancel();
     manager.shutdown().await;
     stop.port.cancel();
     let Some(mut server) = server else { return };
-    if tokio::time::timeout(LAST_ANSWERS, &mut server).await.is_ok() {
+    if tokio::time::timeout(DRAIN_TIMEOUT, &mut server).await.is_ok() {
         return;
     }
     connections.close_all();
@@ -122,7 +127,7 @@ async fn serve(listener: Listener, manager: Manager, stop: CancellationToken) {
 
 /// Exits the process when Raft stops although nobody stopped it, for example after a storage error, or when another daemon runs with
 /// this manager's identity. The network objects in the kernel stay.
-async fn end_with_raft(fatal: FatalError, manager: Manager, stop: CancellationToken) {
+async fn report_unexpected_stop(fatal: FatalError, manager: Manager, stop: CancellationToken) {
     tokio::select! {
         // `stop` must be checked first. On a busy host this task may run only after a requested stop is complete, and would then
         // report the end of Raft as a failure.

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Default)]
 pub struct Renewals {
     /// Why the last renewal failed; empty if it succeeded.
-    trouble: RwLock<String>,
+    last_error: RwLock<String>,
     done: AtomicU64,
     failed: AtomicU64,
 }
 
 impl Renewals {
-    pub fn trouble(&self) -> String {
-        self.trouble.read().clone()
+    pub fn last_error(&self) -> String {
+        self.last_error.read().clone()
     }
 
     pub fn done(&self) -> u64 {
@@ -26,12 +26,12 @@ impl Renewals {
     }
 
     /// Called when the certificate was updated successfully.
-    pub fn clear_trouble(&self) {
-        self.trouble.write().clear();
+    pub fn clear_error(&self) {
+        self.last_error.write().clear();
     }
 
     pub fn add_failure(&self, why: &str) {
-        why.clone_into(&mut self.trouble.write());
+        why.clone_into(&mut self.last_error.write());
         self.failed.fetch_add(1, Ordering::Relaxed);
     }
 

@@ -39,7 +39,9 @@ impl RunningNode {
         worker: WorkerHandle,
         server: Option<ManagerServer>,
     ) -> Arc<Self> {
-        server.iter().for_each(|server| connect(&server.manager, &worker));
+        if let Some(server) = &server {
+            connect(&server.manager, &worker);
+        }
         Arc::new(Self {
             worker,
             credentials,
@@ -71,9 +73,11 @@ impl RunningNode {
 
     /// Sets or removes this host's manager, and tells the worker whether to use it.
     pub fn set_manager_server(&self, server: Option<Arc<ManagerServer>>) {
-        let found = server.as_ref().and_then(|server| server.address_for_worker(&self.member()));
-        self.worker.set_own_manager(found.map(|addr| addr.to_string()));
-        server.iter().for_each(|server| connect(&server.manager, &self.worker));
+        let address = server.as_ref().and_then(|server| server.address_for_worker(&self.member()));
+        self.worker.set_own_manager(address.map(|addr| addr.to_string()));
+        if let Some(server) = &server {
+            connect(&server.manager, &self.worker);
+        }
         *self.manager_server.write() = server;
     }
 
@@ -95,13 +99,12 @@ impl RunningNode {
 
     /// The epoch that this host belongs to. On a manager this is the manager's epoch, unless the worker already knows a later one.
     pub fn lineage(&self) -> Lineage {
-        let worker = self.worker.status().lineage;
-        match self.manager_server().filter(|server| server.manager.has_cluster()) {
-            Some(server) => Some(server.manager.lineage())
-                .filter(|own| own.relation_to(&worker) != LineageRelation::Later),
-            None => None,
-        }
-        .unwrap_or(worker)
+        let of_worker = self.worker.status().lineage;
+        let Some(server) = self.manager_server().filter(|server| server.manager.has_cluster()) else {
+            return of_worker;
+        };
+        let of_manager = server.manager.lineage();
+        if of_manager.relation_to(&of_worker) == LineageRelation::Later { of_worker } else { of_manager }
     }
 
     /// This node's availability in the cluster's records. `None` on a worker, because only managers have the records.
@@ -146,9 +149,9 @@ impl RunningNode {
 fn connect(manager: &Manager, worker: &WorkerHandle) {
     manager.set_gossip_view(gossip_view(worker));
     let worker = worker.clone();
-    manager.set_question_handler(Arc::new(move |question| {
+    manager.set_question_handler(Arc::new(move |request| {
         let worker = worker.clone();
-        async move { worker.answer(question).await }.boxed()
+        async move { worker.answer(request).await }.boxed()
     }));
 }
 

@@ -17,20 +17,20 @@ const FILE: &str = "swarmd.lock";
 const SOCKET: &str = "swarmd.sock";
 
 /// The locks on both directories. Kept until the process exits.
-pub struct FolderLocks {
+pub struct DirectoryLocks {
     _locks: [Flock<File>; 2],
 }
 
-impl FolderLocks {
+impl DirectoryLocks {
     /// Creates missing directories (state 0700, run 0755) and locks both.
     ///
     /// # Errors
     /// Another daemon uses one of them, or a directory cannot be created.
     pub fn acquire(state_dir: &Path, run_dir: &Path) -> anyhow::Result<Self> {
-        make(state_dir, 0o700)?;
+        create_dir(state_dir, 0o700)?;
         std::fs::set_permissions(state_dir, Permissions::from_mode(0o700))
             .with_context(|| format!("cannot make {} private", state_dir.display()))?;
-        make(run_dir, 0o755)?;
+        create_dir(run_dir, 0o755)?;
         if state_dir.canonicalize()? == run_dir.canonicalize()? {
             bail!(
                 "`state-dir` and `run-dir` are both {}; they must be different directories",
@@ -42,7 +42,7 @@ impl FolderLocks {
     }
 }
 
-fn make(dir: &Path, mode: u32) -> anyhow::Result<()> {
+fn create_dir(dir: &Path, mode: u32) -> anyhow::Result<()> {
     DirBuilder::new()
         .recursive(true)
         .mode(mode)
@@ -57,25 +57,25 @@ fn make(dir: &Path, mode: u32) -> anyhow::Result<()> {
 /// A daemon of such a release still runs.
 fn replace_readable_file(run_dir: &Path) -> anyhow::Result<()> {
     let path = run_dir.join(FILE);
-    let is_readable = || match std::fs::symlink_metadata(&path) {
+    let is_open_to_others = || match std::fs::symlink_metadata(&path) {
         Ok(file) => Ok(file.permissions().mode() & 0o077 != 0),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(e) => Err(e),
     };
     let replace = || -> io::Result<()> {
-        if !is_readable()? {
+        if !is_open_to_others()? {
             return Ok(());
         }
         // Kept until the file is gone, so that no such daemon starts in the meantime.
         let _lock = match Flock::lock(File::open(&path)?, FlockArg::LockExclusiveNonblock) {
-            // The lock alone does not show who holds it. Only root can listen at the socket.
+            // Any user may hold this lock. It belongs to a daemon only if the socket, which only root can bind, accepts connections.
             Err(_) if UnixStream::connect(run_dir.join(SOCKET)).is_ok() => {
                 return Err(Errno::EWOULDBLOCK.into());
             }
             lock => lock.ok(),
         };
         // Another daemon may have replaced it by now.
-        if is_readable()? { std::fs::remove_file(&path) } else { Ok(()) }
+        if is_open_to_others()? { std::fs::remove_file(&path) } else { Ok(()) }
     };
     match replace() {
         Err(e) if e.kind() == io::ErrorKind::WouldBlock => Err(in_use(run_dir, "run-time")),
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn one_directory_for_both_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        let refused = FolderLocks::acquire(dir.path(), dir.path()).err().unwrap();
+        let refused = DirectoryLocks::acquire(dir.path(), dir.path()).err().unwrap();
         assert!(refused.to_string().contains("different directories"), "{refused}");
     }
 
@@ -124,11 +124,11 @@ mod tests {
     fn second_daemon_is_rejected_until_the_first_has_ended() {
         let dir = tempfile::tempdir().unwrap();
         let (state, one, two) = (dir.path().join("s"), dir.path().join("r1"), dir.path().join("r2"));
-        let first = FolderLocks::acquire(&state, &one).unwrap();
-        let refusal = FolderLocks::acquire(&state, &two).err().unwrap().to_string();
+        let first = DirectoryLocks::acquire(&state, &one).unwrap();
+        let refusal = DirectoryLocks::acquire(&state, &two).err().unwrap().to_string();
         assert!(refusal.contains("in use by another swarmd"), "{refusal}");
         drop(first);
-        FolderLocks::acquire(&state, &two).unwrap();
+        DirectoryLocks::acquire(&state, &two).unwrap();
         assert_eq!(mode(&state), 0o700);
     }
 
@@ -149,11 +149,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (state, other, run) = (dir.path().join("s"), dir.path().join("s2"), dir.path().join("r"));
         let _held = lock_readable_file(&run);
-        let first = FolderLocks::acquire(&state, &run).unwrap();
+        let first = DirectoryLocks::acquire(&state, &run).unwrap();
         assert_eq!([mode(&state.join(FILE)), mode(&run.join(FILE))], [0o600; 2]);
-        assert!(FolderLocks::acquire(&other, &run).is_err(), "two daemons share a run-time folder");
+        assert!(DirectoryLocks::acquire(&other, &run).is_err(), "two daemons share a run-time folder");
         drop(first);
-        FolderLocks::acquire(&other, &run).unwrap();
+        DirectoryLocks::acquire(&other, &run).unwrap();
     }
 
     #[test]
@@ -162,9 +162,9 @@ mod tests {
         let (state, run) = (dir.path().join("s"), dir.path().join("r"));
         let held = lock_readable_file(&run);
         let _socket = std::os::unix::net::UnixListener::bind(run.join(SOCKET)).unwrap();
-        let refusal = FolderLocks::acquire(&state, &run).err().unwrap().to_string();
+        let refusal = DirectoryLocks::acquire(&state, &run).err().unwrap().to_string();
         assert!(refusal.contains("in use by another swarmd"), "{refusal}");
         drop(held);
-        FolderLocks::acquire(&state, &run).unwrap();
+        DirectoryLocks::acquire(&state, &run).unwrap();
     }
 }

@@ -34,19 +34,19 @@ pub async fn feed_watchdog() {
 }
 
 /// True if systemd runs this daemon as a service.
-pub fn is_there() -> bool {
+pub fn is_present() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// True if the daemon stops because the whole host does. False if systemd does not respond.
-pub async fn host_stops() -> bool {
-    if !is_there() {
+/// True if the daemon stops because the host is shutting down. False if systemd does not respond.
+pub async fn is_host_stopping() -> bool {
+    if !is_present() {
         return false;
     }
-    let mut asked = tokio::process::Command::new("systemctl");
-    let asked = asked.arg("is-system-running").kill_on_drop(true).output();
-    let answer = tokio::time::timeout(Duration::from_secs(1), asked).await;
-    answer.is_ok_and(|ended| ended.is_ok_and(|output| output.stdout.trim_ascii() == b"stopping"))
+    let mut systemctl = tokio::process::Command::new("systemctl");
+    let query = systemctl.arg("is-system-running").kill_on_drop(true).output();
+    let result = tokio::time::timeout(Duration::from_secs(1), query).await;
+    matches!(result, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
 }
 
 /// Asks systemd to keep a descriptor for the next run, under this name.
@@ -58,13 +58,13 @@ pub fn keep(name: &str, descriptor: BorrowedFd<'_>) {
 
 /// The descriptor that systemd has kept under this name.
 pub fn take_kept(name: &str) -> Option<OwnedFd> {
-    let (number, _) = kept().into_iter().find(|(_, kept)| kept == name)?;
+    let (number, _) = kept_descriptors().into_iter().find(|(_, kept_name)| kept_name == name)?;
     passed_descriptor(number).ok()
 }
 
 /// Asks systemd to close the descriptors whose names have this prefix.
 pub fn forget_kept(prefix: &str) {
-    for (_, name) in kept().iter().filter(|(_, name)| name.starts_with(prefix)) {
+    for (_, name) in kept_descriptors().iter().filter(|(_, name)| name.starts_with(prefix)) {
         let _ = send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"), &[]);
     }
 }
@@ -83,7 +83,7 @@ fn send(message: &str, descriptors: &[RawFd]) -> io::Result<()> {
     Ok(())
 }
 
-fn kept() -> Vec<(i32, String)> {
+fn kept_descriptors() -> Vec<(i32, String)> {
     sd_notify::listen_fds_with_names().map(Iterator::collect).unwrap_or_default()
 }
 

@@ -1,7 +1,7 @@
 //! Reads and writes the daemon's files in the state directory: `node.json` of a member, `join.json` of an unfinished join, keys and
 //! Raft's directory.
 //!
-//! Files are replaced whole, so a crash leaves either the old or the new one. A host without `node.json` and `join.json` is
+//! Files are replaced atomically, so a crash leaves either the old or the new one. A host without `node.json` and `join.json` is
 //! outside any cluster. Its leftover files are removed at the start only if the file `unfinished` is there, which says that a join,
 //! an init or a leave was interrupted. Otherwise `node.json` was lost, and the directory is left alone.
 
@@ -86,8 +86,8 @@ impl StateDir {
         if self.unfinished().try_exists()? {
             return Ok(None);
         }
-        let of_members = [self.raft(), key_file(&self.path), self.certificates()];
-        Ok(of_members.into_iter().find(|path| path.exists()))
+        let member_files = [self.raft(), key_file(&self.path), self.certificates()];
+        Ok(member_files.into_iter().find(|path| path.exists()))
     }
 
     pub fn set_pending(&self, join: &PendingJoin) -> io::Result<()> {
@@ -119,9 +119,7 @@ impl StateDir {
     }
 
     pub fn set_identity(&self, identity: &NodeIdentity) -> Result<(), StoreError> {
-        while_others_run(|| {
-            identity.store_with_sealing(&self.certificates(), &self.keys().node_key_sealing())
-        })
+        run_blocking(|| identity.store_with_sealing(&self.certificates(), &self.keys().node_key_sealing()))
     }
 
     /// Removes the lock from this host's keys, because it stops being a manager. Workers have no lock.
@@ -175,14 +173,14 @@ impl StateDir {
     pub fn discard_raft(&self) -> io::Result<()> {
         // Moved first, so that a crash leaves all files or none. An interrupted recovery leaves the same directory, and it is removed
         // in the same way.
-        let doomed = self.path.join("raft.new");
-        remove_dir(&doomed)?;
-        match std::fs::rename(self.raft(), &doomed) {
+        let discarded = self.path.join("raft.new");
+        remove_dir(&discarded)?;
+        match std::fs::rename(self.raft(), &discarded) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
             _ => {}
         }
         sync(&self.path)?;
-        remove_dir(&doomed)
+        remove_dir(&discarded)
     }
 
     fn forget_keys(&self) -> io::Result<()> {
@@ -224,14 +222,14 @@ fn write<T: Serialize>(dir: &Path, name: &str, content: &T) -> io::Result<()> {
     write_bytes(dir, name, &serde_json::to_vec_pretty(content)?)
 }
 
-/// Replaces a file whole: writes a temporary file, syncs it, renames it and syncs the directory.
+/// Replaces a file atomically: writes a temporary file, syncs it, renames it and syncs the directory.
 fn write_bytes(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    while_others_run(|| replace_file(dir, name, content))
+    run_blocking(|| replace_file(dir, name, content))
 }
 
 /// Does work that blocks, and lets the other tasks continue on another thread. If the disk hangs, this host must still answer
 /// its operator and the other nodes.
-fn while_others_run<T>(work: impl FnOnce() -> T) -> T {
+fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current() {
         Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => {
             tokio::task::block_in_place(work)

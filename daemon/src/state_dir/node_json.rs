@@ -39,7 +39,7 @@ pub struct Membership {
     /// addresses are not updated when the host's addresses change.
     #[serde(default, rename = "wishes")]
     pub typed_addresses: Option<TypedAddresses>,
-    /// Only filled for addresses that change with the host's.
+    /// The addresses used so far. Empty for a flag that was given as a fixed IP address.
     #[serde(default)]
     pub history: AddressHistory,
     /// How often `advertise` has changed. If different addresses are reported, others use the one with the highest count.
@@ -102,13 +102,13 @@ impl Membership {
         self
     }
 
-    /// Chooses this host's addresses again. `proven`: an address from which a manager was reached just now. `None` if the addresses
-    /// do not change with the host's.
+    /// Chooses this host's addresses again. `proven` is an address from which a manager was reached just now. Returns `None`
+    /// if the address flags were not stored (see `typed_addresses`).
     pub fn next_addresses(&self, network: &CurrentNetwork, proven: Option<IpAddr>) -> Option<NextAddresses> {
         let managers: Vec<IpAddr> = self.other_managers().map(|manager| manager.ip()).collect();
-        let around = Surroundings { network, managers: &managers, proven };
+        let surroundings = Surroundings { network, managers: &managers, proven };
         let typed_addresses = self.typed_addresses.as_ref()?;
-        Some(address::choose_again(typed_addresses, &self.addresses(), self.history.clone(), &around))
+        Some(address::choose_again(typed_addresses, &self.addresses(), self.history.clone(), &surroundings))
     }
 
     /// The addresses of managers on other hosts.
@@ -119,14 +119,14 @@ impl Membership {
     /// The membership with the next addresses; `None` if that changes nothing.
     pub fn with_next_addresses(&self, next: NextAddresses) -> Option<Self> {
         let typed_addresses = self.typed_addresses.clone()?;
-        let is_new = (&next.addresses, &next.history) != (&self.addresses(), &self.history);
+        let is_new = next.addresses != self.addresses() || next.history != self.history;
         is_new.then(|| Self { history: next.history, ..self.with_addresses(next.addresses, typed_addresses) })
     }
 
     /// The same membership with other addresses. Earlier ones are forgotten.
-    pub fn with_addresses(&self, found: ChosenAddresses, typed_addresses: TypedAddresses) -> Self {
-        let moves = self.moves.saturating_add(u64::from(found.advertise != self.advertise));
-        let ChosenAddresses { advertise, listen, data_path, advertised_data_path } = found;
+    pub fn with_addresses(&self, chosen: ChosenAddresses, typed_addresses: TypedAddresses) -> Self {
+        let moves = self.moves.saturating_add(u64::from(chosen.advertise != self.advertise));
+        let ChosenAddresses { advertise, listen, data_path, advertised_data_path } = chosen;
         let (typed_addresses, history) = (Some(typed_addresses), AddressHistory::default());
         Self {
             advertise,

@@ -13,6 +13,7 @@ use crate::host::{self, CurrentNetwork, NetworkReader};
 use crate::node::launcher::Start;
 use crate::node::running::RunningNode;
 use crate::state_dir::node_json::Membership;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -83,12 +84,13 @@ async fn proven_address(running: &RunningNode, network: &CurrentNetwork) -> Opti
         let dialler = dialler.clone();
         async move {
             let addr = manager.to_string();
-            let answers = tokio::time::timeout(PROOF_WITHIN, dialler.to_manager(&addr)).await;
-            answers.is_ok_and(|answer| answer.is_ok()) && host::address_towards(&[manager]) == Some(candidate)
+            let dialed = tokio::time::timeout(PROOF_WITHIN, dialler.to_manager(&addr)).await;
+            dialed.is_ok_and(|channel| channel.is_ok())
+                && host::address_towards(&[manager]) == Some(candidate)
         }
     };
-    let asked = futures::future::join_all(member.other_managers().map(reaches)).await;
-    asked.contains(&true).then_some(candidate)
+    let reached = futures::future::join_all(member.other_managers().map(reaches)).await;
+    reached.contains(&true).then_some(candidate)
 }
 
 /// The membership, updated with the last list of managers that this host got; `None` if that changes nothing, or if there is no
@@ -99,12 +101,12 @@ fn with_listed_managers(running: &RunningNode) -> Option<Membership> {
         return None;
     }
     let member = running.member();
-    let listed: Vec<SocketAddr> = status.managers.iter().map(|manager| manager.addr).collect();
+    let listed_addresses: Vec<SocketAddr> = status.managers.iter().map(|manager| manager.addr).collect();
     let known = KnownManagers { addresses: member.managers.clone(), listed_ms: member.listed_ms.clone() };
-    let KnownManagers { addresses: managers, listed_ms } = known.updated(&listed, now_ms());
-    let listed = status.managers.iter().map(|manager| manager.node).collect();
-    let same = (&managers, &listed_ms, &listed) == (&member.managers, &member.listed_ms, &member.listed);
-    (!listed.is_empty() && !same).then_some(Membership { managers, listed_ms, listed, ..member })
+    let KnownManagers { addresses: managers, listed_ms } = known.updated(&listed_addresses, now_ms());
+    let listed: BTreeSet<_> = status.managers.iter().map(|manager| manager.node).collect();
+    let has_changed = managers != member.managers || listed_ms != member.listed_ms || listed != member.listed;
+    (has_changed && !listed.is_empty()).then_some(Membership { managers, listed_ms, listed, ..member })
 }
 
 /// Puts a changed membership into effect: first on disk, then in the manager, then in the worker.

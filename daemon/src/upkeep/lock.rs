@@ -51,7 +51,7 @@ async fn run(daemon: &Daemon, running: &RunningNode) {
     }
 }
 
-/// Makes the worker's files follow the lock of the manager's, also after a demotion. Returns true once they do.
+/// Locks or unlocks the worker's files to match the manager's, also after a demotion. Returns true once they match.
 fn lock_worker_files(daemon: &Daemon, running: &RunningNode) -> bool {
     running.worker.set_locked(daemon.state.keys().has_unlock_key())
 }
@@ -64,9 +64,11 @@ pub async fn wait_until_sealed(daemon: &Daemon) -> Result<(), Status> {
     let running = daemon.running()?;
     let Some(server) = running.manager_server() else { return Ok(()) };
     let done = async {
-        while !matches!(apply_wanted_lock(daemon, &running, &server.manager).await, Ok(true))
-            || !lock_worker_files(daemon, &running)
-        {
+        loop {
+            let is_applied = matches!(apply_wanted_lock(daemon, &running, &server.manager).await, Ok(true));
+            if is_applied && lock_worker_files(daemon, &running) {
+                break;
+            }
             tokio::time::sleep(PAUSE).await;
         }
     };
@@ -127,7 +129,7 @@ async fn reseal(daemon: &Daemon, manager: &Manager) -> anyhow::Result<()> {
     let identity = daemon.state.identity()?.context("the certificate is missing")?;
     daemon.state.set_identity(&identity)?;
     manager.change_key(&held.ring).await.context("cannot re-encrypt the Raft files")?;
-    let alone = held.ring.without_earlier_keys();
-    manager.change_key(&alone).await.context("cannot re-encrypt the Raft files")?;
-    Ok(daemon.state.set_keys(OpenKeys { ring: alone, ..held })?)
+    let current_key = held.ring.without_earlier_keys();
+    manager.change_key(&current_key).await.context("cannot re-encrypt the Raft files")?;
+    Ok(daemon.state.set_keys(OpenKeys { ring: current_key, ..held })?)
 }

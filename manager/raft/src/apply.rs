@@ -49,15 +49,19 @@ impl Applier {
         let index = entry.log_id.index;
         let machine = self.machine.get_mut();
         let reply = match entry.payload {
-            EntryPayload::Normal(command) if awaited => Some(machine.apply(index, &command.0)),
-            EntryPayload::Normal(command) => machine.replay(index, &command.0).map(|()| None).transpose(),
-            EntryPayload::Blank => awaited.then(|| Ok(Vec::new())),
+            EntryPayload::Normal(command) if awaited => {
+                Some(machine.apply(index, &command.0).map_err(|e| apply_error(index, e))?)
+            }
+            EntryPayload::Normal(command) => {
+                machine.replay(index, &command.0).map_err(|e| apply_error(index, e))?;
+                None
+            }
+            EntryPayload::Blank => awaited.then(Vec::new),
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                awaited.then(|| Ok(Vec::new()))
+                awaited.then(Vec::new)
             }
         };
-        let reply = reply.transpose().map_err(|e| apply_error(index, e))?;
         self.applied = Some(entry.log_id);
         Ok(reply.map(Reply))
     }
@@ -81,8 +85,11 @@ impl Applier {
     /// Publishes the last applied index and sends the collected replies.
     fn report(&self, replies: &mut Replies) {
         if let Some(applied) = self.applied {
-            let moved = |told: &mut u64| std::mem::replace(told, applied.index) != applied.index;
-            self.progress.send_if_modified(moved);
+            self.progress.send_if_modified(|published| {
+                let has_changed = *published != applied.index;
+                *published = applied.index;
+                has_changed
+            });
         }
         replies.drain(..).for_each(|(responder, reply)| responder.send(reply));
     }
@@ -120,10 +127,8 @@ impl RaftStateMachine<Types> for Applier {
 
     /// While the disk is full or hangs, no routine snapshot is taken. A snapshot that a follower needs (`force`) is still taken.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotEncoder> {
-        match *self.disk.borrow() != DiskState::Writable && !force {
-            true => None,
-            false => Some(self.get_snapshot_builder().await),
-        }
+        let is_writable = *self.disk.borrow() == DiskState::Writable;
+        if is_writable || force { Some(self.get_snapshot_builder().await) } else { None }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Bytes) -> io::Result<()> {

@@ -120,19 +120,19 @@ impl RecordCipher {
         }
         let (salt, rest) = rest.split_first_chunk::<SALT>().ok_or(CipherError::Short)?;
         let (counter, body) = rest.split_first_chunk::<COUNTER>().ok_or(CipherError::Short)?;
-        let opened = |key: &LessSafeKey| {
+        let decrypt = |key: &LessSafeKey| {
             let mut plain = body.to_vec();
             let length = key.open_in_place(nonce(*counter), Aad::from(location), &mut plain).ok()?.len();
             plain.truncate(length);
             Some(plain)
         };
-        let known = self.opening_keys.lock().get(salt).cloned();
-        if let Some(key) = known {
-            return opened(&key).ok_or(CipherError::Authentication);
+        let cached = self.opening_keys.lock().get(salt).cloned();
+        if let Some(key) = cached {
+            return decrypt(&key).ok_or(CipherError::Authentication);
         }
         for root in self.root_keys.read().iter() {
             let key = derive(root, salt)?;
-            if let Some(plain) = opened(&key) {
+            if let Some(plain) = decrypt(&key) {
                 self.cache_key(*salt, key);
                 return Ok(plain);
             }

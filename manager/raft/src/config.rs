@@ -32,7 +32,7 @@ impl StoreKey {
         std::iter::once(&self.current).chain(&self.earlier).map(|key| &**key)
     }
 
-    /// Makes `fresh` the current key and keeps all current keys as earlier ones.
+    /// Makes `fresh` the current key and keeps all existing keys as earlier ones.
     #[must_use]
     pub fn succeeded_by(&self, fresh: [u8; 32]) -> Self {
         let earlier = self.ring().copied().map(Zeroizing::new).collect();
@@ -129,8 +129,8 @@ pub struct RaftConfig {
     /// A directory that is emptied by a reboot. A file in it shows after a restart whether `dir` was replaced by an
     /// earlier copy in the meantime.
     pub run_dir: Option<PathBuf>,
-    /// Whether this manager neither votes nor takes entries until [`crate::RaftNode::confirm_files`] is
-    /// called. Neither the only voter nor a manager without files needs to wait.
+    /// If true, this manager holds back votes and acknowledgments until [`crate::RaftNode::confirm_files`] is called.
+    /// Ignored if it is the only voter or its log is empty.
     pub awaits_file_check: bool,
 }
 

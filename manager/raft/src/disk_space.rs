@@ -11,11 +11,11 @@ use std::{fs, io};
 use nix::sys::statvfs::statvfs;
 
 /// Returns how many bytes a file system has free for this process.
-type AskFreeSpace = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
+type FreeSpaceLookup = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
 
 /// Looks up free space. Tests replace the lookup.
 #[derive(Clone)]
-pub struct FreeSpace(Arc<AskFreeSpace>);
+pub struct FreeSpace(Arc<FreeSpaceLookup>);
 
 impl FreeSpace {
     /// Uses `ask` instead of asking the kernel.
@@ -50,7 +50,8 @@ pub fn required_bytes(reserve: u64, snapshot: u64) -> u64 {
 
 /// Whether the disk counts as full. A full disk stops being full only when one and a half times `needed` is free.
 pub fn is_full(was_full: bool, free: u64, needed: u64) -> bool {
-    free < if was_full { needed.saturating_add(needed / 2) } else { needed }
+    let threshold = if was_full { needed.saturating_add(needed / 2) } else { needed };
+    free < threshold
 }
 
 /// Size of the log files and the snapshot that a new manager writes at once.
@@ -84,7 +85,7 @@ fn required_to_start(reserve: u64, state: u64) -> u64 {
 /// system does not report its free space, the check passes.
 pub fn check_space_for_manager(dir: &Path, state: u64) -> Result<(), NotEnoughSpace> {
     let needed = required_to_start(RESERVE_BYTES, state);
-    let Some(free) = dir.ancestors().find_map(|there| FreeSpace::default().bytes_at(there).ok()) else {
+    let Some(free) = dir.ancestors().find_map(|ancestor| FreeSpace::default().bytes_at(ancestor).ok()) else {
         return Ok(());
     };
     if free < needed { Err(NotEnoughSpace { dir: dir.to_owned(), needed, free }) } else { Ok(()) }

@@ -64,9 +64,9 @@ fn read<M: ReplicatedStateMachine>(config: &RaftConfig, machine: M) -> Result<Ex
     let last_term = last.committed_leader_id().term;
     let vote_term = log.recovered.vote.map_or(0, |vote| vote.leader_id.term);
     let committed = log.recovered.committed.or(log.recovered.purged).map_or(0, |id| id.index);
-    let voters: Vec<u64> = replay.members.voter_ids().collect();
+    let voter_ids: Vec<u64> = replay.members.voter_ids().collect();
     let members = replay.members.nodes().map(|(id, member)| (*id, member.clone()));
-    let (voters, learners) = members.partition(|(id, _)| voters.contains(id));
+    let (voters, learners) = members.partition(|(id, _)| voter_ids.contains(id));
     Ok(Export {
         index: last.index,
         last_term,

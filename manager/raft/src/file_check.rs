@@ -47,15 +47,15 @@ impl FileCheck {
     /// Ends the check, unless the files are outdated.
     pub fn set_current(&self) {
         self.status.send_if_modified(|status| {
-            let ends = *status == FileStatus::Unchecked;
-            if ends {
+            let was_unchecked = *status == FileStatus::Unchecked;
+            if was_unchecked {
                 *status = FileStatus::Current;
             }
-            ends
+            was_unchecked
         });
     }
 
-    /// This is final for this member. Returns false if it was known already.
+    /// Marks the files as outdated, permanently for this Raft ID. Returns false if they were already marked.
     pub fn set_outdated(&self, reason: String) -> bool {
         self.status.send_if_modified(|status| {
             let is_new = !matches!(status, FileStatus::Outdated(_));

@@ -36,14 +36,20 @@ impl MemberReport {
         if self.removed {
             return Some("this Raft member was replaced by a later one".to_owned());
         }
-        let seen = self.acknowledged.vote?;
-        let own_vote = own.vote.map(|vote| vote.leader_id);
-        if own_vote != Some(seen.leader_id) && !own.vote.is_some_and(|vote| may_follow(vote, seen)) {
-            return Some(format!("it has voted in term {}", seen.leader_id.term));
+        let reported_vote = self.acknowledged.vote?;
+        let has_same_leader = own.vote.is_some_and(|vote| vote.leader_id == reported_vote.leader_id);
+        if has_same_leader {
+            let last = self.acknowledged.last?;
+            return (next_index(&own.last) <= last.index)
+                .then(|| format!("it has acknowledged entry {}", last.index));
         }
-        // A later leader may have removed entries that were not committed.
-        let last = self.acknowledged.last.filter(|_| own_vote == Some(seen.leader_id))?;
-        (next_index(&own.last) <= last.index).then(|| format!("it has acknowledged entry {}", last.index))
+        // Entries are not compared here, because a later leader may have removed those that were not committed.
+        let has_later_vote = own.vote.is_some_and(|vote| may_follow(vote, reported_vote));
+        if has_later_vote {
+            None
+        } else {
+            Some(format!("it has voted in term {}", reported_vote.leader_id.term))
+        }
     }
 }
 

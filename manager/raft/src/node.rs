@@ -161,23 +161,26 @@ impl RaftNode {
     /// Waits, after a start, until this manager has applied everything that it may have applied before it stopped.
     /// Until then its state may be older than what clients have already seen. Returns at once if the disk was empty.
     pub async fn wait_recovered(&self, deadline: Duration) -> Result<(), WaitError> {
-        let Some(at_start) =
-            self.inner.last_index_at_start.filter(|_| !self.inner.caught_up.load(Ordering::Relaxed))
-        else {
+        let Some(at_start) = self.inner.last_index_at_start else { return Ok(()) };
+        if self.inner.caught_up.load(Ordering::Relaxed) {
             return Ok(());
-        };
+        }
         // Do not wait for the end of the log: it moves under load, and a new leader may have removed uncommitted
         // entries.
-        let end = move |metrics: &RaftMetrics<Types>| {
+        let target_index = move |metrics: &RaftMetrics<Types>| {
             metrics.last_log_index.map_or(at_start, |last| last.min(at_start))
         };
-        let covered = move |metrics: &RaftMetrics<Types>| {
-            metrics.cluster_committed.as_ref().is_some_and(|committed| committed.index >= end(metrics))
+        let is_target_committed = move |metrics: &RaftMetrics<Types>| {
+            metrics
+                .cluster_committed
+                .as_ref()
+                .is_some_and(|committed| committed.index >= target_index(metrics))
         };
         let recover = async {
-            let log = self.inner.raft.wait(None);
-            let metrics = log.metrics(covered, "the log found at startup is committed").await.ok()?;
-            let target = end(&metrics);
+            let waiter = self.inner.raft.wait(None);
+            let metrics =
+                waiter.metrics(is_target_committed, "the log found at startup is committed").await.ok()?;
+            let target = target_index(&metrics);
             self.inner.applied.clone().wait_for(|applied| *applied >= target).await.ok().map(drop)
         };
         match timeout(deadline, recover).await {
@@ -238,7 +241,7 @@ impl RaftNode {
         self.inner.id
     }
 
-    /// This manager's role and the leader. Every call asks for them, so this is cheaper than a full status.
+    /// This manager's role and the leader. Cheaper than a full status, because every API call needs them.
     pub fn leader(&self) -> (Role, Option<(u64, Member)>) {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -296,7 +299,7 @@ impl RaftNode {
     /// Transfers leadership if this node leads and another voter is reachable, stops Raft and closes the store. Can be
     /// called again.
     pub async fn shutdown(&self) {
-        let _turn = self.inner.closing.lock().await;
+        let _guard = self.inner.closing.lock().await;
         if let Some(to) = self.inner.choose_successor()
             && let Err(error) = members::hand_over(&self.inner, to, HAND_OVER).await
         {

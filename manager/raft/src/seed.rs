@@ -46,10 +46,10 @@ impl PreparedRaftDir {
     /// Writes everything that [`crate::RaftNode::start`] needs, beside the final path.
     pub async fn prepare(config: &RaftConfig, seed: Seed) -> Result<Self, SeedError> {
         let final_path = config.dir.clone();
-        let seeded = Self { dir: beside(&final_path, ".new"), final_path };
-        let config = RaftConfig { dir: seeded.dir.clone(), ..config.clone() };
-        run_blocking(move || write(&config, seed)).await.map_err(|reason| seeded.failed(reason))?;
-        Ok(seeded)
+        let prepared = Self { dir: beside(&final_path, ".new"), final_path };
+        let config = RaftConfig { dir: prepared.dir.clone(), ..config.clone() };
+        run_blocking(move || write(&config, seed)).await.map_err(|reason| prepared.failed(reason))?;
+        Ok(prepared)
     }
 
     /// The temporary path of the directory. The caller can add its own files here before installing it.

@@ -21,13 +21,13 @@ const MAX_SAMPLES: usize = 12;
 
 /// Returns the given timeouts, lengthened if `round_trip` is too long for them.
 pub fn adapt_timing(given: Timing, round_trip: Duration) -> Timing {
-    let ms = |time: Duration| u64::try_from(time.min(MAX_ELECTION).as_millis()).unwrap_or(u64::MAX);
-    let election_min_ms = given.election_min_ms.max(ms(round_trip.saturating_mul(TRIPS_PER_ELECTION)));
+    let capped_ms = |time: Duration| u64::try_from(time.min(MAX_ELECTION).as_millis()).unwrap_or(u64::MAX);
+    let election_min_ms = given.election_min_ms.max(capped_ms(round_trip.saturating_mul(TRIPS_PER_ELECTION)));
     // The range of election timeouts grows by the same factor as its lower end.
     let spread = given.election_max_ms.saturating_sub(given.election_min_ms);
     let stretched = spread.saturating_mul(election_min_ms) / given.election_min_ms.max(1);
     // A follower must miss several heartbeats before it starts an election.
-    let heartbeat_ms = ms(round_trip.saturating_mul(TRIPS_PER_HEARTBEAT)).min(election_min_ms / 4);
+    let heartbeat_ms = capped_ms(round_trip.saturating_mul(TRIPS_PER_HEARTBEAT)).min(election_min_ms / 4);
     Timing {
         heartbeat_ms: given.heartbeat_ms.max(heartbeat_ms),
         election_min_ms,
@@ -37,8 +37,8 @@ pub fn adapt_timing(given: Timing, round_trip: Duration) -> Timing {
 }
 
 /// Whether the election timeouts differ by more than a quarter. Smaller differences are not worth a restart.
-pub fn differs_much(now: &Timing, better: &Timing) -> bool {
-    now.election_min_ms.abs_diff(better.election_min_ms) * 4 > now.election_min_ms
+pub fn differs_much(current: &Timing, suitable: &Timing) -> bool {
+    current.election_min_ms.abs_diff(suitable.election_min_ms) * 4 > current.election_min_ms
 }
 
 /// Round trips to the voters that this manager reaches. Only the shortest round trip to each voter counts: load or a

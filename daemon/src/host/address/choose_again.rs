@@ -47,42 +47,41 @@ pub fn choose_again(
     typed_addresses: &TypedAddresses,
     current: &ChosenAddresses,
     mut history: AddressHistory,
-    around: &Surroundings<'_>,
+    surroundings: &Surroundings<'_>,
 ) -> NextAddresses {
-    let host = around.network.addresses();
-    let stays = |ip| Followed { ip, candidate: None };
+    let host = surroundings.network.addresses();
+    let fixed = |ip| Followed { ip, candidate: None };
     let listen = match interface_in(&typed_addresses.listen) {
-        Some(name) => around.follow(Some(name), current.listen.ip(), &mut history.listen),
-        None => stays(current.listen.ip()),
+        Some(name) => surroundings.follow(Some(name), current.listen.ip(), &mut history.listen),
+        None => fixed(current.listen.ip()),
     };
     let advertise = match typed_addresses.advertise.as_str() {
         // The address was taken from `--data-path-advertise-addr`, so it belongs to a NAT gateway.
-        "" if current.advertised_data_path == Some(current.advertise.ip()) => stays(current.advertise.ip()),
+        "" if current.advertised_data_path == Some(current.advertise.ip()) => fixed(current.advertise.ip()),
         "" if !listen.ip.is_unspecified() => listen,
-        "" => around.follow(None, current.advertise.ip(), &mut history.advertise),
+        "" => surroundings.follow(None, current.advertise.ip(), &mut history.advertise),
         given => match interface_in(given) {
-            Some(name) => around.follow(Some(name), current.advertise.ip(), &mut history.advertise),
-            None => stays(current.advertise.ip()),
+            Some(name) => surroundings.follow(Some(name), current.advertise.ip(), &mut history.advertise),
+            None => fixed(current.advertise.ip()),
         },
     };
-    let (ip, is_unchanged) = (advertise.ip, advertise.ip == current.advertise.ip());
+    let can_keep_data_path = advertise.ip == current.advertise.ip() && is_local(current.data_path, host);
     let data_path = match typed_addresses.data_path.as_str() {
-        "" if current.data_path == ip => stays(ip),
+        "" if current.data_path == advertise.ip => fixed(advertise.ip),
         // The data path moves to the advertised address, unless that is unchanged and the host still has the data-path address.
-        "" if is_local(ip, host) => match is_unchanged && is_local(current.data_path, host) {
-            true => stays(current.data_path),
-            false => stays(ip),
-        },
+        "" if is_local(advertise.ip, host) => {
+            fixed(if can_keep_data_path { current.data_path } else { advertise.ip })
+        }
         // The advertised address belongs to a NAT gateway.
-        "" => around.follow(None, current.data_path, &mut history.data_path),
+        "" => surroundings.follow(None, current.data_path, &mut history.data_path),
         given => match interface_in(given) {
-            Some(name) => around.follow(Some(name), current.data_path, &mut history.data_path),
-            None => stays(current.data_path),
+            Some(name) => surroundings.follow(Some(name), current.data_path, &mut history.data_path),
+            None => fixed(current.data_path),
         },
     };
     NextAddresses {
         addresses: ChosenAddresses {
-            advertise: SocketAddr::new(ip, current.advertise.port()),
+            advertise: SocketAddr::new(advertise.ip, current.advertise.port()),
             listen: SocketAddr::new(listen.ip, current.listen.port()),
             data_path: data_path.ip,
             advertised_data_path: current.advertised_data_path,

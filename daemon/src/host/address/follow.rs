@@ -22,14 +22,14 @@ const MAX_USED: usize = 4;
 impl UsedAddresses {
     /// Notes the address in use. If the host does not have it, its interface is not known, and nothing changes.
     fn note(&mut self, ip: IpAddr, host: &[HostAddress]) {
-        let Some(now) = host.iter().find(|address| address.ip == ip) else { return };
+        let Some(in_use) = host.iter().find(|address| address.ip == ip) else { return };
         match self.0.iter().position(|used| used.ip == ip) {
             // If the node returns to an earlier address, the addresses that it has used since are forgotten.
             Some(at) => self.0.truncate(at),
             None if self.0.len() >= MAX_USED => drop(self.0.remove(0)),
             None => {}
         }
-        self.0.push(now.clone());
+        self.0.push(in_use.clone());
     }
 
     fn interface_of(&self, ip: IpAddr) -> Option<&str> {
@@ -79,48 +79,62 @@ impl Surroundings<'_> {
 
     fn choose(&self, interface: Option<&str>, current: IpAddr, used: &UsedAddresses) -> Followed {
         let host = self.network.addresses();
-        let certain = |ip| Followed { ip, candidate: None };
+        let decided = |ip| Followed { ip, candidate: None };
         if let Some(ip) = used.returned(current, host) {
-            return certain(ip);
+            return decided(ip);
         }
         if host.iter().any(|address| address.ip == current) {
-            return certain(current);
+            return decided(current);
         }
         // After a reboot, an interface may have another name.
         let exists = |name: &&str| self.network.has_interface(name);
-        let typed = interface.filter(exists);
+        let named_interface = interface.filter(exists);
         let towards_managers = self.managers.iter().find_map(|manager| self.source(*manager));
-        let new_lease = match typed.or_else(|| used.interface_of(current).filter(exists)) {
-            Some(card) => self.address_on(card, current),
+        let new_lease = match named_interface.or_else(|| used.interface_of(current).filter(exists)) {
+            Some(name) => self.address_on(name, current),
             None if towards_managers.is_none() => self.any_address(current),
             None => None,
         };
         if let Some(ip) = new_lease {
-            return certain(ip);
+            return decided(ip);
         }
-        let candidate = towards_managers.filter(|_| typed.is_none());
+        // If the operator named an interface, the node never moves to another one.
+        let candidate = if named_interface.is_some() { None } else { towards_managers };
         match candidate.filter(|ip| self.proven == Some(*ip)) {
-            Some(ip) => certain(ip),
+            Some(ip) => decided(ip),
             None => Followed { ip: current, candidate },
         }
     }
 
     /// The address of an interface that replaces `lost`. If there are several, as with the virtual addresses of keepalived, the kernel's
     /// routes decide.
-    fn address_on(&self, card: &str, lost: IpAddr) -> Option<IpAddr> {
-        let on_card: Vec<IpAddr> =
-            self.network.addresses().iter().filter(|one| one.interface == card).map(|one| one.ip).collect();
+    fn address_on(&self, interface: &str, lost: IpAddr) -> Option<IpAddr> {
+        let on_interface: Vec<IpAddr> = self
+            .network
+            .addresses()
+            .iter()
+            .filter(|address| address.interface == interface)
+            .map(|address| address.ip)
+            .collect();
         let routed = self.managers.iter().chain([&lost]).filter_map(|to| self.source(*to));
-        let same_family = on_card.iter().copied().find(|ip| ip.is_ipv4() == lost.is_ipv4());
-        routed.into_iter().find(|ip| on_card.contains(ip)).or(same_family)
+        let same_family = on_interface.iter().copied().find(|ip| ip.is_ipv4() == lost.is_ipv4());
+        routed.into_iter().find(|ip| on_interface.contains(ip)).or(same_family)
     }
 
     /// The address to use if the interface that had `lost` is not known, and no route leads to a manager. That is the source address
     /// towards `lost`, or else the host's only address of the same family.
     fn any_address(&self, lost: IpAddr) -> Option<IpAddr> {
-        let mut same_family =
-            self.network.addresses().iter().map(|one| one.ip).filter(|ip| ip.is_ipv4() == lost.is_ipv4());
-        self.source(lost).or_else(|| same_family.next().filter(|_| same_family.next().is_none()))
+        let mut same_family = self
+            .network
+            .addresses()
+            .iter()
+            .map(|address| address.ip)
+            .filter(|ip| ip.is_ipv4() == lost.is_ipv4());
+        let only_address = match (same_family.next(), same_family.next()) {
+            (Some(ip), None) => Some(ip),
+            _ => None,
+        };
+        self.source(lost).or(only_address)
     }
 
     /// The source address of packets to `to`, if other hosts could reach it.

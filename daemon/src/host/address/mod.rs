@@ -67,19 +67,19 @@ pub enum AddressError {
 /// A wrong flag is an invalid argument. A host without a single obvious address is a failed precondition.
 impl From<AddressError> for Status {
     fn from(error: AddressError) -> Self {
-        let said = error.to_string();
+        let message = error.to_string();
         match error {
             AddressError::Several(_) | AddressError::NoneFound | AddressError::DataPathUnclear { .. } => {
-                Self::failed_precondition(said)
+                Self::failed_precondition(message)
             }
-            _ => Self::invalid_argument(said),
+            _ => Self::invalid_argument(message),
         }
     }
 }
 
 fn list(addresses: &[HostAddress]) -> String {
-    let each: Vec<_> = addresses.iter().map(|a| format!("{} on {}", a.ip, a.interface)).collect();
-    each.join(", ")
+    let entries: Vec<_> = addresses.iter().map(|a| format!("{} on {}", a.ip, a.interface)).collect();
+    entries.join(", ")
 }
 
 /// The addresses chosen for this node.
@@ -134,12 +134,12 @@ pub fn check_reachable(
     chosen: &ChosenAddresses,
     host: &[HostAddress],
 ) -> Result<(), AddressError> {
-    let elsewhere = peers.iter().any(|ip| !ip.is_loopback());
+    let has_remote_peer = peers.iter().any(|ip| !ip.is_loopback());
     for (flag, given, ip) in [
         ("--advertise-addr", typed.advertise, chosen.advertise.ip()),
         ("--data-path-addr", typed.data_path, chosen.data_path),
     ] {
-        if elsewhere && ip.is_loopback() {
+        if has_remote_peer && ip.is_loopback() {
             let given = if given.is_empty() { ip.to_string() } else { given.to_owned() };
             return Err(AddressError::Loopback { flag, given, has: host.to_vec() });
         }
@@ -178,18 +178,20 @@ impl AddressFlags<'_> {
 /// See [`AddressError`]. Each message names the flag and what was expected.
 pub fn choose(typed: AddressFlags<'_>, host: &[HostAddress]) -> Result<ChosenAddresses, AddressError> {
     let translated = translated_address(typed.advertised_data_path, host)?;
-    let named = match typed.advertise {
+    let requested_advertise = match typed.advertise {
         // A gateway that translates the data path translates connections too.
         "" => translated.map(|ip| (ip, None)),
         given => Some(resolve("--advertise-addr", given, host)?),
     };
-    let listen = match (typed.listen, named) {
+    let listen = match (typed.listen, requested_advertise) {
         // If the advertised address is this host's own, the host must listen on the advertised port. Behind NAT the ports may
         // differ.
-        ("", Some((ip, Some(port)))) if is_local(ip, host) => SocketAddr::new(listen("", host)?.ip(), port),
-        (given, _) => listen(given, host)?,
+        ("", Some((ip, Some(port)))) if is_local(ip, host) => {
+            SocketAddr::new(listen_address("", host)?.ip(), port)
+        }
+        (given, _) => listen_address(given, host)?,
     };
-    let advertise = match named {
+    let advertise = match requested_advertise {
         None if !listen.ip().is_unspecified() => listen,
         None => SocketAddr::new(only_address(host)?, listen.port()),
         Some((ip, port)) => SocketAddr::new(ip, port.unwrap_or(listen.port())),
@@ -205,29 +207,29 @@ pub fn choose(typed: AddressFlags<'_>, host: &[HostAddress]) -> Result<ChosenAdd
     };
     if translated.is_some_and(|ip| ip.is_ipv4() != data_path.is_ipv4()) {
         let given = typed.advertised_data_path.into();
-        return Err(AddressError::OtherFamily { flag: OUTER, given, data_path });
+        return Err(AddressError::OtherFamily { flag: DATA_PATH_ADVERTISE_FLAG, given, data_path });
     }
     Ok(ChosenAddresses { advertise, listen, data_path, advertised_data_path: translated })
 }
 
-const OUTER: &str = "--data-path-advertise-addr";
+const DATA_PATH_ADVERTISE_FLAG: &str = "--data-path-advertise-addr";
 
 /// The outer address of the data path. `None` if it is not translated: the flag was not given, or names an address of this host.
 fn translated_address(given: &str, host: &[HostAddress]) -> Result<Option<IpAddr>, AddressError> {
     if given.is_empty() {
         return Ok(None);
     }
-    let (name, port) = split(OUTER, given)?;
+    let (name, port) = split(DATA_PATH_ADVERTISE_FLAG, given)?;
     if port.is_some() {
-        return Err(AddressError::PortNotTaken { flag: OUTER, given: given.into() });
+        return Err(AddressError::PortNotTaken { flag: DATA_PATH_ADVERTISE_FLAG, given: given.into() });
     }
-    let not_an_address = |_| AddressError::NotAnIp { flag: OUTER, given: given.into() };
-    let ip = unicast(OUTER, given, name.parse::<IpAddr>().map_err(not_an_address)?)?;
+    let not_an_address = |_| AddressError::NotAnIp { flag: DATA_PATH_ADVERTISE_FLAG, given: given.into() };
+    let ip = unicast(DATA_PATH_ADVERTISE_FLAG, given, name.parse::<IpAddr>().map_err(not_an_address)?)?;
     Ok(Some(ip).filter(|ip| !is_local(*ip, host)))
 }
 
 /// The listen address. The default `[::]` accepts IPv4 too; on a host without IPv6 the default is `0.0.0.0`.
-fn listen(given: &str, host: &[HostAddress]) -> Result<SocketAddr, AddressError> {
+fn listen_address(given: &str, host: &[HostAddress]) -> Result<SocketAddr, AddressError> {
     const FLAG: &str = "--listen-addr";
     let any: IpAddr = match host.iter().any(|a| a.ip.is_ipv6()) {
         true => Ipv6Addr::UNSPECIFIED.into(),
@@ -321,12 +323,13 @@ fn interface_address(
     interface: &str,
     host: &[HostAddress],
 ) -> Result<IpAddr, AddressError> {
-    let known = host.iter().any(|a| a.interface == interface);
+    let interface_exists = host.iter().any(|a| a.interface == interface);
     // Linux allows at most 15 bytes in the name of an interface. A text with dots is more likely a mistyped address.
-    let plausible = !interface.is_empty() && interface.len() < 16 && !interface.contains(['/', ' ', '.']);
-    if !known {
+    let looks_like_interface =
+        !interface.is_empty() && interface.len() < 16 && !interface.contains(['/', ' ', '.']);
+    if !interface_exists {
         let has_no_port = interface == given;
-        return Err(match plausible && flag != "--data-path-addr" && has_no_port {
+        return Err(match looks_like_interface && flag != "--data-path-addr" && has_no_port {
             true => AddressError::InterfaceWithout { flag, interface: interface.into(), has: host.to_vec() },
             false => AddressError::NotAnAddress {
                 flag,
@@ -335,8 +338,8 @@ fn interface_address(
             },
         });
     }
-    let on: Vec<HostAddress> = host.iter().filter(|a| a.interface == interface).cloned().collect();
-    match preferred_address(&on) {
+    let on_interface: Vec<HostAddress> = host.iter().filter(|a| a.interface == interface).cloned().collect();
+    match preferred_address(&on_interface) {
         Ok(ip) => Ok(ip),
         Err(several) => {
             Err(AddressError::InterfaceSeveral { flag, interface: interface.into(), has: several })
@@ -355,8 +358,8 @@ fn only_address(host: &[HostAddress]) -> Result<IpAddr, AddressError> {
 fn preferred_address(addresses: &[HostAddress]) -> Result<IpAddr, Vec<HostAddress>> {
     let v4: Vec<_> = addresses.iter().filter(|a| a.ip.is_ipv4()).collect();
     match (v4.as_slice(), addresses) {
-        ([one], _) => Ok(one.ip),
-        ([], [one]) => Ok(one.ip),
+        ([only], _) => Ok(only.ip),
+        ([], [only]) => Ok(only.ip),
         _ => Err(addresses.to_vec()),
     }
 }

@@ -12,8 +12,8 @@ pub struct Retyped {
     pub effective: TypedAddresses,
 }
 
-/// `requested`: the flags typed now; empty ones stay as they are. An address that the host has lost is replaced by the newly
-/// advertised one wherever it was typed.
+/// Overrides the stored flags (`before`) with the non-empty flags in `requested`. If the stored listen or data-path flag names an
+/// address that the host has lost, the newly advertised address replaces it.
 pub fn retype(
     before: Option<&TypedAddresses>,
     current: &ChosenAddresses,
@@ -22,24 +22,24 @@ pub fn retype(
 ) -> Retyped {
     let mut stored = before.cloned().unwrap_or_default();
     let advertised = split("", requested.advertise).map_or("", |(name, _)| name);
-    let is_lost = |given: &str| {
+    let needs_replacing = |given: &str| {
         let ip = split("", given).ok().and_then(|(name, _)| name.parse::<IpAddr>().ok());
         !advertised.is_empty() && ip.is_some_and(|ip| !ip.is_unspecified() && !is_local(ip, host))
     };
-    if is_lost(&stored.listen) {
+    if needs_replacing(&stored.listen) {
         stored.listen = with_port(advertised, current.listen.port());
     }
-    if is_lost(&stored.data_path) {
+    if needs_replacing(&stored.data_path) {
         advertised.clone_into(&mut stored.data_path);
     }
-    for (given, kept) in [
+    for (given, stored_flag) in [
         (requested.advertise, &mut stored.advertise),
         (requested.listen, &mut stored.listen),
         (requested.data_path, &mut stored.data_path),
         (requested.advertised_data_path, &mut stored.advertised_data_path),
     ] {
         if !given.is_empty() {
-            given.clone_into(kept);
+            given.clone_into(stored_flag);
         }
     }
     let mut effective = stored.clone();

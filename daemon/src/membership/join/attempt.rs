@@ -59,8 +59,8 @@ pub async fn attempt(
         };
         let listen_port = port.as_ref().map_or(0, |_| pending.advertise.port());
         let request = issue_request(daemon, pending, csr, listen_port);
-        let asked = ask_managers(&pending.remotes, &token, &request);
-        cancellation.run_step(asked).await.map_err(explain_refusal)?
+        let issuing = ask_managers(&pending.remotes, &token, &request);
+        cancellation.run_step(issuing).await.map_err(explain_refusal)?
     };
     let clock = ahead_ms(issued.now_ms).and_then(clock_warning);
     let translated = translation_warning(pending, &issued.caller_addr);
@@ -177,10 +177,10 @@ async fn ask(
     };
     let mut client = CaClient::new(channel);
     match tokio::time::timeout(ISSUE_DEADLINE, client.issue(request)).await {
-        Ok(answer) => Ok(answer.map(tonic::Response::into_inner)?),
+        Ok(response) => Ok(response.map(tonic::Response::into_inner)?),
         Err(_) => {
-            let late = format!("{remote} did not respond within {} s", ISSUE_DEADLINE.as_secs());
-            Err(Status::unavailable(late).into())
+            let message = format!("{remote} did not respond within {} s", ISSUE_DEADLINE.as_secs());
+            Err(Status::unavailable(message).into())
         }
     }
 }
@@ -190,8 +190,8 @@ async fn ask(
 async fn with_clock_skew(remote: &str, token: &JoinToken, error: &DialError) -> Status {
     let measured = async {
         let channel = admission::channel_ignoring_validity(remote, &token.digest()).await.ok()?;
-        let answer = CaClient::new(channel).get_root_ca(pb::GetRootCaRequest {}).await.ok()?;
-        clock_warning(ahead_ms(answer.into_inner().now_ms)?)
+        let response = CaClient::new(channel).get_root_ca(pb::GetRootCaRequest {}).await.ok()?;
+        clock_warning(ahead_ms(response.into_inner().now_ms)?)
     };
     match tokio::time::timeout(TIME_DEADLINE, measured).await {
         Ok(Some(skew)) => Status::permission_denied(format!("{error}; measured: {skew}")),
@@ -200,25 +200,25 @@ async fn with_clock_skew(remote: &str, token: &JoinToken, error: &DialError) -> 
 }
 
 /// How far this host's clock is ahead of the manager's. `None` if the manager did not report its time.
-fn ahead_ms(theirs_ms: u64) -> Option<i64> {
-    let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (own, theirs) = (i64::try_from(own.as_millis()).ok()?, i64::try_from(theirs_ms).ok()?);
-    (theirs != 0).then(|| own.saturating_sub(theirs))
+fn ahead_ms(manager_ms: u64) -> Option<i64> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let (own, manager) = (i64::try_from(now.as_millis()).ok()?, i64::try_from(manager_ms).ok()?);
+    (manager != 0).then(|| own.saturating_sub(manager))
 }
 
 /// Warns if a NAT gateway translates this host's address and the operator has said nothing about the data path. The other hosts would
 /// send VXLAN packets to an address that only this side of the gateway knows. `seen`: the source address of this host's request, as the
 /// manager has seen it.
 fn translation_warning(pending: &PendingJoin, seen: &str) -> Option<String> {
-    let outer = seen.parse::<IpAddr>().ok()?.to_canonical();
-    let is_typed =
+    let external = seen.parse::<IpAddr>().ok()?.to_canonical();
+    let has_advertise_flag =
         pending.typed_addresses.as_ref().is_some_and(|typed| !typed.advertised_data_path.is_empty());
     let own = pending.data_path;
-    (!is_typed && !host::has(outer)).then(|| {
+    (!has_advertise_flag && !host::has(external)).then(|| {
         format!(
-            "the manager sees this host at {outer}, so a NAT gateway translates its address {own}, and containers here \
-             can reach only hosts that can send to {own}. If the gateway forwards UDP and TCP for {outer} to this host, \
-             run `swarmctl rejoin --data-path-advertise-addr {outer} {}`",
+            "the manager sees this host at {external}, so a NAT gateway translates its address {own}, and containers here \
+             can reach only hosts that can send to {own}. If the gateway forwards UDP and TCP for {external} to this host, \
+             run `swarmctl rejoin --data-path-advertise-addr {external} {}`",
             pending.remotes.first().map_or("MANAGER", String::as_str)
         )
     })
@@ -236,14 +236,14 @@ fn store_identity(
     key: NodeKey,
     issued: &pb::IssueResponse,
 ) -> Result<(Start, Vec<ManagerPeer>), Status> {
-    let refuse = |e: String| Status::internal(format!("invalid response from the manager: {e}"));
+    let invalid_response = |e: String| Status::internal(format!("invalid response from the manager: {e}"));
     let identity = NodeIdentity::issued(key, &issued.certificate_chain, &token.digest())
-        .map_err(|e| refuse(e.to_string()))?;
+        .map_err(|e| invalid_response(e.to_string()))?;
     let peer = identity.peer().clone();
     let role: Role = enum_field("role", issued.role)?;
     let matches_certificate = parse("node", &issued.node, "an id") == Ok(peer.node) && role == peer.role;
     if !matches_certificate {
-        return Err(refuse("its node ID or role does not match its certificate".into()));
+        return Err(invalid_response("its node ID or role does not match its certificate".into()));
     }
     let managers: Vec<ManagerPeer> =
         issued.managers.iter().cloned().map(TryInto::try_into).collect::<Result<_, _>>()?;

@@ -27,8 +27,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const RESOLVE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// # Errors
-/// The request is invalid, a manager rejected it, or the join was stopped. Only if the daemon stops, the files of the join stay,
-/// and the next start continues it.
+/// The request is invalid, a manager rejected it, or the join was stopped. The files of the join are kept only if the daemon
+/// stops; the next start then continues the join.
 pub async fn join(daemon: &Arc<Daemon>, request: pb::JoinRequest) -> Result<pb::JoinResponse, Status> {
     let joining = {
         let _guard = daemon.lock_membership().await;
@@ -83,14 +83,14 @@ async fn run(daemon: Arc<Daemon>, joining: Arc<Joining>, pending: PendingJoin) {
                 let addresses = translated.or(advertised);
                 let warnings = addresses.into_iter().chain(clock).chain(swarm_mode).collect();
                 let node = member.node.to_string();
-                let answer = pb::JoinResponse { role, node, warnings, ..Default::default() };
+                let response = pb::JoinResponse { role, node, warnings, ..Default::default() };
                 become_member(&daemon, running);
-                joining.outcome.send_replace(Some(Ok(answer)));
+                joining.outcome.send_replace(Some(Ok(response)));
                 return;
             }
             // `leave` waits for the guard, and then removes the files.
             Err(_) if joining.cancellation.is_cancelled() => break,
-            Err(refused) if is_final(&refused) => return end_refused(&daemon, &joining, refused),
+            Err(rejection) if is_final(&rejection) => return end_rejected(&daemon, &joining, rejection),
             Err(error) => {
                 tracing::warn!(error = error.message(), "join failed, retrying");
                 *joining.last_error.lock() = error.message().to_owned();
@@ -110,14 +110,14 @@ async fn run(daemon: Arc<Daemon>, joining: Arc<Joining>, pending: PendingJoin) {
     joining.outcome.send_replace(Some(Err(Status::cancelled(why))));
 }
 
-fn end_refused(daemon: &Daemon, joining: &Joining, refused: Status) {
-    tracing::warn!(error = refused.message(), "join rejected");
-    let last_error = refused.message().to_owned();
+fn end_rejected(daemon: &Daemon, joining: &Joining, rejection: Status) {
+    tracing::warn!(error = rejection.message(), "join rejected");
+    let last_error = rejection.message().to_owned();
     if let Err(error) = daemon.state.forget() {
         tracing::error!(%error, "cannot remove the files of the failed join");
     }
     daemon.set_phase(Phase::Outside { last_error });
-    joining.outcome.send_replace(Some(Err(refused)));
+    joining.outcome.send_replace(Some(Err(rejection)));
 }
 
 /// False if another attempt may succeed: no manager responded, there is no leader, or the managers are overloaded.
@@ -134,10 +134,10 @@ fn is_final(status: &Status) -> bool {
 }
 
 fn parse_request(request: &pb::JoinRequest, resolved: &[SocketAddr]) -> Result<PendingJoin, Status> {
-    let refuse = |e: String| Status::invalid_argument(e);
+    let invalid = |e: String| Status::invalid_argument(e);
     request.token.parse::<JoinToken>().map_err(|e| Status::unauthenticated(e.to_string()))?;
     let remotes = parse_managers("join", &request.remote_addrs)?;
-    check_labels(&request.labels.clone().into_iter().collect()).map_err(|e| refuse(e.to_string()))?;
+    check_labels(&request.labels.clone().into_iter().collect()).map_err(|e| invalid(e.to_string()))?;
     let ChosenAddresses { advertise, listen, data_path, advertised_data_path } =
         choose_addresses(request, resolved)?;
     remotes.iter().try_for_each(|remote| must_be_another_host(remote, listen))?;
@@ -182,7 +182,7 @@ pub async fn resolve_managers(remotes: &[String]) -> Vec<SocketAddr> {
 pub fn parse_managers(verb: &str, given: &[String]) -> Result<Vec<String>, Status> {
     match given {
         [] => Err(Status::invalid_argument(format!("{verb} needs the address of a manager (HOST:PORT)"))),
-        given => given.iter().map(|one| parse_manager(one)).collect(),
+        given => given.iter().map(|remote| parse_manager(remote)).collect(),
     }
 }
 
@@ -219,23 +219,32 @@ fn address_flags(request: &pb::JoinRequest) -> AddressFlags<'_> {
     }
 }
 
+/// True if `error` says that several addresses could be advertised, and `ip` is an acceptable choice.
+fn resolves_ambiguity(error: &AddressError, ip: IpAddr) -> bool {
+    match error {
+        AddressError::Several(_) => true,
+        AddressError::InterfaceSeveral { flag: "--advertise-addr", has, .. } => {
+            has.iter().any(|address| address.ip == ip)
+        }
+        _ => false,
+    }
+}
+
 /// Chooses this host's addresses. If the host or the given interface has several, the source address of the route to the manager is
 /// used. `init` cannot do that, because there is no manager yet.
 fn choose_addresses(request: &pb::JoinRequest, remotes: &[SocketAddr]) -> Result<ChosenAddresses, Status> {
     let (host, typed) = (crate::host::addresses(), address_flags(request));
-    let chosen = address::choose(typed, &host).or_else(|error| {
-        let towards = crate::host::address_towards(remotes).filter(|ip| match &error {
-            AddressError::Several(_) => true,
-            AddressError::InterfaceSeveral { flag: "--advertise-addr", has, .. } => {
-                has.iter().any(|one| one.ip == *ip)
+    let chosen = match address::choose(typed, &host) {
+        Ok(chosen) => chosen,
+        Err(error) => match crate::host::address_towards(remotes) {
+            Some(ip) if resolves_ambiguity(&error, ip) => {
+                let advertise = address::with_ip(typed.advertise, ip);
+                address::choose(AddressFlags { advertise: &advertise, ..typed }, &host)?
             }
-            _ => false,
-        });
-        let Some(ip) = towards else { return Err(error) };
-        address::choose(AddressFlags { advertise: &address::with_ip(typed.advertise, ip), ..typed }, &host)
-    });
+            _ => return Err(error.into()),
+        },
+    };
     let peers: Vec<IpAddr> = remotes.iter().map(SocketAddr::ip).collect();
-    let chosen = chosen?;
     address::check_reachable(&peers, typed, &chosen, &host)?;
     Ok(chosen)
 }

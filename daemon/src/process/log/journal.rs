@@ -5,8 +5,9 @@ use tracing::Level;
 
 /// True if what this process writes to stderr goes to the journal.
 pub fn reads_stderr() -> bool {
-    let given = std::env::var("JOURNAL_STREAM").unwrap_or_default();
-    fstat(std::io::stderr()).is_ok_and(|there| given == format!("{}:{}", there.st_dev, there.st_ino))
+    let journal_stream = std::env::var("JOURNAL_STREAM").unwrap_or_default();
+    fstat(std::io::stderr())
+        .is_ok_and(|stderr_stat| journal_stream == format!("{}:{}", stderr_stat.st_dev, stderr_stat.st_ino))
 }
 
 /// The prefix for a line of this level (sd-daemon(3)).
@@ -19,7 +20,7 @@ pub fn priority(level: Level) -> &'static str {
     }
 }
 
-/// A text line begins with its time and blanks. JSON stays whole.
+/// Removes the timestamp, and the spaces after it, from the start of a text line. A JSON line is returned unchanged.
 pub fn without_time(line: &str) -> &str {
     match line.split_once(' ') {
         Some((time, rest)) if time.starts_with(|c: char| c.is_ascii_digit()) => rest.trim_start(),

@@ -40,12 +40,12 @@ pub fn filter(given: &str) -> anyhow::Result<LogFilter> {
     let normalized = normalize(given)?;
     let level = normalized.as_str();
     // The parser would read an unknown single word as the name of a module, and the log would contain only lines of that module.
-    let bare = level.to_ascii_lowercase();
+    let lowercase = level.to_ascii_lowercase();
     let level = if level.contains(['=', ',']) {
         level
     } else {
-        bare.parse::<LevelFilter>().with_context(unknown)?;
-        &bare
+        lowercase.parse::<LevelFilter>().with_context(unknown)?;
+        &lowercase
     };
     let targets = directives(level).parse().with_context(unknown)?;
     // With `debug`, `trace` or a filter by module, an operator wants to see every line.
@@ -66,11 +66,11 @@ fn normalize(given: &str) -> anyhow::Result<String> {
         bail!("the log level is empty: expected error, warn, info, debug or trace");
     }
     // The modules of a crate called `swarm-worker` are called `swarm_worker`.
-    let part = |part: &str| match part.split_once('=') {
+    let normalize_part = |part: &str| match part.split_once('=') {
         Some((module, level)) => format!("{}={}", module.trim().replace('-', "_"), level.trim()),
         None => part.to_owned(),
     };
-    Ok(parts.map(part).collect::<Vec<_>>().join(","))
+    Ok(parts.map(normalize_part).collect::<Vec<_>>().join(","))
 }
 
 /// # Errors
@@ -109,7 +109,7 @@ fn directives(level: &str) -> String {
             // The suffix of `swarm_worker=debug` is `=debug`. The same suffix is given to `swarm_kernel`.
             let mut suffixes = filter.split(',').filter_map(|part| part.trim().strip_prefix("swarm_worker"));
             let filter = match suffixes.find(|suffix| suffix.is_empty() || suffix.starts_with('=')) {
-                Some(level) => format!("swarm_kernel{level},{filter}"),
+                Some(suffix) => format!("swarm_kernel{suffix},{filter}"),
                 None => filter.to_owned(),
             };
             let has_level = filter.split(',').any(|part| part.parse::<LevelFilter>().is_ok());
@@ -126,7 +126,7 @@ struct LogWriter {
 }
 
 struct Line {
-    /// As the journal expects it.
+    /// The journal's priority prefix, such as `<3>`.
     priority: &'static str,
     text: String,
 }
@@ -135,19 +135,17 @@ impl LogWriter {
     fn start(repeats: Option<Repeats>) -> Self {
         let (queue, lines) = sync_channel::<Line>(QUEUED_LINES);
         // If the thread cannot start, the queue is disconnected, and `write` then writes to stderr itself.
-        std::thread::Builder::new()
-            .name("log".into())
-            .spawn(move || write_all(&lines, repeats.as_ref()))
-            .map_or_else(|_| (), drop);
+        let _ =
+            std::thread::Builder::new().name("log".into()).spawn(move || write_all(&lines, repeats.as_ref()));
         Self { queue, priority: journal::priority(Level::INFO) }
     }
 }
 
 /// Writes the lines from the queue, and regularly logs how many repeated lines were left out.
 fn write_all(lines: &Receiver<Line>, repeats: Option<&Repeats>) {
-    let (mut reported, to_journal) = (Instant::now(), journal::reads_stderr());
+    let (mut last_report, to_journal) = (Instant::now(), journal::reads_stderr());
     loop {
-        match lines.recv_timeout(REPORT_EVERY.saturating_sub(reported.elapsed())) {
+        match lines.recv_timeout(REPORT_EVERY.saturating_sub(last_report.elapsed())) {
             Ok(line) => {
                 let Line { priority, text } = line;
                 let written = match to_journal {
@@ -162,11 +160,11 @@ fn write_all(lines: &Receiver<Line>, repeats: Option<&Repeats>) {
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
-        if reported.elapsed() >= REPORT_EVERY {
+        if last_report.elapsed() >= REPORT_EVERY {
             if let Some(repeats) = repeats {
                 repeats.report();
             }
-            reported = Instant::now();
+            last_report = Instant::now();
         }
     }
 }

@@ -207,9 +207,12 @@ impl Visit for LineText {
 impl Write for LineText {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let room = MAX_TEXT_BYTES.saturating_sub(self.0.len());
-        self.0.extend(
-            text.char_indices().take_while(|(at, letter)| at + letter.len_utf8() <= room).map(|(_, l)| l),
-        );
+        for (offset, character) in text.char_indices() {
+            if offset + character.len_utf8() > room {
+                break;
+            }
+            self.0.push(character);
+        }
         if text.len() <= room { Ok(()) } else { Err(fmt::Error) }
     }
 }

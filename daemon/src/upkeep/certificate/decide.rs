@@ -19,7 +19,7 @@ pub enum Step {
     Wait {
         for_ms: u64,
     },
-    /// Trust the roots that a manager named.
+    /// Trust the cluster's current root CAs.
     TrustRoots,
     Renew {
         due: Due,
@@ -36,32 +36,33 @@ pub struct CertificateStatus<'a> {
     /// While this is true, a renewal that is due because of the certificate's age or validity waits. Otherwise a wrong clock would
     /// cause endless renewals.
     pub renewed_recently: bool,
-    /// The roots that a manager named (PEM); empty if none did.
-    pub named: &'a str,
+    /// The cluster's root CAs (PEM); empty until a manager has sent them.
+    pub cluster_roots: &'a str,
     pub trusted: String,
     /// The root that issued the current certificate, if it is trusted.
     pub issuing: Option<CaDigest>,
     /// The root that issues new certificates.
-    pub named_issuing: Option<CaDigest>,
+    pub cluster_issuing: Option<CaDigest>,
 }
 
 pub fn next_step(status: &CertificateStatus<'_>) -> Step {
     let out_of_time = !(status.from_ms..status.until_ms).contains(&status.now_ms);
     // Roots come first: a certificate of a new root can only be used by a node that trusts that root.
-    if !status.named.is_empty() && status.named != status.trusted {
+    if !status.cluster_roots.is_empty() && status.cluster_roots != status.trusted {
         return Step::TrustRoots;
     }
-    if status.named_issuing.is_some() && status.named_issuing != status.issuing && !out_of_time {
+    if status.cluster_issuing.is_some() && status.cluster_issuing != status.issuing && !out_of_time {
         return Step::Renew { due: Due::Root };
     }
+    let due = if out_of_time {
+        Due::OutOfTime
+    } else if status.now_ms >= status.renew_at_ms {
+        Due::Age
+    } else {
+        return Step::Wait { for_ms: status.renew_at_ms - status.now_ms };
+    };
     // `u64::MAX` does not mean forever: the caller limits each wait and then asks again.
-    match status.renew_at_ms.saturating_sub(status.now_ms) {
-        0 if status.renewed_recently => Step::Wait { for_ms: u64::MAX },
-        _ if out_of_time && status.renewed_recently => Step::Wait { for_ms: u64::MAX },
-        _ if out_of_time => Step::Renew { due: Due::OutOfTime },
-        0 => Step::Renew { due: Due::Age },
-        for_ms => Step::Wait { for_ms },
-    }
+    if status.renewed_recently { Step::Wait { for_ms: u64::MAX } } else { Step::Renew { due } }
 }
 
 #[cfg(test)]
@@ -78,10 +79,10 @@ mod tests {
             from_ms: 5,
             until_ms: 100,
             renewed_recently: false,
-            named: "",
+            cluster_roots: "",
             trusted: "old".into(),
             issuing: OLD,
-            named_issuing: None,
+            cluster_issuing: None,
         }
     }
 
@@ -105,8 +106,8 @@ mod tests {
     #[test]
     fn new_root_is_trusted_before_the_renewal() {
         let rotating = |trusted: &str, issuing| CertificateStatus {
-            named: "old+new",
-            named_issuing: NEW,
+            cluster_roots: "old+new",
+            cluster_issuing: NEW,
             trusted: trusted.into(),
             issuing,
             ..at(10)

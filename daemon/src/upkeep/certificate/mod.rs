@@ -24,7 +24,7 @@ pub use warnings::{clock_warning, warnings};
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// The longest wait before checking again. A host's clock can be set, or the host suspended, while this waits.
-const LONGEST_REST: Duration = Duration::from_secs(10);
+const MAX_WAIT: Duration = Duration::from_secs(10);
 /// The shortest time between two renewals that are due because of the certificate's age or validity.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -52,36 +52,34 @@ fn seed() -> u32 {
 impl CertificateKeeper {
     async fn run(mut self) {
         let mut roots = self.running.worker.watch_roots();
-        let (mut pause, mut in_a_row) = (FIRST_PAUSE, 0_u32);
+        let (mut pause, mut failures) = (FIRST_PAUSE, 0_u32);
         loop {
             self.running
                 .worker
                 .set_trusted(self.running.credentials.issuing_root().map(|root| *root.as_bytes()));
-            let named = roots.borrow_and_update().clone();
-            let step = next_step(&self.status(&named));
-            let done = match step {
+            let cluster_roots = roots.borrow_and_update().clone();
+            let step = next_step(&self.status(&cluster_roots));
+            let result = match step {
                 Step::Wait { for_ms } => {
-                    if in_a_row > 0 {
+                    if failures > 0 {
                         // Nothing is due any more, for example because this host's clock is right again.
-                        (pause, in_a_row) = (FIRST_PAUSE, 0);
-                        self.running.renewals.clear_trouble();
-                        self.running.worker.set_trouble(String::new());
+                        (pause, failures) = (FIRST_PAUSE, 0);
+                        self.clear_error();
                     }
-                    let rest = Duration::from_millis(for_ms).min(LONGEST_REST);
+                    let wait = Duration::from_millis(for_ms).min(MAX_WAIT);
                     tokio::select! {
-                        () = tokio::time::sleep(rest) => {}
+                        () = tokio::time::sleep(wait) => {}
                         changed = roots.changed() => if changed.is_err() { return },
                     }
                     continue;
                 }
-                Step::TrustRoots => self.trust(&named).await,
-                Step::Renew { due } => self.renew(due, last_root(&named)).await,
+                Step::TrustRoots => self.trust(&cluster_roots).await,
+                Step::Renew { due } => self.renew(due, last_root(&cluster_roots)).await,
             };
-            match done {
+            match result {
                 Ok(()) => {
-                    (pause, in_a_row) = (FIRST_PAUSE, 0);
-                    self.running.renewals.clear_trouble();
-                    self.running.worker.set_trouble(String::new());
+                    (pause, failures) = (FIRST_PAUSE, 0);
+                    self.clear_error();
                 }
                 Err(status) => {
                     tracing::warn!(
@@ -90,8 +88,8 @@ impl CertificateKeeper {
                         "this node's certificate could not be updated yet"
                     );
                     self.running.renewals.add_failure(status.message());
-                    in_a_row = in_a_row.saturating_add(1);
-                    if in_a_row >= REPORTED_AFTER {
+                    failures = failures.saturating_add(1);
+                    if failures >= REPORTED_AFTER {
                         let why = format!("its certificate cannot be renewed: {}", status.message());
                         self.running.worker.set_trouble(why);
                     }
@@ -105,7 +103,13 @@ impl CertificateKeeper {
         }
     }
 
-    fn status<'a>(&self, named: &'a str) -> CertificateStatus<'a> {
+    /// Stops reporting a failed renewal, both on this host and to the cluster.
+    fn clear_error(&self) {
+        self.running.renewals.clear_error();
+        self.running.worker.set_trouble(String::new());
+    }
+
+    fn status<'a>(&self, cluster_roots: &'a str) -> CertificateStatus<'a> {
         let credentials = &self.running.credentials;
         let validity = credentials.validity();
         CertificateStatus {
@@ -114,19 +118,19 @@ impl CertificateKeeper {
             from_ms: validity.from_ms,
             until_ms: validity.until_ms,
             renewed_recently: self.renewed.is_some_and(|at| at.elapsed() < MIN_RENEWAL_INTERVAL),
-            named,
+            cluster_roots,
             trusted: credentials.root_ca_pem(),
             issuing: credentials.issuing_root(),
-            named_issuing: last_root(named),
+            cluster_issuing: last_root(cluster_roots),
         }
     }
 
     /// Trusts the given root CAs (PEM) from now on. The certificate stays the same.
     async fn trust(&self, roots: &str) -> Result<(), Status> {
         let _guard = self.daemon.lock_membership().await;
-        let refuse =
+        let unusable =
             |e: String| Status::failed_precondition(format!("cannot use the cluster's root CAs: {e}"));
-        let identity = self.running.credentials.with_roots(roots).map_err(|e| refuse(e.to_string()))?;
+        let identity = self.running.credentials.with_roots(roots).map_err(|e| unusable(e.to_string()))?;
         self.running.replace_identity(&self.daemon.state, identity)?;
         tracing::info!("updated this node's trusted root CAs");
         Ok(())
@@ -139,7 +143,8 @@ impl CertificateKeeper {
             renew_for_same_role(&self.running, due == Due::OutOfTime).await?;
         let role_differs = self.running.credentials.peer().role != identity.peer().role;
         // `upkeep/role` changes the role. Only a worker without a valid certificate takes one for another role here.
-        if role_differs && (due != Due::OutOfTime || self.running.is_manager()) {
+        let may_change_role = due == Due::OutOfTime && !self.running.is_manager();
+        if role_differs && !may_change_role {
             return Err(Status::aborted("waiting for this node's role change to complete"));
         }
         self.running.replace_identity(&self.daemon.state, identity)?;

@@ -31,31 +31,31 @@ pub fn other_managers(running: &RunningNode) -> Vec<String> {
     // are returned.
     addresses.extend(running.worker.status().managers.iter().map(|manager| manager.addr));
     addresses.retain(|addr| *addr != member.advertise);
-    let named = member.seeds().into_iter().filter(|addr| *addr != member.advertise.to_string());
-    let mut seen: Vec<String> = Vec::new();
-    for addr in addresses.iter().map(ToString::to_string).chain(named) {
-        if !seen.contains(&addr) {
-            seen.push(addr);
+    let seeds = member.seeds().into_iter().filter(|addr| *addr != member.advertise.to_string());
+    let mut unique: Vec<String> = Vec::new();
+    for addr in addresses.iter().map(ToString::to_string).chain(seeds) {
+        if !unique.contains(&addr) {
+            unique.push(addr);
         }
     }
-    seen
+    unique
 }
 
 /// # Errors
 /// No manager responded, or this node is no longer a member.
 pub async fn renew(running: &RunningNode) -> Result<RenewedCertificate, Status> {
     let (key, csr_der) = new_key_and_csr().map_err(|e| Status::internal(e.to_string()))?;
-    let mut last = Status::unavailable("no other manager is known");
+    let mut last_error = Status::unavailable("no other manager is known");
     for addr in other_managers(running) {
-        match tokio::time::timeout(DEADLINE, ask(running, &addr, csr_der.clone())).await {
-            Ok(Ok(answer)) => return read_answer(key, running, answer),
+        match tokio::time::timeout(DEADLINE, request_certificate(running, &addr, csr_der.clone())).await {
+            Ok(Ok(response)) => return read_response(key, running, response),
             // A manager reads the newest records before it rejects a node, so this response is final.
             Ok(Err(status)) if status.code() == Code::PermissionDenied => return Err(status),
-            Ok(Err(status)) => last = status,
-            Err(_) => last = Status::unavailable(format!("{addr} did not respond within {DEADLINE:?}")),
+            Ok(Err(status)) => last_error = status,
+            Err(_) => last_error = Status::unavailable(format!("{addr} did not respond within {DEADLINE:?}")),
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Renews the certificate without a change of role. On a manager, its own manager issues it.
@@ -68,26 +68,29 @@ pub async fn renew(running: &RunningNode) -> Result<RenewedCertificate, Status> 
 pub async fn renew_for_same_role(running: &RunningNode, expired: bool) -> Result<RenewedCertificate, Status> {
     let (key, csr_der) = new_key_and_csr().map_err(|e| Status::internal(e.to_string()))?;
     if let Some(server) = running.manager_server() {
-        let asked = server.manager.renew_own(&csr_der, expired);
-        let answer = tokio::time::timeout(DEADLINE, asked).await;
-        let late = |_| Status::unavailable(format!("the managers did not respond within {DEADLINE:?}"));
-        return read_answer(key, running, answer.map_err(late)??);
+        let renewal = server.manager.renew_own(&csr_der, expired);
+        let response = tokio::time::timeout(DEADLINE, renewal).await;
+        let timed_out = |_| Status::unavailable(format!("the managers did not respond within {DEADLINE:?}"));
+        return read_response(key, running, response.map_err(timed_out)??);
     }
     if !expired {
         return renew(running).await;
     }
-    let mut last = Status::unavailable("no manager is known");
+    let mut last_error = Status::unavailable("no manager is known");
     for addr in other_managers(running) {
-        match tokio::time::timeout(DEADLINE, ask_with_expired_certificate(running, &addr, csr_der.clone()))
-            .await
+        match tokio::time::timeout(
+            DEADLINE,
+            request_with_expired_certificate(running, &addr, csr_der.clone()),
+        )
+        .await
         {
-            Ok(Ok(answer)) => return read_answer(key, running, answer),
+            Ok(Ok(response)) => return read_response(key, running, response),
             Ok(Err(status)) if status.code() == Code::PermissionDenied => return Err(status),
-            Ok(Err(status)) => last = status,
-            Err(_) => last = Status::unavailable(format!("{addr} did not respond within {DEADLINE:?}")),
+            Ok(Err(status)) => last_error = status,
+            Err(_) => last_error = Status::unavailable(format!("{addr} did not respond within {DEADLINE:?}")),
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Asks the manager at `addr` for a certificate, and returns its reason if it rejects the request. `None` if it accepts it, or cannot respond
@@ -96,17 +99,17 @@ pub async fn renew_for_same_role(running: &RunningNode, expired: bool) -> Result
 /// Only this request makes a manager say why it does not accept the node. A certificate that it issues instead is not needed.
 pub async fn refusal_reason(running: &RunningNode, addr: &str) -> Option<String> {
     let (_, csr_der) = new_key_and_csr().ok()?;
-    let refused = ask(running, addr, csr_der).await.err()?;
+    let refused = request_certificate(running, addr, csr_der).await.err()?;
     (refused.code() == Code::PermissionDenied).then(|| refused.message().to_owned())
 }
 
-async fn ask_with_expired_certificate(
+async fn request_with_expired_certificate(
     running: &RunningNode,
     addr: &str,
     csr_der: Vec<u8>,
 ) -> Result<pb::IssueResponse, Status> {
     let dialler = Dialler::new(running.credentials.clone());
-    let channel = dialler.to_manager_without_certificate(addr).await.map_err(unreached)?;
+    let channel = dialler.to_manager_without_certificate(addr).await.map_err(to_unavailable)?;
     let (certificate_chain, proof) =
         running.credentials.prove(&csr_der).map_err(|e| Status::internal(e.to_string()))?;
     let request = pb::RenewExpiredRequest { csr_der, certificate_chain, proof };
@@ -115,41 +118,45 @@ async fn ask_with_expired_certificate(
 
 /// Reports every failed dial as `Unavailable`, so that the other managers are still asked. A failed TLS handshake does not mean that
 /// the node was removed: both sides reject valid certificates if a clock is wrong or the root CA was replaced in the meantime.
-fn unreached(error: DialError) -> Status {
+fn to_unavailable(error: DialError) -> Status {
     Status::unavailable(error.to_string())
 }
 
-async fn ask(running: &RunningNode, addr: &str, csr_der: Vec<u8>) -> Result<pb::IssueResponse, Status> {
+async fn request_certificate(
+    running: &RunningNode,
+    addr: &str,
+    csr_der: Vec<u8>,
+) -> Result<pb::IssueResponse, Status> {
     let dialler = Dialler::new(running.credentials.clone());
-    let channel = dialler.to_manager(addr).await.map_err(unreached)?;
+    let channel = dialler.to_manager(addr).await.map_err(to_unavailable)?;
     let own = running.lineage();
     let request = pb::SurveyRequest { epoch: own.epoch.as_u64(), ..pb::SurveyRequest::default() };
     let survey = RecoveryClient::new(channel.clone()).survey(request).await?.into_inner();
-    let theirs = swarm_proto::lineage(survey.epoch, &survey.past);
-    if let Some(reason) = own.refusal(&theirs) {
+    let remote = swarm_proto::lineage(survey.epoch, &survey.past);
+    if let Some(reason) = own.refusal(&remote) {
         return Err(Status::aborted(format!("ignoring the response from {addr}: {reason}")));
     }
     // Whether a manager changes to a later epoch is decided elsewhere (`role`), not by a renewal.
-    if running.is_manager() && own.relation_to(&theirs) == LineageRelation::Later {
+    if running.is_manager() && own.relation_to(&remote) == LineageRelation::Later {
         return Err(Status::aborted(format!(
-            "{addr} is at the later epoch {theirs}, and this manager at {own}"
+            "{addr} is at the later epoch {remote}, and this manager at {own}"
         )));
     }
     Ok(CaClient::new(channel).renew(pb::RenewRequest { csr_der }).await?.into_inner())
 }
 
-fn read_answer(
+fn read_response(
     key: NodeKey,
     running: &RunningNode,
-    answer: pb::IssueResponse,
+    response: pb::IssueResponse,
 ) -> Result<RenewedCertificate, Status> {
-    let refuse = |e: String| Status::internal(format!("invalid response from the manager: {e}"));
+    let invalid_response = |e: String| Status::internal(format!("invalid response from the manager: {e}"));
     let root = running.credentials.root_ca_pem();
-    let identity =
-        NodeIdentity::new(key, &answer.certificate_chain, &root).map_err(|e| refuse(e.to_string()))?;
-    let managers = answer.managers.into_iter().map(TryInto::try_into).collect::<Result<_, _>>();
+    let identity = NodeIdentity::new(key, &response.certificate_chain, &root)
+        .map_err(|e| invalid_response(e.to_string()))?;
+    let managers = response.managers.into_iter().map(TryInto::try_into).collect::<Result<_, _>>();
     Ok(RenewedCertificate {
         identity,
-        managers: managers.map_err(|e: swarm_proto::ConvertError| refuse(e.to_string()))?,
+        managers: managers.map_err(|e: swarm_proto::ConvertError| invalid_response(e.to_string()))?,
     })
 }

@@ -8,13 +8,13 @@ const MINUTE_MS: u64 = 60_000;
 /// The warning begins this long before the root CA expires.
 const ROOT_WARNING_MS: u64 = 30 * 24 * 60 * MINUTE_MS;
 /// Certificates still work with a clock that is off by this much.
-const HARMLESS_MS: u64 = 30 * MINUTE_MS;
+const MAX_CLOCK_SKEW_MS: u64 = 30 * MINUTE_MS;
 
 /// The warnings for `info`; empty if there is nothing to report.
 pub fn warnings(running: &RunningNode) -> Vec<String> {
     let until_ms = running.credentials.validity().until_ms;
-    let trouble = running.renewals.trouble();
-    let certificate = renewal_warning(&trouble, until_ms, cluster_time_ms(running));
+    let last_error = running.renewals.last_error();
+    let certificate = renewal_warning(&last_error, until_ms, cluster_time_ms(running));
     let root =
         running.credentials.root_until_ms().and_then(|until| root_warning(until, cluster_time_ms(running)));
     let clock = running.worker.status().clock_ahead_ms.and_then(clock_warning);
@@ -23,13 +23,13 @@ pub fn warnings(running: &RunningNode) -> Vec<String> {
     certificate.into_iter().chain(root).chain(clock).chain(reach).chain(status.engine_troubles).collect()
 }
 
-fn renewal_warning(trouble: &str, until_ms: u64, now_ms: u64) -> Option<String> {
+fn renewal_warning(last_error: &str, until_ms: u64, now_ms: u64) -> Option<String> {
     let valid = match until_ms.checked_sub(now_ms) {
         Some(left) => format!("it is valid for another {}", approximate_ms(left)),
         None => format!("it expired {} ago", approximate_ms(now_ms - until_ms)),
     };
-    (!trouble.is_empty()).then(|| {
-        format!("this node's certificate cannot be renewed ({valid}); swarmd keeps trying: {trouble}")
+    (!last_error.is_empty()).then(|| {
+        format!("this node's certificate cannot be renewed ({valid}); swarmd keeps trying: {last_error}")
     })
 }
 
@@ -47,9 +47,9 @@ fn root_warning(until_ms: u64, now_ms: u64) -> Option<String> {
 }
 
 fn unreachable_nodes_warning(nodes: &[String]) -> Option<String> {
-    const NAMED: usize = 5;
-    let named = nodes.iter().take(NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
-    let more = match nodes.len().saturating_sub(NAMED) {
+    const MAX_NAMED: usize = 5;
+    let named = nodes.iter().take(MAX_NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
+    let more = match nodes.len().saturating_sub(MAX_NAMED) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
@@ -64,12 +64,12 @@ fn unreachable_nodes_warning(nodes: &[String]) -> Option<String> {
 
 /// A warning about a clock that is off by more than certificates allow.
 pub fn clock_warning(ahead_ms: i64) -> Option<String> {
-    let which = if ahead_ms < 0 { "behind" } else { "ahead of" };
-    (ahead_ms.unsigned_abs() > HARMLESS_MS).then(|| {
+    let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
+    (ahead_ms.unsigned_abs() > MAX_CLOCK_SKEW_MS).then(|| {
         format!(
-            "this host's clock is {} {which} its manager's; synchronize it, because certificates tolerate at most {}",
+            "this host's clock is {} {direction} its manager's; synchronize it, because certificates tolerate at most {}",
             approximate_ms(ahead_ms.unsigned_abs()),
-            approximate_ms(HARMLESS_MS)
+            approximate_ms(MAX_CLOCK_SKEW_MS)
         )
     })
 }
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn clock_off_by_more_than_half_an_hour_is_reported() {
-        let half = i64::try_from(HARMLESS_MS).unwrap();
+        let half = i64::try_from(MAX_CLOCK_SKEW_MS).unwrap();
         assert_eq!((clock_warning(half), clock_warning(-half)), (None, None));
         let said = clock_warning(2 * 3_600_000 + 5 * 60_000).unwrap();
         assert!(said.contains("2 h 5 min ahead of its manager's"), "{said}");

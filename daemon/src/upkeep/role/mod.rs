@@ -49,7 +49,7 @@ struct RoleStatus {
     manager: ManagerStatus,
 }
 
-/// The manager on this host, and its place in Raft.
+/// The manager on this host, and whether it is a member of Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ManagerStatus {
     Stopped,
@@ -168,11 +168,11 @@ impl RoleKeeper {
     /// Returns true if the later epoch still exists. Otherwise this host's manager and worker stay in the manager's own epoch.
     async fn recheck_later_epoch(&self) -> bool {
         let Some(server) = self.running.manager_server() else { return true };
-        let follows = server.manager.has_later_epoch().await;
-        if !follows {
+        let exists = server.manager.has_later_epoch().await;
+        if !exists {
             self.running.worker.expect_epoch(server.manager.lineage());
         }
-        follows
+        exists
     }
 
     fn next_step(&self, role: &mut watch::Receiver<Option<Role>>, superseded: bool) -> Step {
@@ -218,11 +218,11 @@ impl RoleKeeper {
     }
 
     async fn become_manager(&self) -> Result<(), Status> {
-        let answer = certificate::renew(&self.running).await?;
-        if answer.role() != Role::Manager {
+        let renewed = certificate::renew(&self.running).await?;
+        if renewed.role() != Role::Manager {
             return Err(Status::aborted("the desired role has changed again"));
         }
-        self.running.replace_identity(&self.daemon.state, answer.identity)?;
+        self.running.replace_identity(&self.daemon.state, renewed.identity)?;
         let member = Membership { role: Role::Manager, ..self.running.member() };
         self.store(member.clone())?;
         if !self.running.is_manager() {
@@ -264,24 +264,24 @@ impl RoleKeeper {
     /// so another manager is asked before anything is deleted.
     async fn step_down(&self) -> Result<(), Status> {
         let runs_manager = self.running.is_manager();
-        let answer = match certificate::renew(&self.running).await {
+        let renewed = match certificate::renew(&self.running).await {
             Err(status) if runs_manager && status.code() == Code::PermissionDenied => {
                 tracing::warn!(reason = status.message(), "this node is no longer a manager");
                 return self.stop_manager(self.running.member().managers).await;
             }
-            answer => answer?,
+            renewed => renewed?,
         };
         let node = self.running.member().node;
-        if answer.managers.iter().any(|manager| manager.node == node) {
+        if renewed.managers.iter().any(|manager| manager.node == node) {
             return Err(Status::aborted(
                 "this node is still one of the managers; waiting for the leader to remove it from Raft",
             ));
         }
-        let managers = answer.managers.iter().map(|manager| manager.addr).collect();
-        match answer.role() {
+        let managers = renewed.managers.iter().map(|manager| manager.addr).collect();
+        match renewed.role() {
             Role::Worker => {
                 self.stop_manager(managers).await?;
-                self.running.replace_identity(&self.daemon.state, answer.identity)?;
+                self.running.replace_identity(&self.daemon.state, renewed.identity)?;
                 tracing::info!("this node is a worker now");
                 Ok(())
             }
@@ -296,8 +296,8 @@ impl RoleKeeper {
     /// then on, the node starts as a worker after a restart.
     async fn stop_manager(&self, managers: Vec<SocketAddr>) -> Result<(), Status> {
         // The lock must be removed while `node.json` still says manager: a worker cannot be unlocked after a restart.
-        let open = self.daemon.state.remove_lock();
-        open.map_err(|e| Status::internal(format!("cannot unlock this node's key: {e}")))?;
+        let unlocked = self.daemon.state.remove_lock();
+        unlocked.map_err(|e| Status::internal(format!("cannot unlock this node's key: {e}")))?;
         self.store(Membership { role: Role::Worker, managers, ..self.running.member() })?;
         if let Some(server) = self.running.manager_server() {
             server.stop().await;

@@ -34,9 +34,9 @@ async fn hears_from_no_manager(running: &RunningNode) -> bool {
 
 /// A manager reads the newest records before it answers, so its response can be trusted. If no manager responds, this host may still
 /// be one of them.
-fn is_removed(answer: Result<RenewedCertificate, Status>, node: NodeId) -> bool {
-    match answer {
-        Ok(answer) => !answer.managers.iter().any(|manager| manager.node == node),
+fn is_removed(renewal: Result<RenewedCertificate, Status>, node: NodeId) -> bool {
+    match renewal {
+        Ok(renewal) => !renewal.managers.iter().any(|manager| manager.node == node),
         Err(status) => status.code() == Code::PermissionDenied,
     }
 }

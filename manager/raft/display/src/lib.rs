@@ -57,7 +57,7 @@ impl<T: Display, E: Display> Display for DisplayResult<'_, T, E> {
 /// Prints the first elements and the last one: `[1,2,3,4,..,9]`.
 pub struct DisplayList<I> {
     elements: I,
-    most: usize,
+    max_shown: usize,
 }
 
 impl<I> Display for DisplayList<I>
@@ -66,16 +66,19 @@ where
     I::Item: Display,
 {
     fn fmt(&self, f: &mut Formatter<'_>) -> Printed {
-        let left_out = self.elements.len() > self.most;
-        let first = if left_out { self.most.saturating_sub(1) } else { self.elements.len() };
+        let is_truncated = self.elements.len() > self.max_shown;
+        let leading = if is_truncated { self.max_shown.saturating_sub(1) } else { self.elements.len() };
         f.write_str("[")?;
-        for (index, element) in self.elements.clone().take(first).enumerate() {
+        for (index, element) in self.elements.clone().take(leading).enumerate() {
             write!(f, "{}{element}", if index == 0 { "" } else { "," })?;
         }
-        if left_out {
-            f.write_str(if first == 0 { ".." } else { ",.." })?;
-            let last = self.elements.clone().last().filter(|_| self.most > 0);
-            last.map_or(Ok(()), |last| write!(f, ",{last}"))?;
+        if is_truncated {
+            f.write_str(if leading == 0 { ".." } else { ",.." })?;
+            if self.max_shown > 0
+                && let Some(last) = self.elements.clone().last()
+            {
+                write!(f, ",{last}")?;
+            }
         }
         f.write_str("]")
     }
@@ -86,12 +89,12 @@ pub trait DisplaySliceExt<T> {
         self.display_n(SHOWN)
     }
 
-    fn display_n(&self, most: usize) -> DisplayList<std::slice::Iter<'_, T>>;
+    fn display_n(&self, max_shown: usize) -> DisplayList<std::slice::Iter<'_, T>>;
 }
 
 impl<T: Display> DisplaySliceExt<T> for [T] {
-    fn display_n(&self, most: usize) -> DisplayList<std::slice::Iter<'_, T>> {
-        DisplayList { elements: self.iter(), most }
+    fn display_n(&self, max_shown: usize) -> DisplayList<std::slice::Iter<'_, T>> {
+        DisplayList { elements: self.iter(), max_shown }
     }
 }
 
@@ -100,12 +103,12 @@ pub trait DisplayBTreeSetExt<T> {
         self.display_n(SHOWN)
     }
 
-    fn display_n(&self, most: usize) -> DisplayList<std::collections::btree_set::Iter<'_, T>>;
+    fn display_n(&self, max_shown: usize) -> DisplayList<std::collections::btree_set::Iter<'_, T>>;
 }
 
 impl<T: Display> DisplayBTreeSetExt<T> for BTreeSet<T> {
-    fn display_n(&self, most: usize) -> DisplayList<std::collections::btree_set::Iter<'_, T>> {
-        DisplayList { elements: self.iter(), most }
+    fn display_n(&self, max_shown: usize) -> DisplayList<std::collections::btree_set::Iter<'_, T>> {
+        DisplayList { elements: self.iter(), max_shown }
     }
 }
 

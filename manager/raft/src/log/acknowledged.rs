@@ -111,8 +111,8 @@ pub fn check(
     }
     let term = last.committed_leader_id().term;
     match term_at(last.index) {
-        Some(found) if found != term => lost(format!(
-            "entry {} was acknowledged in term {term}, but is stored with term {found}",
+        Some(stored_term) if stored_term != term => lost(format!(
+            "entry {} was acknowledged in term {term}, but is stored with term {stored_term}",
             last.index
         )),
         _ => Ok(()),

@@ -1,7 +1,7 @@
 //! Keeps a copy of the file `log.mark` in the run directory, to notice that the state directory was restored from a disk snapshot.
 //!
 //! If the state directory is replaced by an earlier copy of itself, everything in it is consistent, also `log.mark`. The
-//! run directory is not replaced with it. A reboot empties the run directory, so after a reboot this shows nothing.
+//! run directory is not replaced with it. A reboot empties the run directory, so a restore across a reboot is not detected here.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -55,7 +55,11 @@ impl RunCopy {
     /// After an error the copy is removed, because an outdated one could name entries that were truncated since.
     pub fn write(&mut self, acknowledged: &Acknowledged, cipher: &RecordCipher) -> io::Result<()> {
         let written = self.file.write(acknowledged, cipher);
-        written.map_err(|error| fs::remove_file(&self.path).err().unwrap_or_else(|| error.into()))
+        if let Err(error) = written {
+            fs::remove_file(&self.path)?;
+            return Err(error.into());
+        }
+        Ok(())
     }
 }
 

@@ -88,10 +88,10 @@ impl StorageEngine for SledEngine {
         // Each part contains the number of parts, so a record is known to be complete without reading beyond it.
         let mut rest = value;
         for part in 0..count {
-            let (share, later) = rest.split_at(rest.len().min(PART_BYTES));
-            let mut stored = Vec::with_capacity(share.len() + size_of::<u16>());
+            let (chunk, later) = rest.split_at(rest.len().min(PART_BYTES));
+            let mut stored = Vec::with_capacity(chunk.len() + size_of::<u16>());
             stored.extend_from_slice(&count.to_be_bytes());
-            stored.extend_from_slice(share);
+            stored.extend_from_slice(chunk);
             self.log.insert(key(index, part), stored).map_err(sled_error("writing a log entry"))?;
             rest = later;
         }
@@ -105,23 +105,23 @@ impl StorageEngine for SledEngine {
         max_bytes: usize,
     ) -> Result<Vec<(u64, Vec<u8>)>, StorageEngineError> {
         let mut found = Vec::new();
-        let mut open: Option<Partial> = None;
+        let mut incomplete: Option<Partial> = None;
         let mut bytes = 0;
         for item in self.log.range(key(first, 0)..=key(last, u16::MAX)) {
             let (key, stored) = item.map_err(sled_error("reading the log"))?;
-            let partial = match open.take() {
+            let partial = match incomplete.take() {
                 Some(partial) => partial.append_part(&key, &stored)?,
                 None if bytes > max_bytes => return Ok(found),
                 None => Partial::begin(&key, &stored)?,
             };
             if partial.missing > 0 {
-                open = Some(partial);
+                incomplete = Some(partial);
                 continue;
             }
             bytes += partial.value.len();
             found.push((partial.index, partial.value));
         }
-        match open {
+        match incomplete {
             Some(partial) => Err(partial.cut_off()),
             None => Ok(found),
         }
@@ -249,10 +249,10 @@ fn is_locked(error: &sled::Error) -> bool {
     matches!(error, sled::Error::Io(e) if e.kind() == io::ErrorKind::WouldBlock || e.to_string().contains("could not acquire lock"))
 }
 
-fn remove_files(dir: &Path, doomed: impl Fn(&str) -> bool) -> Result<(), StorageEngineError> {
+fn remove_files(dir: &Path, should_remove: impl Fn(&str) -> bool) -> Result<(), StorageEngineError> {
     for entry in fs::read_dir(dir).map_err(io_error("listing the log directory"))? {
         let entry = entry.map_err(io_error("listing the log directory"))?;
-        if entry.file_name().to_str().is_some_and(&doomed) {
+        if entry.file_name().to_str().is_some_and(&should_remove) {
             fs::remove_file(entry.path()).map_err(io_error("removing a stale snapshot of the log"))?;
         }
     }

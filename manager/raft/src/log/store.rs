@@ -71,10 +71,10 @@ impl LogHandle {
     }
 
     async fn send(&self, op: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Op) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
+        let (done, result) = oneshot::channel();
         let ops = self.ops.upgrade().ok_or_else(writer_ended)?;
         ops.send(op(done)).await.map_err(|_| writer_ended())?;
-        answer.await.map_err(|_| writer_ended())?
+        result.await.map_err(|_| writer_ended())?
     }
 
     /// The vote that is on disk.
@@ -91,7 +91,7 @@ impl LogHandle {
     /// is closed.
     pub fn acknowledged(&self) -> Option<Acknowledged> {
         let shared = self.shared.upgrade()?;
-        // Read in this order: a later leader, whose vote comes first, may remove entries.
+        // Read the last entry before the vote: a later leader may remove entries, but only after its vote is stored.
         let last = shared.tail.lock().last();
         let vote = *shared.vote.lock();
         Some(Acknowledged { vote, last })
@@ -106,7 +106,9 @@ impl LogHandle {
             DiskActivity::Busy(since) => return since.elapsed(),
             DiskActivity::Idle(since) if since.elapsed() >= idle => {
                 // If the queue is full, the writer has enough to do.
-                drop(self.ops.upgrade().map(|ops| ops.try_send(Op::Probe)));
+                if let Some(ops) = self.ops.upgrade() {
+                    let _ = ops.try_send(Op::Probe);
+                }
             }
             DiskActivity::Idle(_) => {}
         }
@@ -213,13 +215,17 @@ fn is_prefix(entries: &[Entry], wanted: Range<u64>) -> bool {
     !entries.is_empty() && entries.iter().map(|e| e.log_id.index).eq(wanted.take(entries.len()))
 }
 
+/// Keeps the first entries that fit into `max_bytes`, but at least one.
 fn truncate_to_bytes(mut entries: Vec<Entry>, max_bytes: usize) -> Vec<Entry> {
     let mut bytes = 0;
-    let fits = |entry: &&Entry| {
+    let mut count: usize = 0;
+    for entry in &entries {
         bytes += size(entry);
-        bytes <= max_bytes
-    };
-    let count = entries.iter().take_while(fits).count();
+        if bytes > max_bytes {
+            break;
+        }
+        count += 1;
+    }
     entries.truncate(count.max(1));
     entries
 }

@@ -172,16 +172,16 @@ fn write_until_closed(shared: &SharedLog, mut tracker: AcknowledgedTracker, mut 
             let _ = shared.failed.set(reason);
         }
         *shared.disk_activity.lock() = DiskActivity::Idle(Instant::now());
-        answer(shared, batch);
+        complete_requests(shared, batch);
     }
     // Also flush what nobody waits for, such as a purge.
-    let end = || {
+    let final_flush = || {
         write_committed(shared, &tracker)?;
         shared.engine.flush()?;
         tracker.acknowledged_file.sync()
     };
     if shared.failed.get().is_none()
-        && let Err(error) = end()
+        && let Err(error) = final_flush()
     {
         tracing::warn!(%error, "could not flush the Raft log on shutdown");
     }
@@ -242,7 +242,7 @@ fn write_op(records: &Records<'_>, op: &Op) -> Result<bool, LogError> {
     }
 }
 
-fn answer(shared: &SharedLog, batch: Vec<Op>) {
+fn complete_requests(shared: &SharedLog, batch: Vec<Op>) {
     for op in batch {
         let result = shared.check();
         match op {

@@ -33,9 +33,9 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
         let mut last_handover: Option<Instant> = None;
         while node.strong_count() > 0 {
             let before = *state.borrow();
-            let now = disk.state().await;
-            disk.log_change(before, now);
-            if now == DiskState::Writable {
+            let current = disk.state().await;
+            disk.log_change(before, current);
+            if current == DiskState::Writable {
                 last_handover = None;
             } else if last_handover.is_none_or(|at| at.elapsed() > HAND_OVER_INTERVAL)
                 && try_hand_over(&node).await
@@ -43,7 +43,7 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
                 last_handover = Some(Instant::now());
             }
             // Set only after the handover: until another manager leads, retrying a change is better than rejecting it.
-            state.send_replace(now);
+            state.send_replace(current);
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     });
@@ -60,9 +60,9 @@ struct Disk {
 
 impl Disk {
     async fn state(&mut self) -> DiskState {
-        let answers = self.update_space().await;
+        let is_responding = self.update_space().await;
         match self.log.disk_delay(PROBE_AFTER) {
-            delay if !answers || delay >= HANGS_AFTER => DiskState::Hangs,
+            delay if !is_responding || delay >= HANGS_AFTER => DiskState::Hangs,
             _ if self.is_full => DiskState::Full,
             _ => DiskState::Writable,
         }
@@ -74,18 +74,18 @@ impl Disk {
         let query = self
             .space_query
             .get_or_insert_with(|| tokio::task::spawn_blocking(move || check_space(was_full, &config)));
-        let Ok(answer) = timeout(HANGS_AFTER, query).await else { return false };
+        let Ok(result) = timeout(HANGS_AFTER, query).await else { return false };
         self.space_query = None;
-        if let Ok(Some((is_full, free_bytes))) = answer {
+        if let Ok(Some((is_full, free_bytes))) = result {
             (self.is_full, self.free_bytes) = (is_full, free_bytes);
         }
         true
     }
 
-    fn log_change(&self, before: DiskState, now: DiskState) {
+    fn log_change(&self, before: DiskState, current: DiskState) {
         let (dir, free_bytes) = (self.config.dir.display(), self.free_bytes);
-        match now {
-            now if now == before => {}
+        match current {
+            current if current == before => {}
             DiskState::Writable => {
                 tracing::info!(free_bytes, "the disk that holds the Raft log is writable again")
             }

@@ -14,16 +14,17 @@ use crate::member_reports::MemberReport;
 use crate::wire::envelope::{decode, encode};
 
 impl RaftNode {
-    /// This manager's report about the log of another member, encoded. `is_wanted`: the other node should be a manager. If
-    /// its Raft ID is not a member anyway, it must join again.
+    /// This manager's report about the log of another member, encoded. `is_wanted` says that the other node should be a
+    /// manager. If so, and `id` is not in the membership, the report tells that node to join again.
     pub fn report_on(&self, id: u64, is_wanted: bool) -> Vec<u8> {
         let status = self.status();
         let leads_with_majority = status.role == Role::Leader && 2 * status.heard.len() > status.voters.len();
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let members = [&metrics.membership_config, &metrics.committed_membership_config];
-        let removed =
-            leads_with_majority && is_wanted && members.iter().all(|members| members.get_node(&id).is_none());
+        let memberships = [&metrics.membership_config, &metrics.committed_membership_config];
+        let removed = leads_with_majority
+            && is_wanted
+            && memberships.iter().all(|membership| membership.get_node(&id).is_none());
         let committed = metrics.cluster_committed.max(metrics.local_committed);
         encode(&self.inner.reports.report(id, committed, removed)).unwrap_or_default()
     }
@@ -31,13 +32,15 @@ impl RaftNode {
     /// Compares this manager's log with another manager's report on it. Changes nothing if the report cannot be read.
     pub async fn compare_with_report(&self, report: &[u8]) {
         let Ok(report) = decode::<MemberReport>(report) else { return };
-        // While this manager joins, the leader does not know it yet.
         let voters = self.status().voters;
-        let has_joined = voters.contains_key(&self.inner.id);
         self.inner.files.note_committed(report.committed);
         // A log that was closed has lost nothing.
         let Some(own) = self.inner.log.acknowledged() else { return };
-        let Some(missing) = report.missing_from(&own).filter(|_| has_joined) else { return };
+        let Some(missing) = report.missing_from(&own) else { return };
+        // While this manager joins, the leader does not know it yet.
+        if !voters.contains_key(&self.inner.id) {
+            return;
+        }
         if voters.len() == 2 {
             // The other member has everything that was ever committed. It cannot replace this manager,
             // because that needs this manager's vote. So this manager gets the entries again, and neither
@@ -57,7 +60,7 @@ impl RaftNode {
         self.inner.files.watch()
     }
 
-    /// Whether this manager ran before since its host was booted, and has lost nothing since.
+    /// Whether the copy in the run directory proves that the log has lost nothing since an earlier run in this boot.
     pub fn has_proven_files(&self) -> bool {
         self.inner.run_evidence == RunEvidence::Complete
     }

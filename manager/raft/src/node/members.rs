@@ -130,8 +130,8 @@ async fn request_transfer(node: &Inner, to: u64) -> Result<(), MemberError> {
     if !metrics(node, |m| m.membership_config.voter_ids().any(|voter| voter == to)) {
         return Err(MemberError::Refused(format!("Raft ID {to} is not a voter and cannot lead")));
     }
-    let asked = node.raft.trigger().transfer_leader(to).await;
-    asked.map_err(|fatal| MemberError::Stopped(fatal_reason(&fatal)))
+    let requested = node.raft.trigger().transfer_leader(to).await;
+    requested.map_err(|fatal| MemberError::Stopped(fatal_reason(&fatal)))
 }
 
 /// Makes one membership change, after those in progress have ended.
@@ -140,7 +140,7 @@ fn change(node: &Inner, members: ChangeMembers<u64, Member>) -> BoxFuture<'_, Re
         // A removed voter does not stay in the group as a learner.
         let retain = !matches!(members, ChangeMembers::RemoveVoters(_) | ChangeMembers::RemoveNodes(_));
         let until = Instant::now() + node.request_timeout();
-        let _turn = timeout_at(until, node.changing.lock()).await.map_err(|_| {
+        let _guard = timeout_at(until, node.changing.lock()).await.map_err(|_| {
             MemberError::Refused("another Raft membership change is in progress; try again".to_owned())
         })?;
         loop {
@@ -174,10 +174,11 @@ async fn wait_until_caught_up(node: &Inner, id: u64) -> Result<(), MemberError> 
     if !node.is_leader() {
         return Err(MemberError::NotLeader(current_leader(node)));
     }
-    let goal = metrics(node, |m| m.last_log_index);
+    let target_index = metrics(node, |m| m.last_log_index);
     let matched = |m: &RaftMetrics<Types>| m.replication.as_ref().and_then(|r| r.get(&id).copied().flatten());
-    let done =
-        |m: &RaftMetrics<Types>| m.current_leader != Some(m.id) || matched(m).map(|id| id.index) >= goal;
+    let done = |m: &RaftMetrics<Types>| {
+        m.current_leader != Some(m.id) || matched(m).map(|id| id.index) >= target_index
+    };
     match wait(node, Instant::now() + CATCH_UP, done).await {
         Ok(()) if node.is_leader() => Ok(()),
         Ok(()) => Err(MemberError::NotLeader(current_leader(node))),
@@ -188,11 +189,11 @@ async fn wait_until_caught_up(node: &Inner, id: u64) -> Result<(), MemberError> 
     }
 }
 
-/// Waits until openraft's metrics satisfy `seen`. Returns `Unknown` at the deadline.
+/// Waits until openraft's metrics satisfy `condition`. Returns `Unknown` at the deadline.
 async fn wait(
     node: &Inner,
     until: Instant,
-    seen: impl Fn(&RaftMetrics<Types>) -> bool,
+    condition: impl Fn(&RaftMetrics<Types>) -> bool,
 ) -> Result<(), MemberError> {
     let mut watched = node.raft.metrics();
     loop {
@@ -201,7 +202,7 @@ async fn wait(
             if let Err(fatal) = &metrics.running_state {
                 return Err(MemberError::Stopped(fatal_reason(fatal)));
             }
-            if seen(&metrics) {
+            if condition(&metrics) {
                 return Ok(());
             }
         }

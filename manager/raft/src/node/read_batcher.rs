@@ -28,12 +28,12 @@ impl<A: Clone> ReadBatcher<A> {
         let before = self.begun.load(Ordering::SeqCst);
         let mut ended = self.ended.lock().await;
         match &*ended {
-            (number, Some(answer)) if *number > before => answer.clone(),
+            (number, Some(response)) if *number > before => response.clone(),
             _ => {
                 let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
-                let answer = round().await;
-                *ended = (number, Some(answer.clone()));
-                answer
+                let response = round().await;
+                *ended = (number, Some(response.clone()));
+                response
             }
         }
     }

@@ -45,14 +45,14 @@ impl Reporter {
         let mut server = raft.server_metrics();
         tokio::spawn(async move {
             loop {
-                let now = {
+                let current = {
                     let metrics = metrics.borrow_watched();
                     self.connections.update_addresses(&metrics.membership_config);
                     status::status(&metrics, progress(&applied), &self.timing)
                 };
                 sender.send_if_modified(|status| {
-                    let changed = *status != now;
-                    *status = now;
+                    let changed = *status != current;
+                    *status = current;
                     changed
                 });
                 let progressed = async {

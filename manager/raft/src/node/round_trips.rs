@@ -53,7 +53,9 @@ pub fn measure(
                 async move { (*id, measure_round_trip(&connection).await) }
             });
             for (id, trip) in join_all(trips).await {
-                trip.into_iter().for_each(|trip| round_trips.record(id, trip));
+                if let Some(trip) = trip {
+                    round_trips.record(id, trip);
+                }
             }
             if let Some(largest) = round_trips.largest() {
                 update_suitable_timing(&sender, &timing_source, largest).await;
@@ -76,8 +78,8 @@ async fn update_suitable_timing(
     timing_source: &TimingSource,
     largest: Duration,
 ) {
-    let better = adapt_timing(timing_source.configured, largest);
-    if !differs_much(&sender.borrow(), &better) {
+    let suitable = adapt_timing(timing_source.configured, largest);
+    if !differs_much(&sender.borrow(), &suitable) {
         return;
     }
     let dir = timing_source.dir.clone();
@@ -86,9 +88,9 @@ async fn update_suitable_timing(
         tracing::warn!(%error, "could not save the round-trip time between managers for the next start");
         return;
     }
-    tracing::info!(round_trip = ?largest, election_ms = better.election_min_ms,
+    tracing::info!(round_trip = ?largest, election_ms = suitable.election_min_ms,
         "the round-trip time between managers has changed; Raft's timeouts will be adjusted at the next start");
-    sender.send_replace(better);
+    sender.send_replace(suitable);
 }
 
 fn voters(metrics: &RaftMetrics<Types>) -> Vec<(u64, Member)> {

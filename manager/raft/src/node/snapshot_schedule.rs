@@ -23,7 +23,7 @@ pub fn run(raft: &Raft, snapshot_settings: watch::Receiver<SnapshotSettings>) {
     let mut scheduler =
         SnapshotScheduler { raft: raft.clone(), snapshot_settings, requested_at: 0, newest: None };
     let metrics = raft.data_metrics();
-    // The metrics also change with every heartbeat.
+    // Wait on these instead of on the metrics, which also change with every heartbeat.
     let (mut applied, mut snapshot) = (raft.watch_apply_progress(), raft.watch_snapshot_progress());
     tokio::spawn(async move {
         loop {
@@ -61,16 +61,16 @@ struct SnapshotScheduler {
 
 impl SnapshotScheduler {
     /// Returns `None` if Raft has stopped.
-    async fn update(&mut self, now: &Progress) -> Option<()> {
+    async fn update(&mut self, progress: &Progress) -> Option<()> {
         let settings = *self.snapshot_settings.borrow();
-        let (applied, covered) = (next_index(&now.applied), next_index(&now.snapshot));
-        if now.snapshot != self.newest {
+        let (applied, covered) = (next_index(&progress.applied), next_index(&progress.snapshot));
+        if progress.snapshot != self.newest {
             // openraft ignored any request that came while this snapshot was taken, so the next one may be due again at
             // once.
-            (self.newest, self.requested_at) = (now.snapshot, 0);
+            (self.newest, self.requested_at) = (progress.snapshot, 0);
             // `covered` is the index after the snapshot's last entry.
             let purge_through = covered.checked_sub(1 + entries_kept(&settings));
-            if let Some(index) = purge_through.filter(|index| *index >= next_index(&now.purged)) {
+            if let Some(index) = purge_through.filter(|index| *index >= next_index(&progress.purged)) {
                 self.raft.trigger().purge_log(index).await.ok()?;
             }
         }

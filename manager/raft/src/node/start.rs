@@ -63,13 +63,13 @@ pub fn start(
         let raft = Raft::new(config.id, Arc::new(raft_config), network, log, applier)
             .await
             .map_err(|fatal| StartError::Raft(fatal.to_string()))?;
-        let voters = elect_if_only_voter(&raft, config.id).await?;
+        let voter_count = elect_if_only_voter(&raft, config.id).await?;
         let has_entries = log_state.last_log_id.is_some();
         let files = FileCheck::new(match &run_evidence {
             // There is no other voter that could have a later state.
-            _ if voters == 1 => FileStatus::Current,
-            // In a group of two, the other voter could not replace this one, which gets the entries again instead.
-            RunEvidence::Incomplete(what) if voters > 2 => FileStatus::Outdated(what.clone()),
+            _ if voter_count == 1 => FileStatus::Current,
+            // Only with three or more voters can the others replace this one. In a group of two it gets the entries again.
+            RunEvidence::Incomplete(what) if voter_count > 2 => FileStatus::Outdated(what.clone()),
             _ if config.awaits_file_check && has_entries => FileStatus::Unchecked,
             _ => FileStatus::Current,
         });

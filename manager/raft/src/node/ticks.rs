@@ -20,7 +20,7 @@ use crate::wire::LeaderContact;
 /// The next action of this task.
 #[derive(Debug, PartialEq, Eq)]
 enum Duty {
-    /// This manager leads others.
+    /// This manager is the leader and has followers or learners.
     SendHeartbeat,
     /// This manager leads, and there are no others.
     Nothing,

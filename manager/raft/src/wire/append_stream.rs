@@ -31,7 +31,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// dead too.
 const LATE: Duration = Duration::from_millis(500);
 
-type Answer = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type AppendResponse = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
 /// The connections to one peer, and how long a response may take.
 pub struct Route {
@@ -54,8 +54,10 @@ struct OpenStream {
     unanswered: Arc<Unanswered>,
     /// How often the control connection had been reset when this stream was opened.
     resets_at_start: u64,
-    /// The peer's Raft ID, and the leader's vote under which all requests of this stream are sent.
-    target: (u64, Vote),
+    /// The peer's Raft ID.
+    peer: u64,
+    /// The leader's vote under which all requests of this stream are sent.
+    vote: Vote,
     // This task reads openraft's request stream. It ends with this struct, so openraft's stream is released whatever
     // state the connection is in.
     sender_task: JoinHandle<()>,
@@ -81,18 +83,18 @@ impl Drop for OpenStream {
 pub async fn open_stream<'s, S>(
     route: Route,
     mut requests: S,
-) -> Result<BoxStream<'s, Answer>, RPCError<Types>>
+) -> Result<BoxStream<'s, AppendResponse>, RPCError<Types>>
 where
     S: Stream<Item = Envelope<AppendEntriesRequest<Types>>> + Send + Unpin + 'static,
 {
     let Some(first) = requests.next().await else { return Ok(Box::pin(futures::stream::empty())) };
-    let target = (first.to, first.body.vote);
+    let (peer, vote) = (first.to, first.body.vote);
     let requests = futures::stream::iter([first]).chain(requests);
     let unanswered = Arc::new(Unanswered { sent: Mutex::default(), slots: Semaphore::new(MAX_UNANSWERED) });
     let (sender, receiver) = mpsc::channel(1);
     let sender_task = tokio::spawn(send_requests(requests, sender, unanswered.clone()));
     let stream =
-        OpenStream { resets_at_start: route.control.resets(), target, route, unanswered, sender_task };
+        OpenStream { resets_at_start: route.control.resets(), peer, vote, route, unanswered, sender_task };
     let opening = async {
         let mut client = stream.route.bulk.client().await.map_err(Status::unavailable)?;
         client.append(ReceiverStream::new(receiver)).await
@@ -101,17 +103,17 @@ where
     let opened = tokio::time::timeout(answer_timeout, opening)
         .await
         .unwrap_or_else(|_| Err(timed_out(answer_timeout)));
-    let answers = opened.map_err(|status| rpc_error(&stream.route.bulk, &status))?.into_inner();
-    Ok(Box::pin(futures::stream::unfold(Some((stream, answers)), |state| async move {
-        let (stream, mut answers) = state?;
-        match stream.next_answer(&mut answers).await.transpose()? {
-            Ok(answer) => {
+    let responses = opened.map_err(|status| rpc_error(&stream.route.bulk, &status))?.into_inner();
+    // The state becomes `None` after an error, which ends the stream.
+    Ok(Box::pin(futures::stream::unfold(Some((stream, responses)), |state| async move {
+        let (stream, mut responses) = state?;
+        match stream.next_answer(&mut responses).await.transpose()? {
+            Ok(response) => {
                 stream.route.bulk.record_answer();
-                if let Ok(last) = answer {
-                    let (peer, vote) = stream.target;
-                    stream.route.reports.note(peer, vote, last);
+                if let Ok(last) = response {
+                    stream.route.reports.note(stream.peer, stream.vote, last);
                 }
-                Some((Ok(answer), Some((stream, answers))))
+                Some((Ok(response), Some((stream, responses))))
             }
             Err(status) => Some((Err(rpc_error(&stream.route.bulk, &status)), None)),
         }
@@ -145,15 +147,15 @@ impl OpenStream {
     /// any time.
     async fn next_answer(
         &self,
-        answers: &mut Streaming<RaftPayload>,
+        responses: &mut Streaming<RaftPayload>,
     ) -> Result<Option<StreamAppendResult<Types>>, Status> {
         loop {
-            match tokio::time::timeout(CHECK_INTERVAL, answers.message()).await {
-                Ok(answer) => {
-                    let Some(answer) = answer? else { return Ok(None) };
+            match tokio::time::timeout(CHECK_INTERVAL, responses.message()).await {
+                Ok(response) => {
+                    let Some(response) = response? else { return Ok(None) };
                     self.unanswered.sent.lock().pop_front();
                     self.unanswered.slots.add_permits(1);
-                    return decode(&answer.payload).map(Some);
+                    return decode(&response.payload).map(Some);
                 }
                 Err(_) if self.is_overdue() => return Err(timed_out(self.route.answer_timeout)),
                 Err(_) => {}

@@ -94,7 +94,7 @@ impl Peer {
     /// Sends one request over the control connection and returns its response.
     async fn ask<Q, A, F, Fut>(
         &self,
-        what: RPCTypes,
+        rpc_type: RPCTypes,
         body: Q,
         ttl: Duration,
         call: F,
@@ -106,19 +106,24 @@ impl Peer {
         Fut: Future<Output = Result<Response<RaftPayload>, Status>>,
     {
         let request = pack(&self.envelope(body)).map_err(|e| network_error(&e))?;
-        let answer = tokio::time::timeout(ttl, async {
+        let response = tokio::time::timeout(ttl, async {
             let client = self.control.client().await.map_err(Status::unavailable)?;
             call(client, request).await
         })
         .await;
-        let answer = answer.map_err(|_| {
+        let response = response.map_err(|_| {
             self.control.record_failure(CallFailure::NoAnswer);
-            RPCError::Timeout(Timeout { action: what, id: self.own_id, target: self.target, timeout: ttl })
+            RPCError::Timeout(Timeout {
+                action: rpc_type,
+                id: self.own_id,
+                target: self.target,
+                timeout: ttl,
+            })
         })?;
-        match answer.and_then(|answer| decode(&answer.into_inner().payload)) {
-            Ok(answer) => {
+        match response.and_then(|response| decode(&response.into_inner().payload)) {
+            Ok(response) => {
                 self.control.record_answer();
-                Ok(answer)
+                Ok(response)
             }
             Err(status) => Err(rpc_error(&self.control, &status)),
         }
@@ -152,10 +157,10 @@ impl RaftNetworkV2<Types> for Peer {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let ttl = option.soft_ttl();
         let once = futures::stream::iter([request]);
-        let answer = tokio::time::timeout(ttl, async {
+        let response = tokio::time::timeout(ttl, async {
             self.stream_append(once, option).await?.next().await.transpose()
         });
-        match answer.await {
+        match response.await {
             Ok(Ok(Some(result))) => Ok(result.into()),
             Ok(Ok(None)) => {
                 Err(RPCError::Network(NetworkError::from_string("no response to an append request")))
@@ -185,8 +190,8 @@ impl RaftNetworkV2<Types> for Peer {
             return Box::pin(async move {
                 let Some(body) = input.next().await else { return Ok(futures::stream::empty().boxed()) };
                 let heartbeat = Envelope { from, to, body, heartbeat: true };
-                let answer = heartbeats.send(&heartbeat).await?;
-                Ok(futures::stream::iter([Ok(answer)]).boxed())
+                let response = heartbeats.send(&heartbeat).await?;
+                Ok(futures::stream::iter([Ok(response)]).boxed())
             });
         }
         let requests = input.map(move |body| Envelope::new(from, to, body));
@@ -206,11 +211,12 @@ impl RaftNetworkV2<Types> for Peer {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let call = |mut client: RaftClient<Channel>, request| async move { client.vote(request).await };
         let vote = request.vote;
-        let answer: VoteResponse<Types> = self.ask(RPCTypes::Vote, request, option.soft_ttl(), call).await?;
-        if answer.vote_granted {
+        let response: VoteResponse<Types> =
+            self.ask(RPCTypes::Vote, request, option.soft_ttl(), call).await?;
+        if response.vote_granted {
             self.reports.note(self.target, vote, None);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     // openraft's default would count every peer's pre-vote as granted.

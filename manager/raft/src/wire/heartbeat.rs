@@ -53,7 +53,7 @@ impl HeartbeatHandler {
         &self,
         request: AppendEntriesRequest<Types>,
     ) -> Result<StreamAppendResult<Types>, Status> {
-        let (vote, before) = (request.vote, request.prev_log_id);
+        let (vote, prev_log_id) = (request.vote, request.prev_log_id);
         let is_vote_durable = async {
             // Raft handles this after the append, so its response includes the append's effect.
             let accepted = self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
@@ -71,11 +71,11 @@ impl HeartbeatHandler {
             },
         };
         match response.map_err(stopped)? {
-            AppendEntriesResponse::Success => Ok(Ok(before)),
+            AppendEntriesResponse::Success => Ok(Ok(prev_log_id)),
             AppendEntriesResponse::PartialSuccess(last) => Ok(Ok(last)),
             AppendEntriesResponse::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote))),
-            AppendEntriesResponse::Conflict => match before {
-                Some(before) => Ok(Err(StreamAppendError::Conflict(before))),
+            AppendEntriesResponse::Conflict => match prev_log_id {
+                Some(prev_log_id) => Ok(Err(StreamAppendError::Conflict(prev_log_id))),
                 None => {
                     Err(Status::internal("a heartbeat without a previous entry was rejected as a conflict"))
                 }

@@ -91,9 +91,9 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         let mut last_check: Option<(u64, Instant)> = None;
         let check_request = move |message: &Envelope<AppendEntriesRequest<Types>>| {
             // The connection stays the same within a stream, but the rights of its peer can change.
-            if last_check
-                .is_none_or(|(from, at)| from != message.from || at.elapsed() >= SENDER_CHECK_INTERVAL)
-            {
+            let is_check_due = last_check
+                .is_none_or(|(from, at)| from != message.from || at.elapsed() >= SENDER_CHECK_INTERVAL);
+            if is_check_due {
                 let metrics = raft.metrics();
                 let membership = metrics.borrow_watched().membership_config.clone();
                 check(&connection, message.from, membership.get_node(&message.from))
@@ -109,11 +109,11 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         // sent after openraft's responses.
         let refusal = Arc::new(Mutex::new(None));
         let reason = refusal.clone();
-        let last_answer = futures::stream::iter(std::iter::from_fn(move || reason.lock().take().map(Err)));
+        let trailing_error = futures::stream::iter(std::iter::from_fn(move || reason.lock().take().map(Err)));
         let mut requests = Box::pin(accepted_requests(messages, own_id, check_request, refusal));
         let (raft, heartbeats, files) = (self.raft.clone(), self.heartbeats.clone(), self.files.clone());
         // A stream carries either heartbeats or entries. Its first message tells which.
-        let answers = futures::stream::once(async move {
+        let responses = futures::stream::once(async move {
             let Some(first) = requests.next().await else { return futures::stream::empty().boxed() };
             if let Err(outdated) = files.wait().await {
                 return futures::stream::iter([Err(outdated)]).boxed();
@@ -124,7 +124,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
             let requests = futures::stream::iter([first]).chain(requests).map(|message| message.body);
             raft.stream_append(requests).map(|answer| pack(&answer.map_err(stopped)?)).boxed()
         });
-        Ok(Response::new(answers.flatten().chain(last_answer).boxed()))
+        Ok(Response::new(responses.flatten().chain(trailing_error).boxed()))
     }
 
     async fn vote(&self, request: Request<RaftPayload>) -> Result<Response<RaftPayload>, Status> {
@@ -149,7 +149,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<RaftPayload>, Status> {
         let (_, connection, mut chunks) = request.into_parts();
-        let _turn = self
+        let _permit = self
             .installing
             .try_acquire()
             .map_err(|_| Status::unavailable("another snapshot is being installed on this manager"))?;
@@ -225,7 +225,13 @@ fn accepted_requests(
             Ok(envelope)
         })
         .scan((), move |(), request: Result<_, Status>| {
-            let accepted = request.map_err(|status| *refusal.lock() = Some(status)).ok();
+            let accepted = match request {
+                Ok(envelope) => Some(envelope),
+                Err(status) => {
+                    *refusal.lock() = Some(status);
+                    None
+                }
+            };
             std::future::ready(accepted)
         })
 }

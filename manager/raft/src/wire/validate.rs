@@ -25,9 +25,9 @@ pub fn append(from: u64, request: &AppendEntriesRequest<Types>) -> Result<(), St
     check_elected(&request.vote)?;
     let mut previous = request.prev_log_id;
     for entry in &request.entries {
-        if entry.log_id.index != next_index(&previous)
-            || previous.is_some_and(|p| term(&p) > term(&entry.log_id))
-        {
+        let has_next_index = entry.log_id.index == next_index(&previous);
+        let has_lower_term = previous.is_some_and(|previous| term(&entry.log_id) < term(&previous));
+        if !has_next_index || has_lower_term {
             return Err(invalid(format!(
                 "its entry {} does not follow the one before it",
                 entry.log_id.index

@@ -60,9 +60,9 @@ impl Chain {
     pub fn header(self) -> [u8; SEGMENT_HEADER] {
         let mut bytes = [0; SEGMENT_HEADER];
         let parts: [&[u8]; 3] = [MAGIC, &self.frames.to_be_bytes(), &self.sum.to_be_bytes()];
-        let known = parts.concat();
-        let sum = crc32fast::hash(&known).to_be_bytes();
-        for (byte, value) in bytes.iter_mut().zip(known.iter().chain(&sum)) {
+        let fields = parts.concat();
+        let sum = crc32fast::hash(&fields).to_be_bytes();
+        for (byte, value) in bytes.iter_mut().zip(fields.iter().chain(&sum)) {
             *byte = *value;
         }
         bytes

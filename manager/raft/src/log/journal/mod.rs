@@ -112,8 +112,8 @@ impl<E: StorageEngine> Journal<E> {
 
     fn change(&self, change: Change<'_>) -> Result<(), StorageEngineError> {
         let mut state = self.state.lock();
-        let longest = self.sizes.segment - (SEGMENT_HEADER + FRAME_HEADER) as u64;
-        if change.size() as u64 > longest {
+        let max_change_bytes = self.sizes.segment - (SEGMENT_HEADER + FRAME_HEADER) as u64;
+        if change.size() as u64 > max_change_bytes {
             let source = std::io::ErrorKind::InvalidInput.into();
             return Err(StorageEngineError::Io {
                 action: "writing a record longer than the log's journal",
@@ -166,28 +166,10 @@ impl<E: StorageEngine> Journal<E> {
     /// Moves about `bytes` bytes of the records in file `old` to the backing engine; `usize::MAX` moves all. The whole
     /// journal must be on disk before this call.
     fn move_records(&self, old: usize, bytes: usize) -> Result<(), StorageEngineError> {
-        let is_in_old_segment = |(_, location): &(&u64, &RecordLocation)| location.segment == old;
         let (valid_range, moving) = {
             let state = self.state.lock();
-            let mut left = bytes;
-            let fits = |(_, location): &(&u64, &RecordLocation)| {
-                let fits = left > 0;
-                left = left.saturating_sub(location.length);
-                fits
-            };
-            let moving: Vec<(u64, RecordLocation)> = match bytes {
-                // Usually the file `old` has the lowest indexes. But a record that was sealed again may be in either
-                // file, so look at all entries.
-                usize::MAX => state.entries.iter().filter(is_in_old_segment).map(|(i, p)| (*i, *p)).collect(),
-                _ => state
-                    .entries
-                    .iter()
-                    .take_while(is_in_old_segment)
-                    .take_while(fits)
-                    .map(|(i, p)| (*i, *p))
-                    .collect(),
-            };
-            (state.backing.has_records.then_some((state.backing.first, state.backing.end)), moving)
+            let valid_range = state.backing.has_records.then_some((state.backing.first, state.backing.end));
+            (valid_range, records_to_move(&state.entries, old, bytes))
         };
         // First remove records that were purged or truncated. Otherwise they would count again when the moved records
         // extend the valid range.
@@ -259,6 +241,30 @@ impl<E: StorageEngine> Journal<E> {
     }
 }
 
+/// Selects about `bytes` bytes of the records in file `old`, lowest index first; `usize::MAX` selects all.
+fn records_to_move(
+    entries: &BTreeMap<u64, RecordLocation>,
+    old: usize,
+    bytes: usize,
+) -> Vec<(u64, RecordLocation)> {
+    let records = entries.iter().map(|(index, location)| (*index, *location));
+    if bytes == usize::MAX {
+        // Usually the file `old` has the lowest indexes. But a record that was sealed again may be in either file, so
+        // look at all entries.
+        return records.filter(|(_, location)| location.segment == old).collect();
+    }
+    let mut selected = Vec::new();
+    let mut bytes_left = bytes;
+    for (index, location) in records {
+        if location.segment != old || bytes_left == 0 {
+            break;
+        }
+        bytes_left = bytes_left.saturating_sub(location.length);
+        selected.push((index, location));
+    }
+    selected
+}
+
 /// Whether the backing engine contains records. A damaged record counts too. It means that the power failed while the
 /// record was moved or removed. Nothing is lost, because the journal still has the record or its removal.
 fn contains_records(backing: &impl StorageEngine) -> Result<bool, StorageEngineError> {
@@ -289,8 +295,8 @@ impl<E: StorageEngine> StorageEngine for Journal<E> {
         for (index, location) in state.entries.range(first..=last) {
             // Do not read records from the backing engine that the journal has: a crash may have left incomplete copies
             // there.
-            if let Some(before) = index.checked_sub(1).filter(|before| next <= *before) {
-                let backing = self.read_backing(&state.backing, next, before, max_bytes - bytes)?;
+            if next < *index {
+                let backing = self.read_backing(&state.backing, next, *index - 1, max_bytes - bytes)?;
                 bytes += backing.iter().map(|(_, value)| value.len()).sum::<usize>();
                 found.extend(backing);
             }
@@ -322,8 +328,8 @@ impl<E: StorageEngine> StorageEngine for Journal<E> {
     }
 
     fn named(&self, name: &str) -> Result<Option<Vec<u8>>, StorageEngineError> {
-        let here = self.state.lock().named.get(name).cloned();
-        here.map_or_else(|| self.backing.named(name), |value| Ok(Some(value)))
+        let in_journal = self.state.lock().named.get(name).cloned();
+        in_journal.map_or_else(|| self.backing.named(name), |value| Ok(Some(value)))
     }
 
     fn flush(&self) -> Result<(), StorageEngineError> {

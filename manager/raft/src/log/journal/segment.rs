@@ -38,8 +38,8 @@ impl Segment {
             let new_length = end.next_multiple_of(GROWTH_BYTES);
             let mut zeroed = end;
             while zeroed < new_length {
-                let zeros = (new_length - zeroed).min(ZEROS.len() as u64);
-                let zeros = ZEROS.get(..zeros as usize).unwrap_or(&ZEROS);
+                let count = (new_length - zeroed).min(ZEROS.len() as u64);
+                let zeros = ZEROS.get(..count as usize).unwrap_or(&ZEROS);
                 write(zeros, zeroed).map_err(io_error("writing the log's journal"))?;
                 zeroed += zeros.len() as u64;
             }

@@ -169,7 +169,9 @@ impl JournalState {
     pub fn read(&self, location: RecordLocation) -> Result<Vec<u8>, StorageEngineError> {
         let [first, second] = &self.segments;
         let segment = if location.segment == 0 { first } else { second };
-        match location.at.checked_sub(self.written).filter(|_| location.segment == self.current) {
+        let offset_in_frame =
+            if location.segment == self.current { location.at.checked_sub(self.written) } else { None };
+        match offset_in_frame {
             // The record is in the frame that has not been written yet.
             Some(at) => {
                 let value = self.frame.get(at as usize..).and_then(|rest| rest.get(..location.length));
