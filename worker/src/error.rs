@@ -63,11 +63,11 @@ impl From<ConvertError> for WorkerError {
 
 impl From<LocalRefusal> for WorkerError {
     fn from(refusal: LocalRefusal) -> Self {
-        let said = refusal.to_string();
+        let message = refusal.to_string();
         match (refusal.is_invalid(), refusal.is_taken()) {
-            (true, _) => Self::Invalid(said),
-            (false, true) => Self::Exists(said),
-            (false, false) => Self::Precondition(said),
+            (true, _) => Self::Invalid(message),
+            (false, true) => Self::Exists(message),
+            (false, false) => Self::Precondition(message),
         }
     }
 }

@@ -105,9 +105,9 @@ impl SandboxReadiness {
             changes.mark_unchanged();
             revisions.mark_unchanged();
             let outdated = self.find_outdated(&store, &assignments);
-            self.outdated.send_if_modified(|held| {
-                let changed = *held != outdated;
-                *held = outdated;
+            self.outdated.send_if_modified(|reported| {
+                let changed = *reported != outdated;
+                *reported = outdated;
                 changed
             });
             tokio::time::sleep(PAUSE).await;

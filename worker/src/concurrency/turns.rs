@@ -1,4 +1,4 @@
-//! Limits how much work is done at a time, without letting work that hangs stop everything.
+//! Limits concurrency, but releases the permit of work that hangs, so that it cannot block all other work.
 
 use std::pin::pin;
 use std::time::Duration;

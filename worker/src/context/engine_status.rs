@@ -83,11 +83,11 @@ impl EngineStatus {
     /// Sets the problem of a container; `None` clears it.
     pub(crate) fn set_container_trouble(&self, container: &str, trouble: Option<EngineTrouble>) {
         let mut containers = self.containers.lock();
-        let held = &mut containers.entry(container.into()).or_default().trouble;
-        if let Some(news) = trouble.as_ref().filter(|trouble| held.as_ref() != Some(*trouble)) {
-            tracing::warn!("{news}");
+        let current = &mut containers.entry(container.into()).or_default().trouble;
+        if let Some(problem) = trouble.as_ref().filter(|trouble| current.as_ref() != Some(*trouble)) {
+            tracing::warn!("{problem}");
         }
-        *held = trouble;
+        *current = trouble;
     }
 
     /// Forgets containers that are gone.
@@ -103,9 +103,12 @@ impl EngineStatus {
         self.is_served.store(is_served, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_troubles(&self, now: Vec<EngineTrouble>) {
-        let mut held = self.troubles.lock();
-        now.iter().filter(|trouble| !held.contains(trouble)).for_each(|news| tracing::warn!("{news}"));
-        *held = now;
+    pub(crate) fn set_troubles(&self, latest: Vec<EngineTrouble>) {
+        let mut current = self.troubles.lock();
+        latest
+            .iter()
+            .filter(|trouble| !current.contains(trouble))
+            .for_each(|problem| tracing::warn!("{problem}"));
+        *current = latest;
     }
 }

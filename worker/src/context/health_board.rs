@@ -70,11 +70,11 @@ impl HealthBoard {
             *last += 1;
             number = *last;
         });
-        let all = done.wait_for(|done| done.values().all(|last| *last >= number));
+        let all_done = done.wait_for(|done| done.values().all(|last| *last >= number));
         // The result is dropped here, because it would block the checks that report.
-        drop(timeout(within, all).await);
-        let late = |(area, last): (&Area, &u64)| (*last < number).then_some(*area);
-        let unfinished = self.done.borrow().iter().filter_map(late).collect();
+        drop(timeout(within, all_done).await);
+        let if_unfinished = |(area, last): (&Area, &u64)| (*last < number).then_some(*area);
+        let unfinished = self.done.borrow().iter().filter_map(if_unfinished).collect();
         Examination { findings: self.findings(), unfinished }
     }
 
@@ -109,7 +109,7 @@ pub(crate) fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A running check. When it is dropped, its findings go, and examinations no longer wait for it.
+/// A running check. When it is dropped, its findings are removed, and examinations no longer wait for it.
 pub struct Check {
     board: Arc<HealthBoard>,
     area: Area,

@@ -19,7 +19,7 @@ use swarm_overlay::{Desired, HostFacts, IndexedAssignment, LocalSandbox, PortMem
 const SAVED_DEADLINE: Duration = Duration::from_millis(500);
 /// How long an operation waits until the kernel may be changed. Longer than the three seconds after which a starting worker uses the stored
 /// assignment if no manager has answered.
-const ACT_WITHIN: Duration = Duration::from_secs(5);
+const MAY_CHANGE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Keeps what the last submission was derived from, so that the next one derives only what has changed since.
 #[derive(Default)]
@@ -46,7 +46,7 @@ struct Inputs {
     facts: HostFacts,
 }
 
-/// Everything that a submission passes on.
+/// The desired state for the reconciler, the routing mesh and IPsec.
 struct Derived {
     desired: Arc<Desired>,
     mesh: Arc<Mesh>,
@@ -63,7 +63,7 @@ impl Inputs {
     }
 
     /// True if the new assignment may lead to another desired state.
-    fn are_affected_by(&self, changed: &Unsubmitted) -> bool {
+    fn is_affected_by(&self, changed: &Unsubmitted) -> bool {
         let has_interface = |endpoint| self.sandboxes.iter().any(|s| s.interfaces.contains_key(endpoint));
         changed.others || changed.own_endpoints.iter().any(has_interface)
     }
@@ -86,11 +86,13 @@ impl WorkerContext {
         let sandboxes = last.sandboxes.values().map(|sandbox| sandbox.description.clone()).collect();
         let facts = self.kernel.facts.facts.borrow().clone();
         let inputs = Inputs { sandboxes, networks, endpoints, facts };
-        let derived = self.cluster.assignments.read_for_submission(|assigned, changed| {
-            let is_same = |held: &Inputs| *held == inputs && !inputs.are_affected_by(&changed);
-            let same = last.derived.take().filter(|(held, _)| is_same(held));
-            same.map_or_else(|| inputs.derive(assigned, &mut last.ports), |(_, held)| held)
-        });
+        let derived =
+            self.cluster.assignments.read_for_submission(|assigned, changed| match last.derived.take() {
+                Some((previous, unchanged)) if previous == inputs && !inputs.is_affected_by(&changed) => {
+                    unchanged
+                }
+                _ => inputs.derive(assigned, &mut last.ports),
+            });
         self.balancer.set_target(&derived.mesh);
         self.kernel.esp_target.send_if_modified(|held| {
             let changed = held.as_ref() != Some(&derived.esp);
@@ -121,23 +123,24 @@ impl WorkerContext {
         let is_here = |s: &&Arc<Sandbox>| s.phase.is_desired() && open_or_lent(s);
         // Unchanged sandboxes are moved back from `former`. A changed record has a new `Arc`, so comparing pointers is enough.
         let mut former = std::mem::take(described);
-        described.extend(contents.sandboxes.shared().filter(is_here).map(|sandbox| {
-            let (is_open, former) = (open.contains(&sandbox.id), former.remove(&sandbox.id));
-            let is_same =
-                |held: &DescribedSandbox| held.is_open == is_open && Arc::ptr_eq(&held.record, sandbox);
-            let new = |former: Option<DescribedSandbox>| {
-                let new = self.local_sandbox(sandbox, is_open);
-                // Most changes of the record do not concern the kernel.
-                let same = former.map(|held| held.description).filter(|held| **held == new);
-                let description = same.unwrap_or_else(|| Arc::new(new));
-                DescribedSandbox { record: sandbox.clone(), is_open, description }
+        for sandbox in contents.sandboxes.shared().filter(is_here) {
+            let is_open = open.contains(&sandbox.id);
+            let entry = match former.remove(&sandbox.id) {
+                Some(previous) if previous.is_open == is_open && Arc::ptr_eq(&previous.record, sandbox) => {
+                    previous
+                }
+                previous => {
+                    let fresh = self.local_sandbox(sandbox, is_open);
+                    // Most changes of the record do not concern the kernel.
+                    let description = match previous {
+                        Some(previous) if *previous.description == fresh => previous.description,
+                        _ => Arc::new(fresh),
+                    };
+                    DescribedSandbox { record: sandbox.clone(), is_open, description }
+                }
             };
-            let described = match former {
-                Some(held) if is_same(&held) => held,
-                former => new(former),
-            };
-            (sandbox.id, described)
-        }));
+            described.insert(sandbox.id, entry);
+        }
     }
 
     /// Lets the name servers answer for a sandbox's names. Call it once the sandbox can be reached.
@@ -157,7 +160,7 @@ impl WorkerContext {
     /// namespace does, and after it.
     fn local_sandbox(&self, sandbox: &Sandbox, is_open: bool) -> LocalSandbox {
         let interface = |link: &Link| (link.endpoint, Arc::from(link.ifname.as_str()));
-        let is_there = |link: &&Link| match link.stage() {
+        let has_interface = |link: &&Link| match link.stage() {
             Stage::Promised => false,
             Stage::Lent | Stage::Returned => true,
             Stage::Held => is_open,
@@ -166,7 +169,7 @@ impl WorkerContext {
         LocalSandbox {
             id: sandbox.id,
             netns: Arc::from(self.config.netns_of(sandbox.id).to_string_lossy().as_ref()),
-            interfaces: sandbox.links.iter().filter(is_there).map(interface).collect(),
+            interfaces: sandbox.links.iter().filter(has_interface).map(interface).collect(),
             lent: lent.map(|link| link.endpoint).collect(),
             exposed: sandbox.links.iter().filter(|link| link.exposed).map(|link| link.endpoint).collect(),
             kind: sandbox.origin.kind(),
@@ -179,7 +182,7 @@ impl WorkerContext {
     /// worker begins with it after a restart.
     pub(crate) async fn program(&self, sandbox: SandboxId) -> Result<(), WorkerError> {
         self.refuse_if_unable_to_encrypt(sandbox).await?;
-        self.cluster.assignments.wait_until_kernel_may_change(ACT_WITHIN).await;
+        self.cluster.assignments.wait_until_kernel_may_change(MAY_CHANGE_DEADLINE).await;
         match self.submit() {
             None => {
                 Err(WorkerError::Unavailable("no assignment has been received from a manager yet".into()))
@@ -237,11 +240,11 @@ impl WorkerContext {
 
     /// The name of an encrypted network that the sandbox is to be connected to, if there is one.
     fn encrypted_network(&self, sandbox: SandboxId) -> Option<DnsName> {
-        let on: Vec<NetworkId> =
+        let network_ids: Vec<NetworkId> =
             self.sandboxes.store.get(sandbox).iter().flat_map(Sandbox::networks).collect();
         self.cluster.assignments.read(|assigned| {
-            let all = on.iter().filter_map(|id| assigned.networks.get(id));
-            all.filter(|network| network.spec.encrypted).map(|network| network.name().clone()).next()
+            let networks = network_ids.iter().filter_map(|id| assigned.networks.get(id));
+            networks.filter(|network| network.spec.encrypted).map(|network| network.name().clone()).next()
         })
     }
 

@@ -29,9 +29,10 @@ pub(crate) async fn network_figures(host: &WorkerContext) -> Vec<NetworkFigures>
         let own = known.own.values().map(|n| (n.id, (n.name().clone(), Scope::Local)));
         assigned.chain(own).collect()
     });
-    let (folder, networks) = (host.config.netns_dir(), names.keys().copied().collect::<Vec<_>>());
+    let (netns_dir, networks) = (host.config.netns_dir(), names.keys().copied().collect::<Vec<_>>());
     let reader = host.kernel.reconciler.counter_reader();
-    let error = match tokio::task::spawn_blocking(move || read_counters(&folder, &reader, networks)).await {
+    let error = match tokio::task::spawn_blocking(move || read_counters(&netns_dir, &reader, networks)).await
+    {
         Ok(Ok(readings)) => {
             let figures = |(id, traffic)| {
                 let (name, scope) = names.get(&id)?.clone();
@@ -48,25 +49,25 @@ pub(crate) async fn network_figures(host: &WorkerContext) -> Vec<NetworkFigures>
 
 /// The counters of those networks that have a namespace here.
 fn read_counters(
-    folder: &Path,
+    netns_dir: &Path,
     reader: &CounterReader,
     networks: Vec<NetworkId>,
 ) -> Result<Readings, KernelError> {
     let mut readings = Readings::new();
     for network in networks {
-        readings.extend(read_network(folder, reader, network)?.map(|counters| (network, counters)));
+        readings.extend(read_network(netns_dir, reader, network)?.map(|counters| (network, counters)));
     }
     Ok(readings)
 }
 
 /// The counters of a network's interfaces. `None` if it has no namespace here.
 pub(crate) fn read_network(
-    folder: &Path,
+    netns_dir: &Path,
     reader: &CounterReader,
     network: NetworkId,
 ) -> Result<Option<Vec<InterfaceCounters>>, KernelError> {
     let name = OverlayNs::of(network);
-    match NetNs::open(&folder.join(name.to_string())) {
+    match NetNs::open(&netns_dir.join(name.to_string())) {
         Ok(namespace) => Ok(Some(reader.read(name, &namespace)?)),
         Err(NsError::NoSuchNetNs { .. } | NsError::NotANetNs { .. }) => Ok(None),
         Err(error) => Err(error.into()),

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long an examination waits for a session. A manager that restarts is back within this time.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SESSION_WAIT: Duration = Duration::from_secs(3);
 
 /// Runs until the worker stops.
 pub(crate) async fn watch(host: Arc<WorkerContext>) {
@@ -27,7 +27,7 @@ pub(crate) async fn watch(host: Arc<WorkerContext>) {
         // The loss of the session is confirmed if an examination has waited for one, and none came.
         // It stays confirmed until there is a session.
         if due == Due::Examination {
-            is_confirmed |= timeout(PATIENCE, sessions.wait_for(Option::is_some)).await.is_err();
+            is_confirmed |= timeout(SESSION_WAIT, sessions.wait_for(Option::is_some)).await.is_err();
         }
         lost_since = match sessions.borrow_and_update().is_some() {
             true => None,
@@ -41,7 +41,7 @@ pub(crate) async fn watch(host: Arc<WorkerContext>) {
             reason: &reason,
             is_refused: managers.is_refused(),
         });
-        let trouble = host.cluster.report.trouble.borrow().clone();
-        check.report(check_membership(&host.health.node, no_session.as_ref(), &trouble));
+        let problem = host.cluster.report.trouble.borrow().clone();
+        check.report(check_membership(&host.health.node, no_session.as_ref(), &problem));
     }
 }

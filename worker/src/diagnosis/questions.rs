@@ -56,16 +56,16 @@ impl Answerer {
             0 => DEFAULT_DEADLINE,
             ms => Duration::from_millis(ms).min(LONGEST_DEADLINE),
         };
-        let answered = match question.kind {
+        let result = match question.kind {
             Some(kind) => timeout(within, self.answer_kind(kind, within.saturating_sub(RESERVE))).await,
             None => Ok(Err(Status::unimplemented(
                 "this node runs an older release, which does not support this request",
             ))),
         };
-        let late = || {
+        let timed_out = || {
             Err(Status::deadline_exceeded(format!("the request took longer than {} ms", within.as_millis())))
         };
-        v1::Answer::new(question.number, answered.unwrap_or_else(|_| late()))
+        v1::Answer::new(question.number, result.unwrap_or_else(|_| timed_out()))
     }
 
     async fn answer_kind(&self, kind: question::Kind, within: Duration) -> Result<answer::Kind, Status> {
@@ -84,20 +84,24 @@ impl Answerer {
             question::Kind::ReadTraffic(v1::ReadTraffic {}) => {
                 Ok(answer::Kind::Traffic(read_traffic(worker).await))
             }
-            question::Kind::ReadLog(asked) => {
-                Ok(answer::Kind::LogPiece(service_tasks::read_log(worker, &asked, within).await?))
+            question::Kind::ReadLog(request) => {
+                Ok(answer::Kind::LogPiece(service_tasks::read_log(worker, &request, within).await?))
             }
-            question::Kind::FindVolumes(asked) => {
-                Ok(answer::Kind::FoundVolumes(service_tasks::find_volumes(worker, asked).await?))
+            question::Kind::FindVolumes(request) => {
+                Ok(answer::Kind::FoundVolumes(service_tasks::find_volumes(worker, request).await?))
             }
-            question::Kind::ResolveImage(asked) => {
-                Ok(answer::Kind::ImageResolution(service_tasks::resolve_image(worker, asked, within).await?))
+            question::Kind::ResolveImage(request) => Ok(answer::Kind::ImageResolution(
+                service_tasks::resolve_image(worker, request, within).await?,
+            )),
+            question::Kind::Trace(request) => Ok(trace::answer_trace(worker, request).await?),
+            question::Kind::WatchEntry(request) => Ok(trace::watch_entry(worker, searches, request).await?),
+            question::Kind::TraceEntry(request) => Ok(trace::trace_entry(worker, searches, request).await?),
+            question::Kind::WatchPackets(request) => {
+                Ok(trace::watch_packets(worker, searches, request).await?)
             }
-            question::Kind::Trace(asked) => Ok(trace::answer_trace(worker, asked).await?),
-            question::Kind::WatchEntry(asked) => Ok(trace::watch_entry(worker, searches, asked).await?),
-            question::Kind::TraceEntry(asked) => Ok(trace::trace_entry(worker, searches, asked).await?),
-            question::Kind::WatchPackets(asked) => Ok(trace::watch_packets(worker, searches, asked).await?),
-            question::Kind::ReportPackets(asked) => Ok(trace::report_packets(worker, searches, asked).await?),
+            question::Kind::ReportPackets(request) => {
+                Ok(trace::report_packets(worker, searches, request).await?)
+            }
         }
     }
 }

@@ -75,12 +75,13 @@ pub(crate) fn status_of(host: &WorkerContext) -> WorkerStatus {
         out_of_reach(assigned, &facts).into_iter().map(name).collect()
     });
     let doubted = host.cluster.liveness.doubted();
-    let of = |wanted| doubted.iter().filter(|(_, v)| **v == wanted).map(|(node, _)| *node).collect();
+    let nodes_in_state =
+        |wanted| doubted.iter().filter(|(_, v)| **v == wanted).map(|(node, _)| *node).collect();
     // Read first: it takes locks, and the values that are borrowed below stay borrowed until the end.
     let last_error = health::first_difference(host);
     WorkerStatus {
-        suspects: of(Verdict::Suspect),
-        down: of(Verdict::Down),
+        suspects: nodes_in_state(Verdict::Suspect),
+        down: nodes_in_state(Verdict::Down),
         gossip_dropped: host.cluster.liveness.frames_dropped(),
         tunnels: tunnels(host),
         revision: host.cluster.assignments.revision().unwrap_or_default(),
@@ -96,18 +97,18 @@ pub(crate) fn status_of(host: &WorkerContext) -> WorkerStatus {
         repairs: counters.repairs,
         failures: counters.failures,
         engine: host.engine.is_served(),
-        engine_troubles: sentences(&host.engine.troubles()),
+        engine_troubles: messages(&host.engine.troubles()),
         names_answered,
         names_forwarded,
-        blocked_by_firewall: sentences(&host.kernel.obstacles.borrow()),
-        lost: sentences(&host.sandboxes.lost.missing.borrow()),
-        shadowed: sentences(&host.balancer.shadowed.borrow()),
+        blocked_by_firewall: messages(&host.kernel.obstacles.borrow()),
+        lost: messages(&host.sandboxes.lost.missing.borrow()),
+        shadowed: messages(&host.balancer.shadowed.borrow()),
         out_of_reach,
         last_error,
     }
 }
 
-fn sentences<T: ToString>(all: &[T]) -> Vec<String> {
+fn messages<T: ToString>(all: &[T]) -> Vec<String> {
     all.iter().map(T::to_string).collect()
 }
 

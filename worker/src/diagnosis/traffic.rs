@@ -18,11 +18,11 @@ type Ports = BTreeMap<NetworkId, HashMap<String, EndpointId>>;
 /// Endpoints on networks of this host are left out, because managers do not know them.
 pub(crate) async fn read_traffic(host: &WorkerContext) -> v1::Traffic {
     let ports = host.sandboxes.store.read(|contents| ports(contents.sandboxes.values()));
-    let (folder, reader) = (host.config.netns_dir(), host.kernel.reconciler.counter_reader());
+    let (netns_dir, reader) = (host.config.netns_dir(), host.kernel.reconciler.counter_reader());
     let clock_ms = clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(0, |time| ms(Duration::from(time)));
     let read = move || {
         let networks = ports.iter();
-        networks.flat_map(|(network, ports)| read_network(&folder, &reader, (*network, ports))).collect()
+        networks.flat_map(|(network, ports)| read_network(&netns_dir, &reader, (*network, ports))).collect()
     };
     let endpoints = tokio::task::spawn_blocking(read).await.unwrap_or_default();
     v1::Traffic { clock_ms, endpoints }
@@ -41,11 +41,11 @@ fn ports<'a>(sandboxes: impl Iterator<Item = &'a Sandbox>) -> Ports {
 
 /// Empty if the network is being built or removed.
 fn read_network(
-    folder: &Path,
+    netns_dir: &Path,
     reader: &CounterReader,
     (network, ports): (NetworkId, &HashMap<String, EndpointId>),
 ) -> Vec<v1::EndpointTraffic> {
-    let counters = figures::read_network(folder, reader, network).unwrap_or_else(|error| {
+    let counters = figures::read_network(netns_dir, reader, network).unwrap_or_else(|error| {
         tracing::debug!(%network, %error, "cannot read the traffic counters");
         None
     });

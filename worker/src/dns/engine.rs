@@ -15,7 +15,7 @@ use tokio::net::{TcpSocket, UdpSocket};
 /// The source address of our own queries. For some minutes the kernel remembers to which server it has sent the queries from an address and
 /// port. If our queries had the same source address as those of the container's programs, a program that uses the same port later would be
 /// sent to the engine's server too.
-const ASKER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 12);
+const QUERY_SOURCE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 12);
 
 /// The rule that sends one container's queries to our server.
 #[derive(Clone, Default)]
@@ -84,7 +84,7 @@ fn internal(error: KernelError) -> WorkerError {
 /// A socket for one query to the engine's server.
 pub(super) async fn udp(netns: &NetNs) -> io::Result<UdpSocket> {
     let open = || {
-        let socket = std::net::UdpSocket::bind((ASKER, 0))?;
+        let socket = std::net::UdpSocket::bind((QUERY_SOURCE, 0))?;
         setsockopt(&socket, Mark, &OWN_QUERY_MARK)?;
         socket.set_nonblocking(true)?;
         UdpSocket::from_std(socket)
@@ -96,7 +96,7 @@ pub(super) async fn tcp(netns: &NetNs) -> io::Result<TcpSocket> {
     let open = || {
         let socket = TcpSocket::new_v4()?;
         setsockopt(&socket, Mark, &OWN_QUERY_MARK)?;
-        socket.bind((ASKER, 0).into())?;
+        socket.bind((QUERY_SOURCE, 0).into())?;
         Ok(socket)
     };
     netns.run_async(open).await.map_err(io::Error::other)?

@@ -60,17 +60,17 @@ impl EngineNames {
     }
 
     /// Which of the cluster's networks are searched for a name, in order: those before the first network of the engine that has it.
-    /// `on`: the container's networks of the cluster. `order`: all its networks, as far as the engine has described them.
+    /// `attached`: the container's networks of the cluster. `order`: all its networks, as far as the engine has described them.
     pub(super) fn networks_to_search(
         &self,
         name: &str,
-        on: &[NetworkId],
+        attached: &[NetworkId],
         order: &[SearchedNetwork],
     ) -> Vec<NetworkId> {
-        let mut found: Vec<NetworkId> = Vec::with_capacity(on.len());
+        let mut found: Vec<NetworkId> = Vec::with_capacity(attached.len());
         for network in order {
             match network {
-                SearchedNetwork::OfCluster(id) if on.contains(id) => found.push(*id),
+                SearchedNetwork::OfCluster(id) if attached.contains(id) => found.push(*id),
                 SearchedNetwork::OfCluster(_) => {}
                 SearchedNetwork::OfEngine { id, links } => {
                     if links.iter().any(|link| link.eq_ignore_ascii_case(name)) || self.has(id, name) {
@@ -79,8 +79,8 @@ impl EngineNames {
                 }
             }
         }
-        let new = on.iter().filter(|id| !found.contains(id)).copied().collect::<Vec<_>>();
-        found.extend(new);
+        let undescribed = attached.iter().filter(|id| !found.contains(id)).copied().collect::<Vec<_>>();
+        found.extend(undescribed);
         found
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 /// Queries at a time. Docker before release 23 drops some if there are a hundred or more. So further queries wait here.
 const MAX_QUERIES: usize = 96;
 /// How long to wait for the engine's answer. The engine itself waits four seconds for each of up to three servers.
-const PATIENCE: Duration = Duration::from_secs(13);
+const RESPONSE_DEADLINE: Duration = Duration::from_secs(13);
 
 pub(crate) struct EngineServer {
     netns: NetNs,
@@ -36,13 +36,13 @@ impl EngineServer {
     ) -> Option<Vec<u8>> {
         let asking = async {
             let _slot = self.free_slots.acquire().await.map_err(io::Error::other)?;
-            if leads_outside || self.has_networks_of_its_own().await? {
+            if leads_outside || self.is_on_engine_network().await? {
                 self.exchange(query, transport).await.map(Some)
             } else {
                 Ok::<_, io::Error>(no_such_name(query))
             }
         };
-        match tokio::time::timeout(PATIENCE, asking).await {
+        match tokio::time::timeout(RESPONSE_DEADLINE, asking).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => failure(query),
         }
@@ -54,9 +54,9 @@ impl EngineServer {
     /// container that is only on our internal networks are not passed to its engine. If the container is also on a
     /// network of its engine, its queries are passed on, because the engine knows the names on that network, and
     /// whether it leads to the external network.
-    async fn has_networks_of_its_own(&self) -> io::Result<bool> {
-        let looked = self.netns.run_async(has_foreign_links).await.map_err(io::Error::other)?;
-        looked.map_err(io::Error::other)
+    async fn is_on_engine_network(&self) -> io::Result<bool> {
+        let result = self.netns.run_async(has_foreign_links).await.map_err(io::Error::other)?;
+        result.map_err(io::Error::other)
     }
 
     async fn exchange(&self, query: &[u8], transport: Transport) -> io::Result<Vec<u8>> {

@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout_at};
 const MAX_QUERIES: usize = 16_384;
 /// The maximum number of queries of one sandbox at a time. The limit is lower while others have many too
 /// ([`Forwarder::ask`]).
-pub(crate) const MAX_QUERIES_OF_ONE: usize = MAX_QUERIES / 2;
+pub(crate) const MAX_QUERIES_PER_SANDBOX: usize = MAX_QUERIES / 2;
 /// How long to wait for a server that has not answered recently, in case it works again.
 const SILENT_PATIENCE: Duration = Duration::from_millis(100);
 
@@ -62,7 +62,7 @@ impl Forwarder {
 
     /// Returns a server's answer, or SERVFAIL if no server has one. `None` if `query` is not a query.
     ///
-    /// `sandbox_slots` limits the queries of this sandbox and has [`MAX_QUERIES_OF_ONE`] permits. `leads_outside` is true if one of its
+    /// `sandbox_slots` limits the queries of this sandbox and has [`MAX_QUERIES_PER_SANDBOX`] permits. `leads_outside` is true if one of its
     /// networks leads to the external network.
     pub(crate) async fn ask(
         &self,
@@ -71,11 +71,13 @@ impl Forwarder {
         forward_to: &ForwardTo,
         leads_outside: bool,
     ) -> Option<Vec<u8>> {
-        let (Ok(_one), Ok(_all)) = (sandbox_slots.try_acquire(), self.free_slots.try_acquire()) else {
+        let (Ok(_sandbox_permit), Ok(_global_permit)) =
+            (sandbox_slots.try_acquire(), self.free_slots.try_acquire())
+        else {
             return failure(query.bytes);
         };
         // One sandbox may not use more than what is left for all others together. So a sandbox that begins to ask always gets a permit.
-        if MAX_QUERIES_OF_ONE - sandbox_slots.available_permits() > self.free_slots.available_permits() {
+        if MAX_QUERIES_PER_SANDBOX - sandbox_slots.available_permits() > self.free_slots.available_permits() {
             return failure(query.bytes);
         }
         match forward_to {
@@ -90,7 +92,7 @@ impl Forwarder {
         let count = upstreams.servers.len().max(1);
         let round = || upstreams.servers.iter().cycle().skip(first % count).take(count);
         let mut lookup = Lookup { waiting: FuturesUnordered::new(), refusal: None };
-        let mut last_chance = Instant::now();
+        let mut final_deadline = Instant::now();
         for (number, server) in (0..upstreams.attempts).flat_map(|_| round()).enumerate() {
             // Another round is only for servers that did not answer. The client itself may ask again after a refusal.
             let begins_another_round = number > 0 && number % count == 0;
@@ -100,7 +102,7 @@ impl Forwarder {
             lookup.waiting.push(async move { (number, server.ask(query.bytes, query.transport).await) });
             let (now, patience) = (Instant::now(), patience(&upstreams, server));
             if patience < server.patience() {
-                last_chance = now + server.patience();
+                final_deadline = now + server.patience();
             }
             if let Some(answer) = lookup.answer_until(now + patience, Some(number)).await {
                 self.history.note(true);
@@ -108,7 +110,7 @@ impl Forwarder {
             }
         }
         // Servers that got only a short time may work again. So they now get the rest of their full time.
-        let answer = lookup.answer_until(last_chance, None).await.or(lookup.refusal);
+        let answer = lookup.answer_until(final_deadline, None).await.or(lookup.refusal);
         self.history.note(answer.is_some());
         answer.or_else(|| failure(query.bytes))
     }
@@ -143,6 +145,6 @@ impl<F: Future<Output = (usize, io::Result<Vec<u8>>)>> Lookup<F> {
 /// How long to wait for this server before the next one is asked. It is short if this server is known to be silent and another one may
 /// answer.
 fn patience(upstreams: &Upstreams, server: &Upstream) -> Duration {
-    let others_speak = || upstreams.servers.iter().any(|other| !other.is_silent());
-    if server.is_silent() && others_speak() { SILENT_PATIENCE } else { server.patience() }
+    let has_responsive_server = || upstreams.servers.iter().any(|other| !other.is_silent());
+    if server.is_silent() && has_responsive_server() { SILENT_PATIENCE } else { server.patience() }
 }

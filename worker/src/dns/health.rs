@@ -13,7 +13,7 @@ use tokio::time::timeout;
 /// How long to wait for an answer. This is enough, because a name server answers the question from its cache.
 const WITHIN: Duration = Duration::from_millis(800);
 /// Asks for the name servers of the root. The first two bytes are replaced by a random id.
-const QUESTION: [u8; 17] = [0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
+const PROBE_QUERY: [u8; 17] = [0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
 
 /// The state of the resolvers, as seen by sandboxes' lookups and by later checks.
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl Forwarder {
         self.history.is_unanswered.load(Ordering::Relaxed)
     }
 
-    /// Asks each resolver a question, and returns which of them answer. Returns an empty list if none answers and none was needed before,
+    /// Sends a query to each resolver, and returns which of them answer. Returns an empty list if none answers and none was needed before,
     /// because this host then works without resolvers.
     pub(crate) async fn ask_resolvers(&self) -> Vec<Resolver> {
         let upstreams = self.resolvers.upstreams();
@@ -46,17 +46,17 @@ impl Forwarder {
             let silent = Resolver { address: "127.0.0.1".into(), answers: false };
             return if self.is_unanswered() { vec![silent] } else { Vec::new() };
         }
-        let ask = upstreams.servers.iter().map(|server| async move {
-            let answer = timeout(WITHIN, server.ask(&QUESTION, Transport::Udp)).await;
+        let probes = upstreams.servers.iter().map(|server| async move {
+            let answer = timeout(WITHIN, server.ask(&PROBE_QUERY, Transport::Udp)).await;
             Resolver { address: server.name(), answers: matches!(answer, Ok(Ok(_))) }
         });
-        let asked = join_all(ask).await;
+        let resolvers = join_all(probes).await;
         let was_needed = self.is_unanswered() || self.history.has_answered.load(Ordering::Relaxed);
-        if asked.iter().any(|resolver| resolver.answers) {
+        if resolvers.iter().any(|resolver| resolver.answers) {
             self.history.note(true);
         } else if !was_needed {
             return Vec::new();
         }
-        asked
+        resolvers
     }
 }

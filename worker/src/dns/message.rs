@@ -60,8 +60,8 @@ pub(crate) fn answer_query(
         return error_reply(&query, ResponseCode::BADVERS, transport);
     }
     let mut text = [0u8; MAX_NAME + 1];
-    let ours = matches!(question.query_class, DNSClass::IN | DNSClass::ANY);
-    let name = lookup_text(&question.name, &mut text).filter(|_| ours);
+    let is_internet_class = matches!(question.query_class, DNSClass::IN | DNSClass::ANY);
+    let name = lookup_text(&question.name, &mut text).filter(|_| is_internet_class);
     // No endpoint has a name that is not plain text. `ask` still decides whether it may be forwarded.
     match ask(name.unwrap_or_default(), kind(question.query_type)) {
         (Answer::Unknown, true) => QueryAction::Forward,
@@ -82,8 +82,8 @@ pub(crate) fn answer_query(
     }
 }
 
-fn kind(asked: RecordType) -> Kind {
-    match asked {
+fn kind(record_type: RecordType) -> Kind {
+    match record_type {
         RecordType::A => Kind::A,
         RecordType::AAAA => Kind::Aaaa,
         RecordType::PTR => Kind::Ptr,
@@ -101,8 +101,8 @@ fn lookup_text<'a>(name: &Name, text: &'a mut [u8]) -> Option<&'a str> {
             *text.get_mut(end)? = b'.';
             end += 1;
         }
-        let place = text.get_mut(end..end + label.len())?;
-        for (to, from) in place.iter_mut().zip(label) {
+        let target = text.get_mut(end..end + label.len())?;
+        for (to, from) in target.iter_mut().zip(label) {
             if !from.is_ascii_graphic() || *from == b'.' {
                 return None;
             }
@@ -124,9 +124,9 @@ fn response_to(query: &Message, code: ResponseCode) -> Message {
     metadata.response_code = code;
     response.metadata = metadata;
     response.queries.clone_from(&query.queries);
-    response.edns = query.edns.as_ref().map(|asked| {
+    response.edns = query.edns.as_ref().map(|requested| {
         let mut edns = Edns::new();
-        edns.set_max_payload(MAX_UDP).set_version(0).set_dnssec_ok(asked.flags().dnssec_ok);
+        edns.set_max_payload(MAX_UDP).set_version(0).set_dnssec_ok(requested.flags().dnssec_ok);
         edns
     });
     response
@@ -160,14 +160,14 @@ fn encode(mut response: Message, limit: usize) -> QueryAction {
     }
     let records = std::mem::take(&mut response.answers);
     response.metadata.truncation = true;
-    let empty = response.to_vec().map_or(limit, |bytes| bytes.len());
-    let addresses = records.iter().all(|r| matches!(r.data, RData::A(_) | RData::AAAA(_)));
-    let mut fit = if addresses { limit.saturating_sub(empty) / RECORD_BYTES } else { 0 };
+    let empty_len = response.to_vec().map_or(limit, |bytes| bytes.len());
+    let are_addresses = records.iter().all(|r| matches!(r.data, RData::A(_) | RData::AAAA(_)));
+    let mut record_count = if are_addresses { limit.saturating_sub(empty_len) / RECORD_BYTES } else { 0 };
     loop {
-        response.answers = records.iter().take(fit).cloned().collect();
+        response.answers = records.iter().take(record_count).cloned().collect();
         match response.to_vec() {
             // Not every name can be a compression pointer. Then the records are longer than estimated.
-            Ok(bytes) if bytes.len() > limit && fit > 0 => fit /= 2,
+            Ok(bytes) if bytes.len() > limit && record_count > 0 => record_count /= 2,
             Ok(bytes) => return QueryAction::Reply(bytes),
             Err(_) => return QueryAction::Drop,
         }

@@ -31,11 +31,11 @@ impl SocketPool {
     ) -> io::Result<Arc<QuerySocket>> {
         let mut open = self.0.lock();
         open.retain(|socket| socket.strong_count() > 0);
-        let takes = |socket: &Arc<QuerySocket>| socket.takes_queries();
-        let usable: Vec<_> = open.iter().filter_map(Weak::upgrade).filter(takes).collect();
+        let is_usable = |socket: &Arc<QuerySocket>| socket.takes_queries();
+        let usable: Vec<_> = open.iter().filter_map(Weak::upgrade).filter(is_usable).collect();
         if usable.len() >= MAX_SOCKETS {
-            let [drawn] = swarm_identity::random::bytes();
-            if let Some(socket) = usable.get(usize::from(drawn) % MAX_SOCKETS) {
+            let [random_byte] = swarm_identity::random::bytes();
+            if let Some(socket) = usable.get(usize::from(random_byte) % MAX_SOCKETS) {
                 return Ok(socket.clone());
             }
         }
@@ -80,9 +80,9 @@ impl QuerySocket {
         let (answer, answered) = oneshot::channel();
         let reserved =
             ReservedId::take(&self.shared, Pending { question: question.to_vec(), answer: Some(answer) })?;
-        let mut ours = query.to_vec();
-        ours.splice(..2, reserved.id);
-        self.shared.socket.send(&ours).await?;
+        let mut rewritten = query.to_vec();
+        rewritten.splice(..2, reserved.id);
+        self.shared.socket.send(&rewritten).await?;
         let mut answer = answered.await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         answer.splice(..2, client_id);
         Ok(answer)
@@ -102,7 +102,7 @@ struct ReservedId<'s> {
 }
 
 impl<'s> ReservedId<'s> {
-    fn take(shared: &'s Shared, question: Pending) -> io::Result<Self> {
+    fn take(shared: &'s Shared, query: Pending) -> io::Result<Self> {
         let mut pending = shared.pending.lock();
         let pending = pending.as_mut().ok_or(io::ErrorKind::ConnectionRefused)?;
         // Most ids are free: there are fewer queries in all than ids.
@@ -112,14 +112,16 @@ impl<'s> ReservedId<'s> {
                 break id;
             }
         };
-        pending.insert(id, question);
+        pending.insert(id, query);
         Ok(Self { shared, id })
     }
 }
 
 impl Drop for ReservedId<'_> {
     fn drop(&mut self) {
-        self.shared.pending.lock().iter_mut().for_each(|pending| drop(pending.remove(&self.id)));
+        if let Some(pending) = self.shared.pending.lock().as_mut() {
+            pending.remove(&self.id);
+        }
     }
 }
 
@@ -136,9 +138,9 @@ impl Shared {
     fn deliver(&self, answer: &[u8]) {
         let Some(id) = answer.first_chunk::<2>() else { return };
         let mut pending = self.pending.lock();
-        let asked = pending.as_mut().and_then(|pending| pending.get_mut(id));
-        let asked = asked.filter(|asked| answers(answer, *id, &asked.question));
-        if let Some(waiting) = asked.and_then(|asked| asked.answer.take()) {
+        let query = pending.as_mut().and_then(|pending| pending.get_mut(id));
+        let query = query.filter(|query| answers(answer, *id, &query.question));
+        if let Some(waiting) = query.and_then(|query| query.answer.take()) {
             // The caller may have given up.
             drop(waiting.send(answer.to_vec()));
         }

@@ -30,8 +30,9 @@ pub(super) fn answers(answer: &[u8], id: [u8; 2], question: &[u8]) -> bool {
     let is_answer = answer.get(2).is_some_and(|flags| flags & ANSWER_FLAG != 0);
     // A server may leave the question out of an error (rcode other than 0). Bytes 4 and 5 count the questions.
     let bare_error = answer.get(4..6) == Some(&[0, 0]) && code(answer).is_some_and(|code| code != 0);
-    let asked = id_and_question(answer).is_some_and(|(_, theirs)| theirs.eq_ignore_ascii_case(question));
-    is_answer && answer.first_chunk() == Some(&id) && (asked || bare_error)
+    let question_matches =
+        id_and_question(answer).is_some_and(|(_, echoed)| echoed.eq_ignore_ascii_case(question));
+    is_answer && answer.first_chunk() == Some(&id) && (question_matches || bare_error)
 }
 
 /// True if no other server has to be asked, as glibc decides it (`send_dg` in `resolv/res_send.c`).
@@ -41,11 +42,11 @@ pub(super) fn answers(answer: &[u8], id: [u8; 2], question: &[u8]) -> bool {
 pub(super) fn is_final(answer: &[u8]) -> bool {
     let is_zero = |range| answer.get(range).is_some_and(|bytes: &[u8]| bytes.iter().all(|byte| *byte == 0));
     let authoritative = answer.get(2).is_some_and(|flags| flags & AUTHORITATIVE_FLAG != 0);
-    let asks_others = answer.get(3).is_some_and(|flags| flags & RECURSION_AVAILABLE_FLAG != 0);
+    let is_recursive = answer.get(3).is_some_and(|flags| flags & RECURSION_AVAILABLE_FLAG != 0);
     match code(answer) {
         None | Some(2 | 4 | 5) => false,
         // The numbers of answers and of additional records.
-        Some(0) => authoritative || asks_others || !is_zero(6..8) || !is_zero(10..12),
+        Some(0) => authoritative || is_recursive || !is_zero(6..8) || !is_zero(10..12),
         Some(_) => true,
     }
 }

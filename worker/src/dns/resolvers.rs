@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use swarm_overlay::resolv_conf::{ResolvConf, SearchFirst};
 
 /// The file is checked at most this often.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Resolvers {
     path: PathBuf,
@@ -32,7 +32,7 @@ pub(super) struct Upstreams {
 }
 
 struct Cached {
-    looked: Instant,
+    checked_at: Instant,
     stamp: Option<Stamp>,
     upstreams: Arc<Upstreams>,
 }
@@ -47,7 +47,7 @@ impl Resolvers {
 
     pub(super) fn upstreams(&self) -> Arc<Upstreams> {
         let mut cached = self.cached.lock();
-        if let Some(cached) = cached.as_ref().filter(|c| c.looked.elapsed() < LOOK) {
+        if let Some(cached) = cached.as_ref().filter(|c| c.checked_at.elapsed() < CHECK_INTERVAL) {
             return cached.upstreams.clone();
         }
         let stamp = stamp(&self.path);
@@ -55,7 +55,7 @@ impl Resolvers {
             Some(before) if before.stamp == stamp => before.upstreams,
             _ => Arc::new(Upstreams::of(&ResolvConf::parse(&read_beginning(&self.path).unwrap_or_default()))),
         };
-        *cached = Some(Cached { looked: Instant::now(), stamp, upstreams: upstreams.clone() });
+        *cached = Some(Cached { checked_at: Instant::now(), stamp, upstreams: upstreams.clone() });
         upstreams
     }
 }
@@ -64,9 +64,9 @@ impl Upstreams {
     /// If the file names 127.0.0.11, that is another program's server. Queries do not come back to swarmd, which has no server at this address
     /// in its own namespace.
     fn of(conf: &ResolvConf) -> Self {
-        let patience = |place| Duration::from_secs(conf.server_timeout_s(place));
+        let patience = |index| Duration::from_secs(conf.server_timeout_s(index));
         let servers = conf.servers.iter().enumerate();
-        let servers = servers.map(|(place, server)| Upstream::new(server.clone(), patience(place)));
+        let servers = servers.map(|(index, server)| Upstream::new(server.clone(), patience(index)));
         let (attempts, rotates, are_named) = (conf.attempts, conf.rotates, conf.names_servers);
         let search_first = Arc::new(conf.search_first_in_docker());
         Self { servers: servers.collect(), are_named, attempts, rotates, search_first }

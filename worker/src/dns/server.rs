@@ -2,7 +2,7 @@
 
 use super::NameService;
 use super::engine_names::{EngineNames, SearchedNetwork};
-use super::forward::{ForwardTo, MAX_QUERIES_OF_ONE};
+use super::forward::{ForwardTo, MAX_QUERIES_PER_SANDBOX};
 use super::message::{ClientQuery, QueryAction, Transport, answer_query};
 use super::sockets::{self, Sockets};
 use super::tcp::{IDLE, read_message, write_message};
@@ -27,7 +27,7 @@ pub(super) const ADDRESS: (Ipv4Addr, u16) = (NAME_SERVER, 53);
 /// No valid query is larger. A larger message is cut off, and answered as malformed.
 const QUERY_BYTES: usize = 4096;
 /// Queries answered in a row before other tasks may run.
-const AT_ONCE: usize = 64;
+const QUERY_BATCH: usize = 64;
 /// Above this limit, a new connection replaces the oldest one that waits for its client. If all have queries, it waits.
 const TCP_CONNECTIONS: Cap = Cap { total: 64, per_address: 64 };
 /// The pause until a waiting connection is tried again.
@@ -38,7 +38,7 @@ const TCP_RETRY: Duration = Duration::from_millis(10);
 pub(crate) struct DnsNetworks {
     sandbox: SandboxId,
     /// The sandbox's networks, both cluster and local ones. Names are searched in this order.
-    on: Arc<ArcSwap<Vec<NetworkId>>>,
+    attached: Arc<ArcSwap<Vec<NetworkId>>>,
     /// The engine's search order for a container, including the engine's own networks; empty for other sandboxes.
     engine_order: Arc<ArcSwap<Vec<SearchedNetwork>>>,
     /// From the `resolv.conf` of an engine's container; `None` until the engine has said where that file is.
@@ -47,11 +47,11 @@ pub(crate) struct DnsNetworks {
 
 impl DnsNetworks {
     pub(crate) fn new(sandbox: SandboxId) -> Self {
-        Self { sandbox, on: Arc::default(), engine_order: Arc::default(), search_first: Arc::default() }
+        Self { sandbox, attached: Arc::default(), engine_order: Arc::default(), search_first: Arc::default() }
     }
 
     pub(crate) fn set(&self, networks: Vec<NetworkId>) {
-        self.on.store(Arc::new(networks));
+        self.attached.store(Arc::new(networks));
     }
 
     pub(crate) fn set_engine_order(&self, order: Vec<SearchedNetwork>) {
@@ -64,8 +64,12 @@ impl DnsNetworks {
 
     /// The networks to search for a name.
     fn to_search(&self, name: &str, engine_names: &EngineNames) -> Arc<Vec<NetworkId>> {
-        let (on, order) = (self.on.load_full(), self.engine_order.load());
-        if order.is_empty() { on } else { Arc::new(engine_names.networks_to_search(name, &on, &order)) }
+        let (attached, order) = (self.attached.load_full(), self.engine_order.load());
+        if order.is_empty() {
+            attached
+        } else {
+            Arc::new(engine_names.networks_to_search(name, &attached, &order))
+        }
     }
 }
 
@@ -107,7 +111,7 @@ pub(crate) async fn serve(
 
 impl Answerer {
     pub(crate) fn new(context: Context) -> Self {
-        Self { context, turns: Turns::default(), free_slots: Semaphore::new(MAX_QUERIES_OF_ONE) }
+        Self { context, turns: Turns::default(), free_slots: Semaphore::new(MAX_QUERIES_PER_SANDBOX) }
     }
 
     /// Answers a query from a datagram; `None` if it is not a query.
@@ -123,15 +127,16 @@ impl Answerer {
 
     async fn forward(&self, query: ClientQuery<'_>) -> Option<Vec<u8>> {
         let Context { service, networks, forward_to } = &self.context;
-        let leads_outside = service.assignments.zones.lead_outside(&networks.on.load());
+        let leads_outside = service.assignments.zones.lead_outside(&networks.attached.load());
         service.forwarder.ask(query, &self.free_slots, forward_to, leads_outside).await
     }
 
     fn answer_query(&self, query: &[u8], transport: Transport) -> QueryAction {
         let Context { service, networks, forward_to } = &self.context;
-        let is_of_engine = matches!(forward_to, ForwardTo::Engine(_));
-        let of_host = || service.forwarder.resolvers.upstreams().search_first.clone();
-        let search = is_of_engine.then(|| networks.search_first.load_full().unwrap_or_else(of_host));
+        let is_container = matches!(forward_to, ForwardTo::Engine(_));
+        let host_search_domains = || service.forwarder.resolvers.upstreams().search_first.clone();
+        let search =
+            is_container.then(|| networks.search_first.load_full().unwrap_or_else(host_search_domains));
         let action = answer_query(query, transport, |name, kind| {
             answer_searched(name, search.as_deref().unwrap_or(&SearchFirst::default()), |name| {
                 let turn = || self.turns.next(name, kind);
@@ -140,7 +145,7 @@ impl Answerer {
                 let (answer, outside) =
                     service.assignments.zones.ask((networks.sandbox, &searched), name, kind, order);
                 // A container's unknown names are always forwarded to `EngineServer`, which decides whether to ask the engine.
-                (answer, outside || is_of_engine)
+                (answer, outside || is_container)
             })
         });
         service.queries.count(&action);
@@ -160,7 +165,7 @@ impl Server {
                 tracing::warn!("a sandbox's name server has stopped: {e}");
                 return;
             }
-            for _ in 0..AT_ONCE {
+            for _ in 0..QUERY_BATCH {
                 match socket.try_recv_from(&mut buffer) {
                     Ok((length, from)) => self.answer_udp(&socket, buffer.get(..length).unwrap_or(&[]), from),
                     Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
@@ -185,9 +190,10 @@ impl Server {
         // The number of tasks is limited, because each task needs one permit of this sandbox and one of the forwarder. Without them it ends
         // at once.
         self.tasks.spawn(async move {
-            let asked = server.answerer.forward(ClientQuery { bytes: &query, transport: Transport::Udp });
+            let forwarding =
+                server.answerer.forward(ClientQuery { bytes: &query, transport: Transport::Udp });
             let answer = tokio::select! {
-                answer = asked => answer,
+                answer = forwarding => answer,
                 () = server.stop.cancelled() => return,
             };
             if let Some(bytes) = answer {

@@ -13,7 +13,7 @@ use swarm_overlay::resolv_conf::NameServer;
 use tokio::net::{TcpStream, UdpSocket};
 
 const PORT: u16 = 53;
-/// For this long a server counts as silent. After that it gets its full time again.
+/// How long a server counts as silent. After that, it gets its full timeout again.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 pub(super) struct Upstream {

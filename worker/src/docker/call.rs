@@ -121,14 +121,14 @@ pub(super) fn parse_call(method: &str, body: &[u8]) -> Result<Call, CallError> {
 
 /// True for calls whose body is needed to start a container.
 fn needs_body(method: &str) -> bool {
-    const WITH: [&str; 5] = [
+    const METHODS_WITH_BODY: [&str; 5] = [
         "IpamDriver.RequestPool",
         "IpamDriver.RequestAddress",
         "NetworkDriver.CreateNetwork",
         "NetworkDriver.CreateEndpoint",
         "NetworkDriver.Join",
     ];
-    WITH.contains(&method)
+    METHODS_WITH_BODY.contains(&method)
 }
 
 fn answer(value: Value) -> Result<Call, CallError> {
@@ -199,9 +199,9 @@ impl CallBody {
 
     fn create_endpoint(&self) -> Result<Call, CallError> {
         let interface = self.interface.as_ref();
-        let wrong =
+        let no_address =
             || CallError::Invalid("the endpoint has no address; was the network created by swarmd?".into());
-        let interface = interface.filter(|interface| !interface.address.is_empty()).ok_or_else(wrong)?;
+        let interface = interface.filter(|interface| !interface.address.is_empty()).ok_or_else(no_address)?;
         let net: ipnet::IpNet = parse("Address", &interface.address)?;
         let mac = parse_optional("MacAddress", &interface.mac_address)?;
         let mac_option = parse_optional(MAC_OPTION, self.option(MAC_OPTION).unwrap_or_default())?;

@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// How many containers are named at a time.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_NAMINGS: usize = 16;
 /// After this time without an answer about one container, the next one is handled too.
 const LONGEST_TURN: Duration = Duration::from_secs(1);
 /// The deadline for requests that the engine answers at once unless a container hangs.
@@ -47,7 +47,7 @@ impl Containers {
         Self {
             host: host.clone(),
             docker: docker.clone(),
-            turns: Arc::new(Semaphore::new(AT_ONCE)),
+            turns: Arc::new(Semaphore::new(MAX_CONCURRENT_NAMINGS)),
             health: ContainerHealth::new(host),
             named: Arc::default(),
         }
@@ -56,8 +56,8 @@ impl Containers {
     /// Checks all containers. False if they have to be checked again soon.
     pub(super) async fn check_all(&self) -> Result<bool, DockerError> {
         let running = self.docker.running_containers().await?;
-        let held = sandbox::engine_ids_in_containers(&self.host).into_iter().collect();
-        let removed_by_engine = removed_by_engine(&self.docker, held, &running).await;
+        let endpoint_ids = sandbox::engine_ids_in_containers(&self.host).into_iter().collect();
+        let removed_by_engine = removed_by_engine(&self.docker, endpoint_ids, &running).await;
         for endpoint in removed_by_engine.iter().flatten() {
             tracing::info!(
                 "releasing the endpoint of a container that was disconnected while swarmd was stopped"
@@ -89,10 +89,10 @@ impl Containers {
         if !self.host.cluster.managers.no_session_reason().is_empty() {
             return Ok(Some(RETRY));
         }
-        let mut again = None;
+        let mut retry_after = None;
         for ContainerSummary { id, .. } in self.docker.all_containers("status", &["exited"]).await? {
-            let asked = timeout(ANSWER_DEADLINE, self.docker.inspect_container(&id)).await;
-            let Ok(Ok(found)) = asked else { continue };
+            let inspection = timeout(ANSWER_DEADLINE, self.docker.inspect_container(&id)).await;
+            let Ok(Ok(found)) = inspection else { continue };
             if found.restarts() && is_plugin_unavailable(&found.state.error) {
                 let started = self.docker.start_container(&id).await;
                 let name = found.name;
@@ -102,10 +102,12 @@ impl Containers {
                     ),
                     Err(e) => tracing::info!("could not restart container \"{name}\": {e}"),
                 }
-                again = again.or(started.is_err().then_some(RECHECK));
+                if started.is_err() {
+                    retry_after = Some(RECHECK);
+                }
             }
         }
-        Ok(again)
+        Ok(retry_after)
     }
 
     /// Names a container in a task of its own, because the engine describes a container only when no other operation on it is in progress.
@@ -122,7 +124,8 @@ impl Containers {
                 // Without an answer there are no names yet: `check_all` tries again.
                 let requested = health.begin_request();
                 let Ok(found) = docker.inspect_container(&container).await else { return };
-                // Inserted first, and `check_all` removes it last. So a check that forgets anything learned below forgets this too.
+                // The outline is inserted before the data below, and `check_all` removes it after that data. So a check that
+                // removes any of the data also removes the outline, and the container is named again.
                 if let Some(outline) = ContainerOutline::of_inspected(&found) {
                     named.lock().insert(container.clone(), outline);
                 }
@@ -155,8 +158,8 @@ async fn apply_inspection(
     if let Some(sandbox) = sandbox {
         health.inspected(sandbox, requested, found);
     }
-    for (address, called) in names {
-        if let Err(e) = sandbox::name_container(host, address, called).await {
+    for (address, container_names) in names {
+        if let Err(e) = sandbox::name_container(host, address, container_names).await {
             tracing::warn!("the name of container {} is not registered yet: {e}", found.id);
             is_complete = false;
         }
@@ -168,32 +171,34 @@ async fn apply_inspection(
 /// Whether a regular check inspects this container. `named`: its outline when it was last named.
 fn needs_naming(listed: &ContainerSummary, named: Option<&ContainerOutline>) -> bool {
     // Publishing may have failed.
-    listed.labels.contains_key(ports::LABEL)
-        || match named {
-            // A task keeps its names. Other containers can be renamed without a change of their outline.
-            Some(named) => {
-                !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed)
-            }
-            // Containers have no names on the default network.
-            None => listed.network_settings.networks.keys().any(|network| network != DEFAULT_NETWORK),
+    if listed.labels.contains_key(ports::LABEL) {
+        return true;
+    }
+    match named {
+        // A task keeps its names. Other containers can be renamed without a change of their outline.
+        Some(named) => {
+            !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed)
         }
+        // Containers have no names on the default network.
+        None => listed.network_settings.networks.keys().any(|network| network != DEFAULT_NETWORK),
+    }
 }
 
 /// Learns which names the container has on the engine's own networks, and in which order its networks and domains are searched.
 fn learn_names(host: &WorkerContext, found: &ContainerDetails, sandbox: Option<SandboxId>) {
-    let ours = |ip| {
+    let cluster_network_of = |ip| {
         let (_, endpoint) = sandbox::find_container(host, ip)?;
         host.cluster.assignments.read(|assigned| {
             let network = assigned.endpoints.get(&endpoint)?.network;
             Some((network, assigned.networks.get(&network).is_some_and(|network| network.spec.internal)))
         })
     };
-    let names = names_on_engine_networks(found, |ip| ours(ip).is_some());
+    let names = names_on_engine_networks(found, |ip| cluster_network_of(ip).is_some());
     // Containers only receive connections on `ingress`.
     let is_ingress = |id: &NetworkId| {
         host.cluster.assignments.read(|a| a.networks.get(id).is_some_and(|network| network.predefined))
     };
-    let mut order = search_order(found, ours);
+    let mut order = search_order(found, cluster_network_of);
     order.retain(|network| !matches!(network, SearchedNetwork::OfCluster(id) if is_ingress(id)));
     host.names.engine_names.set(&found.id, ContainerNetworks { sandbox, order: order.clone(), names });
     // If the container is opened only later, it gets the order then.
@@ -209,22 +214,22 @@ fn learn_names(host: &WorkerContext, found: &ContainerDetails, sandbox: Option<S
 /// the daemon was stopped.
 async fn removed_by_engine(
     docker: &DockerClient,
-    mut held: BTreeSet<String>,
+    mut endpoint_ids: BTreeSet<String>,
     running: &[ContainerSummary],
 ) -> Result<BTreeSet<String>, DockerError> {
     for endpoint in running.iter().flat_map(|container| container.network_settings.networks.values()) {
-        held.remove(&endpoint.endpoint_id);
+        endpoint_ids.remove(&endpoint.endpoint_id);
     }
-    if held.is_empty() {
-        return Ok(held);
+    if endpoint_ids.is_empty() {
+        return Ok(endpoint_ids);
     }
     // A container that is still being started is not in the list of containers, but it is in the engine's description of its networks.
     for network in docker.list_our_networks().await? {
-        for there in docker.inspect_network(&network.id).await?.containers.into_values() {
-            held.remove(&there.endpoint_id);
+        for connected in docker.inspect_network(&network.id).await?.containers.into_values() {
+            endpoint_ids.remove(&connected.endpoint_id);
         }
     }
-    Ok(held)
+    Ok(endpoint_ids)
 }
 
 fn files(container: &ContainerDetails) -> ContainerFiles {
@@ -236,15 +241,15 @@ fn files(container: &ContainerDetails) -> ContainerFiles {
 
 /// Names a container that is still being started. Errors are only logged, because the container is named again when it can be inspected.
 async fn name_starting(host: &Arc<WorkerContext>, docker: &DockerClient, network: &str, container: &str) {
-    let asked = timeout(ANSWER_DEADLINE, docker.inspect_network(network)).await;
-    let Ok(Ok(found)) = asked else { return };
-    let there = found.containers.get(container);
-    if let Some((address, called)) = there.and_then(|there| names_of_starting(container, there))
-        // Without the host name, these names would take it from a task that restarts.
+    let inspection = timeout(ANSWER_DEADLINE, docker.inspect_network(network)).await;
+    let Ok(Ok(found)) = inspection else { return };
+    let connected = found.containers.get(container);
+    if let Some((address, container_names)) = connected.and_then(|connected| names_of_starting(container, connected))
+        // These names lack the host name, so they would remove it from the endpoint of a task that restarts.
         && !sandbox::is_task_address(host, address)
         // The container's health is not known yet. If other endpoints have its name, only they should get connections for now.
-        && !sandbox::shares_name(host, address, &called)
-        && let Err(e) = sandbox::name_container(host, address, called).await
+        && !sandbox::shares_name(host, address, &container_names)
+        && let Err(e) = sandbox::name_container(host, address, container_names).await
     {
         tracing::debug!("the name of container {container} is not registered yet: {e}");
     }

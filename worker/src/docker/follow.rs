@@ -38,7 +38,7 @@ pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, re
         ended = serve(host, engine, restarts, offered.subscribe()) => ended,
         () = offers::follow(&host.cluster, &offered) => Ok(()),
     };
-    let hangs = matches!(ended, Err(DockerError::Timeout(_)));
+    let timed_out = matches!(ended, Err(DockerError::Timeout(_)));
     match ended {
         // An engine that still runs is asked again after a pause.
         Err(e) if engine.listens() => tracing::debug!("a request to the Docker engine failed: {e}"),
@@ -47,10 +47,10 @@ pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, re
     if host.engine.is_served() {
         host.task_board.note_engine_ended();
     }
-    if hangs {
+    if timed_out {
         host.task_board.note_no_engine();
     }
-    host.engine.set_troubles(hangs.then_some(EngineTrouble::NoAnswer).into_iter().collect());
+    host.engine.set_troubles(timed_out.then_some(EngineTrouble::NoAnswer).into_iter().collect());
     host.engine.set_served(false);
     restarts.set_engine(None);
 }
@@ -85,14 +85,15 @@ async fn serve(
     let mut networks_pause = RetryPause::default();
     let running = service_tasks::run_while_member(host.clone(), docker.clone());
     let _running = AbortOnDropHandle::new(tokio::spawn(running));
-    let (mut revisions, mut of_tasks) = (host.cluster.assignments.watch(), BTreeSet::<NetworkId>::new());
+    let (mut revisions, mut task_network_ids) =
+        (host.cluster.assignments.watch(), BTreeSet::<NetworkId>::new());
     loop {
         tokio::select! {
             Ok(()) = revisions.changed() => {
                 let networks = host.cluster.assignments.read(|assigned| task_networks(assigned));
                 let networks: BTreeSet<NetworkId> = networks.iter().map(|network| network.id).collect();
-                if networks != of_tasks {
-                    of_tasks = networks;
+                if networks != task_network_ids {
+                    task_network_ids = networks;
                     networks_at = Instant::now();
                 }
             }
@@ -108,8 +109,8 @@ async fn serve(
                 start_at = follower.containers.start_failed().await?.map(|pause| Instant::now() + pause);
             }
             Ok(()) = refusals.changed() => {
-                let again = Instant::now() + *refusals.borrow_and_update();
-                start_at = Some(start_at.map_or(again, |next| next.min(again)));
+                let retry_at = Instant::now() + *refusals.borrow_and_update();
+                start_at = Some(start_at.map_or(retry_at, |next| next.min(retry_at)));
             }
             Ok(()) = offered.changed() => networks_at = Instant::now(),
             Ok(()) = wanted_check.changed() => {
@@ -166,8 +167,8 @@ impl Follower<'_> {
         let lacks_esp = self.host.kernel.facts.facts.borrow().lacks_esp.clone();
         let (usable, unusable): (Vec<&Network>, Vec<&Network>) =
             offered.iter().partition(|n| !n.spec.encrypted || lacks_esp.is_none());
-        let held = remove_attachable(&self.docker, self.docker.list_networks().await?).await?;
-        let Plan { remove, create, taken } = plan(&usable, &held);
+        let existing = remove_attachable(&self.docker, self.docker.list_networks().await?).await?;
+        let Plan { remove, create, taken } = plan(&usable, &existing);
         let taken = taken.into_iter().map(|network| EngineTrouble::NameTaken { network });
         let lacks = lacks_esp.unwrap_or_default();
         let unusable = unusable.iter().map(|network| EngineTrouble::CannotEncrypt {
@@ -175,34 +176,34 @@ impl Follower<'_> {
             lacks: lacks.to_string(),
         });
         let mut troubles: Vec<EngineTrouble> = taken.chain(unusable).collect();
-        let mut done = true;
+        let mut is_done = true;
         // Without a manager the list of networks may be incomplete, so none is removed.
         for id in remove.into_iter().filter(|_| is_complete) {
-            if held.iter().any(|one| one.id == id && self.is_kept(one, &create)) {
-                done = false;
+            if existing.iter().any(|network| network.id == id && self.is_kept(network, &create)) {
+                is_done = false;
                 continue;
             }
             if let Err(e) = self.docker.remove_network(&id).await {
                 tracing::debug!("could not remove network {id} from the Docker engine yet: {e}");
-                done = false;
+                is_done = false;
             }
         }
         for request in create {
             if let Err(e) = self.docker.create_network(&request).await {
                 troubles.push(EngineTrouble::NetworkRefused { network: request.name, reason: e.to_string() });
-                done = false;
+                is_done = false;
             }
         }
         self.host.engine.set_troubles(troubles);
         reconnect::reconnect_stopped(&self.docker).await?;
         self.swarm_leave.reconnect(&self.docker).await?;
-        Ok(done)
+        Ok(is_done)
     }
 
     /// True if a task has used this network recently, and no network in `create` needs its name.
-    fn is_kept(&self, held: &EngineNetwork, create: &[CreateNetwork]) -> bool {
-        let is_recent = id_of(held).is_some_and(|id| self.kept.contains_key(&id));
-        is_recent && create.iter().all(|new| new.name != held.name)
+    fn is_kept(&self, existing: &EngineNetwork, create: &[CreateNetwork]) -> bool {
+        let is_recent = id_of(existing).is_some_and(|id| self.kept.contains_key(&id));
+        is_recent && create.iter().all(|new| new.name != existing.name)
     }
 
     /// Handles an event. True if the engine's networks have to be checked.

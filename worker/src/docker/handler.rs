@@ -28,7 +28,7 @@ pub(super) struct PluginHandler {
     restarts: Arc<Restarts>,
     /// Only one endpoint at a time gets two addresses, because the engine's request for the second address does not say which endpoint it
     /// is for.
-    turn: Arc<Semaphore>,
+    dual_stack_lock: Arc<Semaphore>,
     pending_ipv6: Mutex<Option<PendingIpv6>>,
     /// When the engine was last refused something that it may get later.
     refused: Mutex<Option<Instant>>,
@@ -37,9 +37,9 @@ pub(super) struct PluginHandler {
 struct PendingIpv6 {
     network: NetworkId,
     /// The IPv4 address that the engine has received for this endpoint.
-    first: IpAddr,
+    ipv4: IpAddr,
     address: ipnet::IpNet,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl PluginHandler {
@@ -47,7 +47,7 @@ impl PluginHandler {
         Arc::new(Self {
             host,
             restarts,
-            turn: Arc::new(Semaphore::new(1)),
+            dual_stack_lock: Arc::new(Semaphore::new(1)),
             pending_ipv6: Mutex::new(None),
             refused: Mutex::new(None),
         })
@@ -99,9 +99,11 @@ impl PluginHandler {
         }
         // A starting engine requests addresses for one container after the other, and answers no other requests in the
         // meantime. So refuse at once. The containers are started later.
-        let trouble = self.host.cluster.managers.no_session_reason();
-        if !trouble.is_empty() && self.refused.lock().is_some_and(|at| at.elapsed() < REFUSE_AT_ONCE) {
-            return Err(WorkerError::Unavailable(trouble));
+        let no_session_reason = self.host.cluster.managers.no_session_reason();
+        if !no_session_reason.is_empty()
+            && self.refused.lock().is_some_and(|at| at.elapsed() < REFUSE_AT_ONCE)
+        {
+            return Err(WorkerError::Unavailable(no_session_reason));
         }
         let wanted = WantedEndpoint { network: pool.network.to_string(), ip, ..WantedEndpoint::default() };
         let endpoint = self.reserve(wanted).await?;
@@ -115,8 +117,8 @@ impl PluginHandler {
     ) -> Result<Value, WorkerError> {
         let given = ipv4_of(endpoint);
         let given = given.ok_or_else(|| WorkerError::Internal("the endpoint has no IPv4 address".into()))?;
-        if let Some(second) = ipv6_of(endpoint) {
-            self.keep_ipv6(network, given.addr(), second).await;
+        if let Some(ipv6) = ipv6_of(endpoint) {
+            self.keep_ipv6(network, given.addr(), ipv6).await;
         }
         Ok(address(given))
     }
@@ -136,29 +138,29 @@ impl PluginHandler {
     }
 
     /// Keeps an endpoint's IPv6 address for the engine's next request. No other endpoint may get two addresses until then.
-    async fn keep_ipv6(self: &Arc<Self>, network: NetworkId, first: IpAddr, address: ipnet::IpNet) {
-        let turn = self.turn.clone().acquire_owned();
-        let Ok(Ok(turn)) = tokio::time::timeout(SECOND_REQUEST_WAIT * 2, turn).await else { return };
-        *self.pending_ipv6.lock() = Some(PendingIpv6 { network, first, address, _turn: turn });
+    async fn keep_ipv6(self: &Arc<Self>, network: NetworkId, ipv4: IpAddr, address: ipnet::IpNet) {
+        let acquiring = self.dual_stack_lock.clone().acquire_owned();
+        let Ok(Ok(permit)) = tokio::time::timeout(SECOND_REQUEST_WAIT * 2, acquiring).await else { return };
+        *self.pending_ipv6.lock() = Some(PendingIpv6 { network, ipv4, address, _permit: permit });
         let handler = self.clone();
         self.host.tasks.spawn(async move {
             tokio::time::sleep(SECOND_REQUEST_WAIT).await;
-            handler.pending_ipv6.lock().take_if(|second| second.address == address);
+            handler.pending_ipv6.lock().take_if(|pending| pending.address == address);
         });
     }
 
-    async fn give_ipv6(&self, pool: Pool, asked: Option<IpAddr>) -> Result<Value, WorkerError> {
-        let held = self.pending_ipv6.lock().take_if(|second| second.network == pool.network);
-        let Some(PendingIpv6 { first, address: held, .. }) = held else {
+    async fn give_ipv6(&self, pool: Pool, requested: Option<IpAddr>) -> Result<Value, WorkerError> {
+        let pending = self.pending_ipv6.lock().take_if(|pending| pending.network == pool.network);
+        let Some(PendingIpv6 { ipv4, address: reserved, .. }) = pending else {
             return Err(WorkerError::Precondition(
                 "an IPv6 address was requested before an IPv4 address; start the container again".into(),
             ));
         };
-        if asked.is_none_or(|ip| ip == held.addr()) {
-            return Ok(address(held));
+        if requested.is_none_or(|ip| ip == reserved.addr()) {
+            return Ok(address(reserved));
         }
-        let wanted = WantedEndpoint { ip: Some(first), second_ip: asked, ..WantedEndpoint::default() };
-        let endpoint = sandbox::replace_endpoint(self.host.clone(), first, wanted).await?;
+        let wanted = WantedEndpoint { ip: Some(ipv4), second_ip: requested, ..WantedEndpoint::default() };
+        let endpoint = sandbox::replace_endpoint(self.host.clone(), ipv4, wanted).await?;
         let chosen = ipv6_of(&endpoint);
         chosen.map(address).ok_or_else(|| WorkerError::Internal("the endpoint has no IPv6 address".into()))
     }

@@ -44,7 +44,7 @@ struct Container {
 
 /// The part of an event that concerns a container's health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum News {
+enum HealthEvent {
     Health(Readiness),
     Paused(bool),
     Signal(i32),
@@ -63,16 +63,16 @@ impl ContainerHealth {
     pub(super) fn inspected(self: &Arc<Self>, sandbox: SandboxId, requested: u64, found: &ContainerDetails) {
         let mut known = self.known.lock();
         let early_signal = known.early_signals.remove(&found.id);
-        let held = known.containers.get(&found.id).filter(|held| held.sandbox == sandbox);
-        if held.is_some_and(|held| held.since > requested) {
+        let previous = known.containers.get(&found.id).filter(|previous| previous.sandbox == sandbox);
+        if previous.is_some_and(|previous| previous.since > requested) {
             return;
         }
         let mut container = Container {
-            stopping: held.and_then(|held| held.stopping),
+            stopping: previous.and_then(|previous| previous.stopping),
             ..container(sandbox, requested, found)
         };
         if let Some(signal) = early_signal {
-            container.update(requested, News::Signal(signal));
+            container.update(requested, HealthEvent::Signal(signal));
         }
         self.host.readiness.set(sandbox, container.readiness());
         if container.stopping == Some(requested) {
@@ -87,15 +87,15 @@ impl ContainerHealth {
         if action == "start" {
             known.early_signals.remove(id);
         }
-        let Some(news) = news(action, attributes) else { return };
+        let Some(event) = parse_event(action, attributes) else { return };
         let now = known.next_time();
         let Some(container) = known.containers.get_mut(id) else {
-            if let News::Signal(signal) = news {
+            if let HealthEvent::Signal(signal) = event {
                 known.early_signals.insert(id.to_owned(), signal);
             }
             return;
         };
-        container.update(now, news);
+        container.update(now, event);
         self.host.readiness.set(container.sandbox, container.readiness());
         if container.stopping == Some(now) {
             self.forget_stop_later(id.to_owned(), now);
@@ -142,16 +142,18 @@ impl Container {
         }
     }
 
-    fn update(&mut self, now: u64, news: News) {
+    fn update(&mut self, now: u64, event: HealthEvent) {
         self.since = now;
-        match news {
-            News::Health(health) => self.health = health,
-            News::Paused(is_paused) => self.is_paused = is_paused,
+        match event {
+            HealthEvent::Health(health) => self.health = health,
+            HealthEvent::Paused(is_paused) => self.is_paused = is_paused,
             // Other signals have other purposes, such as to read the configuration again.
-            News::Signal(signal) if signal == Signal::SIGKILL as i32 || Some(signal) == self.stop_signal => {
+            HealthEvent::Signal(signal)
+                if signal == Signal::SIGKILL as i32 || Some(signal) == self.stop_signal =>
+            {
                 self.stopping = Some(now);
             }
-            News::Signal(_) => {}
+            HealthEvent::Signal(_) => {}
         }
     }
 }
@@ -176,13 +178,13 @@ fn health(status: &str) -> Readiness {
     }
 }
 
-fn news(action: &str, attributes: &HashMap<String, String>) -> Option<News> {
+fn parse_event(action: &str, attributes: &HashMap<String, String>) -> Option<HealthEvent> {
     match action.split_once(':') {
-        Some(("health_status", status)) => Some(News::Health(health(status.trim()))),
+        Some(("health_status", status)) => Some(HealthEvent::Health(health(status.trim()))),
         Some(_) => None,
         None => match action {
-            "pause" | "unpause" => Some(News::Paused(action == "pause")),
-            "kill" => signal_number(attributes.get("signal")?).map(News::Signal),
+            "pause" | "unpause" => Some(HealthEvent::Paused(action == "pause")),
+            "kill" => signal_number(attributes.get("signal")?).map(HealthEvent::Signal),
             _ => None,
         },
     }
@@ -217,8 +219,8 @@ mod tests {
     fn after(container: &Container, action: &str, signal: &str) -> Readiness {
         let attributes = HashMap::from([("signal".to_owned(), signal.to_owned())]);
         let mut container = container.clone();
-        if let Some(news) = news(action, &attributes) {
-            container.update(2, news);
+        if let Some(event) = parse_event(action, &attributes) {
+            container.update(2, event);
         }
         container.readiness()
     }
@@ -261,7 +263,7 @@ mod tests {
     #[test]
     fn stopping_container_stays_so_when_its_health_changes() {
         let mut running = inspected("{}");
-        running.update(2, News::Signal(15));
+        running.update(2, HealthEvent::Signal(15));
         assert_eq!(after(&running, "health_status: healthy", ""), Readiness::Stopping);
     }
 }

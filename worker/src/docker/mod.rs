@@ -110,13 +110,13 @@ async fn wait_while_it_runs(engine: &EngineProcess, pause: &mut RetryPause) {
 
 /// Searches on a blocking thread, because there may be thousands of processes.
 async fn find(search: &mut EngineSearch, config: &DockerConfig, own: NsId) -> Option<EngineProcess> {
-    let (mut looking, socket) = (std::mem::take(search), config.socket.clone());
-    let looked = tokio::task::spawn_blocking(move || {
-        let found = looking.find(&socket, own);
-        (looking, found)
+    let (mut state, socket) = (std::mem::take(search), config.socket.clone());
+    let searching = tokio::task::spawn_blocking(move || {
+        let found = state.find(&socket, own);
+        (state, found)
     });
-    let (looked, found) = looked.await.unwrap_or_default();
-    *search = looked;
+    let (updated, found) = searching.await.unwrap_or_default();
+    *search = updated;
     found
 }
 
@@ -125,8 +125,8 @@ pub async fn swarm_mode_conflict(config: &DockerConfig) -> Option<&'static str> 
     const WITHIN: Duration = Duration::from_secs(2);
     let own = NetNs::current().ok()?.id();
     let engine = find(&mut EngineSearch::default(), config, own).await?;
-    let asked = async { DockerClient::connect(&engine, WITHIN).await?.info().await };
-    let info = tokio::time::timeout(WITHIN, asked).await.ok()?.ok()?;
+    let request = async { DockerClient::connect(&engine, WITHIN).await?.info().await };
+    let info = tokio::time::timeout(WITHIN, request).await.ok()?.ok()?;
     info.is_in_swarm_mode().then_some(IN_SWARM_MODE)
 }
 

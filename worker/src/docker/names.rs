@@ -17,19 +17,22 @@ const SHORT: usize = 12;
 /// A container's names, by its address on each of its networks. Text that is not a DNS name is left out, because nobody
 /// could look it up.
 pub(super) fn names(container: &ContainerDetails) -> Vec<(IpAddr, ContainerNames)> {
-    let of = |settings: &EndpointSettings| {
+    let address_and_names = |settings: &EndpointSettings| {
         let address = settings.ip_address.parse().ok()?;
         let others = settings.aliases.iter().chain(&settings.dns_names).map(String::as_str);
         Some((address, container_names(&container.id, container.name.trim_start_matches('/'), others)?))
     };
-    container.network_settings.networks.values().filter_map(of).collect()
+    container.network_settings.networks.values().filter_map(address_and_names).collect()
 }
 
 /// The names of a container that is being started, from the engine's description of the network. That description does not contain the
 /// container's aliases.
-pub(super) fn names_of_starting(id: &str, there: &ConnectedContainer) -> Option<(IpAddr, ContainerNames)> {
-    let address = there.ipv4_address.split('/').next()?.parse().ok()?;
-    Some((address, container_names(id, &there.name, std::iter::empty())?))
+pub(super) fn names_of_starting(
+    id: &str,
+    connected: &ConnectedContainer,
+) -> Option<(IpAddr, ContainerNames)> {
+    let address = connected.ipv4_address.split('/').next()?.parse().ok()?;
+    Some((address, container_names(id, &connected.name, std::iter::empty())?))
 }
 
 /// The endpoint's name is the container's own and never derived from it: `db.prod` and `db-prod` are two containers. A name that an
@@ -43,17 +46,19 @@ fn container_names<'g>(
     let short_id: DnsName = short.parse().ok()?;
     let own: DnsName = name.parse().unwrap_or_else(|_| short_id.clone());
     let mut aliases: Vec<DnsName> = Vec::new();
-    let mut add = |given: &str| {
-        if let Ok(Alias(alias)) = given.parse()
+    let mut candidates: Vec<&str> = vec![name];
+    for other in others {
+        candidates.push(other);
+    }
+    candidates.push(&short);
+    for candidate in candidates {
+        if let Ok(Alias(alias)) = candidate.parse()
             && alias != own
             && !aliases.contains(&alias)
         {
             aliases.push(alias);
         }
-    };
-    add(name);
-    others.for_each(&mut add);
-    add(&short);
+    }
     Some(ContainerNames { name: own, aliases, short_id })
 }
 
@@ -64,7 +69,7 @@ pub(super) fn names_on_engine_networks(
     is_ours: impl Fn(IpAddr) -> bool,
 ) -> BTreeMap<String, Vec<String>> {
     let own = [container.name.trim_start_matches('/'), container.id.get(..SHORT).unwrap_or_default()];
-    let of = |(name, settings): (&String, &EndpointSettings)| {
+    let network_and_names = |(name, settings): (&String, &EndpointSettings)| {
         let address = settings.ip_address.parse().ok()?;
         // The engine resolves no names on its default network.
         let has_names = name != DEFAULT_NETWORK && !is_ours(address);
@@ -72,7 +77,7 @@ pub(super) fn names_on_engine_networks(
         let names = || others.chain(own).map(str::to_owned).collect();
         has_names.then(|| (settings.network_id.clone(), names()))
     };
-    container.network_settings.networks.iter().filter_map(of).collect()
+    container.network_settings.networks.iter().filter_map(network_and_names).collect()
 }
 
 /// A container's networks in the order in which its engine searches them for a name. That is the order in which the engine chooses the
@@ -81,7 +86,7 @@ pub(super) fn search_order(
     container: &ContainerDetails,
     ours: impl Fn(IpAddr) -> Option<(NetworkId, bool)>,
 ) -> Vec<SearchedNetwork> {
-    let of = |(name, settings): (&String, &EndpointSettings)| {
+    let with_sort_key = |(name, settings): (&String, &EndpointSettings)| {
         let ours = ours(settings.ip_address.parse().ok()?);
         let priority = settings.options.gateway_priority.as_i64().unwrap_or_default();
         let gateways = [&settings.gateway, &settings.ipv6_gateway];
@@ -91,9 +96,10 @@ pub(super) fn search_order(
             Some((id, _)) => SearchedNetwork::OfCluster(id),
             None => SearchedNetwork::OfEngine { id: settings.network_id.clone(), links: links(settings) },
         };
-        Some(((Reverse(priority), is_internal, Reverse(gateways), name.clone()), network))
+        let sort_key = (Reverse(priority), is_internal, Reverse(gateways), name.clone());
+        Some((sort_key, network))
     };
-    let mut all: Vec<_> = container.network_settings.networks.iter().filter_map(of).collect();
+    let mut all: Vec<_> = container.network_settings.networks.iter().filter_map(with_sort_key).collect();
     all.sort_by(|(one, _), (other, _)| one.cmp(other));
     all.into_iter().map(|(_, network)| network).collect()
 }

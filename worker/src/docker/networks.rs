@@ -14,23 +14,23 @@ pub(super) struct Plan {
     pub(super) taken: Vec<String>,
 }
 
-/// Carry out removals first: a new network may have the name of a removed one.
+/// Decides which networks to remove and create. The caller must remove first: a new network may have the name of a removed one.
 pub(super) fn plan(offered: &[&Network], held: &[EngineNetwork]) -> Plan {
     let mut plan = Plan::default();
-    let mut there = BTreeSet::new();
-    let mut names = BTreeSet::new();
-    for one in held {
-        let ours = one.driver == DRIVER;
-        let wanted = id_of(one).filter(|id| offered.iter().any(|network| network.id == *id));
-        match (ours, wanted) {
+    let mut kept_ids = BTreeSet::new();
+    let mut foreign_names = BTreeSet::new();
+    for existing in held {
+        let is_ours = existing.driver == DRIVER;
+        let wanted = id_of(existing).filter(|id| offered.iter().any(|network| network.id == *id));
+        match (is_ours, wanted) {
             // The engine keeps the first of its networks with this id. `insert` is false for further ones, which are removed.
-            (true, Some(id)) if there.insert(id) => {}
-            (true, _) => plan.remove.push(one.id.clone()),
-            (false, _) => drop(names.insert(one.name.clone())),
+            (true, Some(id)) if kept_ids.insert(id) => {}
+            (true, _) => plan.remove.push(existing.id.clone()),
+            (false, _) => drop(foreign_names.insert(existing.name.clone())),
         }
     }
-    for network in offered.iter().filter(|network| !there.contains(&network.id)) {
-        match names.contains(network.name().as_str()) {
+    for network in offered.iter().filter(|network| !kept_ids.contains(&network.id)) {
+        match foreign_names.contains(network.name().as_str()) {
             true => plan.taken.push(network.name().to_string()),
             false => plan.create.push(request(network)),
         }
@@ -44,7 +44,7 @@ pub(super) fn id_of(held: &EngineNetwork) -> Option<NetworkId> {
 }
 
 fn request(network: &Network) -> CreateNetwork {
-    let bound = || HashMap::from([(NETWORK_OPTION.to_owned(), network.id.to_string())]);
+    let id_option = || HashMap::from([(NETWORK_OPTION.to_owned(), network.id.to_string())]);
     let config = network
         .subnets
         .iter()
@@ -56,8 +56,8 @@ fn request(network: &Network) -> CreateNetwork {
         // An engine that leaves its swarm disconnects all containers from attachable networks (see `swarm_leave`).
         attachable: false,
         enable_ipv6: network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv6()),
-        ipam: Ipam { driver: DRIVER.into(), config: config.collect(), options: bound() },
-        options: bound(),
+        ipam: Ipam { driver: DRIVER.into(), config: config.collect(), options: id_option() },
+        options: id_option(),
         labels: network.spec.labels.clone().into_iter().collect(),
     }
 }

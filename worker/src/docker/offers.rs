@@ -13,15 +13,15 @@ pub(super) async fn follow(cluster: &ClusterLink, offered: &watch::Sender<Option
     let mut session = cluster.managers.watch_current();
     let mut seen = 0;
     loop {
-        let asked = tokio::select! {
-            asked = cluster.calls.offered_networks(seen) => asked,
+        let response = tokio::select! {
+            response = cluster.calls.offered_networks(seen) => response,
             // The new session may be with a manager of another epoch, so ask for the whole list.
             _ = session.changed() => {
                 seen = 0;
                 continue;
             }
         };
-        match asked {
+        match response {
             Ok((revision, Some(networks))) => {
                 seen = revision;
                 offered.send_replace(Some(networks));

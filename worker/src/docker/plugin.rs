@@ -62,8 +62,8 @@ async fn answer(State(handler): State<Arc<PluginHandler>>, uri: Uri, body: Bytes
     if let Call::Answer(value) = call {
         return json_answer(&value);
     }
-    let done = handler.finish(call).await;
-    json_answer(&done.unwrap_or_else(|e| {
+    let result = handler.finish(call).await;
+    json_answer(&result.unwrap_or_else(|e| {
         tracing::info!("rejected {method} request from the Docker engine: {e}");
         match &e {
             e if e.is_temporary() => refused_for_now(&handler, &method, RETRY, &e.to_string()),
@@ -74,8 +74,8 @@ async fn answer(State(handler): State<Arc<PluginHandler>>, uri: Uri, body: Bytes
 }
 
 /// Refuses a call, and has containers with a restart policy started again later.
-fn refused_for_now(handler: &PluginHandler, method: &str, again: Duration, why: &str) -> Value {
-    handler.note_refusal(again);
+fn refused_for_now(handler: &PluginHandler, method: &str, retry_after: Duration, why: &str) -> Value {
+    handler.note_refusal(retry_after);
     refused(method, &format!("{NOT_YET}: {why}"))
 }
 

@@ -18,17 +18,20 @@ pub(super) const LABEL: &str = "swarm.publish";
 
 /// Publishes what a container's label asks for. If that fails, `swarmctl info` shows the reason as long as the container runs.
 pub(super) async fn publish(host: &Arc<WorkerContext>, container: &ContainerDetails) {
-    let said = match labelled_ports(container) {
+    let error = match labelled_ports(container) {
         Ok(None) => return,
-        Ok(Some(((addresses, called), ports))) => {
-            sandbox::publish_container(host, &addresses, called, ports).await.err().map(|e| e.to_string())
+        Ok(Some(((addresses, container_names), ports))) => {
+            sandbox::publish_container(host, &addresses, container_names, ports)
+                .await
+                .err()
+                .map(|e| e.to_string())
         }
         Err(why) => Some(why),
     };
     let name = container.name.trim_start_matches('/').to_owned();
-    let trouble =
-        said.map(|reason| EngineTrouble::LabelIgnored { label: LABEL.into(), container: name, reason });
-    host.engine.set_container_trouble(&container.id, trouble);
+    let problem =
+        error.map(|reason| EngineTrouble::LabelIgnored { label: LABEL.into(), container: name, reason });
+    host.engine.set_container_trouble(&container.id, problem);
 }
 
 type LabelledPorts = ((Vec<IpAddr>, ContainerNames), Vec<PublishedPort>);
@@ -37,13 +40,13 @@ type LabelledPorts = ((Vec<IpAddr>, ContainerNames), Vec<PublishedPort>);
 /// they have a name in common, on whichever network.
 fn labelled_ports(container: &ContainerDetails) -> Result<Option<LabelledPorts>, String> {
     let Some(given) = container.config.labels.get(LABEL) else { return Ok(None) };
-    let ports = publications(given).into_iter().map(|one| match one.parse::<Publication>() {
+    let ports = publications(given).into_iter().map(|text| match text.parse::<Publication>() {
         Ok(Publication { port, mode: PublishMode::Ingress, .. }) => Ok(port),
-        Ok(_) => Err(format!("{one:?} publishes on one host only; use `docker run -p` for that")),
+        Ok(_) => Err(format!("{text:?} publishes on one host only; use `docker run -p` for that")),
         Err(e) => Err(e.to_string()),
     });
     let ports = ports.collect::<Result<Vec<_>, _>>()?;
-    Ok(names_on_all_networks(container).map(|called| (called, ports)))
+    Ok(names_on_all_networks(container).map(|container_names| (container_names, ports)))
 }
 
 /// Splits a list into its publications. Commas separate publications, and also the `key=value` parts of one in the long form. A repeated
@@ -52,16 +55,16 @@ fn publications(list: &str) -> Vec<String> {
     let key = |part: &str| part.split_once('=').map(|(key, _)| key.trim().to_ascii_lowercase());
     let mut all: Vec<String> = Vec::new();
     for group in list.split(';') {
-        let mut last: Vec<&str> = Vec::new();
+        let mut current: Vec<&str> = Vec::new();
         for part in group.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             let continues = key(part).is_some()
-                && last.iter().all(|known| key(known).is_some() && key(known) != key(part));
-            if !continues && !last.is_empty() {
-                all.push(std::mem::take(&mut last).join(","));
+                && current.iter().all(|known| key(known).is_some() && key(known) != key(part));
+            if !continues && !current.is_empty() {
+                all.push(std::mem::take(&mut current).join(","));
             }
-            last.push(part);
+            current.push(part);
         }
-        all.extend((!last.is_empty()).then(|| last.join(",")));
+        all.extend((!current.is_empty()).then(|| current.join(",")));
     }
     // An empty list is returned as one publication, so that parsing it gives an error.
     if all.is_empty() { vec![list.to_owned()] } else { all }
@@ -71,12 +74,12 @@ fn names_on_all_networks(container: &ContainerDetails) -> Option<(Vec<IpAddr>, C
     let mut all = names(container);
     all.sort_by_key(|(address, _)| *address);
     let addresses = all.iter().map(|(address, _)| *address).collect();
-    let called = all.into_iter().map(|(_, called)| called).reduce(|mut called, other| {
-        let new: Vec<_> = other.aliases.into_iter().filter(|alias| !called.aliases.contains(alias)).collect();
-        called.aliases.extend(new);
-        called
+    let merged = all.into_iter().map(|(_, on_network)| on_network).reduce(|mut merged, other| {
+        let new: Vec<_> = other.aliases.into_iter().filter(|alias| !merged.aliases.contains(alias)).collect();
+        merged.aliases.extend(new);
+        merged
     });
-    Some((addresses, called?))
+    Some((addresses, merged?))
 }
 
 #[cfg(test)]

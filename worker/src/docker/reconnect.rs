@@ -31,15 +31,15 @@ fn outdated<'a>(
     stopped: &'a [ContainerSummary],
     networks: &'a [EngineNetwork],
 ) -> Vec<(&'a ContainerSummary, &'a EngineNetwork)> {
-    let is_there = |id: &str| networks.iter().any(|network| network.id == id);
+    let exists = |id: &str| networks.iter().any(|network| network.id == id);
     let ours = || networks.iter().filter(|network| network.driver == DRIVER);
-    let of = |container: &'a ContainerSummary| {
+    let stale_networks = |container: &'a ContainerSummary| {
         ours().filter_map(move |network| {
-            let known = &container.network_settings.networks.get(&network.name)?.network_id;
-            (!known.is_empty() && !is_there(known)).then_some((container, network))
+            let stored_id = &container.network_settings.networks.get(&network.name)?.network_id;
+            (!stored_id.is_empty() && !exists(stored_id)).then_some((container, network))
         })
     };
-    stopped.iter().flat_map(of).collect()
+    stopped.iter().flat_map(stale_networks).collect()
 }
 
 async fn reconnect_one(docker: &DockerClient, id: &str, network: &EngineNetwork) -> Result<(), DockerError> {

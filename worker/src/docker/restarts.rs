@@ -33,8 +33,8 @@ impl Restarts {
     /// True if this endpoint on one of the engine's networks is for a container that has run before and starts again.
     pub(super) async fn include(&self, network: &str, endpoint: &str) -> bool {
         let Some(docker) = self.engine.lock().clone() else { return false };
-        let asked = timeout(ANSWER_DEADLINE, is_of_stopped_container(&docker, network, endpoint)).await;
-        matches!(asked, Ok(Ok(true)))
+        let result = timeout(ANSWER_DEADLINE, is_of_stopped_container(&docker, network, endpoint)).await;
+        matches!(result, Ok(Ok(true)))
     }
 }
 
@@ -45,8 +45,8 @@ async fn is_of_stopped_container(
 ) -> Result<bool, DockerError> {
     let found = docker.inspect_network(network).await?;
     // The engine names an endpoint after its container.
-    let starting = found.containers.into_values().find(|there| there.endpoint_id == endpoint);
-    let Some(name) = starting.map(|there| format!("/{}", there.name)) else { return Ok(false) };
+    let starting = found.containers.into_values().find(|connected| connected.endpoint_id == endpoint);
+    let Some(name) = starting.map(|connected| format!("/{}", connected.name)) else { return Ok(false) };
     Ok(stopped_containers(docker).await?.contains(&name))
 }
 

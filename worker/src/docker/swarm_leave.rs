@@ -1,7 +1,7 @@
 //! Keeps containers on the cluster's networks when their engine leaves its own swarm.
 //!
 //! An engine that leaves its swarm disconnects all containers from its attachable networks, whatever their driver is. So the cluster's
-//! networks are not attachable for the engine: it asks for that only on networks of its own swarm. Earlier releases made them attachable,
+//! networks are not attachable for the engine, which requires that flag only on its own swarm networks. Earlier releases made them attachable,
 //! and the engine cannot change a network that exists. Such a network is replaced while no container needs it. If the engine leaves its
 //! swarm before that, its containers are connected again, with the settings that they had.
 
@@ -15,7 +15,7 @@ use swarm_model::mac_for_ip;
 use tokio::time::Instant;
 
 /// How long the engine may need to disconnect all containers after it has left its swarm.
-const LEAVING: Duration = Duration::from_secs(15);
+const DISCONNECT_WINDOW: Duration = Duration::from_secs(15);
 
 /// The containers on attachable networks of the cluster, as they were while the engine was in swarm mode.
 #[derive(Default)]
@@ -71,20 +71,22 @@ impl SwarmLeave {
         if self.connections.is_empty() {
             return Ok(());
         }
-        if self.left_at.get_or_insert_with(Instant::now).elapsed() > LEAVING {
+        if self.left_at.get_or_insert_with(Instant::now).elapsed() > DISCONNECT_WINDOW {
             self.connections.clear();
             return Ok(());
         }
         let (running, networks) = (docker.running_containers().await?, docker.list_our_networks().await?);
         for Connection { container, name, network, settings } in &self.connections {
-            let is_disconnected = running.iter().any(|one| {
-                one.id == *container && !one.network_settings.networks.contains_key(network.as_str())
+            let is_disconnected = running.iter().any(|listed| {
+                listed.id == *container && !listed.network_settings.networks.contains_key(network.as_str())
             });
-            let Some(held) = networks.iter().find(|held| held.name == *network).filter(|_| is_disconnected)
-            else {
+            if !is_disconnected {
+                continue;
+            }
+            let Some(engine_network) = networks.iter().find(|listed| listed.name == *network) else {
                 continue;
             };
-            match connect(docker, container, held, settings).await {
+            match connect(docker, container, engine_network, settings).await {
                 Ok(()) => tracing::info!("reconnected container \"{name}\" to network \"{network}\""),
                 Err(e) => tracing::warn!("container \"{name}\" has lost network \"{network}\": {e}"),
             }
@@ -133,7 +135,7 @@ pub(super) async fn remove_attachable(
     docker: &DockerClient,
     held: Vec<EngineNetwork>,
 ) -> Result<Vec<EngineNetwork>, DockerError> {
-    let mut left = Vec::new();
+    let mut remaining = Vec::new();
     for network in held {
         let is_old =
             network.driver == DRIVER && network.attachable && network.options.contains_key(NETWORK_OPTION);
@@ -141,10 +143,10 @@ pub(super) async fn remove_attachable(
             && docker.all_containers("network", &[&network.id]).await?.is_empty()
             && docker.remove_network(&network.id).await.is_ok();
         if !is_removed {
-            left.push(network);
+            remaining.push(network);
         }
     }
-    Ok(left)
+    Ok(remaining)
 }
 
 #[cfg(test)]

@@ -29,12 +29,14 @@ impl OpenSockets {
     fn of(sockets: &[OpenSocket]) -> Self {
         let listener = |socket: &OpenSocket| Listener { protocol: socket.protocol, address: socket.address };
         let port = |socket: &OpenSocket| HostPort { protocol: socket.protocol, port: socket.address.port() };
-        let at_any =
-            || sockets.iter().filter(|one| one.address.is_ipv6() && one.address.ip().is_unspecified());
-        let taking_ipv4: BTreeSet<HostPort> = at_any().filter(|one| !one.is_ipv6_only).map(port).collect();
+        let on_ipv6_wildcard = || {
+            sockets.iter().filter(|socket| socket.address.is_ipv6() && socket.address.ip().is_unspecified())
+        };
+        let taking_ipv4: BTreeSet<HostPort> =
+            on_ipv6_wildcard().filter(|socket| !socket.is_ipv6_only).map(port).collect();
         Self {
             listeners: sockets.iter().map(listener).collect(),
-            ipv6_only: at_any().map(port).filter(|port| !taking_ipv4.contains(port)).collect(),
+            ipv6_only: on_ipv6_wildcard().map(port).filter(|port| !taking_ipv4.contains(port)).collect(),
         }
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct TwoSlots {
     has_secrets: bool,
 }
 
-/// The end of what a slot holds.
+/// The position after the last data in a slot.
 struct End {
     /// The offset in the slot.
     offset: usize,
@@ -72,16 +72,19 @@ impl TwoSlots {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok((Self::new(path), None)),
             Err(e) => return Err(e),
         };
-        let held = newest(&bytes).ok_or_else(|| {
+        let newest_slot = newest(&bytes).ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
                 "it is damaged or has a format that this version does not support",
             )
         })?;
-        let (records, end) = held.records();
-        let end = held.is_in_place.then_some(end);
-        let saved = Saved { contents: held.contents.to_vec(), records };
-        Ok((Self { path, slot: bytes.len() / 2, newest: held.number, end, has_secrets: false }, Some(saved)))
+        let (records, end) = newest_slot.records();
+        let end = newest_slot.is_in_place.then_some(end);
+        let saved = Saved { contents: newest_slot.contents.to_vec(), records };
+        Ok((
+            Self { path, slot: bytes.len() / 2, newest: newest_slot.number, end, has_secrets: false },
+            Some(saved),
+        ))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -203,7 +206,7 @@ fn newest(bytes: &[u8]) -> Option<Slot<'_>> {
     let (first, second) = bytes.split_at_checked(bytes.len() / 2)?;
     let slots = [(0, first), (1, second)].into_iter().filter(|_| bytes.len().is_multiple_of(2 * BLOCK));
     slots
-        .filter_map(|(place, slot)| read_slot(slot, place))
+        .filter_map(|(index, slot)| read_slot(slot, index))
         .max_by_key(|slot| (slot.number, slot.is_in_place))
 }
 
@@ -224,16 +227,16 @@ pub fn slots(bytes: &[u8]) {
 }
 
 /// Reads the first (0) or second (1) slot, if it is complete.
-fn read_slot(bytes: &[u8], place: u64) -> Option<Slot<'_>> {
+fn read_slot(bytes: &[u8], index: u64) -> Option<Slot<'_>> {
     let (header, rest) = bytes.split_at_checked(HEADER_LEN)?;
     let header = header.strip_prefix(MAGIC)?;
     let (number, header) = header.split_at_checked(NUMBER_LEN)?;
-    let (length, held) = header.split_at_checked(NUMBER_LEN)?;
-    let contents = rest.get(..usize::try_from(be(length)?).ok()?)?;
-    let is_complete = checksum([number, length, contents]) == held;
-    let number = be(number)?;
-    let is_in_place = number % 2 == place;
-    is_complete.then_some(Slot { number, contents, checksum: held, bytes, is_in_place })
+    let (length, stored_checksum) = header.split_at_checked(NUMBER_LEN)?;
+    let contents = rest.get(..usize::try_from(read_u64(length)?).ok()?)?;
+    let is_complete = checksum([number, length, contents]) == stored_checksum;
+    let number = read_u64(number)?;
+    let is_in_place = number % 2 == index;
+    is_complete.then_some(Slot { number, contents, checksum: stored_checksum, bytes, is_in_place })
 }
 
 impl Slot<'_> {
@@ -254,13 +257,13 @@ impl Slot<'_> {
 /// The record at the end of what has been read so far, if there is a complete one, and its checksum.
 fn read_record<'a>(slot: &'a [u8], end: &End) -> Option<(&'a [u8], Vec<u8>)> {
     let (length, rest) = slot.get(end.offset..)?.split_at_checked(NUMBER_LEN)?;
-    let (held, rest) = rest.split_at_checked(SHA256_OUTPUT_LEN)?;
-    let record = rest.get(..usize::try_from(be(length)?).ok()?)?;
+    let (stored_checksum, rest) = rest.split_at_checked(SHA256_OUTPUT_LEN)?;
+    let record = rest.get(..usize::try_from(read_u64(length)?).ok()?)?;
     let checksum = checksum([end.checksum.as_slice(), length, record]);
-    (checksum == held).then_some((record, checksum))
+    (checksum == stored_checksum).then_some((record, checksum))
 }
 
-fn be(bytes: &[u8]) -> Option<u64> {
+fn read_u64(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_be_bytes)
 }
 

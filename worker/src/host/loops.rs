@@ -48,7 +48,7 @@ pub(crate) async fn apply_assignments(host: Arc<WorkerContext>) {
         if let (Some(revision), Some(submitted)) = (revision, host.submit()) {
             let goal = Reconciled { revision, mesh_target: host.balancer.target_number() };
             *newest.submitted.lock() = Some((goal, submitted));
-            newest.news.notify_one();
+            newest.changed.notify_one();
         }
     }
 }
@@ -61,9 +61,9 @@ fn release_unknown(host: &WorkerContext) {
     // The assigned endpoints must be read before the sandboxes. In the other order, an endpoint that is listed and assigned in between
     // would seem unknown.
     let own: Vec<EndpointId> = host.cluster.assignments.read(|assigned| {
-        let of_tasks = || assigned.tasks.values().flat_map(|task| &task.endpoints).copied();
         // A task's endpoints exist before its container does, so they are kept although no sandbox has them.
-        let of_tasks: HashSet<EndpointId> = of_tasks().collect();
+        let of_tasks: HashSet<EndpointId> =
+            assigned.tasks.values().flat_map(|task| &task.endpoints).copied().collect();
         assigned.own_endpoints().filter(|id| !of_tasks.contains(id)).collect()
     });
     let unknown: Vec<EndpointId> = host.sandboxes.store.read(|contents| {
@@ -81,7 +81,7 @@ fn release_unknown(host: &WorkerContext) {
 #[derive(Default)]
 struct NewestSubmission {
     submitted: Mutex<Option<(Reconciled, Submitted)>>,
-    news: Notify,
+    changed: Notify,
 }
 
 /// A revision whose networks are in the kernel. Its load-balancing rules may not be loaded yet.
@@ -114,7 +114,7 @@ async fn report_applied_revisions(
         let next = newest.submitted.lock().take();
         let working = async {
             match next {
-                None => newest.news.notified().await,
+                None => newest.changed.notified().await,
                 Some((goal @ Reconciled { revision, .. }, submitted)) => match submitted.wait_all().await {
                     Ok(()) => {
                         host.cluster.assignments.zones.reveal(revision);

@@ -68,21 +68,21 @@ pub(crate) async fn check(kernel: &HostKernel) {
     let (obstacles, _lock) =
         checked.unwrap_or_else(|e| (vec![Obstacle::Unreadable { error: e.to_string() }], None));
     let before = kernel.obstacles.send_replace(obstacles.clone());
-    for news in obstacles.iter().filter(|obstacle| !before.contains(*obstacle)) {
-        tracing::warn!("{news}");
+    for new_obstacle in obstacles.iter().filter(|obstacle| !before.contains(*obstacle)) {
+        tracing::warn!("{new_obstacle}");
     }
 }
 
 /// Waits until an interface stops forwarding. If `is_blocked`, it also returns when one starts, because that may solve the problem.
 async fn forwarding_changed(settings: &AsyncFd<EventSocket>, is_blocked: bool) {
     let mut buffer = vec![0; READ_BYTES];
-    let counts = |heard: &Notification| match heard {
+    let is_relevant = |notification: &Notification| match notification {
         Notification::Forwarding { value, .. } => is_blocked || *value == 0,
         other => *other == Notification::Lost,
     };
     while let Ok(mut ready) = settings.readable().await {
         if let Ok(Ok(all)) = ready.try_io(|socket| Ok(socket.get_ref().receive(&mut buffer)?))
-            && all.iter().any(counts)
+            && all.iter().any(is_relevant)
         {
             return;
         }
@@ -93,37 +93,38 @@ async fn forwarding_changed(settings: &AsyncFd<EventSocket>, is_blocked: bool) {
 /// Checks the tables of other programs and adds missing rules. Returns what still keeps sandboxes from reaching the
 /// external network.
 fn add_missing_rules(outbound: &mut CachedReading<BTreeSet<String>>) -> Vec<Obstacle> {
-    let mut opened = || {
+    let mut add_rules = || {
         let chains = Chains::read(&swarm_kernel::list_rules(&["list", "chains"])?);
-        let outs = outbound.get(swarm_kernel::outbound_interfaces)?;
+        let interfaces = outbound.get(swarm_kernel::outbound_interfaces)?;
         let unknown = |(table, chain): (&str, &str)| Obstacle::UnknownChain {
             table: table.into(),
             chain: chain.into(),
         };
         // A table that cannot be read is reported with its chain.
         let is_open = |(table, chain): &(&str, &str)| {
-            read_table(table).is_ok_and(|listing| listing.accepts_sandboxes(chain, &outs))
+            read_table(table).is_ok_and(|listing| listing.accepts_sandboxes(chain, &interfaces))
         };
-        let closed = chains.unknown().filter(|place| !is_open(place));
+        let closed = chains.unknown().filter(|location| !is_open(location));
         let mut obstacles: Vec<Obstacle> = closed.map(unknown).collect();
-        let not_forwarding = swarm_kernel::interfaces_not_forwarding(&outs).into_iter();
-        obstacles.extend(not_forwarding.map(|out| Obstacle::NotForwarding { interface: out.clone() }));
-        for place in KNOWN_TABLES.into_iter().filter(|place| chains.has(place.table, place.chain)) {
-            let listing = read_table(place.table)?;
-            let table = || place.table.to_owned();
-            let unusable = interfaces_without_rule(place, &listing, &outs);
+        let not_forwarding = swarm_kernel::interfaces_not_forwarding(&interfaces).into_iter();
+        obstacles.extend(not_forwarding.map(|name| Obstacle::NotForwarding { interface: name.clone() }));
+        for location in KNOWN_TABLES.into_iter().filter(|location| chains.has(location.table, location.chain))
+        {
+            let listing = read_table(location.table)?;
+            let table = || location.table.to_owned();
+            let unusable = interfaces_without_rule(location, &listing, &interfaces);
             obstacles.extend(
-                unusable.map(|out| Obstacle::UnusableName { table: table(), interface: out.clone() }),
+                unusable.map(|name| Obstacle::UnusableName { table: table(), interface: name.clone() }),
             );
-            let Some(text) = missing_rules(place, &listing, &outs) else { continue };
+            let Some(text) = missing_rules(location, &listing, &interfaces) else { continue };
             match swarm_kernel::load_rules(&text) {
-                Ok(()) => tracing::info!("the rules of {} now allow swarm_gwbridge traffic", place.table),
+                Ok(()) => tracing::info!("the rules of {} now allow swarm_gwbridge traffic", location.table),
                 Err(e) => obstacles.push(Obstacle::RuleRefused { table: table(), error: e.to_string() }),
             }
         }
         Ok::<_, KernelError>(obstacles)
     };
-    opened().unwrap_or_else(|e| vec![Obstacle::Unreadable { error: e.to_string() }])
+    add_rules().unwrap_or_else(|e| vec![Obstacle::Unreadable { error: e.to_string() }])
 }
 
 /// Lists a table without the elements of its sets, which may be many.
@@ -136,8 +137,8 @@ fn read_table(table: &str) -> Result<Listing, KernelError> {
 pub(crate) async fn remove_from_kernel() {
     let remove = || {
         let chains = Chains::read(&swarm_kernel::list_rules(&["list", "chains"])?);
-        for place in KNOWN_TABLES.into_iter().filter(|place| chains.has(place.table, CHAIN)) {
-            swarm_kernel::load_rules(&removal(place, &read_table(place.table)?))?;
+        for location in KNOWN_TABLES.into_iter().filter(|location| chains.has(location.table, CHAIN)) {
+            swarm_kernel::load_rules(&removal(location, &read_table(location.table)?))?;
         }
         Ok::<_, KernelError>(())
     };

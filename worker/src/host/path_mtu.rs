@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Nodes asked at a time.
-const MAX_ASKED: usize = 16;
+const MAX_CONCURRENT_PROBES: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(2);
 /// The minimum pause between two rounds, however often the assignment changes.
 const PACE: Duration = Duration::from_millis(100);
@@ -48,7 +48,7 @@ pub(crate) async fn learn_paths(
             previous = Some((addr, mtu));
             paths.ask_all();
         }
-        let due = paths.take_due(begun.elapsed(), MAX_ASKED);
+        let due = paths.take_due(begun.elapsed(), MAX_CONCURRENT_PROBES);
         // With MTU probing every connection begins with small segments, which say nothing about the other node.
         let due = if swarm_kernel::is_probing_mtu() { Vec::new() } else { due };
         let answers = join_all(due.iter().map(|node| mtu_towards(addr, *node)));
@@ -70,7 +70,9 @@ pub(crate) async fn learn_paths(
                 () = sleep_until(begun + next.unwrap_or_default()), if next.is_some() => break,
                 callers = liveness.contacts.announced() => {
                     for (node, payload) in callers {
-                        known_mtu(node, payload).into_iter().for_each(|mtu| paths.note_announced(node, mtu));
+                        if let Some(mtu) = known_mtu(node, payload) {
+                            paths.note_announced(node, mtu);
+                        }
                     }
                 }
                 () = stop.cancelled() => return,

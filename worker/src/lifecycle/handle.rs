@@ -165,8 +165,8 @@ impl WorkerHandle {
     }
 
     /// Handles a diagnostic request about this host, within the request's deadline.
-    pub async fn answer(&self, question: v1::Question) -> v1::Answer {
-        self.answerer.answer(question).await
+    pub async fn answer(&self, request: v1::Question) -> v1::Answer {
+        self.answerer.answer(request).await
     }
 
     /// Returns what gossip on this host knows about other nodes.
@@ -201,18 +201,22 @@ impl WorkerHandle {
     }
 
     /// Reports a problem of this node to the managers, so that it is shown everywhere in the cluster. Empty: no problem.
-    pub fn set_trouble(&self, sentence: String) {
+    pub fn set_trouble(&self, message: String) {
         self.host.cluster.report.trouble.send_if_modified(|now| {
-            let changed = *now != sentence;
-            *now = sentence;
+            let changed = *now != message;
+            *now = message;
             changed
         });
     }
 
     /// Changes this node's addresses. VXLAN uses the new data-path address at once, and a new session reports both to a manager.
-    pub fn set_addresses(&self, here: NodeAddresses) {
-        self.host.kernel.facts.data_path.send_replace(data_path_source(&here));
-        self.host.cluster.report.addresses.send_if_modified(|now| std::mem::replace(now, here) != here);
+    pub fn set_addresses(&self, addresses: NodeAddresses) {
+        self.host.kernel.facts.data_path.send_replace(data_path_source(&addresses));
+        self.host
+            .cluster
+            .report
+            .addresses
+            .send_if_modified(|now| std::mem::replace(now, addresses) != addresses);
     }
 
     /// Sets the managers (`HOST:PORT`) to try in addition to those of the assignment.
@@ -326,8 +330,8 @@ impl PendingRun {
     pub async fn started(mut self, pid: i32) -> Result<v1::Sandbox, WorkerError> {
         let Some(host) = self.host.clone() else { return Err(WorkerError::sandbox_ended()) };
         let id = self.id;
-        let working = host.clone();
-        let started = host.tasks.finish(async move { sandbox::started(&working, id, pid).await }).await;
+        let task_host = host.clone();
+        let started = host.tasks.finish(async move { sandbox::started(&task_host, id, pid).await }).await;
         if started.is_ok() {
             self.host = None;
         }
@@ -338,7 +342,7 @@ impl PendingRun {
 impl Drop for PendingRun {
     fn drop(&mut self) {
         let (Some(host), id) = (self.host.take(), self.id) else { return };
-        let taking = host.clone();
-        host.tasks.spawn(async move { sandbox::remove_without_waiting(&taking, id).await });
+        let task_host = host.clone();
+        host.tasks.spawn(async move { sandbox::remove_without_waiting(&task_host, id).await });
     }
 }

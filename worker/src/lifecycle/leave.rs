@@ -19,8 +19,8 @@ pub struct LeaveOutcome {
 }
 
 /// Converts the managers' response. The text says why they did not accept that the node leaves.
-pub(crate) fn outcome_of_answer(said: Result<(), WorkerError>) -> (LeaveNotice, String) {
-    let Err(error) = said else { return (LeaveNotice::Told, String::new()) };
+pub(crate) fn outcome_of_answer(response: Result<(), WorkerError>) -> (LeaveNotice, String) {
+    let Err(error) = response else { return (LeaveNotice::Told, String::new()) };
     let leave_notice = match &error {
         error if is_another_host(error) => LeaveNotice::NotOurs,
         WorkerError::Refused(status) if status.code() == Code::PermissionDenied => LeaveNotice::RemovedBefore,

@@ -45,10 +45,10 @@ pub(crate) fn remove_files(config: &WorkerConfig) {
     let _ = std::fs::remove_file(config.gossip_keys_file());
     let _ = std::fs::remove_file(config.task_specs_file());
     let in_memory = [config.run_dir.join("sandboxes"), config.netns_dir(), config.task_files_dir()];
-    for folder in [config.state_dir.join("worker")].into_iter().chain(in_memory) {
-        match std::fs::remove_dir_all(&folder) {
+    for dir in [config.state_dir.join("worker")].into_iter().chain(in_memory) {
+        match std::fs::remove_dir_all(&dir) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!("could not remove {}: {e}", folder.display());
+                tracing::warn!("could not remove {}: {e}", dir.display());
             }
             _ => {}
         }

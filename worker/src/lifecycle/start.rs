@@ -44,7 +44,7 @@ impl Worker {
         dial: Arc<dyn Dial>,
     ) -> BoxFuture<'static, Result<WorkerHandle, WorkerError>> {
         Box::pin(async move {
-            make_folders(&config)?;
+            create_directories(&config)?;
             let takes_tasks = service_tasks::takes_tasks(&config)?;
             let store = Arc::new(Store::load(config.sandboxes_file())?);
             sandbox::restore_commands(&config, &store);
@@ -186,11 +186,11 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(session::follow(cluster.managers.clone(), assignments.clone(), registration, session));
 }
 
-fn make_folders(config: &WorkerConfig) -> Result<(), WorkerError> {
-    for folder in [config.state_dir.join("worker"), config.netns_dir(), config.run_dir.join("sandboxes")] {
+fn create_directories(config: &WorkerConfig) -> Result<(), WorkerError> {
+    for dir in [config.state_dir.join("worker"), config.netns_dir(), config.run_dir.join("sandboxes")] {
         let mut builder = std::fs::DirBuilder::new();
-        builder.recursive(true).mode(0o700).create(&folder).map_err(|e| {
-            WorkerError::Internal(format!("could not create the directory {}: {e}", folder.display()))
+        builder.recursive(true).mode(0o700).create(&dir).map_err(|e| {
+            WorkerError::Internal(format!("could not create the directory {}: {e}", dir.display()))
         })?;
     }
     Ok(())

@@ -29,12 +29,16 @@ fn are_timeouts_refused() -> bool {
     TIMEOUTS_REFUSED.lock().is_some_and(|at| at.elapsed() < RETRY_TIMEOUTS)
 }
 
-/// Applies the host's table. `held` is the table that was applied before. Returns true if the kernel's table had to be changed.
+/// Applies the host's table. `previous` is the table that was applied before. Returns true if the kernel's table had to be changed.
 /// `has_gateway`: the host has a gateway bridge.
 ///
 /// Published ports must also work at 127.0.0.1, which needs `route_localnet` on the gateway bridge. That setting would let sandboxes reach
 /// the host's services on 127.0.0.0/8. So it is on for that bridge only, and only while the rule is loaded that drops such packets.
-pub fn in_host(has_gateway: bool, wanted: Option<&Table>, held: Option<&Table>) -> Result<bool, KernelError> {
+pub fn in_host(
+    has_gateway: bool,
+    wanted: Option<&Table>,
+    previous: Option<&Table>,
+) -> Result<bool, KernelError> {
     ensure_timeouts(has_gateway.then(|| timeouts(Some(GATEWAY_BRIDGE), &conntrack_setting)));
     let route_localnet = format!("conf/{GATEWAY_BRIDGE}/route_localnet");
     if wanted.is_none() {
@@ -44,7 +48,7 @@ pub fn in_host(has_gateway: bool, wanted: Option<&Table>, held: Option<&Table>) 
     if wanted.is_some() {
         set_ipv4(&route_localnet, true)?;
     }
-    forget_later(None, delete_flows_if_changed(wanted, held, changed)?);
+    forget_later(None, delete_flows_if_changed(wanted, previous, changed)?);
     Ok(changed)
 }
 
@@ -66,10 +70,10 @@ fn ensure_timeouts(wanted: Option<Table>) {
 /// forget if they are not answered soon.
 fn delete_flows_if_changed(
     wanted: Option<&Table>,
-    held: Option<&Table>,
+    previous: Option<&Table>,
     changed: bool,
 ) -> Result<BTreeSet<Flow>, KernelError> {
-    if changed || wanted != held { delete_outdated_flows(wanted, held) } else { Ok(BTreeSet::new()) }
+    if changed || wanted != previous { delete_outdated_flows(wanted, previous) } else { Ok(BTreeSet::new()) }
 }
 
 /// Forgets the connections after [`ANSWER_WITHIN`], except those that are answered by then. `netns`: `None` for the host's own namespace.
@@ -93,16 +97,16 @@ fn forget_later(netns: Option<NetNs>, connections: BTreeSet<Flow>) {
 pub fn in_sandbox(
     netns: &NetNs,
     wanted: Option<&Table>,
-    held: Option<&Table>,
+    previous: Option<&Table>,
     is_router: bool,
 ) -> Result<bool, KernelError> {
     let (changed, unanswered) = netns.run(|| {
         // The timeouts do not depend on the targets, which change in every sandbox of a network with each new task.
-        if wanted.zip(held).is_none_or(|(wanted, held)| wanted == held) {
+        if wanted.zip(previous).is_none_or(|(wanted, previous)| wanted == previous) {
             ensure_timeouts(wanted.map(|_| timeouts(None, &conntrack_setting)));
         }
         let changed = ensure_table(INSIDE_TABLE, wanted)?;
-        let unanswered = delete_flows_if_changed(wanted, held, changed)?;
+        let unanswered = delete_flows_if_changed(wanted, previous, changed)?;
         if is_router {
             enable_forwarding_on_all()?;
         }

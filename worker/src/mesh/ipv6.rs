@@ -68,22 +68,23 @@ impl Ipv6Relay {
         // One port may use at most half of the connections, so that its callers do not block all other ports.
         let cap = Cap { total: limits.connections, per_address: limits.connections.div_ceil(2) };
         let callers = PendingConnections::new(cap);
-        let (mut listeners, mut is_over_limit) = (Listeners::new(), false);
+        let (mut listeners, mut was_over_limit) = (Listeners::new(), false);
         loop {
             let published: BTreeSet<u16> = targets.borrow_and_update().mesh.ports_of_every_node().collect();
-            let was_over_limit = std::mem::replace(&mut is_over_limit, published.len() > limits.ports);
+            let is_over_limit = published.len() > limits.ports;
             if is_over_limit && !was_over_limit {
                 tracing::warn!(
                     "some published ports are not served over IPv6 because the daemon's open file limit is too low (`ulimit -n`)"
                 );
             }
+            was_over_limit = is_over_limit;
             let wanted: BTreeSet<u16> = published.into_iter().take(limits.ports).collect();
             close(&mut listeners, &wanted).await;
             // Set before the ports are opened, so that the search for programs on published ports (`shadowed.rs`) ignores this daemon.
             self.balancer.ipv6_ports.send_replace(wanted.clone());
-            for port in
-                wanted.iter().filter(|port| !listeners.contains_key(port)).copied().collect::<Vec<_>>()
-            {
+            let unopened: Vec<u16> =
+                wanted.iter().filter(|port| !listeners.contains_key(port)).copied().collect();
+            for port in unopened {
                 // If another program listens on the port, that program keeps getting the connections.
                 if let Ok(listener) = open(port) {
                     let accepting = self.clone().accept_callers(listener, port, callers.clone());

@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// How long a caller who publishes a port waits until the port can be reached.
-const WITHIN: Duration = Duration::from_secs(10);
+const APPLY_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The wanted state of the mesh on this host, and how far it is applied.
 pub(crate) struct Balancer {
@@ -60,11 +60,11 @@ struct MeshStatus {
     /// That target needs a router, and there is none yet.
     lacks_router: bool,
     /// Why published ports do not work on this host; empty if they do.
-    trouble: String,
+    host_error: String,
     /// A problem in a sandbox; empty if none.
-    inside: String,
+    sandbox_error: String,
     /// Why the router that this node needs is missing; empty if there is no such problem.
-    no_router: String,
+    router_error: String,
 }
 
 impl Balancer {
@@ -107,13 +107,13 @@ impl Balancer {
     }
 
     /// Sets why the router that this node needs is missing; empty if there is no such problem.
-    pub(crate) fn set_router_trouble(&self, trouble: String) {
+    pub(crate) fn set_router_trouble(&self, error: String) {
         self.status.send_if_modified(|status| {
-            let changed = status.no_router != trouble;
-            if changed && !trouble.is_empty() {
-                tracing::warn!("{trouble}");
+            let changed = status.router_error != error;
+            if changed && !error.is_empty() {
+                tracing::warn!("{error}");
             }
-            status.no_router = trouble;
+            status.router_error = error;
             changed
         });
     }
@@ -132,14 +132,15 @@ impl Balancer {
             wanted = target.number;
         });
         let mut status = self.status.subscribe();
-        let waited = tokio::time::timeout(WITHIN, status.wait_for(|status| status.number >= wanted)).await;
+        let waited =
+            tokio::time::timeout(APPLY_DEADLINE, status.wait_for(|status| status.number >= wanted)).await;
         match waited {
-            Ok(Ok(status)) if status.trouble.is_empty() => Ok(()),
-            Ok(Ok(status)) => Err(WorkerError::Internal(status.trouble.clone())),
+            Ok(Ok(status)) if status.host_error.is_empty() => Ok(()),
+            Ok(Ok(status)) => Err(WorkerError::Internal(status.host_error.clone())),
             Ok(Err(_)) => Err(WorkerError::Unavailable("the worker is stopping".into())),
             Err(_) => Err(WorkerError::Unavailable(format!(
                 "the published ports were not ready within {} s; check the daemon's log and try again",
-                WITHIN.as_secs()
+                APPLY_DEADLINE.as_secs()
             ))),
         }
     }
@@ -147,7 +148,7 @@ impl Balancer {
     /// The first problem, as a message; empty if there is none.
     pub(crate) fn trouble(&self) -> String {
         let status = self.status.borrow();
-        let all = [&status.trouble, &status.no_router, &status.inside];
-        all.into_iter().find(|sentence| !sentence.is_empty()).cloned().unwrap_or_default()
+        let all = [&status.host_error, &status.router_error, &status.sandbox_error];
+        all.into_iter().find(|message| !message.is_empty()).cloned().unwrap_or_default()
     }
 }

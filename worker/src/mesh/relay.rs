@@ -52,7 +52,7 @@ pub(super) async fn relay(
     }
 }
 
-/// Waits until one side has sent data, or has closed the connection without any.
+/// Waits until one side sends data or closes the connection. Returns true if there is data.
 async fn first_data(caller: &TcpStream, endpoint: &TcpStream) -> bool {
     let (mut from_caller, mut from_endpoint) = ([0], [0]);
     // Errors can be ignored here: they occur again when the data is copied.

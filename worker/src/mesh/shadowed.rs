@@ -19,19 +19,20 @@ pub(crate) async fn watch_shadowed(balancer: Arc<Balancer>, store: Arc<Store>, s
     let mut targets = balancer.target.subscribe();
     loop {
         let mesh = targets.borrow_and_update().mesh.clone();
-        let of_all = mesh.services.iter().filter(|(_, service)| service.host.is_empty());
-        let ports: BTreeSet<HostPort> = of_all.map(|(port, _)| *port).collect();
-        let (of_host, looking) = (store.read(ports_of_host), balancer.clone());
-        let watches = !ports.is_empty() || !of_host.is_empty();
-        let look = move || if watches { ports_in_use(&looking, &ports, &of_host) } else { Vec::new() };
-        let now = tokio::task::spawn_blocking(look).await.unwrap_or_default();
+        let on_every_node = mesh.services.iter().filter(|(_, service)| service.host.is_empty());
+        let ports: BTreeSet<HostPort> = on_every_node.map(|(port, _)| *port).collect();
+        let (of_host, task_balancer) = (store.read(ports_of_host), balancer.clone());
+        let has_ports = !ports.is_empty() || !of_host.is_empty();
+        let look =
+            move || if has_ports { ports_in_use(&task_balancer, &ports, &of_host) } else { Vec::new() };
+        let shadowed = tokio::task::spawn_blocking(look).await.unwrap_or_default();
         balancer.shadowed.send_if_modified(|before| {
-            now.iter().filter(|said| !before.contains(said)).for_each(|news| tracing::warn!("{news}"));
-            std::mem::replace(before, now.clone()) != now
+            shadowed.iter().filter(|port| !before.contains(port)).for_each(|port| tracing::warn!("{port}"));
+            std::mem::replace(before, shadowed.clone()) != shadowed
         });
         tokio::select! {
             Ok(()) = targets.changed() => {}
-            () = tokio::time::sleep(CHECK_INTERVAL), if watches => {}
+            () = tokio::time::sleep(CHECK_INTERVAL), if has_ports => {}
             () = stop.cancelled() => return,
         }
     }
@@ -40,7 +41,8 @@ pub(crate) async fn watch_shadowed(balancer: Arc<Balancer>, store: Arc<Store>, s
 /// The ports that are published on this host alone, with their sandboxes. Those of container runtimes are left out, because a runtime
 /// listens on them itself. So does this daemon for a moment, while it creates a sandbox.
 fn ports_of_host(contents: &Contents) -> Vec<(Publication, DnsName)> {
-    let sandboxes = contents.sandboxes.values().filter(|one| one.owner.is_empty() && one.phase.is_settled());
+    let sandboxes =
+        contents.sandboxes.values().filter(|sandbox| sandbox.owner.is_empty() && sandbox.phase.is_settled());
     sandboxes.flat_map(|sandbox| sandbox.ports.iter().map(|port| (*port, sandbox.name.clone()))).collect()
 }
 
@@ -55,16 +57,20 @@ fn ports_in_use(
     let before = balancer.ipv6_ports.borrow().clone();
     let OpenSockets { listeners: open, ipv6_only } = OpenSockets::read();
     let own = &before | &*balancer.ipv6_ports.borrow();
-    let is_own = |one: &Listener| {
-        one.protocol == Protocol::Tcp && one.address.is_ipv6() && own.contains(&one.address.port())
+    let is_own = |listener: &Listener| {
+        listener.protocol == Protocol::Tcp
+            && listener.address.is_ipv6()
+            && own.contains(&listener.address.port())
     };
-    let others = open.iter().filter(|one| !is_own(one));
-    let in_use: BTreeSet<HostPort> =
-        others.map(|one| HostPort { protocol: one.protocol, port: one.address.port() }).collect();
+    let others = open.iter().filter(|listener| !is_own(listener));
+    let in_use: BTreeSet<HostPort> = others
+        .map(|listener| HostPort { protocol: listener.protocol, port: listener.address.port() })
+        .collect();
     let is_shadowed = |published: &Publication| {
-        let takes_ipv4 =
-            |one: &&Listener| one.address.is_ipv4() || !ipv6_only.contains(&published.port.host_port());
-        open.iter().filter(takes_ipv4).any(|one| shadows(published, one.protocol, one.address))
+        let takes_ipv4 = |listener: &&Listener| {
+            listener.address.is_ipv4() || !ipv6_only.contains(&published.port.host_port())
+        };
+        open.iter().filter(takes_ipv4).any(|listener| shadows(published, listener.protocol, listener.address))
     };
     let of_host = of_host.iter().filter(|(published, _)| is_shadowed(published));
     let of_host = of_host.map(|(published, name)| (published.port.host_port(), Some(name.clone())));

@@ -27,11 +27,11 @@ pub(crate) async fn keep_source_ports_apart(balancer: Arc<Balancer>, stop: Cance
         let target = targets.borrow_and_update().clone();
         let is_needed = target.number > 0 && target.mesh.has_way_out;
         if is_needed {
-            let (mut changed, mesh) = (known.clone(), target.mesh);
-            let worked = tokio::task::spawn_blocking(move || changed.apply(&mesh).map(|()| changed)).await;
+            let (mut updated, mesh) = (known.clone(), target.mesh);
+            let result = tokio::task::spawn_blocking(move || updated.apply(&mesh).map(|()| updated)).await;
             is_loaded = true;
-            match worked {
-                Ok(Ok(changed)) => known = changed,
+            match result {
+                Ok(Ok(updated)) => known = updated,
                 Ok(Err(e)) => {
                     tracing::warn!("sandboxes may send from ports that are in use on this host: {e}")
                 }
@@ -78,10 +78,10 @@ impl UsedPorts {
 fn listening() -> BTreeSet<HostPort> {
     let open = OpenSockets::read();
     let port = |protocol, port| HostPort { protocol, port };
-    let from_outside = open.listeners.iter().filter(|one| {
-        let ip = one.address.ip();
+    let from_outside = open.listeners.iter().filter(|listener| {
+        let ip = listener.address.ip();
         !ip.is_loopback() && (ip.is_ipv4() || ip.is_unspecified())
     });
-    let all = from_outside.map(|one| port(one.protocol, one.address.port()));
+    let all = from_outside.map(|listener| port(listener.protocol, listener.address.port()));
     all.filter(|port| !open.ipv6_only.contains(port)).collect()
 }

@@ -55,7 +55,6 @@ struct AppliedTables {
 }
 
 /// A table in a sandbox. The namespace can outlive the sandbox, and another sandbox can use it then.
-#[derive(Clone)]
 struct LoadedTable {
     table: Arc<Table>,
     netns: NetNs,
@@ -70,32 +69,38 @@ pub(crate) async fn keep_tables(
     stop: CancellationToken,
 ) {
     let (mut targets, mut doubts) = (balancer.target.subscribe(), liveness.watch_doubts());
-    let mut held = AppliedTables::default();
+    let mut applied = AppliedTables::default();
     let (mut ticks, mut checks) = (interval(CHECK_INTERVAL), 0u32);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // An earlier daemon may have left a table in any of its sandboxes.
-    held.unchecked.extend(live.lock().keys());
+    applied.unchecked.extend(live.lock().keys());
     let mut wanted = WantedTables::default();
     loop {
         doubts.mark_unchanged();
         let target = targets.borrow_and_update().clone();
         if target.number > 0 {
             wanted.update(&target.mesh, liveness.doubted().keys().copied().collect());
-            let (trouble, inside) = held.apply(&live, &target, &wanted.tables).await;
+            let (host_error, sandbox_error) = applied.apply(&live, &target, &wanted.tables).await;
             let lacks_router = target.mesh.router.is_none() && target.needs_router();
             balancer.status.send_modify(|status| {
-                let no_router = std::mem::take(&mut status.no_router);
-                *status = MeshStatus { number: target.number, lacks_router, trouble, inside, no_router };
+                let router_error = std::mem::take(&mut status.router_error);
+                *status = MeshStatus {
+                    number: target.number,
+                    lacks_router,
+                    host_error,
+                    sandbox_error,
+                    router_error,
+                };
             });
         }
         tokio::select! {
             Ok(()) = targets.changed() => {}
             Ok(()) = doubts.changed() => {}
-            Some(()) = OptionFuture::from(held.next.map(sleep_until)) => {}
+            Some(()) = OptionFuture::from(applied.next.map(sleep_until)) => {}
             _ = ticks.tick() => {
                 checks = checks.wrapping_add(1);
                 if checks.is_multiple_of(CHECKS_PER_SANDBOX_CHECK) {
-                    held.unchecked.extend(held.inside.keys());
+                    applied.unchecked.extend(applied.inside.keys());
                 }
             }
             () = stop.cancelled() => return,
@@ -121,14 +126,14 @@ impl AppliedTables {
         target: &MeshTarget,
         Tables { host: wanted, inside }: &Tables,
     ) -> (String, String) {
-        let (mut trouble, mut in_sandbox) = (String::new(), String::new());
+        let (mut host_error, mut sandbox_error) = (String::new(), String::new());
         let mut steps = self.steps(live, target, inside);
         // Steps are taken from the end. The router goes first, because all connections to published ports pass it.
         steps.sort_by_key(|step| step.is_router);
         while !steps.is_empty() {
-            let now = steps.split_off(steps.len().saturating_sub(MAX_PARALLEL));
-            for (step, done) in futures::future::join_all(now.into_iter().map(apply_in_sandbox)).await {
-                match done {
+            let batch = steps.split_off(steps.len().saturating_sub(MAX_PARALLEL));
+            for (step, result) in futures::future::join_all(batch.into_iter().map(apply_in_sandbox)).await {
+                match result {
                     Ok(()) => {
                         self.unchecked.remove(&step.id);
                         match step.wanted {
@@ -140,7 +145,7 @@ impl AppliedTables {
                         }
                     }
                     Err(e) => {
-                        in_sandbox =
+                        sandbox_error =
                             format!("load balancing does not work in sandbox \"{}\": {e}", step.id.short());
                     }
                 }
@@ -157,10 +162,10 @@ impl AppliedTables {
                 }
                 self.host.clone_from(wanted);
             }
-            Ok(Err(e)) => trouble = format!("published ports do not work on this host: {e}"),
-            Err(e) => trouble = format!("published ports do not work on this host: {e}"),
+            Ok(Err(e)) => host_error = format!("published ports do not work on this host: {e}"),
+            Err(e) => host_error = format!("published ports do not work on this host: {e}"),
         }
-        (trouble, in_sandbox)
+        (host_error, sandbox_error)
     }
 
     /// Returns the sandboxes whose table must be changed or checked now. Sets `self.next` to the time of the first change that is delayed.
@@ -172,50 +177,50 @@ impl AppliedTables {
     ) -> Vec<SandboxTable> {
         let live = live.lock();
         // Forget the sandboxes that have ended. If another sandbox uses the namespace now, its table is checked. Otherwise the table is removed.
-        let mut ended = Vec::new();
-        self.inside.retain(|id, loaded| {
-            if live.contains_key(id) {
-                return true;
+        let mut steps = Vec::new();
+        let ended: Vec<SandboxId> = self.inside.keys().filter(|id| !live.contains_key(id)).copied().collect();
+        for id in ended {
+            let Some(LoadedTable { table, netns, .. }) = self.inside.remove(&id) else { continue };
+            let new_user = live.iter().find(|(_, other)| other.netns.id() == netns.id());
+            if let Some((user, _)) = new_user {
+                self.unchecked.insert(*user);
+            } else {
+                steps.push(SandboxTable { id, netns, wanted: None, held: Some(table), is_router: false });
             }
-            let LoadedTable { table, netns, .. } = loaded.clone();
-            match live.iter().find(|(_, other)| other.netns.id() == netns.id()) {
-                Some((user, _)) => drop(self.unchecked.insert(*user)),
-                None => ended.push(SandboxTable {
-                    id: *id,
-                    netns,
-                    wanted: None,
-                    held: Some(table),
-                    is_router: false,
-                }),
-            }
-            false
-        });
+        }
         self.unchecked.retain(|id| live.contains_key(id));
-        let held = |id: &SandboxId| self.inside.get(id).map(|loaded| &loaded.table);
-        let mut next: Option<Instant> = None;
-        let mut waits = |id: &SandboxId| {
-            let (Some(loaded), Some(wanted)) = (self.inside.get(id), wanted.get(id)) else { return false };
-            let due = loaded.since + PAUSE_BEFORE_MORE;
-            // Connections from outside come through the router.
-            let is_router = target.mesh.router.is_some_and(|(router, _)| router == *id);
-            let waits = due > Instant::now() && !is_router && wanted.only_adds_targets_to(&loaded.table);
-            if waits {
-                next = Some(next.map_or(due, |earlier| earlier.min(due)));
+
+        self.next = None;
+        let candidates: BTreeSet<SandboxId> =
+            self.inside.keys().chain(wanted.keys()).chain(&self.unchecked).copied().collect();
+        for id in candidates {
+            let (loaded, wanted_table) = (self.inside.get(&id), wanted.get(&id));
+            let loaded_table = loaded.map(|loaded| &loaded.table);
+            let is_router = target.mesh.router.is_some_and(|(router, _)| router == id);
+            let mut must_change = loaded_table != wanted_table;
+            // The router's table is never delayed, because connections from outside come through it.
+            if must_change
+                && !is_router
+                && let (Some(loaded), Some(table)) = (loaded, wanted_table)
+            {
+                let due = loaded.since + PAUSE_BEFORE_MORE;
+                if due > Instant::now() && table.only_adds_targets_to(&loaded.table) {
+                    self.next = Some(self.next.map_or(due, |earlier| earlier.min(due)));
+                    must_change = false;
+                }
             }
-            waits
-        };
-        let mut differs = |id: &SandboxId| held(id) != wanted.get(id) && !waits(id);
-        let all: BTreeSet<&SandboxId> =
-            self.inside.keys().chain(wanted.keys()).chain(&self.unchecked).collect();
-        let steps =
-            all.into_iter().filter(|id| differs(id) || self.unchecked.contains(id)).filter_map(|id| {
-                let is_router = target.mesh.router.is_some_and(|(router, _)| router == *id);
-                let netns = live.get(id)?.netns.clone();
-                let (wanted, held) = (wanted.get(id).cloned(), held(id).cloned());
-                Some(SandboxTable { id: *id, netns, wanted, held, is_router })
-            });
-        let steps = ended.into_iter().chain(steps).collect();
-        self.next = next;
+            if (must_change || self.unchecked.contains(&id))
+                && let Some(sandbox) = live.get(&id)
+            {
+                steps.push(SandboxTable {
+                    id,
+                    netns: sandbox.netns.clone(),
+                    wanted: wanted_table.cloned(),
+                    held: loaded_table.cloned(),
+                    is_router,
+                });
+            }
+        }
         steps
     }
 }
@@ -224,8 +229,8 @@ async fn apply_in_sandbox(step: SandboxTable) -> (SandboxTable, Result<(), Strin
     let (netns, wanted, held, is_router) =
         (step.netns.clone(), step.wanted.clone(), step.held.clone(), step.is_router);
     let work = move || apply::in_sandbox(&netns, wanted.as_deref(), held.as_deref(), is_router);
-    let worked = tokio::task::spawn_blocking(work).await;
-    let done = match worked {
+    let joined = tokio::task::spawn_blocking(work).await;
+    let done = match joined {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(e)) => Err(e.to_string()),
         Err(e) => Err(e.to_string()),

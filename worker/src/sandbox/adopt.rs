@@ -174,15 +174,15 @@ fn remove_leftovers(host: &WorkerContext) {
     let known: BTreeSet<SandboxId> =
         host.sandboxes.store.read(|contents| contents.sandboxes.values().map(|sandbox| sandbox.id).collect());
     for entry in entries(&host.config.netns_dir()) {
-        let ours = entry.starts_with("sb-") && !known.iter().any(|id| entry.ends_with(id.short()));
-        if ours && let Err(e) = swarm_netns::remove(&host.config.netns_dir().join(&entry)) {
+        let is_leftover = entry.starts_with("sb-") && !known.iter().any(|id| entry.ends_with(id.short()));
+        if is_leftover && let Err(e) = swarm_netns::remove(&host.config.netns_dir().join(&entry)) {
             tracing::warn!("{e}");
         }
     }
-    let folders = host.config.run_dir.join("sandboxes");
-    for entry in entries(&folders) {
+    let sandboxes_dir = host.config.run_dir.join("sandboxes");
+    for entry in entries(&sandboxes_dir) {
         if !known.iter().any(|id| id.as_str() == entry) {
-            let _ = std::fs::remove_dir_all(folders.join(entry));
+            let _ = std::fs::remove_dir_all(sandboxes_dir.join(entry));
         }
     }
 }

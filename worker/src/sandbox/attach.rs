@@ -33,15 +33,15 @@ pub(crate) async fn attach(
     let wanted = WantedEndpoint::try_from(attachment)?;
     let name = request::name(&request.name)?;
     let (netns, origin) = open_requested_netns(&host, &request)?;
-    if let Some(held) = sandbox_using(&host, &netns) {
-        check_already_published(request.publish, &held)?;
+    if let Some(existing) = sandbox_using(&host, &netns) {
+        check_already_published(request.publish, &existing)?;
         // Earlier releases derived other names from a runtime's container id, so the same owner is enough.
-        let is_same = held.name == name || (!request.owner.is_empty() && held.owner == request.owner);
+        let is_same = existing.name == name || (!request.owner.is_empty() && existing.owner == request.owner);
         return match is_same {
-            true => connect_wanted(host, held.id, wanted).await.map(|()| held.id),
+            true => connect_wanted(host, existing.id, wanted).await.map(|()| existing.id),
             false => Err(WorkerError::Exists(format!(
                 "this namespace is already attached as sandbox \"{0}\"; use `swarmctl network connect {1} {0}`",
-                held.name, wanted.network
+                existing.name, wanted.network
             ))),
         };
     }
@@ -82,16 +82,16 @@ pub(crate) async fn attach(
 /// remove the old one.
 async fn end_if_replaced(host: &Arc<WorkerContext>, name: &DnsName, owner: &str) {
     let named = |sandbox: &&Sandbox| sandbox.name == *name;
-    let held = host.sandboxes.store.read(|contents| contents.sandboxes.values().find(named).cloned());
-    let Some(held) = held else { return };
-    let is_gone = match &held.origin {
+    let existing = host.sandboxes.store.read(|contents| contents.sandboxes.values().find(named).cloned());
+    let Some(existing) = existing else { return };
+    let is_gone = match &existing.origin {
         Origin::Path(path) => {
-            !host.sandboxes.live.get(held.id).is_some_and(|live| is_netns_at(path, live.netns.id()))
+            !host.sandboxes.live.get(existing.id).is_some_and(|live| is_netns_at(path, live.netns.id()))
         }
         _ => false,
     };
-    if is_gone || (!owner.is_empty() && held.owner == owner) {
-        let endpoints = end(host, held.id).await;
+    if is_gone || (!owner.is_empty() && existing.owner == owner) {
+        let endpoints = end(host, existing.id).await;
         // The name stays taken on the network until the managers have released the endpoints.
         host.sandboxes.released(&endpoints, RELEASE_WAIT).await;
     }

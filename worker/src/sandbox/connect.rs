@@ -64,8 +64,8 @@ pub(super) async fn connect_link(
 ) -> Result<(), WorkerError> {
     let id = sandbox.id;
     let wanted = [wanted];
-    let held: Vec<String> = sandbox.links.iter().map(|link| link.ifname.clone()).collect();
-    let ifname = pick_ifnames(&wanted, &held)?.pop().unwrap_or_default();
+    let used_ifnames: Vec<String> = sandbox.links.iter().map(|link| link.ifname.clone()).collect();
+    let ifname = pick_ifnames(&wanted, &used_ifnames)?.pop().unwrap_or_default();
     let [only] = wanted.clone();
     let link = Link::new(only, ifname);
     let endpoint = link.endpoint;
@@ -75,17 +75,17 @@ pub(super) async fn connect_link(
     let connected = async {
         avoid_taken_ifnames(host, id, &wanted, Some(&live.netns)).await?;
         let allocated = allocate(host, id, sandbox.phase).await?;
-        let now = host.sandboxes.store.get(id).ok_or_else(WorkerError::sandbox_ended)?;
-        let network = now.link(endpoint).and_then(|link| link.network);
-        if let Some(other) = now.links.iter().find(|l| l.endpoint != endpoint && l.network == network) {
-            return Err(already_connected(&now, &other.reference));
+        let updated = host.sandboxes.store.get(id).ok_or_else(WorkerError::sandbox_ended)?;
+        let network = updated.link(endpoint).and_then(|link| link.network);
+        if let Some(other) = updated.links.iter().find(|l| l.endpoint != endpoint && l.network == network) {
+            return Err(already_connected(&updated, &other.reference));
         }
         await_revision(host, allocated.revision).await?;
         let saved = host.sandboxes.store.saved(allocated.change);
         let (programmed, saved, ()) = tokio::join!(host.program(id), saved, refresh_files(host, id));
         programmed.and(saved)?;
-        live.dns_networks.set(now.networks());
-        live.serve_runtime(&now, &host.names, &host.tasks).await;
+        live.dns_networks.set(updated.networks());
+        live.serve_runtime(&updated, &host.names, &host.tasks).await;
         Ok(())
     };
     if let Err(e) = connected.await {

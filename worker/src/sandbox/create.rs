@@ -57,22 +57,22 @@ pub(crate) async fn create_sandbox(
     wait_until_name_is_free(host, &new_sandbox.name).await;
     let _permit = host.sandboxes.start_permit().await?;
     let given = new_sandbox.netns.clone().map(|netns| claim(host, id, netns)).transpose()?;
-    let asked = reserve(host, new_sandbox).inspect_err(|_| host.sandboxes.live.remove(id))?;
-    let begun = async {
+    let requested_endpoints = reserve(host, new_sandbox).inspect_err(|_| host.sandboxes.live.remove(id))?;
+    let creating = async {
         check_ports_free(host, id).await?;
-        let asking = async {
+        let allocating = async {
             avoid_taken_ifnames(host, id, &wanted, given.as_ref().map(|live| &live.netns)).await?;
             allocate(host, id, final_phase).await
         };
-        let (live, allocated) = tokio::join!(prepare_netns(host, id, given.clone()), asking);
+        let (live, allocated) = tokio::join!(prepare_netns(host, id, given.clone()), allocating);
         let (live, allocated) = (live?, allocated?);
         finish(host, id, &live, &allocated).await
     };
-    let Err(e) = begun.await else { return Ok(()) };
+    let Err(e) = creating.await else { return Ok(()) };
     remove_without_waiting(host, id).await;
     // If the sandbox was removed while a manager was asked, its endpoints were released before they existed. Release them again.
     if !matches!(e, WorkerError::Refused(_)) {
-        host.sandboxes.store.change(|contents| contents.releasing.extend(asked));
+        host.sandboxes.store.change(|contents| contents.releasing.extend(requested_endpoints));
     }
     Err(e)
 }
@@ -132,8 +132,8 @@ async fn finish(
     };
     let (programmed, saved, named, written) = tokio::join!(program, saved, names, files);
     programmed.and(saved).and(named).and(written)?;
-    let stays = host.sandboxes.store.get(id).is_some_and(|now| now.phase.is_desired());
-    if stays { Ok(()) } else { Err(WorkerError::sandbox_ended()) }
+    let still_exists = host.sandboxes.store.get(id).is_some_and(|now| now.phase.is_desired());
+    if still_exists { Ok(()) } else { Err(WorkerError::sandbox_ended()) }
 }
 
 /// Waits until a sandbox of this name that has ended is removed. Without this, a caller who has just seen a command end could not use its
@@ -179,7 +179,7 @@ fn reserve(host: &WorkerContext, new_sandbox: NewSandbox) -> Result<Vec<Endpoint
         let links = new_sandbox.wanted.into_iter().zip(ifnames);
         let links: Vec<Link> = links.map(|(wanted, ifname)| Link::new(wanted, ifname)).collect();
         let of_cluster = |link: &&Link| find_network(&contents.networks, &link.reference).is_none();
-        let asked = links.iter().filter(of_cluster).map(|link| link.endpoint).collect();
+        let requested_endpoints = links.iter().filter(of_cluster).map(|link| link.endpoint).collect();
         let sandbox = Sandbox {
             id: new_sandbox.id,
             name: new_sandbox.name,
@@ -195,7 +195,7 @@ fn reserve(host: &WorkerContext, new_sandbox: NewSandbox) -> Result<Vec<Endpoint
         };
         check_other_sandboxes(contents, &sandbox)?;
         contents.sandboxes.insert(sandbox.id, sandbox);
-        Ok(asked)
+        Ok(requested_endpoints)
     })
 }
 

@@ -38,14 +38,14 @@ pub(crate) async fn end_together(host: &Arc<WorkerContext>, ids: BTreeSet<Sandbo
     let live: Vec<Arc<Live>> = ids.iter().filter_map(|id| host.sandboxes.live.get(*id)).collect();
     // In the order of the ids, so that two calls cannot wait for each other.
     let mut busy = Vec::new();
-    for one in &live {
-        busy.push(one.busy.lock().await);
+    for sandbox in &live {
+        busy.push(sandbox.busy.lock().await);
     }
-    let left_netns: Vec<NetNs> = ids.iter().filter_map(|id| netns_made_here(host, *id)).collect();
+    let own_namespaces: Vec<NetNs> = ids.iter().filter_map(|id| netns_made_here(host, *id)).collect();
     for_each_limited(&ids, |id| return_names_to_engine(host, id)).await;
     let is_listed = host.sandboxes.store.read(|c| ids.iter().any(|id| c.sandboxes.contains(id)));
     let endpoints = if is_listed { mark_removing(host, &ids) } else { Vec::new() };
-    live.iter().for_each(|one| one.stop.cancel());
+    live.iter().for_each(|sandbox| sandbox.stop.cancel());
     // If another call has removed the sandboxes from the list, it has also waited for the kernel.
     let removed = async {
         if is_listed {
@@ -53,7 +53,7 @@ pub(crate) async fn end_together(host: &Arc<WorkerContext>, ids: BTreeSet<Sandbo
             host.apply_and_wait_removed(first).await;
         }
     };
-    tokio::join!(removed, kill_left_processes(left_netns));
+    tokio::join!(removed, kill_left_processes(own_namespaces));
     for_each_limited(&ids, |id| remove_files(host, id)).await;
     ids.iter().for_each(|id| host.sandboxes.live.remove(*id));
     if is_listed {
@@ -109,15 +109,15 @@ fn netns_made_here(host: &WorkerContext, id: SandboxId) -> Option<NetNs> {
 /// are none, because a process may start another one while it is being killed.
 ///
 /// A PID namespace would end these processes by itself. But a command in one would not see the host's processes and `/proc` as they are.
-async fn kill_left_processes(left_netns: Vec<NetNs>) {
-    if left_netns.is_empty() {
+async fn kill_left_processes(own_namespaces: Vec<NetNs>) {
+    if own_namespaces.is_empty() {
         return;
     }
-    let namespaces: Arc<[NetNs]> = left_netns.into();
+    let namespaces: Arc<[NetNs]> = own_namespaces.into();
     let deadline = tokio::time::Instant::now() + LEFT_PROCESSES_WAIT;
     loop {
-        let looking = namespaces.clone();
-        let left = tokio::task::spawn_blocking(move || processes_inside_any(&looking)).await;
+        let to_search = namespaces.clone();
+        let left = tokio::task::spawn_blocking(move || processes_inside_any(&to_search)).await;
         let left = match left.unwrap_or_else(|e| Err(std::io::Error::other(e))) {
             Ok(left) if left.is_empty() => return,
             Ok(left) => left,

@@ -56,13 +56,12 @@ pub(crate) fn pick_ifnames(
     wanted: &[WantedEndpoint],
     present: &[String],
 ) -> Result<Vec<String>, WorkerError> {
-    let mut taken: Vec<String> = Vec::new();
-    let asked: Vec<String> = wanted.iter().filter_map(|one| one.ifname.clone()).collect();
+    let requested_names: Vec<String> = wanted.iter().filter_map(|endpoint| endpoint.ifname.clone()).collect();
     let is_taken = |taken: &[String], name: &str| present.iter().chain(taken).any(|other| other == name);
-    let mut picked = Vec::new();
-    for one in wanted {
-        let name = match &one.ifname {
-            Some(name) if is_taken(&taken, name) => {
+    let mut picked: Vec<String> = Vec::new();
+    for endpoint in wanted {
+        let name = match &endpoint.ifname {
+            Some(name) if is_taken(&picked, name) => {
                 return Err(WorkerError::Exists(format!(
                     "the interface name \"{name}\" is taken in the sandbox; choose another with `--ifname`"
                 )));
@@ -70,11 +69,10 @@ pub(crate) fn pick_ifnames(
             Some(name) => name.clone(),
             None => {
                 let mut names = (0..MAX_NUMBERS).map(|number| format!("eth{number}"));
-                let free = names.find(|name| !is_taken(&taken, name) && !asked.contains(name));
+                let free = names.find(|name| !is_taken(&picked, name) && !requested_names.contains(name));
                 free.ok_or_else(|| WorkerError::Exists("the sandbox has no free interface name".into()))?
             }
         };
-        taken.push(name.clone());
         picked.push(name);
     }
     Ok(picked)
@@ -133,11 +131,11 @@ pub(crate) async fn allocate(
         let readiness = v1::Readiness::from(host.readiness.of(id)).into();
         v1::NewEndpoint { existed, readiness, ..endpoint_request(&sandbox, link) }
     };
-    let asked: Vec<v1::NewEndpoint> = waiting().filter(of_cluster).map(request).collect();
-    let (endpoints, revision) = create_endpoints(host, id, &asked).await?;
+    let requests: Vec<v1::NewEndpoint> = waiting().filter(of_cluster).map(request).collect();
+    let (endpoints, revision) = create_endpoints(host, id, &requests).await?;
     host.sandboxes.lost.note(&endpoints);
     host.cluster.unassigned.note(&endpoints, revision);
-    let (given, change) = host.sandboxes.store.change(|contents| {
+    let (result, change) = host.sandboxes.store.change(|contents| {
         allocate_local(contents, id)?;
         let Some(sandbox) = contents.sandboxes.get_mut(&id) else { return Ok(()) };
         for endpoint in &endpoints {
@@ -151,7 +149,7 @@ pub(crate) async fn allocate(
         }
         Ok::<_, LocalRefusal>(())
     });
-    given?;
+    result?;
     Ok(Allocated { revision, change })
 }
 
@@ -159,21 +157,22 @@ pub(crate) async fn allocate(
 async fn create_endpoints(
     host: &WorkerContext,
     id: SandboxId,
-    asked: &[v1::NewEndpoint],
+    requests: &[v1::NewEndpoint],
 ) -> Result<(Vec<Endpoint>, Revision), WorkerError> {
     let (mut endpoints, mut revision) = (Vec::<Endpoint>::new(), 0);
-    for part in asked.chunks(ENDPOINTS_PER_REQUEST) {
-        let (made, since) = host.cluster.calls.create_endpoints(part.to_vec()).await.inspect_err(|e| {
-            // A refused request creates nothing. Only the endpoints of earlier requests have to be released.
-            if matches!(e, WorkerError::Refused(_)) {
-                let exists = |link: &Link| {
-                    link.network.is_some() || endpoints.iter().any(|one| one.id == link.endpoint)
-                };
-                host.sandboxes.store.update(id, |sandbox| sandbox.links.retain(exists));
-            }
-        })?;
+    for part in requests.chunks(ENDPOINTS_PER_REQUEST) {
+        let (made, part_revision) =
+            host.cluster.calls.create_endpoints(part.to_vec()).await.inspect_err(|e| {
+                // A refused request creates nothing. Only the endpoints of earlier requests have to be released.
+                if matches!(e, WorkerError::Refused(_)) {
+                    let exists = |link: &Link| {
+                        link.network.is_some() || endpoints.iter().any(|created| created.id == link.endpoint)
+                    };
+                    host.sandboxes.store.update(id, |sandbox| sandbox.links.retain(exists));
+                }
+            })?;
         endpoints.extend(made);
-        revision = revision.max(since);
+        revision = revision.max(part_revision);
     }
     Ok((endpoints, revision))
 }
@@ -212,9 +211,9 @@ pub(crate) async fn await_revision(host: &WorkerContext, revision: Revision) -> 
     Err(WorkerError::Unavailable(missing_revision(revision, &host.cluster.managers.no_session_reason())))
 }
 
-/// `trouble` says why there is no session; it is empty while there is one.
-fn missing_revision(revision: Revision, trouble: &str) -> String {
-    let why = match trouble {
+/// `no_session_reason` says why there is no session; it is empty while there is one.
+fn missing_revision(revision: Revision, no_session_reason: &str) -> String {
+    let why = match no_session_reason {
         "" => "the manager of this node's session lags behind the one that allocated them",
         why => why,
     };

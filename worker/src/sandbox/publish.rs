@@ -26,12 +26,16 @@ pub(crate) fn split_publications(
     wanted: &mut Vec<WantedEndpoint>,
 ) -> Result<Vec<Publication>, WorkerError> {
     let all = parse_publications(given)?;
-    for (at, one) in all.iter().enumerate() {
-        if all.iter().skip(at + 1).any(|other| share_port(one, other)) {
-            return Err(WorkerError::Invalid(format!("port {} is published twice", one.port.host_port())));
+    for (at, publication) in all.iter().enumerate() {
+        if all.iter().skip(at + 1).any(|other| share_port(publication, other)) {
+            return Err(WorkerError::Invalid(format!(
+                "port {} is published twice",
+                publication.port.host_port()
+            )));
         }
     }
-    let (ingress, host): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| one.mode == PublishMode::Ingress);
+    let (ingress, host): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|publication| publication.mode == PublishMode::Ingress);
     if !host.is_empty() && wanted.is_empty() {
         return Err(WorkerError::Invalid(
             "a published port needs a network; specify one with `--network`".into(),
@@ -39,12 +43,12 @@ pub(crate) fn split_publications(
     }
     if !ingress.is_empty() {
         let mut aliases = vec![name.clone()];
-        for alias in wanted.iter().flat_map(|one| &one.aliases) {
+        for alias in wanted.iter().flat_map(|endpoint| &endpoint.aliases) {
             if !aliases.contains(alias) {
                 aliases.push(alias.clone());
             }
         }
-        let ports = ingress.iter().map(|one| one.port).collect();
+        let ports = ingress.iter().map(|publication| publication.port).collect();
         wanted.push(WantedEndpoint { network: INGRESS.into(), aliases, ports, ..WantedEndpoint::default() });
     }
     Ok(host)
@@ -54,10 +58,11 @@ fn parse_publications(given: Vec<v1::Publication>) -> Result<Vec<Publication>, W
     if given.len() > MAX_PORTS {
         return Err(WorkerError::Invalid(format!("more than {MAX_PORTS} published ports")));
     }
-    let all = given.into_iter().map(|one| {
-        let one = Publication::try_from(one).map_err(|e| WorkerError::Invalid(e.to_string()))?;
+    let all = given.into_iter().map(|publication| {
+        let publication =
+            Publication::try_from(publication).map_err(|e| WorkerError::Invalid(e.to_string()))?;
         // Docker and others write 0.0.0.0 for all addresses.
-        Ok(Publication { ip: one.ip.filter(|ip| !ip.is_unspecified()), ..one })
+        Ok(Publication { ip: publication.ip.filter(|ip| !ip.is_unspecified()), ..publication })
     });
     all.collect()
 }
@@ -68,7 +73,7 @@ pub(super) fn check_already_published(
     sandbox: &Sandbox,
 ) -> Result<(), WorkerError> {
     let published = publications(sandbox);
-    match parse_publications(given)?.iter().find(|one| !published.contains(one)) {
+    match parse_publications(given)?.iter().find(|publication| !published.contains(publication)) {
         None => Ok(()),
         Some(new) => Err(WorkerError::Precondition(format!(
             "this namespace is already attached as sandbox \"{}\", which does not publish port {}; ports can be \
@@ -80,9 +85,9 @@ pub(super) fn check_already_published(
 }
 
 /// True if both use the same port of this host at a common address. Without an address, a port is used at all of them.
-fn share_port(one: &Publication, other: &Publication) -> bool {
-    let same_address = one.ip.is_none() || other.ip.is_none() || one.ip == other.ip;
-    one.port.host_port() == other.port.host_port() && same_address
+fn share_port(first: &Publication, second: &Publication) -> bool {
+    let same_address = first.ip.is_none() || second.ip.is_none() || first.ip == second.ip;
+    first.port.host_port() == second.port.host_port() && same_address
 }
 
 /// All ports that a sandbox publishes.
@@ -97,16 +102,17 @@ pub(crate) fn publications(sandbox: &Sandbox) -> Vec<Publication> {
 pub(crate) fn check_other_sandboxes(contents: &Contents, new: &Sandbox) -> Result<(), WorkerError> {
     let own = publications(new);
     for other in contents.sandboxes.values().filter(|other| other.phase.is_desired()) {
-        let theirs = publications(other);
-        let clash = own.iter().find(|one| {
-            let is_exclusive =
-                |other: &Publication| (one.mode, other.mode) != (PublishMode::Ingress, PublishMode::Ingress);
-            theirs.iter().any(|other| is_exclusive(other) && share_port(one, other))
+        let other_ports = publications(other);
+        let clash = own.iter().find(|publication| {
+            let is_exclusive = |other: &Publication| {
+                (publication.mode, other.mode) != (PublishMode::Ingress, PublishMode::Ingress)
+            };
+            other_ports.iter().any(|other| is_exclusive(other) && share_port(publication, other))
         });
-        if let Some(one) = clash {
+        if let Some(publication) = clash {
             return Err(WorkerError::Exists(format!(
                 "port {} of this host is already published by sandbox \"{}\"; choose another port",
-                one.port.host_port(),
+                publication.port.host_port(),
                 other.name
             )));
         }
@@ -117,8 +123,8 @@ pub(crate) fn check_other_sandboxes(contents: &Contents, new: &Sandbox) -> Resul
 /// Refuses ports that a program on this host listens on, or that are published on all nodes.
 pub(crate) async fn check_ports_free(host: &WorkerContext, id: SandboxId) -> Result<(), WorkerError> {
     let Some(sandbox) = host.sandboxes.store.get(id).filter(Sandbox::publishes) else { return Ok(()) };
-    for one in &sandbox.ports {
-        let port = one.port.host_port();
+    for publication in &sandbox.ports {
+        let port = publication.port.host_port();
         let holder = host.cluster.assignments.read(|assigned| {
             let mut all = assigned.endpoints.values();
             let found = all.find(|e| e.ports.iter().any(|published| published.host_port() == port));
@@ -135,8 +141,8 @@ pub(crate) async fn check_ports_free(host: &WorkerContext, id: SandboxId) -> Res
         return Ok(());
     }
     let all = publications(&sandbox);
-    let looked = tokio::task::spawn_blocking(move || all.iter().try_for_each(check_port_free)).await;
-    looked.map_err(|e| WorkerError::Internal(e.to_string()))?
+    let checked = tokio::task::spawn_blocking(move || all.iter().try_for_each(check_port_free)).await;
+    checked.map_err(|e| WorkerError::Internal(e.to_string()))?
 }
 
 fn is_owned_by_runtime(sandbox: &Sandbox) -> bool {
@@ -144,13 +150,13 @@ fn is_owned_by_runtime(sandbox: &Sandbox) -> bool {
 }
 
 /// Binds the port for a moment: the kernel refuses that if another program has it.
-fn check_port_free(one: &Publication) -> Result<(), WorkerError> {
-    let at = SocketAddrV4::new(one.ip.unwrap_or(Ipv4Addr::UNSPECIFIED), one.port.published);
-    let bound = match one.port.protocol {
+fn check_port_free(publication: &Publication) -> Result<(), WorkerError> {
+    let at = SocketAddrV4::new(publication.ip.unwrap_or(Ipv4Addr::UNSPECIFIED), publication.port.published);
+    let bound = match publication.port.protocol {
         Protocol::Tcp => TcpListener::bind(at).map(drop),
         Protocol::Udp => UdpSocket::bind(at).map(drop),
     };
-    let port = one.port.host_port();
+    let port = publication.port.host_port();
     match bound {
         Err(e) if e.kind() == ErrorKind::AddrInUse => Err(WorkerError::Exists(format!(
             "a process on this host already listens on port {port}; find it with `ss -lntup` and stop it, or choose another port"
@@ -165,8 +171,8 @@ fn check_port_free(one: &Publication) -> Result<(), WorkerError> {
 
 /// Refuses ports of this host for a sandbox that the host cannot reach through `swarm_gwbridge`.
 pub(crate) fn check_reachable_from_host(host: &WorkerContext, sandbox: &Sandbox) -> Result<(), WorkerError> {
-    let Some(one) = sandbox.ports.first() else { return Ok(()) };
-    let port = one.port.host_port();
+    let Some(publication) = sandbox.ports.first() else { return Ok(()) };
+    let port = publication.port.host_port();
     if host.kernel.facts.facts.borrow().gateway_cidr.is_none() {
         return Err(WorkerError::Precondition(format!(
             "port {port} cannot be published: no subnet of 172.18.0.0/16 to 172.31.0.0/16 is free for swarm_gwbridge on this host"

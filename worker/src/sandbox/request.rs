@@ -45,11 +45,11 @@ impl TryFrom<v1::Attachment> for WantedEndpoint {
         }
         let ip: Option<IpAddr> = swarm_proto::optional("ip", &given.ip, IP)?;
         let second_ip: Option<IpAddr> = swarm_proto::optional("second ip", &given.second_ip, IP)?;
-        if let (Some(one), Some(other)) = (ip, second_ip)
-            && one.is_ipv4() == other.is_ipv4()
+        if let (Some(first), Some(second)) = (ip, second_ip)
+            && first.is_ipv4() == second.is_ipv4()
         {
             return Err(WorkerError::Invalid(format!(
-                "{one} and {other} are of the same IP family: an endpoint has one address of each"
+                "{first} and {second} are of the same IP family: an endpoint has one address of each"
             )));
         }
         let mac: Option<MacAddr> =
@@ -72,21 +72,20 @@ impl TryFrom<v1::Attachment> for WantedEndpoint {
 pub(crate) fn wanted(given: Vec<v1::Attachment>) -> Result<Vec<WantedEndpoint>, WorkerError> {
     check_network_count(given.len())?;
     let wanted = given.into_iter().map(WantedEndpoint::try_from).collect::<Result<Vec<_>, _>>()?;
-    match wanted.as_slice() {
-        [only] if only.network == "none" => return Ok(Vec::new()),
-        _ => {}
+    if matches!(wanted.as_slice(), [only] if only.network == "none") {
+        return Ok(Vec::new());
     }
-    for (at, one) in wanted.iter().enumerate() {
-        if wanted.iter().skip(at + 1).any(|other| other.network == one.network) {
-            return Err(WorkerError::Invalid(format!("network {:?} was given twice", one.network)));
+    for (at, endpoint) in wanted.iter().enumerate() {
+        if wanted.iter().skip(at + 1).any(|other| other.network == endpoint.network) {
+            return Err(WorkerError::Invalid(format!("network {:?} was given twice", endpoint.network)));
         }
-        if one.network == "none" {
+        if endpoint.network == "none" {
             return Err(WorkerError::Precondition(
                 "`--network none` means no network at all, so it cannot be combined with other networks"
                     .into(),
             ));
         }
-        refuse_unconnectable(&one.network)?;
+        refuse_unconnectable(&endpoint.network)?;
     }
     Ok(wanted)
 }
@@ -104,7 +103,7 @@ pub(crate) fn is_host(given: &[v1::Attachment]) -> Result<bool, WorkerError> {
     let plain = v1::Attachment { network: HOST.into(), ..v1::Attachment::default() };
     match given {
         [only] if *only == plain => Ok(true),
-        _ if given.iter().any(|one| one.network == HOST) => Err(WorkerError::Invalid(
+        _ if given.iter().any(|attachment| attachment.network == HOST) => Err(WorkerError::Invalid(
             "on network \"host\" a command uses the host's addresses, so it cannot have an address, an alias or another network"
                 .into(),
         )),

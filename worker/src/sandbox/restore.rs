@@ -65,15 +65,15 @@ async fn restore_missing(host: &Arc<WorkerContext>) {
     if !before.is_empty() {
         tokio::time::sleep(SETTLE).await;
     }
-    let still: Vec<(SandboxId, EndpointId)> = missing(host).intersection(&before).copied().collect();
-    let asked = still.iter().map(|(id, endpoint)| restore(host, *id, *endpoint));
-    let asked = futures::future::join_all(asked).await;
+    let still_missing: Vec<(SandboxId, EndpointId)> = missing(host).intersection(&before).copied().collect();
+    let restoring = still_missing.iter().map(|(id, endpoint)| restore(host, *id, *endpoint));
+    let results = futures::future::join_all(restoring).await;
     // If no manager answered, it is not known yet whether the endpoints can be restored.
-    if asked.iter().flat_map(|answer| answer.as_ref().err()).any(WorkerError::is_temporary) {
+    if results.iter().flat_map(|result| result.as_ref().err()).any(WorkerError::is_temporary) {
         return;
     }
-    let refused = still.iter().zip(asked).filter_map(|((id, endpoint), answer)| {
-        describe_lost(&host.sandboxes.store.get(*id)?, *endpoint, &answer.err()?)
+    let refused = still_missing.iter().zip(results).filter_map(|((id, endpoint), result)| {
+        describe_lost(&host.sandboxes.store.get(*id)?, *endpoint, &result.err()?)
     });
     let lost: Vec<LostInterface> = refused.collect();
     host.sandboxes.lost.missing.send_if_modified(|known| {
@@ -105,14 +105,15 @@ fn missing(host: &WorkerContext) -> BTreeSet<(SandboxId, EndpointId)> {
     if !host.cluster.assignments.may_change_kernel() {
         return BTreeSet::new();
     }
-    let made = |link: &&Link| {
+    let should_be_assigned = |link: &&Link| {
         let is_own = link.cluster_endpoint().is_some() && !link.is_of_task;
         link.network.is_some() && is_own && link.stage() == Stage::Held
     };
     host.cluster.assignments.read(|assigned| {
         host.sandboxes.store.read(|contents| {
             let running = contents.sandboxes.values().filter(|s| matches!(s.phase, Phase::Running(_)));
-            let links = running.flat_map(|s| s.links.iter().filter(made).map(|link| (s.id, link.endpoint)));
+            let links = running
+                .flat_map(|s| s.links.iter().filter(should_be_assigned).map(|link| (s.id, link.endpoint)));
             links.filter(|(_, endpoint)| !assigned.endpoints.contains_key(endpoint)).collect()
         })
     })
@@ -135,7 +136,7 @@ async fn restore(host: &WorkerContext, id: SandboxId, endpoint: EndpointId) -> R
             Err(WorkerError::Refused(_)) if !sandbox.origin.is_managed_by_engine() => {
                 calls.create_endpoints(vec![wanted]).await?
             }
-            answer => answer?,
+            result => result?,
         },
         None => calls.create_endpoints(vec![wanted]).await?,
     };
@@ -172,16 +173,16 @@ fn with_previous_settings(had: &Endpoint, wanted: v1::NewEndpoint) -> v1::NewEnd
 fn describe_lost(sandbox: &Sandbox, endpoint: EndpointId, why: &WorkerError) -> Option<LostInterface> {
     let (link, name) = (sandbox.link(endpoint)?, &sandbox.name);
     let network = &link.wanted_network();
-    let mended = format!(
+    let advice = format!(
         "Fix the reported error; if the network was lost, recreate it with the same name. swarmd then reconnects {name} automatically."
     );
     let fix = match &sandbox.origin {
         Origin::Router => return None,
         // The engine has stored the address.
         Origin::Engine(_) => {
-            format!("{mended} If its address is taken, restart the container to get a new one.")
+            format!("{advice} If its address is taken, restart the container to get a new one.")
         }
-        _ => mended,
+        _ => advice,
     };
     Some(LostInterface {
         sandbox: name.to_string(),

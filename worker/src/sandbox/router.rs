@@ -23,8 +23,8 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
     let (mut targets, mut pause) = (host.balancer.watch_target(), RETRY_FIRST);
     loop {
         let needed = targets.borrow_and_update().needs_router();
-        let held = router(&host);
-        let wait = match (needed, held) {
+        let existing = router(&host);
+        let wait = match (needed, existing) {
             (true, None) => match host.tasks.finish(make_router(host.clone())).await {
                 Ok(()) => {
                     host.balancer.set_router_trouble(String::new());
@@ -50,12 +50,12 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
         let changed = async { targets.wait_for(|target| target.needs_router() != needed).await.is_ok() };
         let has_waited = tokio::select! {
             has_changed = changed => if has_changed { false } else { return },
-            () = sleep_some(wait) => true,
+            () = sleep_or_forever(wait) => true,
             () = host.balancer.leaving.cancelled() => return,
         };
         if has_waited
             && !needed
-            && let Some(id) = held
+            && let Some(id) = existing
         {
             remove_without_waiting(&host, id).await;
         }
@@ -63,7 +63,7 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
 }
 
 /// Never returns if `wait` is `None`.
-async fn sleep_some(wait: Option<Duration>) {
+async fn sleep_or_forever(wait: Option<Duration>) {
     match wait {
         Some(wait) => tokio::time::sleep(wait).await,
         None => std::future::pending().await,

@@ -28,10 +28,9 @@ pub(crate) async fn prepare(
     let name = request::name(name)?;
     let on_host_network = request::is_host(&create.attachments)?;
     let hostname = match create.hostname {
-        given if !given.is_empty() => given,
-        // On the host's own network, the host's name is used too.
-        none if on_host_network => none,
-        _ => name.to_string(),
+        // On the host's network the hostname stays empty, so the command keeps the host's.
+        given if given.is_empty() && !on_host_network => name.to_string(),
+        given => given,
     };
     if !hostname.is_empty() {
         request::check_hostname(&hostname)?;

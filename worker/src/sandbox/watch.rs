@@ -11,12 +11,12 @@ use swarm_model::SandboxId;
 use swarm_netns::{NsId, Process};
 
 /// How often the paths are checked. Checks are necessary because the kernel does not notify when the name of a namespace is removed.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Ends the sandbox when its process has exited.
 pub(crate) fn watch_process(host: &Arc<WorkerContext>, id: SandboxId, process: Process) {
     let Some(live) = host.sandboxes.live.get(id) else { return };
-    let (watching, stop) = (host.clone(), live.stop.clone());
+    let (task_host, stop) = (host.clone(), live.stop.clone());
     host.tasks.spawn(async move {
         tokio::select! {
             // This comes first, because `swarmctl rm -f` stops the watch before it kills the process.
@@ -26,7 +26,7 @@ pub(crate) fn watch_process(host: &Arc<WorkerContext>, id: SandboxId, process: P
                 if let Err(e) = ended {
                     tracing::warn!("can no longer watch process {}: {e}", process.id().pid);
                 }
-                end(&watching, id).await;
+                end(&task_host, id).await;
             }
         }
     });
@@ -34,11 +34,11 @@ pub(crate) fn watch_process(host: &Arc<WorkerContext>, id: SandboxId, process: P
 
 /// Ends sandboxes whose path no longer shows their namespace, until the worker stops.
 pub(crate) async fn watch_paths(host: Arc<WorkerContext>) {
-    let mut looks = tokio::time::interval(LOOK);
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut checks = tokio::time::interval(CHECK_INTERVAL);
+    checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            _ = looks.tick() => {}
+            _ = checks.tick() => {}
             () = host.tasks.stop.cancelled() => return,
         }
         for id in vanished(&host) {

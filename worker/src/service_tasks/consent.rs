@@ -7,15 +7,15 @@ use std::{fs, io};
 /// has just joined, and only then is its consent recorded.
 pub(crate) fn takes_tasks(config: &WorkerConfig) -> Result<bool, WorkerError> {
     let consent_file = config.services_file();
-    let folder = consent_file.parent().unwrap_or(&config.state_dir);
-    let folder_error = |e: io::Error| WorkerError::Internal(format!("cannot use {}: {e}", folder.display()));
-    let is_new = match fs::read_dir(folder) {
+    let dir = consent_file.parent().unwrap_or(&config.state_dir);
+    let dir_error = |e: io::Error| WorkerError::Internal(format!("cannot use {}: {e}", dir.display()));
+    let is_new = match fs::read_dir(dir) {
         Ok(mut files) => files.next().is_none(),
         Err(e) if e.kind() == io::ErrorKind::NotFound => true,
-        Err(e) => return Err(folder_error(e)),
+        Err(e) => return Err(dir_error(e)),
     };
     if is_new {
-        fs::create_dir_all(folder).and_then(|()| fs::write(&consent_file, "")).map_err(folder_error)?;
+        fs::create_dir_all(dir).and_then(|()| fs::write(&consent_file, "")).map_err(dir_error)?;
     }
     Ok(match config.services {
         ServicesMode::On | ServicesMode::Unprivileged => true,

@@ -14,25 +14,28 @@ const MAX_BYTES: usize = 512 * 1024;
 /// Returns the container's output. It is cut off at [`MAX_BYTES`], or when reading takes longer than `within`.
 pub(crate) async fn read_log(
     host: &WorkerContext,
-    asked: &v1::ReadLog,
+    request: &v1::ReadLog,
     within: Duration,
 ) -> Result<v1::LogPiece, Status> {
     let engine = host.task_board.engine_client();
     let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine is running on this node"))?;
-    let refused = |e: DockerError| match e {
+    let to_status = |e: DockerError| match e {
         DockerError::Refused { status: 404, message } => Status::not_found(message),
         e => Status::unavailable(e.to_string()),
     };
-    let found = docker.inspect_container(&asked.container).await.map_err(refused)?;
+    let found = docker.inspect_container(&request.container).await.map_err(to_status)?;
     // The cluster may read only the output of this node's tasks, not that of other containers on the host.
     if found.config.labels.get(NODE_LABEL).map(String::as_str) != Some(host.config.node.as_str()) {
-        return Err(Status::not_found(format!("no task of this node has the container {}", asked.container)));
+        return Err(Status::not_found(format!(
+            "no task of this node has the container {}",
+            request.container
+        )));
     }
     let mut piece = v1::LogPiece { is_running: found.state.running, ..v1::LogPiece::default() };
     let reading = async {
-        let mut answer = docker.read_log(&asked.container, &asked.query).await?;
-        while let Some(more) = answer.next().await? {
-            piece.data.extend_from_slice(&more);
+        let mut stream = docker.read_log(&request.container, &request.query).await?;
+        while let Some(chunk) = stream.next().await? {
+            piece.data.extend_from_slice(&chunk);
             if piece.data.len() >= MAX_BYTES {
                 piece.is_cut = true;
                 break;
@@ -42,7 +45,7 @@ pub(crate) async fn read_log(
     };
     // After a timeout, return the output read so far. Only its last entry may be incomplete.
     match timeout(within, reading).await {
-        Ok(read) => read.map_err(refused)?,
+        Ok(read) => read.map_err(to_status)?,
         Err(_) => piece.is_cut = true,
     }
     Ok(piece)

@@ -39,7 +39,7 @@ pub(super) struct Runner {
     pub(super) host: Arc<WorkerContext>,
     pub(super) docker: DockerClient,
     pub(super) task: watch::Receiver<AssignedTask>,
-    pub(super) news: Arc<Notify>,
+    pub(super) container_changed: Arc<Notify>,
     /// The id of the task's last container, if it is known.
     pub(super) last: Option<String>,
 }
@@ -100,7 +100,7 @@ impl Runner {
             };
             tokio::select! {
                 changed = self.task.changed() => if changed.is_err() { return },
-                () = self.news.notified() => {}
+                () = self.container_changed.notified() => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }
@@ -109,15 +109,15 @@ impl Runner {
     /// Takes the next step. Returns the time until the next one is due.
     async fn advance(&mut self, task: &AssignedTask) -> Result<Duration, DockerError> {
         let (host, docker) = (self.host.clone(), self.docker.clone());
-        let tasks = &host.task_board;
+        let board = &host.task_board;
         let found = self.current_container(task).await?;
         let policy = restart_policy(task);
-        let now = tasks.now();
-        let (action, status) = match tasks.takes_tasks {
-            true => tasks.with(task.id, |known| known.history.next(task, &policy, found.as_ref(), now)),
+        let now = board.now();
+        let (action, status) = match board.takes_tasks {
+            true => board.with(task.id, |known| known.history.next(task, &policy, found.as_ref(), now)),
             false => refuse_task(task, found.as_ref()),
         };
-        tasks.set_status(task.id, status.clone());
+        board.set_status(task.id, status.clone());
         match (action, found) {
             (Action::WaitUntil(at), _) => Ok(at.saturating_sub(now)),
             (Action::Stop, Some(container)) => {
@@ -150,25 +150,25 @@ impl Runner {
         policy: &RestartPolicy,
         result: Result<Option<String>, StartError>,
     ) -> Result<(), DockerError> {
-        let tasks = &self.host.task_board;
-        let now = tasks.now();
+        let board = &self.host.task_board;
+        let now = board.now();
         match result {
             Ok(Some(container)) => {
                 self.last = Some(container);
-                tasks.with(task.id, |known| known.history.note_start(now));
+                board.with(task.id, |known| known.history.note_start(now));
             }
-            Ok(None) => tasks.with(task.id, |known| known.history.note_prepared()),
+            Ok(None) => board.with(task.id, |known| known.history.note_prepared()),
             Err(StartError::Engine(e)) => return Err(e),
             Err(StartError::NotYet(reason)) => {
                 tracing::debug!("a task of service \"{}\" is waiting: {reason}", task.service_name);
-                tasks.with(task.id, |known| known.history.note_wait(reason, now + RETRY));
+                board.with(task.id, |known| known.history.note_wait(reason, now + RETRY));
             }
             Err(StartError::Refused(failure, message)) => {
                 // The engine's error may quote the command or a password, and the log goes into bug reports.
                 let reason =
                     if failure == FailureReason::StartError { "see `swarmctl service ps`" } else { &message };
                 tracing::info!("a task of service \"{}\" cannot start: {reason}", task.service_name);
-                tasks
+                board
                     .with(task.id, |known| known.history.note_refusal(task, policy, (failure, message), now));
             }
         }
@@ -186,9 +186,9 @@ impl Runner {
             None => last_container(&self.docker, task.id).await?,
         };
         self.last = last.as_ref().map(|details| details.id.clone());
-        let tasks = &self.host.task_board;
+        let board = &self.host.task_board;
         let outline = last.as_ref().and_then(ContainerOutline::of_inspected);
-        tasks.with(task.id, |known| known.inspected = outline);
+        board.with(task.id, |known| known.inspected = outline);
         let Some(details) = last else { return Ok(None) };
         let last_check = details.state.health.log.last();
         let mut found = Container {
@@ -198,10 +198,10 @@ impl Runner {
             ports: ports(&details),
             lost_network: networks::lost(&self.host, task, &details),
         };
-        let is_new_end = tasks.with(task.id, |known| known.history.is_new_end(&found));
+        let is_new_end = board.with(task.id, |known| known.history.is_new_end(&found));
         let started_by = details.config.labels.get(ENGINE_RUN_LABEL);
         if let ContainerState::Ended { exit_code: 0, cause } = &mut found.state
-            && started_by.is_some_and(|label| tasks.engine_run(&self.docker).has_outlived(label))
+            && started_by.is_some_and(|label| board.engine_run(&self.docker).has_outlived(label))
         {
             *cause = ExitCause::EngineStopped;
         }
@@ -268,7 +268,7 @@ fn warn_of_host_access(host: &WorkerContext, task: &AssignedTask) {
     }
 }
 
-/// Prepares everything that is available before the task's predecessor stops.
+/// Does the work that need not wait until the task's predecessor has stopped.
 async fn prepare(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask) -> Result<(), StartError> {
     check_host_access(host, task)?;
     fetch_image(host, docker, task).await
@@ -304,9 +304,9 @@ async fn start(
         networks = networks::find(host, docker, task).await?;
     }
     let networks = networks.map_err(StartError::NotYet)?;
-    let here = this_host(host, docker);
-    let files = secrets_and_configs::provide(host, task, &here).await?;
-    let request = container_request(task, &here, &networks, &files).map_err(StartError::refused)?;
+    let node = this_host(host, docker);
+    let files = secrets_and_configs::provide(host, task, &node).await?;
+    let request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
     fetch_image(host, docker, task).await?;
     in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
 }
@@ -438,7 +438,7 @@ fn ports(found: &ContainerDetails) -> Vec<PublishedPort> {
 fn state(found: &ContainerDetails) -> ContainerState {
     let state = &found.state;
     match state.status.as_str() {
-        // A start that fails removes its container. So this start was interrupted, and an error of it says nothing about the task.
+        // A start that fails removes its container. So this start was interrupted, and its error says nothing about the task.
         "created" => ContainerState::Created,
         "running" | "paused" | "restarting" => ContainerState::Running(match state.health.status.as_str() {
             "starting" => Health::Starting,

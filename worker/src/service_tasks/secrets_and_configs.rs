@@ -20,8 +20,8 @@ pub(super) async fn provide(
     task: &AssignedTask,
     this_host: &Host,
 ) -> Result<Vec<ContainerFile>, WorkerError> {
-    let folder = host.config.task_files_dir().join(task.id.as_str());
-    let path = |number: usize| folder.join(number.to_string());
+    let dir = host.config.task_files_dir().join(task.id.as_str());
+    let path = |number: usize| dir.join(number.to_string());
     let files = task.files.iter().enumerate();
     if files.clone().any(|(number, _)| !path(number).exists()) {
         let mut fetched = FetchedContents::new();
@@ -50,7 +50,7 @@ fn write_if_needed(
     used: &SecretOrConfigRef,
     data: &SecretOrConfigData,
 ) -> Result<(), WorkerError> {
-    let _turn = host.task_board.files.lock();
+    let _lock = host.task_board.files.lock();
     // If the task has ended, `remove_unneeded` may have run already, and the file would be left behind.
     if !needs_files(host, task) {
         return Err(WorkerError::Unavailable("the task has already stopped".into()));
@@ -65,8 +65,8 @@ fn write(
     used: &SecretOrConfigRef,
     SecretOrConfigData(data): &SecretOrConfigData,
 ) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    if let Some(dir) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
     let part = path.with_extension("part");
     let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&part)?;
@@ -106,14 +106,14 @@ pub(crate) async fn keep_removing_files(host: Arc<WorkerContext>) {
 }
 
 fn remove_unneeded(host: &WorkerContext) {
-    let _turn = host.task_board.files.lock();
-    let Ok(folders) = fs::read_dir(host.config.task_files_dir()) else { return };
-    for folder in folders.flatten() {
-        let task = folder.file_name().to_str().and_then(|name| name.parse().ok());
+    let _lock = host.task_board.files.lock();
+    let Ok(task_dirs) = fs::read_dir(host.config.task_files_dir()) else { return };
+    for dir in task_dirs.flatten() {
+        let task = dir.file_name().to_str().and_then(|name| name.parse().ok());
         if !task.is_some_and(|task| needs_files(host, task))
-            && let Err(e) = fs::remove_dir_all(folder.path())
+            && let Err(e) = fs::remove_dir_all(dir.path())
         {
-            tracing::warn!("cannot remove {}: {e}", folder.path().display());
+            tracing::warn!("cannot remove {}: {e}", dir.path().display());
         }
     }
 }

@@ -86,10 +86,15 @@ fn start_runner(
     docker: &DockerClient,
     task: AssignedTask,
 ) -> (watch::Sender<AssignedTask>, AbortOnDropHandle<()>) {
-    let news = host.task_board.with(task.id, |known| known.news.clone());
+    let container_changed = host.task_board.with(task.id, |known| known.container_changed.clone());
     let task = watch::Sender::new(task);
-    let runner =
-        Runner { host: host.clone(), docker: docker.clone(), task: task.subscribe(), news, last: None };
+    let runner = Runner {
+        host: host.clone(),
+        docker: docker.clone(),
+        task: task.subscribe(),
+        container_changed,
+        last: None,
+    };
     (task, AbortOnDropHandle::new(tokio::spawn(runner.run())))
 }
 

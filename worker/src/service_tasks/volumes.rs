@@ -9,7 +9,7 @@ use tonic::Status;
 
 pub(crate) async fn find_volumes(
     host: &WorkerContext,
-    asked: v1::FindVolumes,
+    request: v1::FindVolumes,
 ) -> Result<v1::FoundVolumes, Status> {
     let engine = host.task_board.engine_client();
     let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine is running on this node"))?;
@@ -20,7 +20,7 @@ pub(crate) async fn find_volumes(
             && container.labels.get(NODE_LABEL).is_some_and(|node| node != host.config.node.as_str())
     };
     let mut found = v1::FoundVolumes::default();
-    for name in asked.names {
+    for name in request.names {
         if let Some(EngineVolume { driver, options }) =
             docker.inspect_volume(&name).await.map_err(unavailable)?
         {

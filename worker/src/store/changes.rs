@@ -84,7 +84,7 @@ struct HostNetworks {
 
 /// A record in the file. It holds new values and not differences, so it may be applied twice.
 ///
-/// Releases that know further parts write them too. This one refuses such a record, because without it the contents would be outdated.
+/// A later release may write more fields. This release rejects such a record, because ignoring them would load outdated contents.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Changes {

@@ -36,7 +36,7 @@ impl Contents {
         endpoints
     }
 
-    /// True if the sandbox's container was on the link's network before, or is to be treated so.
+    /// True if the sandbox's container was on the link's network before, or counts as if it was.
     pub(crate) fn existed(&self, sandbox: &Sandbox, link: &Link) -> bool {
         match &link.engine {
             // Docker asks for an address before it is known which container wants it. With `refused_if_new` set, the

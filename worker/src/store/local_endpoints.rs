@@ -13,26 +13,27 @@ pub(crate) fn allocate_local(contents: &mut Contents, id: SandboxId) -> Result<(
     let Contents { networks, sandboxes, .. } = contents;
     let Some(sandbox) = sandboxes.get(&id) else { return Ok(()) };
     let waiting = sandbox.links.iter().filter(|link| link.network.is_none());
-    let meant = |link: &Link| {
-        let wish = RequestedAddresses { ips: [link.ip, link.second_ip], mac: link.mac };
-        Some((link.endpoint, find_network(networks, &link.reference)?.id, wish))
+    let address_request = |link: &Link| {
+        let requested = RequestedAddresses { ips: [link.ip, link.second_ip], mac: link.mac };
+        Some((link.endpoint, find_network(networks, &link.reference)?.id, requested))
     };
-    let waiting: Vec<(EndpointId, NetworkId, RequestedAddresses)> = waiting.filter_map(meant).collect();
-    for (endpoint, on, wish) in waiting {
-        let Some(network) = networks.get_mut(&on) else { continue };
-        if sandboxes.get(&id).is_some_and(|sandbox| sandbox.networks().contains(&on)) {
+    let waiting: Vec<(EndpointId, NetworkId, RequestedAddresses)> =
+        waiting.filter_map(address_request).collect();
+    for (endpoint, network_id, requested) in waiting {
+        let Some(network) = networks.get_mut(&network_id) else { continue };
+        if sandboxes.get(&id).is_some_and(|sandbox| sandbox.networks().contains(&network_id)) {
             return Err(LocalRefusal::Twice(network.name().clone()));
         }
         let links =
             sandboxes.values().flat_map(|sandbox| sandbox.links.iter().map(move |link| (sandbox, link)));
-        let there = links.filter(|(_, link)| link.network == Some(on));
-        let holders: Vec<Holder<'_>> = there
+        let on_network = links.filter(|(_, link)| link.network == Some(network_id));
+        let holders: Vec<Holder<'_>> = on_network
             .filter_map(|(sandbox, link)| Some(Holder { name: &sandbox.name, given: link.given.as_ref()? }))
             .collect();
-        let given = lease(network, wish, &holders)?;
+        let given = lease(network, requested, &holders)?;
         let links = sandboxes.get_mut(&id).into_iter().flat_map(|sandbox| &mut sandbox.links);
         for link in links.filter(|link| link.endpoint == endpoint) {
-            (link.network, link.given) = (Some(on), Some(given.clone()));
+            (link.network, link.given) = (Some(network_id), Some(given.clone()));
             // A macvlan interface has no other end that could be exposed.
             link.exposed &= network.parent.is_none();
         }
@@ -60,11 +61,11 @@ fn check_aliases(contents: &Contents, id: SandboxId) -> Result<(), LocalRefusal>
 /// Returns all endpoints on networks of this host, in the form in which the cluster's endpoints are assigned.
 pub(crate) fn local_endpoints(contents: &Contents, node: NodeId) -> BTreeMap<EndpointId, Endpoint> {
     let sandboxes = contents.sandboxes.values().filter(|sandbox| sandbox.phase.is_desired());
-    let of = |sandbox: &Sandbox| {
+    let endpoints_of = |sandbox: &Sandbox| {
         let links = sandbox.links.iter();
         links.filter_map(|link| Some((link.endpoint, endpoint(sandbox, link, node)?))).collect::<Vec<_>>()
     };
-    sandboxes.flat_map(of).collect()
+    sandboxes.flat_map(endpoints_of).collect()
 }
 
 fn endpoint(sandbox: &Sandbox, link: &Link, node: NodeId) -> Option<Endpoint> {

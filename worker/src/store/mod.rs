@@ -140,7 +140,7 @@ fn decode_saved(saved: &Saved) -> Result<Contents, String> {
     let mut contents = decode(&saved.contents)?;
     for record in &saved.records {
         let changes: Changes = serde_json::from_slice(record).map_err(|e| e.to_string())?;
-        // An earlier release may have added records to contents of this one.
+        // After a downgrade, an earlier release may have appended records with commands to contents that this release wrote.
         contents.lacks_commands &= !changes.has_commands();
         changes.apply(&mut contents);
     }
@@ -151,20 +151,21 @@ impl Store {
     /// A file that cannot be read stops the worker. The file lists the sandboxes that exist in the kernel, and starting with an empty list
     /// would orphan them.
     pub(crate) fn load(path: PathBuf) -> Result<Self, WorkerError> {
-        let wrong = |why: String| {
+        let unusable = |why: String| {
             WorkerError::Internal(format!(
                 "the list of sandboxes in {} cannot be used: {why}; if the sandboxes are gone, remove the file",
                 path.display()
             ))
         };
-        let (mut file, held) = TwoSlots::load_with_records(path.clone()).map_err(|e| wrong(e.to_string()))?;
+        let (mut file, held) =
+            TwoSlots::load_with_records(path.clone()).map_err(|e| unusable(e.to_string()))?;
         let held = match held {
-            None => import_old_file(&mut file).map_err(|e| wrong(e.to_string()))?,
+            None => import_old_file(&mut file).map_err(|e| unusable(e.to_string()))?,
             held => held,
         };
         let mut contents = match held {
             None => Contents::default(),
-            Some(saved) => decode_saved(&saved).map_err(wrong)?,
+            Some(saved) => decode_saved(&saved).map_err(unusable)?,
         };
         if !contents.lacks_commands {
             file.note_secrets();
@@ -192,7 +193,7 @@ impl Store {
 
     /// Changes the contents. Returns the result of `change`, and the number to pass to [`Store::saved`].
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Contents) -> T) -> (T, u64) {
-        let (answer, number) = {
+        let (result, number) = {
             let mut current = self.contents.lock();
             current.changes += 1;
             (change(&mut current.contents), current.changes)
@@ -202,7 +203,7 @@ impl Store {
             *newest = number.max(*newest);
             newer
         });
-        (answer, number)
+        (result, number)
     }
 
     pub(crate) fn get(&self, id: SandboxId) -> Option<Sandbox> {
@@ -248,21 +249,21 @@ impl Store {
         // There may have been changes before this task started.
         changed.mark_changed();
         // The records of a daemon that was killed are not left for an older release that may be installed next.
-        let mut whole = true;
+        let mut full_copy = true;
         loop {
             let stopped = tokio::select! {
-                news = changed.changed() => news.is_err(),
+                result = changed.changed() => result.is_err(),
                 () = stop.cancelled() => true,
             };
-            whole |= stopped;
+            full_copy |= stopped;
             let newest = *changed.borrow_and_update();
-            if newest > self.written.borrow().change || (whole && self.must_write_whole()) {
-                self.clone().write(newest, whole).await;
+            if newest > self.written.borrow().change || (full_copy && self.must_write_whole()) {
+                self.clone().write(newest, full_copy).await;
             }
             if stopped {
                 return;
             }
-            whole = false;
+            full_copy = false;
         }
     }
 
@@ -272,12 +273,12 @@ impl Store {
         file.has_records() || file.has_secrets()
     }
 
-    /// Writes the newest contents. If not `whole`, adds only what has changed, if the file has room for that.
-    async fn write(self: Arc<Self>, newest: u64, whole: bool) {
+    /// Writes the newest contents. If not `full_copy`, adds only what has changed, if the file has room for that.
+    async fn write(self: Arc<Self>, newest: u64, full_copy: bool) {
         let store = self.clone();
         let write = move || {
             let mut file = store.file.lock();
-            if !whole && file.add_record(|| store.encode(false))? {
+            if !full_copy && file.add_record(|| store.encode(false))? {
                 return Ok(());
             }
             file.write(&store.encode(true)?)
@@ -293,10 +294,10 @@ impl Store {
     }
 
     /// The whole contents, or what has changed since the last call.
-    fn encode(&self, whole: bool) -> io::Result<Vec<u8>> {
+    fn encode(&self, full_copy: bool) -> io::Result<Vec<u8>> {
         let mut current = self.contents.lock();
         let CurrentContents { contents, written, .. } = &mut *current;
-        if !whole {
+        if !full_copy {
             return serde_json::to_vec(&Changes::take(contents, written)).map_err(io::Error::other);
         }
         let bytes = serde_json::to_vec(contents).map_err(io::Error::other)?;

@@ -5,16 +5,16 @@ use swarm_model::{DnsName, LocalNetwork, MacvlanMode, NetworkId, NodeAssignment,
 
 pub(crate) type Networks = BTreeMap<NetworkId, LocalNetwork>;
 
-/// Finds a network of this host by id, name, or the beginning of its id. A short beginning may be the name of a network of the cluster.
+/// Finds a network of this host by id, name, or id prefix. A short prefix is not accepted, because it may be the name of a cluster network.
 ///
 /// A network of the cluster may get the same name later. On this host the name then still means the local network, so that a change
 /// elsewhere does not affect what runs here. The cluster's network must be referred to by its id.
 pub(crate) fn find_network<'a>(networks: &'a Networks, reference: &str) -> Option<&'a LocalNetwork> {
     let exact =
         |n: &&LocalNetwork| n.id.as_str() == reference || n.name().as_str().eq_ignore_ascii_case(reference);
-    let is_long = Purpose::Change.check_prefix(reference).is_ok();
-    let begins = |n: &&LocalNetwork| is_long && n.id.as_str().starts_with(reference);
-    networks.values().find(exact).or_else(|| networks.values().find(begins))
+    let is_long_enough = Purpose::Change.check_prefix(reference).is_ok();
+    let has_prefix = |n: &&LocalNetwork| is_long_enough && n.id.as_str().starts_with(reference);
+    networks.values().find(exact).or_else(|| networks.values().find(has_prefix))
 }
 
 /// The networks that this host knows: assigned ones and its own.

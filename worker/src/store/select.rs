@@ -38,17 +38,17 @@ pub(crate) fn select_link<'a>(
     known: KnownNetworks<'_>,
     reference: &str,
 ) -> Result<&'a Link, WorkerError> {
-    let (named, wanted) = (|link: &Link| known.name(link.network?), reference.to_ascii_lowercase());
+    let (network_name, wanted) = (|link: &Link| known.name(link.network?), reference.to_ascii_lowercase());
     let exact = |link: &&Link| {
         link.reference == reference
             || link.network.is_some_and(|id| id.as_str() == wanted)
-            || named(link).is_some_and(|name| name.as_str().eq_ignore_ascii_case(reference))
+            || network_name(link).is_some_and(|name| name.as_str().eq_ignore_ascii_case(reference))
     };
     if let Some(found) = sandbox.links.iter().find(exact) {
         return Ok(found);
     }
-    let begins = |link: &&Link| link.network.is_some_and(|id| id.as_str().starts_with(&wanted));
-    let mut matching = sandbox.links.iter().filter(begins).filter(|_| !reference.is_empty()).peekable();
+    let has_prefix = |link: &&Link| link.network.is_some_and(|id| id.as_str().starts_with(&wanted));
+    let mut matching = sandbox.links.iter().filter(has_prefix).filter(|_| !reference.is_empty()).peekable();
     if matching.peek().is_some() {
         Purpose::Change.check_prefix(reference)?;
     }

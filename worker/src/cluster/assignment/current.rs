@@ -95,7 +95,7 @@ impl Assignments {
     /// Applies the next message. If a message in between is missing, nothing is changed.
     pub(crate) fn apply(&self, assignment: Assignment) -> Result<(), RevisionGapError> {
         let mut held = self.held.write();
-        let message = matches!(assignment, Assignment::Incremental { .. }).then(|| assignment.clone());
+        let incremental = matches!(assignment, Assignment::Incremental { .. }).then(|| assignment.clone());
         let own_endpoint = match &assignment {
             Assignment::Incremental { changes, .. } => held.own_endpoint_in(changes),
             Assignment::Complete(_) => None,
@@ -103,32 +103,33 @@ impl Assignments {
         held.apply(assignment)?;
         self.unsubmitted.lock().note(own_endpoint);
         // Once this node has returned to the former epoch, later epochs count again. Do not notify: that would end the session.
-        self.expected.send_if_modified(|expected| {
-            let arrived = |expected: &ExpectedEpoch| {
+        self.expected.send_if_modified(|pending| {
+            pending.take_if(|expected| {
                 expected.is_return && expected.lineage.epoch == held.settings.lineage.epoch
-            };
-            *expected = expected.take().filter(|expected| !arrived(expected));
+            });
             false
         });
-        match &message {
+        match &incremental {
             Some(Assignment::Incremental { changes, .. }) => self.zones.follow(held.revision, changes),
             Some(Assignment::Complete(_)) | None => self.zones.reset(&held),
         }
         let mut unwritten = self.unwritten.lock();
         // The list becomes `None`, so that the whole assignment is written, after a complete assignment or too many
         // messages.
-        *unwritten = unwritten.take().zip(message).and_then(|(mut messages, message)| {
-            messages.push(message);
-            (messages.len() <= MAX_UNWRITTEN).then_some(messages)
-        });
+        match (unwritten.as_mut(), incremental) {
+            (Some(messages), Some(incremental)) if messages.len() < MAX_UNWRITTEN => {
+                messages.push(incremental)
+            }
+            _ => *unwritten = None,
+        }
         drop(unwritten);
         self.confirmed.send_replace(true);
         self.revision.send_replace(Some(held.revision));
         self.role.send_if_modified(|role| std::mem::replace(role, held.role) != held.role);
         self.roots.send_if_modified(|roots| {
-            let new = *roots != held.settings.roots;
+            let changed = *roots != held.settings.roots;
             roots.clone_from(&held.settings.roots);
-            new
+            changed
         });
         Ok(())
     }
@@ -240,15 +241,15 @@ impl Assignments {
     /// Waits until this revision or a later one is on disk; false after the timeout.
     pub(crate) async fn saved(&self, revision: Revision, within: Duration) -> bool {
         let mut written = self.written.subscribe();
-        let there = written.wait_for(|written| written.is_some_and(|written| written >= revision));
-        tokio::time::timeout(within, there).await.is_ok_and(|answer| answer.is_ok())
+        let on_disk = written.wait_for(|written| written.is_some_and(|written| written >= revision));
+        tokio::time::timeout(within, on_disk).await.is_ok_and(|result| result.is_ok())
     }
 
     /// Waits until this revision or a later one has arrived; false after the timeout.
     pub(crate) async fn reached(&self, revision: Revision, within: Duration) -> bool {
         let mut watch = self.watch();
         let reached = watch.wait_for(|held| held.is_some_and(|held| held >= revision));
-        tokio::time::timeout(within, reached).await.is_ok_and(|answer| answer.is_ok())
+        tokio::time::timeout(within, reached).await.is_ok_and(|result| result.is_ok())
     }
 }
 

@@ -12,17 +12,17 @@ use tokio_util::sync::CancellationToken;
 const PAUSE: Duration = Duration::from_millis(2);
 /// How many bytes are written in a second on average. After a quiet time, this many may be written at once. So large files are not written
 /// all the time, and a file that was not written recently need not wait.
-const BYTES_A_SECOND: u32 = 8 << 20;
+const BYTES_PER_SECOND: u32 = 8 << 20;
 
-/// The write backlog: the time that recent writes should take at `BYTES_A_SECOND`, minus the time that has passed.
+/// The write backlog: the time that recent writes should take at `BYTES_PER_SECOND`, minus the time that has passed.
 #[derive(Default)]
 struct WriteDebt(Duration);
 
 impl WriteDebt {
-    /// Counts a write that came `since` after the one before. Returns how long to wait until the next.
-    fn pause(&mut self, bytes: usize, since: Duration) -> Duration {
-        let cost = Duration::from_secs_f64(bytes as f64 / f64::from(BYTES_A_SECOND));
-        self.0 = self.0.saturating_sub(since) + cost;
+    /// Adds a write to the backlog. Returns how long to wait before the next write.
+    fn pause(&mut self, bytes: usize, since_last_write: Duration) -> Duration {
+        let cost = Duration::from_secs_f64(bytes as f64 / f64::from(BYTES_PER_SECOND));
+        self.0 = self.0.saturating_sub(since_last_write) + cost;
         PAUSE.max(self.0.saturating_sub(Duration::from_secs(1)))
     }
 }
@@ -38,22 +38,22 @@ pub(crate) fn keep(
     // Read the revision before the task starts, so that assignments that arrive until then are written.
     let mut written = *watch.borrow_and_update();
     async move {
-        let (mut debt, mut last) = (WriteDebt::default(), Instant::now());
+        let (mut debt, mut last_write) = (WriteDebt::default(), Instant::now());
         let (mut locked, mut stopped) = (assignments.locked.subscribe(), false);
         loop {
             let (newest, is_locked) = (*watch.borrow_and_update(), *locked.borrow_and_update());
             file.lock().set_locked(is_locked);
             // Secrets are removed now and not with the next assignment, because a locked manager gets none.
-            let as_whole =
+            let full_copy =
                 newest.is_some() && (file.lock().is_outdated() || (stopped && file.lock().has_changes()));
             let mut pause = PAUSE;
-            if newest != written || as_whole {
-                match save(assignments.clone(), file.clone(), as_whole || stopped).await {
+            if newest != written || full_copy {
+                match save(assignments.clone(), file.clone(), full_copy || stopped).await {
                     Ok(length) => {
                         written = newest;
                         assignments.written.send_replace(newest);
-                        pause = debt.pause(length, last.elapsed());
-                        last = Instant::now();
+                        pause = debt.pause(length, last_write.elapsed());
+                        last_write = Instant::now();
                     }
                     Err(e) => tracing::warn!(
                         "could not write the assignment to {}: {e}",
@@ -80,17 +80,17 @@ pub(crate) fn keep(
     }
 }
 
-/// Writes the changes since the last write, or everything if that is not possible or `as_whole`. Returns how many bytes that were.
+/// Writes the changes since the last write, or everything if that is not possible or `full_copy`. Returns the number of bytes written.
 async fn save(
     assignments: Arc<Assignments>,
     file: Arc<Mutex<SavedAssignment>>,
-    as_whole: bool,
+    full_copy: bool,
 ) -> std::io::Result<usize> {
     let write = move || {
         let mut file = file.lock();
         file.save_secrets(&assignments)?;
         let unwritten = assignments.take_unwritten();
-        if !as_whole
+        if !full_copy
             && let Some(messages) = unwritten
             && let Some(length) = file.write_changes(messages)?
         {

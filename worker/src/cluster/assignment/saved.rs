@@ -86,7 +86,7 @@ impl FileEncoder {
     }
 }
 
-/// Removes what is not used even if an earlier release has written it.
+/// Drops the pair secrets and root CAs. They are never loaded from disk, even if an earlier release wrote them.
 fn without_unused(mut whole: v1::CompleteAssignment) -> v1::CompleteAssignment {
     whole.pairs.clear();
     whole.defaults.iter_mut().for_each(|defaults| defaults.roots.clear());
@@ -217,7 +217,7 @@ impl SavedAssignment {
         Ok(whole.len())
     }
 
-    /// Writes the messages that have followed what was written last. Returns how many bytes that were, or `None` if the whole assignment must
+    /// Appends the messages applied since the last write. Returns the number of bytes written, or `None` if the whole assignment must
     /// be written instead.
     pub(super) fn write_changes(&mut self, messages: Vec<Assignment>) -> io::Result<Option<usize>> {
         let mut length = 0;

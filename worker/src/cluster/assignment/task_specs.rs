@@ -24,25 +24,25 @@ impl SavedTaskSpecs {
 
     /// Completes the tasks that were read from disk without their specs. They stay as they are if this file cannot be read.
     pub(super) fn restore(&self, tasks: &mut Tasks) {
-        for (id, whole) in self.read().unwrap_or_default() {
+        for (id, with_spec) in self.read().unwrap_or_default() {
             if let Some(task) = tasks.get_mut(&id).filter(|task| task.template.is_empty()) {
-                *task = whole;
+                *task = with_spec;
             }
         }
     }
 
     fn read(&self) -> Option<Tasks> {
-        let whole = v1::CompleteAssignment::decode(std::fs::read(&self.path).ok()?.as_slice()).ok()?;
-        Some(AssignmentDecoder::default().complete(whole).ok()?.tasks)
+        let message = v1::CompleteAssignment::decode(std::fs::read(&self.path).ok()?.as_slice()).ok()?;
+        Some(AssignmentDecoder::default().complete(message).ok()?.tasks)
     }
 
     /// Writes the tasks if they have changed.
     pub(super) fn save(&mut self, tasks: Tasks) -> io::Result<()> {
         if self.written.as_ref() != Some(&tasks) {
             let assigned = NodeAssignment { tasks, ..NodeAssignment::default() };
-            let mut whole = AssignmentEncoder::default().complete(&assigned);
-            whole.tasks.iter_mut().for_each(|task| task.registry_login.clear());
-            replace_file(&self.path, &whole.encode_to_vec())?;
+            let mut message = AssignmentEncoder::default().complete(&assigned);
+            message.tasks.iter_mut().for_each(|task| task.registry_login.clear());
+            replace_file(&self.path, &message.encode_to_vec())?;
             self.written = Some(assigned.tasks);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The names on all networks of this node.
+//! Keeps the DNS zones of all networks of this node.
 
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -19,7 +19,7 @@ pub(crate) struct Zones {
 #[derive(Default)]
 struct Table {
     networks: HashMap<NetworkId, NetworkZone>,
-    /// The network with an endpoint's names. They are removed there when the endpoint is removed or moves to another network.
+    /// The network whose zone has an endpoint's names. They are removed from that zone when the endpoint is removed or moves to another network.
     network_of: HashMap<EndpointId, NetworkId>,
     /// Endpoints that are assigned but may not be reachable yet. Their names are answered once the kernel has their entries, so that the
     /// first packet to them arrives.
@@ -114,10 +114,10 @@ impl Zones {
         let (table, own) = (self.table.read(), self.own.read());
         let zones =
             || networks.iter().filter_map(|id| table.networks.get(id).or_else(|| own.networks.get(id)));
-        let outside = zones().any(|network| !network.internal);
+        let has_egress = zones().any(|network| !network.internal);
         (
             answer(zones().map(|network| &network.zone), table.callers.get(&sandbox), name, kind, order),
-            outside,
+            has_egress,
         )
     }
 

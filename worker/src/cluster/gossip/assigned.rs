@@ -34,7 +34,7 @@ pub(super) fn follow(
     tasks: &BackgroundTasks,
 ) -> watch::Receiver<GossipAssignment> {
     let mut revisions = assignments.watch();
-    let (given, follower) = watch::channel(GossipAssignment::read(node, &assignments));
+    let (sender, receiver) = watch::channel(GossipAssignment::read(node, &assignments));
     let stop = tasks.stop.clone();
     tasks.spawn(async move {
         loop {
@@ -43,13 +43,13 @@ pub(super) fn follow(
                 () = stop.cancelled() => return,
             }
             revisions.mark_unchanged();
-            let now = GossipAssignment::read(node, &assignments);
-            given.send_if_modified(|before| {
-                let changed = *before != now;
-                *before = now;
+            let latest = GossipAssignment::read(node, &assignments);
+            sender.send_if_modified(|current| {
+                let changed = *current != latest;
+                *current = latest;
                 changed
             });
         }
     });
-    follower
+    receiver
 }

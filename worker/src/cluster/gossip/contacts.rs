@@ -20,7 +20,7 @@ pub(crate) struct Contact {
     pub heard: Option<Instant>,
     /// The other node answered a probe that was sent for a check.
     pub answered: Option<Instant>,
-    /// The other node did not answer a regular probe itself.
+    /// The other node did not answer a regular probe directly.
     pub missed: Option<Instant>,
     /// This node heard that the other has started.
     pub started: Option<Instant>,
@@ -44,6 +44,7 @@ impl Contacts {
         self.nodes.lock().get(node).copied().unwrap_or_default()
     }
 
+    /// Updates the contact times of a node. `change` gets the current time, always as `Some`, ready to assign to a field.
     pub(super) fn note(&self, node: NodeId, change: impl FnOnce(&mut Contact, Option<Instant>)) {
         change(self.nodes.lock().entry(node).or_default(), Some(Instant::now()));
     }

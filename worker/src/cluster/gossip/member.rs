@@ -1,5 +1,5 @@
-//! This node as a member: keys, counters and results, around `swarm_gossip::Gossip`, which makes the decisions. Frames go in and out; the
-//! sockets are elsewhere.
+//! Wraps `swarm_gossip::Gossip`, which makes the decisions: encrypts and decrypts its frames, and records its results. The sockets are in
+//! `task` and `streams`.
 
 use super::assigned::GossipAssignment;
 use super::streams::{StreamReply, StreamRequest};
@@ -135,22 +135,22 @@ impl LocalMember {
     }
 
     /// Adopts the members and keys that are assigned now.
-    pub(super) fn set_assignment(&mut self, given: &GossipAssignment) -> Vec<Outgoing> {
-        if self.keys != given.keys {
+    pub(super) fn set_assignment(&mut self, assignment: &GossipAssignment) -> Vec<Outgoing> {
+        if self.keys != assignment.keys {
             let key = |k: &model::GossipKey| GossipKey {
                 generation: k.generation,
                 secret: Zeroizing::new(k.secret.0),
             };
-            self.ring = KeyRing::new(given.keys.iter().map(key).collect());
-            self.keys.clone_from(&given.keys);
+            self.ring = KeyRing::new(assignment.keys.iter().map(key).collect());
+            self.keys.clone_from(&assignment.keys);
         }
-        self.roster = Arc::new(self.roster.with_members(&given.roster));
+        self.roster = Arc::new(self.roster.with_members(&assignment.roster));
         let members: std::collections::BTreeSet<_> =
-            given.roster.iter().map(|(number, _)| number.node()).collect();
-        self.inbox.admit(given.roster.iter().map(|(number, _)| *number));
+            assignment.roster.iter().map(|(number, _)| number.node()).collect();
+        self.inbox.admit(assignment.roster.iter().map(|(number, _)| *number));
         self.liveness.retain(|node| members.contains(node));
         let mut effects = self.gossip.set_roster(self.now(), &self.roster);
-        effects.extend(self.gossip.set_relied_on(self.now(), given.is_relied_on));
+        effects.extend(self.gossip.set_relied_on(self.now(), assignment.is_relied_on));
         self.apply_effects(effects)
     }
 
@@ -187,12 +187,13 @@ impl LocalMember {
     fn proceed(&mut self, exchange: Option<Exchange>, frame: &[u8]) -> (Option<StreamReply>, Vec<Outgoing>) {
         let Some(Opened { sender, message }) = self.open(frame) else { return (None, Vec::new()) };
         self.count_work(&message);
-        let Ok(said) = self.gossip.proceed(self.now(), exchange, (sender, &message)) else {
+        let Ok(progress) = self.gossip.proceed(self.now(), exchange, (sender, &message)) else {
             return (None, Vec::new());
         };
-        let frames: Option<Vec<_>> = said.messages.iter().map(|message| self.seal(sender, message)).collect();
-        let answer = frames.map(|frames| StreamReply { frames, next: said.next });
-        (answer, self.apply_effects(said.effects))
+        let frames: Option<Vec<_>> =
+            progress.messages.iter().map(|message| self.seal(sender, message)).collect();
+        let answer = frames.map(|frames| StreamReply { frames, next: progress.next });
+        (answer, self.apply_effects(progress.effects))
     }
 
     /// Counts the work for the notifications in a message.
@@ -226,14 +227,14 @@ impl LocalMember {
         effects.into_iter().filter_map(|effect| self.apply_effect(effect)).collect()
     }
 
-    fn note_heard(&self, node: NodeId, asks: bool, answers: bool) {
+    fn note_heard(&self, node: NodeId, is_check_probe: bool, is_check_response: bool) {
         self.liveness.contacts.note(node, |contact, now| {
             contact.heard = now;
-            contact.answered = if answers { now } else { contact.answered };
+            contact.answered = if is_check_response { now } else { contact.answered };
         });
         // The other node has sent a probe for a check, so it may be missing frames from this one. If this one sends it
         // a hello frame on the data path, both learn which direction is broken.
-        if asks {
+        if is_check_probe {
             self.liveness.contacts.greet([node]);
         }
     }

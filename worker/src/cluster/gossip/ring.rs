@@ -80,24 +80,24 @@ impl Aead for KeyRing {
     }
 
     fn seal(&mut self, header: &Header, bound: &[u8], message: &mut Vec<u8>) -> Option<()> {
-        let at = (header.key, header.sender, header.boot);
-        if !self.derived.contains_key(&at) {
+        let key_id = (header.key, header.sender, header.boot);
+        if !self.derived.contains_key(&key_id) {
             let key = self.derive(header)?;
             self.keep(header, key);
         }
-        let key = self.derived.get(&at)?;
+        let key = self.derived.get(&key_id)?;
         key.seal_in_place_append_tag(nonce(header), Aad::from(bound), message).ok()
     }
 
     /// Keeps a derived key only after it has opened a frame, so that invented boot numbers cannot fill the table.
     fn open(&mut self, header: &Header, bound: &[u8], sealed: &mut Vec<u8>) -> Option<()> {
-        let at = (header.key, header.sender, header.boot);
+        let key_id = (header.key, header.sender, header.boot);
         let open = |key: &LessSafeKey, sealed: &mut Vec<u8>| {
             let length = key.open_in_place(nonce(header), Aad::from(bound), sealed).ok()?.len();
             sealed.truncate(length);
             Some(())
         };
-        if let Some(key) = self.derived.get(&at) {
+        if let Some(key) = self.derived.get(&key_id) {
             return open(key, sealed);
         }
         let key = self.derive(header)?;

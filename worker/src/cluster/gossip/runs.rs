@@ -64,17 +64,17 @@ impl Runs {
     /// number, or if the number cannot be written.
     pub(super) async fn begin_after(&mut self, other: u32) -> Option<u32> {
         let latest = self.latest();
-        let least = other.checked_add(1).filter(|least| *least <= latest)?;
-        self.begin_again(least.max(now_s())).await
+        let lowest_run = other.checked_add(1).filter(|lowest_run| *lowest_run <= latest)?;
+        self.begin_again(lowest_run.max(now_s())).await
     }
 
     /// Begins a run that other members accept by now. `None` as in `begin_after`.
-    pub(super) async fn begin_again(&mut self, least: u32) -> Option<u32> {
+    pub(super) async fn begin_again(&mut self, lowest_run: u32) -> Option<u32> {
         if self.last.is_some_and(|last| last.elapsed() < PAUSE) {
             return None;
         }
         self.last = Some(Instant::now());
-        match self.begin(least, Some(self.latest())).await {
+        match self.begin(lowest_run, Some(self.latest())).await {
             Ok(run) => Some(run),
             Err(e) => {
                 tracing::warn!(
@@ -91,15 +91,15 @@ impl Runs {
         self.begin(now_s(), None).await
     }
 
-    async fn begin(&mut self, least: u32, latest: Option<u32>) -> io::Result<u32> {
+    async fn begin(&mut self, lowest_run: u32, latest: Option<u32>) -> io::Result<u32> {
         let path = self.path.clone();
-        let begun = tokio::task::spawn_blocking(move || begin(path, least, latest)).await;
+        let begun = tokio::task::spawn_blocking(move || begin(path, lowest_run, latest)).await;
         self.current = begun.unwrap_or_else(|e| Err(io::Error::other(e)))?;
         Ok(self.current)
     }
 }
 
-fn begin(path: PathBuf, least: u32, latest: Option<u32>) -> io::Result<u32> {
+fn begin(path: PathBuf, lowest_run: u32, latest: Option<u32>) -> io::Result<u32> {
     let (mut file, contents) = match TwoSlots::load(path.clone()) {
         Ok(loaded) => loaded,
         // The old numbers cannot be read, so the new one is taken from the clock alone, as in an empty directory.
@@ -110,7 +110,8 @@ fn begin(path: PathBuf, least: u32, latest: Option<u32>) -> io::Result<u32> {
     let contents = contents.unwrap_or_default();
     let numbers = contents.as_chunks::<4>().0.iter().map(|number| u32::from_be_bytes(*number));
     let mut used = UsedRuns::new(numbers.collect());
-    let run = used.begin(least, latest).ok_or_else(|| io::Error::other("the run counter is exhausted"))?;
+    let run =
+        used.begin(lowest_run, latest).ok_or_else(|| io::Error::other("the run counter is exhausted"))?;
     file.write(&used.numbers().iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>())?;
     Ok(run)
 }

@@ -69,23 +69,23 @@ impl Streams {
 
     /// Opens a stream, unless `MAX_OPENED` are open.
     pub(super) fn open(&self, with: Number, to: SocketAddr) {
-        let Ok(place) = self.opened.clone().try_acquire_owned() else { return };
+        let Ok(permit) = self.opened.clone().try_acquire_owned() else { return };
         let streams = self.clone();
         tokio::spawn(async move {
-            let _place = place;
-            let talk = async {
+            let _permit = permit;
+            let exchanging = async {
                 let mut stream = timeout(CONNECT_DEADLINE, TcpStream::connect(to)).await.ok()?.ok()?;
                 let first = ask(&streams.requests, |reply| StreamRequest::Opened { with, reply }).await?;
                 timeout(DEADLINE, streams.exchange_frames(&mut stream, first)).await.ok()
             };
-            streams.stop.run_until_cancelled(talk).await;
+            streams.stop.run_until_cancelled(exchanging).await;
         });
     }
 
     /// Accepts streams until the worker stops.
     pub(super) async fn accept(self, listener: TcpListener, liveness: Arc<Liveness>) {
         let connections = PendingConnections::new(MAX_CONNECTIONS);
-        let taken = Arc::new(Semaphore::new(MAX_ACCEPTED));
+        let accept_permits = Arc::new(Semaphore::new(MAX_ACCEPTED));
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
@@ -100,11 +100,12 @@ impl Streams {
             }
             // Members may share a /64, so each address counts for itself.
             let Some(slot) = connections.enter_unless_spared(from.ip().to_canonical()) else { continue };
-            let (streams, taken) = (self.clone(), taken.clone());
+            let (streams, accept_permits) = (self.clone(), accept_permits.clone());
             tokio::spawn(async move {
-                let first = timeout(FRAME_DEADLINE, read(&mut stream, MAX_DATAGRAM));
-                let first = streams.stop.run_until_cancelled(slot.ended.run_until_cancelled(first));
-                let Some(Some(Ok(Ok(frame)))) = first.await else { return };
+                let reading = timeout(FRAME_DEADLINE, read(&mut stream, MAX_DATAGRAM));
+                // Give up if the worker stops, a newer connection takes the slot, the deadline passes, or the read fails.
+                let first_frame = streams.stop.run_until_cancelled(slot.ended.run_until_cancelled(reading));
+                let Some(Some(Ok(Ok(frame)))) = first_frame.await else { return };
                 let Some(turn) =
                     ask(&streams.requests, |reply| StreamRequest::Frame { exchange: None, frame, reply })
                         .await
@@ -113,9 +114,9 @@ impl Streams {
                 };
                 // The frame was valid, so the peer is a member. Newer connections no longer replace this one.
                 slot.spare(true);
-                let Ok(_place) = taken.try_acquire_owned() else { return };
-                let talk = timeout(DEADLINE, streams.exchange_frames(&mut stream, turn));
-                streams.stop.run_until_cancelled(talk).await;
+                let Ok(_permit) = accept_permits.try_acquire_owned() else { return };
+                let exchanging = timeout(DEADLINE, streams.exchange_frames(&mut stream, turn));
+                streams.stop.run_until_cancelled(exchanging).await;
             });
             sleep(ACCEPT_PAUSE).await;
         }
@@ -158,9 +159,9 @@ async fn send(stream: &mut TcpStream, frames: &[Vec<u8>]) -> io::Result<()> {
     Ok(())
 }
 
-async fn read(stream: &mut TcpStream, most: usize) -> io::Result<Vec<u8>> {
+async fn read(stream: &mut TcpStream, max_bytes: usize) -> io::Result<Vec<u8>> {
     let length = usize::try_from(stream.read_u32().await?).map_err(io::Error::other)?;
-    if length > most {
+    if length > max_bytes {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut frame = vec![0; length];

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 /// The pause before a port that is in use is tried again.
 const PORT_PAUSE: Duration = Duration::from_secs(10);
 /// The maximum number of datagrams that are read before timers are handled.
-const AT_ONCE: usize = 64;
+const DATAGRAM_BATCH: usize = 64;
 /// The maximum number of units of work in a second. A frame costs one unit, and so does each notification in it (see
 /// `member.rs`). This many take 10 to 20 % of a CPU. Only an attack causes more; further input then has to wait.
 const MAX_WORK_PER_SECOND: u32 = 100_000;
@@ -53,8 +53,8 @@ pub(crate) async fn run(
     let me = MemberIdentity { number, addr: SocketAddr::new(config.addresses.addr, GOSSIP_PORT), run };
     let seed = u64::from_be_bytes(swarm_identity::random::bytes());
     let member = LocalMember::new(me, seed, liveness);
-    let given = follow(config.node, assignments, &tasks);
-    gossip(member, runs, sockets, given, tasks.stop.clone()).await;
+    let assignment = follow(config.node, assignments, &tasks);
+    gossip(member, runs, sockets, assignment, tasks.stop.clone()).await;
 }
 
 /// The sockets on which other members reach this one.
@@ -70,14 +70,14 @@ fn wildcard_addresses() -> [SocketAddr; 2] {
 }
 
 async fn bind_datagrams() -> UdpSocket {
-    until_free("UDP", || async { UdpSocket::bind(&wildcard_addresses()[..]).await }).await
+    bind_when_free("UDP", || async { UdpSocket::bind(&wildcard_addresses()[..]).await }).await
 }
 
 async fn bind_streams() -> TcpListener {
-    until_free("TCP", || async { TcpListener::bind(&wildcard_addresses()[..]).await }).await
+    bind_when_free("TCP", || async { TcpListener::bind(&wildcard_addresses()[..]).await }).await
 }
 
-async fn until_free<T, F: Future<Output = io::Result<T>>>(kind: &str, bind: impl Fn() -> F) -> T {
+async fn bind_when_free<T, F: Future<Output = io::Result<T>>>(kind: &str, bind: impl Fn() -> F) -> T {
     let mut is_reported = false;
     loop {
         match bind().await {
@@ -97,7 +97,7 @@ pub(super) async fn gossip(
     member: LocalMember,
     runs: Runs,
     sockets: Sockets,
-    given: watch::Receiver<GossipAssignment>,
+    assignment: watch::Receiver<GossipAssignment>,
     stop: CancellationToken,
 ) {
     let (request_sender, requests) = mpsc::channel(MAX_WAITING);
@@ -105,7 +105,7 @@ pub(super) async fn gossip(
     tokio::spawn(streams.clone().accept(sockets.listener, member.liveness()));
     let latest = runs.latest();
     let task = GossipTask { member, runs, latest, datagrams: sockets.datagrams, streams };
-    stop.run_until_cancelled(task.run_loop(given, requests)).await;
+    stop.run_until_cancelled(task.run_loop(assignment, requests)).await;
 }
 
 struct GossipTask {
@@ -120,11 +120,11 @@ struct GossipTask {
 impl GossipTask {
     async fn run_loop(
         mut self,
-        mut given: watch::Receiver<GossipAssignment>,
+        mut assignment: watch::Receiver<GossipAssignment>,
         mut requests: mpsc::Receiver<StreamRequest>,
     ) {
-        given.mark_changed();
-        let (mut second, mut work) = (Instant::now(), 0);
+        assignment.mark_changed();
+        let (mut window_start, mut work) = (Instant::now(), 0);
         // The extra byte shows that a datagram is too long.
         let mut buffer = [0; MAX_DATAGRAM + 1];
         let liveness = self.member.liveness();
@@ -132,9 +132,9 @@ impl GossipTask {
         loop {
             let due = self.member.due();
             tokio::select! {
-                Ok(()) = given.changed() => {
-                    let given = given.borrow_and_update().clone();
-                    let outgoing = self.member.set_assignment(&given);
+                Ok(()) = assignment.changed() => {
+                    let current = assignment.borrow_and_update().clone();
+                    let outgoing = self.member.set_assignment(&current);
                     self.send(outgoing);
                 }
                 Ok(()) = self.datagrams.readable(), if work < MAX_WORK_PER_SECOND => self.drain(&mut buffer),
@@ -157,9 +157,9 @@ impl GossipTask {
                 self.begin_later_run(other).await;
             }
             work += self.member.take_work();
-            if second.elapsed() >= Duration::from_secs(1) {
-                (second, work) = (Instant::now(), 0);
-                let is_relied_on = given.borrow().is_relied_on;
+            if window_start.elapsed() >= Duration::from_secs(1) {
+                (window_start, work) = (Instant::now(), 0);
+                let is_relied_on = assignment.borrow().is_relied_on;
                 self.follow_clock(is_relied_on).await;
             }
         }
@@ -199,9 +199,9 @@ impl GossipTask {
         self.send(outgoing);
     }
 
-    /// Handles the datagrams that have arrived, at most `AT_ONCE`.
+    /// Handles the datagrams that have arrived, at most `DATAGRAM_BATCH`.
     fn drain(&mut self, buffer: &mut [u8]) {
-        for _ in 0..AT_ONCE {
+        for _ in 0..DATAGRAM_BATCH {
             match self.datagrams.try_recv_from(buffer) {
                 Ok((length, _)) => {
                     let outgoing = self.member.datagram(buffer.get(..length).unwrap_or_default());
@@ -215,8 +215,8 @@ impl GossipTask {
     }
 
     fn send(&self, outgoing: Vec<Outgoing>) {
-        for one in outgoing {
-            match one {
+        for action in outgoing {
+            match action {
                 // A datagram that cannot be sent now is dropped. Gossip copes with that, because datagrams can also be lost on the way.
                 Outgoing::Datagram { frame, to } => {
                     drop(self.datagrams.try_send_to(&frame, mapped(to, &self.datagrams)));

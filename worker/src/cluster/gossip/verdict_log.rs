@@ -10,14 +10,14 @@ const BURST: u32 = 100;
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct VerdictLog {
-    left: u32,
-    since: Instant,
+    lines_left: u32,
+    refilled_at: Instant,
     skipped: u64,
 }
 
 impl VerdictLog {
     pub(super) fn new() -> Self {
-        Self { left: BURST, since: Instant::now(), skipped: 0 }
+        Self { lines_left: BURST, refilled_at: Instant::now(), skipped: 0 }
     }
 
     pub(super) fn write(&mut self, of: Number, verdict: Verdict) {
@@ -33,13 +33,14 @@ impl VerdictLog {
     }
 
     fn take_line(&mut self, now: Instant) -> bool {
-        let pauses = now.saturating_duration_since(self.since).as_millis() / PAUSE.as_millis();
+        let pauses = now.saturating_duration_since(self.refilled_at).as_millis() / PAUSE.as_millis();
         if pauses > 0 {
-            self.left = self.left.saturating_add(u32::try_from(pauses).unwrap_or(BURST)).min(BURST);
-            self.since = now;
+            self.lines_left =
+                self.lines_left.saturating_add(u32::try_from(pauses).unwrap_or(BURST)).min(BURST);
+            self.refilled_at = now;
         }
-        let may_write = self.left > 0;
-        self.left = self.left.saturating_sub(1);
+        let may_write = self.lines_left > 0;
+        self.lines_left = self.lines_left.saturating_sub(1);
         may_write
     }
 }
@@ -52,7 +53,7 @@ mod tests {
     #[test]
     fn log_lines_are_limited() {
         let mut log = VerdictLog::new();
-        let begun = log.since;
+        let begun = log.refilled_at;
         let mut lines = |after: u64| {
             let now = begun + Duration::from_secs(after);
             (0..100_000).filter(|_| log.take_line(now)).count()

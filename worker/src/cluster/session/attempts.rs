@@ -12,9 +12,9 @@ impl Attempts {
     /// The first address that was not tried yet; those named by an operator come first. When all were tried, it starts again with the one
     /// tried first. After a session this is the session's manager, which may have restarted in the meantime.
     pub(crate) fn next(&self, candidates: &[String]) -> Option<String> {
-        let untried = |addr: &&String| !self.tried.contains(addr);
-        let mut left = candidates.iter().filter(untried);
-        let next = left.clone().find(|addr| self.named.contains(addr)).or_else(|| left.next()).cloned();
+        let mut untried = candidates.iter().filter(|addr| !self.tried.contains(addr));
+        let named_first = untried.clone().find(|addr| self.named.contains(addr));
+        let next = named_first.or_else(|| untried.next()).cloned();
         next.or_else(|| self.tried.iter().find(|addr| candidates.contains(addr)).cloned())
     }
 

@@ -24,10 +24,10 @@ const DEADLINE: Duration = Duration::from_millis(4_900);
 /// most of the deadline is over.
 const HEDGE: Duration = Duration::from_millis(300);
 /// How many managers are asked at a time.
-const MAX_ASKED: usize = 3;
+const MAX_IN_FLIGHT: usize = 3;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Longer than the twenty seconds after which a manager answers that nothing has changed.
-const NEWS_DEADLINE: Duration = Duration::from_secs(30);
+const LONG_POLL_DEADLINE: Duration = Duration::from_secs(30);
 /// The pause before `leave` is tried again, see [`Calls::leave`].
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
 
@@ -46,17 +46,17 @@ impl Calls {
         &self,
         endpoints: Vec<v1::NewEndpoint>,
     ) -> Result<(Vec<Endpoint>, Revision), WorkerError> {
-        let request = v1::CreateEndpointsRequest { endpoints, request_id: fresh_request() };
+        let request = v1::CreateEndpointsRequest { endpoints, request_id: new_request_id() };
         let call = |channel| {
             let request = request.clone();
             async move { AttachmentsClient::new(channel).create_endpoints(request).await }
         };
-        let answer = self.call(DEADLINE, call).await?;
-        let endpoints = answer.endpoints.into_iter().map(Endpoint::try_from);
+        let response = self.call(DEADLINE, call).await?;
+        let endpoints = response.endpoints.into_iter().map(Endpoint::try_from);
         let endpoints = endpoints
             .collect::<Result<Vec<_>, _>>()
             .map_err(|e| WorkerError::Internal(format!("invalid response from a manager: {e}")))?;
-        Ok((endpoints, answer.revision))
+        Ok((endpoints, response.revision))
     }
 
     pub(crate) async fn release_endpoints(
@@ -65,7 +65,7 @@ impl Calls {
         deadline: Duration,
     ) -> Result<(), WorkerError> {
         let ids = ids.iter().map(ToString::to_string).collect();
-        let request = v1::ReleaseEndpointsRequest { ids, request_id: fresh_request() };
+        let request = v1::ReleaseEndpointsRequest { ids, request_id: new_request_id() };
         let call = |channel| {
             let request = request.clone();
             async move { AttachmentsClient::new(channel).release_endpoints(request).await }
@@ -78,7 +78,7 @@ impl Calls {
         &self,
         named: v1::NameEndpointRequest,
     ) -> Result<Revision, WorkerError> {
-        let request = v1::NameEndpointRequest { request_id: fresh_request(), ..named };
+        let request = v1::NameEndpointRequest { request_id: new_request_id(), ..named };
         let call = |channel| {
             let request = request.clone();
             async move { AttachmentsClient::new(channel).name_endpoint(request).await }
@@ -108,21 +108,21 @@ impl Calls {
         let current = self.managers.watch_current().borrow().clone();
         let current =
             current.ok_or_else(|| WorkerError::Unavailable(self.no_answer_message("there is no session")))?;
-        let asked = async {
+        let polling = async {
             let mut client =
                 AttachmentsClient::new(current.channel).max_decoding_message_size(MAX_WHOLE_BYTES);
             client.offer_networks(v1::OfferNetworksRequest { seen }).await
         };
-        let asked = tokio::time::timeout(NEWS_DEADLINE, asked).await;
-        let answer =
-            asked.map_err(|_| WorkerError::Unavailable(self.no_answer_message("timed out")))??.into_inner();
-        if answer.revision == seen {
+        let result = tokio::time::timeout(LONG_POLL_DEADLINE, polling).await;
+        let response =
+            result.map_err(|_| WorkerError::Unavailable(self.no_answer_message("timed out")))??.into_inner();
+        if response.revision == seen {
             return Ok((seen, None));
         }
-        let networks = answer.networks.into_iter().map(Network::try_from).collect::<Result<_, _>>();
+        let networks = response.networks.into_iter().map(Network::try_from).collect::<Result<_, _>>();
         let networks =
             networks.map_err(|e| WorkerError::Internal(format!("invalid response from a manager: {e}")))?;
-        Ok((answer.revision, Some(networks)))
+        Ok((response.revision, Some(networks)))
     }
 
     /// Sends a trace request to the host of another endpoint. The request goes only through the session's manager,
@@ -138,9 +138,9 @@ impl Calls {
         let question = Some(v1::Question { kind: Some(kind), ..v1::Question::default() });
         let request = v1::FollowPacketsRequest { endpoint: endpoint.to_string(), question };
         let mut client = AttachmentsClient::new(current.channel);
-        let asked = tokio::time::timeout(DEADLINE, client.follow_packets(request)).await;
-        let answer = asked.map_err(|_| unavailable("timed out"))??.into_inner().answer;
-        Ok(answer.unwrap_or_default().into_result()?)
+        let result = tokio::time::timeout(DEADLINE, client.follow_packets(request)).await;
+        let response = result.map_err(|_| unavailable("timed out"))??.into_inner().answer;
+        Ok(response.unwrap_or_default().into_result()?)
     }
 
     /// Tells the managers that this node leaves.
@@ -150,10 +150,10 @@ impl Calls {
     pub(crate) async fn leave(&self, deadline: Duration) -> Result<(), WorkerError> {
         let end = Instant::now() + deadline;
         loop {
-            let left = end.saturating_duration_since(Instant::now());
-            match self.send_leave(left).await {
+            let remaining = end.saturating_duration_since(Instant::now());
+            match self.send_leave(remaining).await {
                 Err(error) if is_another_host(&error) && Instant::now() + RESTART_PAUSE < end => {}
-                said => return said,
+                result => return result,
             }
             tokio::time::sleep(RESTART_PAUSE).await;
         }
@@ -172,24 +172,26 @@ impl Calls {
     ///
     /// All get the same request with the same request id, so it does not matter which one answers first. No manager is asked twice at a
     /// time, because a second request would slow down an overloaded manager even more.
-    async fn call<T, F>(&self, within: Duration, ask: impl Fn(Channel) -> F) -> Result<T, WorkerError>
+    async fn call<T, F>(&self, within: Duration, send: impl Fn(Channel) -> F) -> Result<T, WorkerError>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let end = Instant::now() + within;
         let (mut unavailable_reason, mut connection_error) = (None, String::new());
-        let (mut asked, mut rotation) = (FuturesUnordered::new(), Rotation::default());
+        let (mut in_flight, mut rotation) = (FuturesUnordered::new(), Rotation::default());
         while Instant::now() < end {
-            if asked.len() < MAX_ASKED {
-                asked.extend(rotation.next(self.managers.routes()).map(|route| self.ask_one(route, &ask)));
+            if in_flight.len() < MAX_IN_FLIGHT {
+                in_flight.extend(
+                    rotation.next(self.managers.routes()).map(|route| self.call_manager(route, &send)),
+                );
             }
-            match timeout_at(end.min(Instant::now() + HEDGE), asked.next()).await {
+            match timeout_at(end.min(Instant::now() + HEDGE), in_flight.next()).await {
                 Err(_) => continue,
                 Ok(None) => connection_error = "no manager address is known".to_owned(),
-                Ok(Some((addr, answer))) => {
+                Ok(Some((addr, response))) => {
                     rotation.answered(&addr);
-                    match answer {
-                        Ok(answer) => return Ok(answer),
+                    match response {
+                        Ok(response) => return Ok(response),
                         Err(CallFailure::Decided(status)) => return Err(status.into()),
                         Err(CallFailure::Unavailable(why)) => unavailable_reason = Some(why),
                         Err(CallFailure::NoAnswer(why)) => connection_error = why,
@@ -205,29 +207,29 @@ impl Calls {
         ))
     }
 
-    async fn ask_one<T, F>(
+    async fn call_manager<T, F>(
         &self,
         route: Route,
-        ask: impl Fn(Channel) -> F,
+        send: impl Fn(Channel) -> F,
     ) -> (String, Result<T, CallFailure>)
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let asked = async {
+        let sending = async {
             let channel = match route.channel {
                 Some(channel) => channel,
                 None => self.managers.dial(&route.addr).await.map_err(CallFailure::NoAnswer)?,
             };
-            ask(channel).await.map(Response::into_inner).map_err(CallFailure::from)
+            send(channel).await.map(Response::into_inner).map_err(CallFailure::from)
         };
-        let answer = asked.await;
-        (route.addr, answer)
+        let response = sending.await;
+        (route.addr, response)
     }
 
-    fn no_answer_message(&self, trouble: &str) -> String {
+    fn no_answer_message(&self, cause: &str) -> String {
         let known = self.managers.candidates();
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-        let why = if trouble.is_empty() { String::new() } else { format!(" ({trouble})") };
+        let why = if cause.is_empty() { String::new() } else { format!(" ({cause})") };
         format!("no manager answered in time{why}; known managers: {known}")
     }
 }
@@ -268,8 +270,8 @@ impl Rotation {
     /// Returns the next of the routes in turn, but skips managers that have not answered yet.
     fn next(&mut self, routes: Vec<Route>) -> Option<Route> {
         let begin = self.next.checked_rem(routes.len())?;
-        let free = |i: &usize| routes.get(*i).is_some_and(|route| !self.waiting.contains(&route.addr));
-        let chosen = (begin..routes.len()).chain(0..begin).find(free)?;
+        let is_idle = |i: &usize| routes.get(*i).is_some_and(|route| !self.waiting.contains(&route.addr));
+        let chosen = (begin..routes.len()).chain(0..begin).find(is_idle)?;
         self.next = chosen + 1;
         let route = routes.into_iter().nth(chosen)?;
         self.waiting.push(route.addr.clone());
@@ -281,7 +283,7 @@ impl Rotation {
     }
 }
 
-fn fresh_request() -> String {
+fn new_request_id() -> String {
     let id: RequestId = swarm_identity::random::new_id();
     id.to_string()
 }

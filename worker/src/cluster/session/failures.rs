@@ -25,18 +25,19 @@ pub(crate) struct SessionFailure {
 }
 
 /// How long a reason is remembered. In this time each known address is tried again.
-const KEPT: Duration = Duration::from_secs(30);
+const RETENTION: Duration = Duration::from_secs(30);
 /// The maximum number of addresses that are remembered.
 const MAX_FAILURES: usize = 64;
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionFailures {
+    /// For each address, its failure and the time of that failure.
     last: Vec<(String, SessionFailure, Instant)>,
 }
 
 impl SessionFailures {
     pub(crate) fn note(&mut self, addr: &str, failure: SessionFailure, now: Instant) {
-        self.last.retain(|(_, _, at)| now.saturating_duration_since(*at) < KEPT);
+        self.last.retain(|(_, _, at)| now.saturating_duration_since(*at) < RETENTION);
         if let Some((_, before, at)) = self.last.iter_mut().find(|(known, _, _)| known == addr) {
             // After a refusal, the next answer is often that this node asks too often. Keep the refusal, because it says more.
             if before.severity <= failure.severity {
@@ -53,11 +54,11 @@ impl SessionFailures {
 
     /// The most serious reason; if there are several, that of the first address in alphabetical order.
     pub(crate) fn most_serious(&self) -> Option<&SessionFailure> {
-        let heavier = |(a_addr, a, _): &&(String, SessionFailure, Instant),
-                       (b_addr, b, _): &&(String, SessionFailure, Instant)| {
+        let by_severity = |(a_addr, a, _): &&(String, SessionFailure, Instant),
+                           (b_addr, b, _): &&(String, SessionFailure, Instant)| {
             a.severity.cmp(&b.severity).then_with(|| b_addr.cmp(a_addr))
         };
-        self.last.iter().max_by(heavier).map(|(_, failure, _)| failure)
+        self.last.iter().max_by(by_severity).map(|(_, failure, _)| failure)
     }
 }
 

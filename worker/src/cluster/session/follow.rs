@@ -12,7 +12,7 @@ use swarm_model::Backoff;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Keeps one session at a time, until stopped.
+/// Opens one session after another, with a backoff in between, until stopped.
 pub(crate) async fn follow(
     managers: Arc<Managers>,
     assignments: Arc<Assignments>,
@@ -25,7 +25,7 @@ pub(crate) async fn follow(
     loop {
         interruptions.own.mark_unchanged();
         let addr = attempts.next(&managers.candidates());
-        let elsewhere = *interruptions.own.borrow() != addr;
+        let is_other_manager = *interruptions.own.borrow() != addr;
         let mut session = Session {
             managers: &managers,
             assignments: &assignments,
@@ -38,7 +38,7 @@ pub(crate) async fn follow(
         };
         let why = tokio::select! {
             ended = session.hold(addr.as_deref()) => ended,
-            interruption = interruptions.next(elsewhere) => {
+            interruption = interruptions.next(is_other_manager) => {
                 interruption.reorder(&managers, &mut attempts);
                 managers.set_no_session(interruption.why().into());
                 continue;
@@ -66,10 +66,10 @@ pub(crate) async fn follow(
         }
         let nodes = assignments.read(|held| held.members.len());
         let wait = backoff.next_wait(nodes, u32::from_ne_bytes(swarm_identity::random::bytes()));
-        let own_too = true;
+        let watch_own_manager = true;
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
-            interruption = interruptions.next(own_too) => interruption.reorder(&managers, &mut attempts),
+            interruption = interruptions.next(watch_own_manager) => interruption.reorder(&managers, &mut attempts),
             () = stop.cancelled() => return,
         }
     }
@@ -124,10 +124,10 @@ impl Interruptions {
         Self { own, addresses: registration.addresses.clone(), named, epoch }
     }
 
-    /// `own_too`: also return when this node's own manager changes. Set it to false while the session is with that manager.
-    async fn next(&mut self, own_too: bool) -> Interruption {
+    /// `watch_own_manager`: also return when this node's own manager changes. Set it to false while the session is with that manager.
+    async fn next(&mut self, watch_own_manager: bool) -> Interruption {
         tokio::select! {
-            Ok(()) = self.own.changed(), if own_too => Interruption::OwnManager,
+            Ok(()) = self.own.changed(), if watch_own_manager => Interruption::OwnManager,
             Ok(()) = self.addresses.changed() => Interruption::Moved,
             Ok(()) = self.named.changed() => Interruption::Named,
             Ok(()) = self.epoch.changed() => Interruption::Epoch,

@@ -128,9 +128,9 @@ impl Managers {
 
     pub(crate) fn set_own_manager(&self, addr: Option<String>) {
         self.own_manager.send_if_modified(|own| {
-            let new = *own != addr;
+            let changed = *own != addr;
             *own = addr;
-            new
+            changed
         });
     }
 
@@ -167,13 +167,13 @@ impl Managers {
         *self.clock_ahead_ms.lock()
     }
 
-    /// Compares this host's clock with the time that a manager has just sent. `theirs_ms` is 0 if the manager's release is too old to send
+    /// Compares this host's clock with the time that a manager has just sent. `manager_ms` is 0 if the manager's release is too old to send
     /// it.
-    pub(crate) fn compare_clock(&self, theirs_ms: u64) {
+    pub(crate) fn compare_clock(&self, manager_ms: u64) {
         let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let own_ms = i64::try_from(own.as_millis()).unwrap_or(i64::MAX);
-        if let Some(theirs_ms) = i64::try_from(theirs_ms).ok().filter(|theirs| *theirs != 0) {
-            *self.clock_ahead_ms.lock() = Some(own_ms.saturating_sub(theirs_ms));
+        if let Some(manager_ms) = i64::try_from(manager_ms).ok().filter(|ms| *ms != 0) {
+            *self.clock_ahead_ms.lock() = Some(own_ms.saturating_sub(manager_ms));
         }
     }
 
@@ -201,14 +201,17 @@ impl Managers {
     }
 
     pub(crate) fn reachability(&self) -> ManagerReachability {
-        let heard = self.session_manager().zip(*self.heard.lock());
-        let silent = heard.map(|(manager, (at, beat))| (manager, at + beat * OVERDUE_HEARTBEATS));
+        let last_message = self.session_manager().zip(*self.heard.lock());
+        let heard = last_message.map(|(manager, (at, _))| (manager, at));
+        let overdue = last_message.map(|(manager, (at, beat))| (manager, at + beat * OVERDUE_HEARTBEATS));
         let failures = self.lost.lock().clone();
         self.assignments.read(|assigned| {
-            let at = |manager: &ManagerPeer| Some((manager.node, *failures.get(&manager.addr.to_string())?));
-            let mut lost: BTreeMap<NodeId, Instant> = assigned.managers.iter().filter_map(at).collect();
-            lost.extend(silent.filter(|(_, since)| *since < Instant::now()));
-            ManagerReachability { heard: heard.map(|(manager, (at, _))| (manager, at)), lost }
+            let failed_at =
+                |manager: &ManagerPeer| Some((manager.node, *failures.get(&manager.addr.to_string())?));
+            let mut lost: BTreeMap<NodeId, Instant> =
+                assigned.managers.iter().filter_map(failed_at).collect();
+            lost.extend(overdue.filter(|(_, since)| *since < Instant::now()));
+            ManagerReachability { heard, lost }
         })
     }
 
@@ -237,7 +240,7 @@ impl Managers {
         if self.own_manager.borrow().as_deref() == Some(&addr) {
             return Some(self.node);
         }
-        let named = |peer: &&ManagerPeer| peer.addr.to_string() == addr;
-        self.assignments.read(|a| a.managers.iter().find(named).map(|peer| peer.node))
+        let has_session_addr = |peer: &&ManagerPeer| peer.addr.to_string() == addr;
+        self.assignments.read(|a| a.managers.iter().find(has_session_addr).map(|peer| peer.node))
     }
 }

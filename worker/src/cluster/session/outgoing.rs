@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tonic::Streaming;
 
 /// The maximum number of requests in progress. The manager does not exceed it.
-const MAX_QUESTIONS: usize = 16;
+const MAX_REQUESTS: usize = 16;
 
 pub struct OpenSession {
     pub outgoing: mpsc::Sender<v1::WorkerMessage>,
@@ -30,25 +30,25 @@ pub struct OpenSession {
     pub tasks: watch::Receiver<task_board::Outdated>,
     pub engine: watch::Receiver<Option<Option<Engine>>>,
     pub findings: watch::Receiver<u64>,
-    pub questions: OpenQuestions,
+    pub questions: PendingRequests,
     pub beat: Duration,
 }
 
 /// The requests in progress. They end with the session.
-pub struct OpenQuestions {
+pub struct PendingRequests {
     pub answers: mpsc::Sender<v1::WorkerMessage>,
     pub tasks: JoinSet<()>,
 }
 
-impl OpenQuestions {
-    pub fn answer(&mut self, question: v1::Question, answer: &AnswerQuestion) {
+impl PendingRequests {
+    pub fn answer(&mut self, request: v1::Question, answer: &AnswerQuestion) {
         while self.tasks.try_join_next().is_some() {}
-        if self.tasks.len() >= MAX_QUESTIONS {
+        if self.tasks.len() >= MAX_REQUESTS {
             return tracing::warn!(
-                "ignoring a request from the manager because {MAX_QUESTIONS} others are in progress"
+                "ignoring a request from the manager because {MAX_REQUESTS} others are in progress"
             );
         }
-        let (answering, answers) = (answer(question), self.answers.clone());
+        let (answering, answers) = (answer(request), self.answers.clone());
         self.tasks.spawn(async move {
             // An error means that the session has ended.
             let _ = answers.send(to_message(worker_message::Message::Answer(answering.await))).await;
@@ -110,11 +110,11 @@ impl OpenSession {
 
     pub fn send_readiness(&mut self) -> Result<(), SessionFailure> {
         let outdated = self.readiness.borrow_and_update().clone();
-        let one = |(endpoint, readiness): (EndpointId, Readiness)| v1::EndpointReadiness {
+        let to_wire = |(endpoint, readiness): (EndpointId, Readiness)| v1::EndpointReadiness {
             endpoint: endpoint.to_string(),
             readiness: v1::Readiness::from(readiness).into(),
         };
-        let endpoints = outdated.into_iter().map(one).collect();
+        let endpoints = outdated.into_iter().map(to_wire).collect();
         self.send(worker_message::Message::Readiness(v1::ReadinessReport { endpoints }))
     }
 

@@ -38,7 +38,7 @@ pub(crate) struct Registration {
     pub(crate) readiness: watch::Receiver<Outdated>,
     /// The tasks of this node whose status is not recorded correctly.
     pub(crate) tasks: watch::Receiver<task_board::Outdated>,
-    /// The engine on which this node takes tasks; `None` until that is known.
+    /// The engine on which this node takes tasks; `Some(None)` if it takes none. `None` until that is known.
     pub(crate) engine: watch::Receiver<Option<Option<Engine>>>,
     pub(crate) findings: FindingSource,
     /// Handles a manager's request.
@@ -51,6 +51,7 @@ pub(crate) struct Registration {
 /// Tells the managers that this daemon stops and comes back soon, so that this node's tasks are not started elsewhere.
 #[derive(Default)]
 pub(crate) struct AnnouncedStop {
+    /// Cancelled to make the session announce the stop.
     pub(super) asked: CancellationToken,
     /// Cancelled when no session is left to wait for.
     pub(super) is_over: CancellationToken,

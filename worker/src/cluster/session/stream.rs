@@ -2,7 +2,7 @@
 
 use super::failures::{SessionFailure, Severity, failure, failure_of};
 use super::managers::{Current, Managers};
-use super::outgoing::{OpenQuestions, OpenSession, to_message};
+use super::outgoing::{OpenSession, PendingRequests, to_message};
 use super::registration::Registration;
 use crate::cluster::assignment::Assignments;
 use futures::stream::select;
@@ -18,17 +18,17 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// The time for a manager to answer the first message.
 const WELCOME_DEADLINE: Duration = Duration::from_secs(5);
-/// The maximum number of messages that may wait for a slow connection. There is no use for more than one of each kind.
+/// The maximum number of messages that may wait for a slow connection. One of each kind is enough.
 const OUTGOING: usize = 11;
 /// How long a complete assignment is refused if its revision is lower than the current one. In this time the manager may catch up, or
 /// another one may answer. After this time the lower revision is accepted, because the cluster has probably returned to an earlier state.
-const BEHIND: Duration = Duration::from_secs(10);
+const CATCH_UP_WAIT: Duration = Duration::from_secs(10);
 
 pub struct Session<'a> {
     pub managers: &'a Managers,
     pub assignments: &'a Assignments,
     pub registration: &'a Registration,
-    /// Since when managers have sent only older assignments than the current one.
+    /// When managers began to send only assignments that are older than the current one.
     pub behind: &'a mut Option<Instant>,
     pub backoff: &'a mut Backoff,
     /// The feature level of the session's manager.
@@ -73,6 +73,7 @@ impl Session<'_> {
         let (outgoing, queued) = mpsc::channel(OUTGOING);
         // Responses have their own queue, so that a waiting response does not block heartbeats.
         let (answers, answered) = mpsc::channel(1);
+        // Mark every value as changed, so that the new session reports all of them.
         let mut findings = self.registration.findings.changes.clone();
         findings.mark_changed();
         let mut programmed = self.registration.programmed.clone();
@@ -121,7 +122,7 @@ impl Session<'_> {
         let beat = beat(welcome.heartbeat_ms);
         self.managers.set_session(Current { addr: addr.to_owned(), node, channel }, beat);
         tracing::info!("session {} with manager {addr}", welcome.session);
-        let questions = OpenQuestions { answers, tasks: JoinSet::new() };
+        let questions = PendingRequests { answers, tasks: JoinSet::new() };
         Ok(OpenSession {
             outgoing,
             incoming,
@@ -142,7 +143,7 @@ impl Session<'_> {
 
     fn register(&self) -> v1::WorkerMessage {
         let config = &self.registration.config;
-        let here = *self.registration.addresses.borrow();
+        let addresses = *self.registration.addresses.borrow();
         // Read the revision before the list of endpoints. Then the list has every endpoint that is assigned at this revision, because an
         // endpoint is put on it before a manager is asked for it.
         let revision = self.assignments.revision().unwrap_or_default();
@@ -150,9 +151,9 @@ impl Session<'_> {
         let is_same_epoch = self.assignments.read(|held| held.settings.lineage.epoch == lineage.epoch);
         to_message(worker_message::Message::Register(v1::Register {
             hostname: config.hostname.clone(),
-            addr: here.addr.to_string(),
-            data_path_addr: here.reached_data_path().to_string(),
-            is_translated: here.is_translated(),
+            addr: addresses.addr.to_string(),
+            data_path_addr: addresses.reached_data_path().to_string(),
+            is_translated: addresses.is_translated(),
             version: config.version.clone(),
             features: config.features,
             held: (self.registration.held)().iter().map(ToString::to_string).collect(),
@@ -239,8 +240,8 @@ impl Session<'_> {
     fn handle(&mut self, assignment: Result<Assignment, ConvertError>) -> Result<(), SessionFailure> {
         let unreadable = |e| failure(Severity::NotNow, format!("sent an invalid assignment: {e}"));
         let assignment = assignment.map_err(unreadable)?;
-        if let Assignment::Complete(whole) = &assignment {
-            self.check_not_older(whole)?;
+        if let Assignment::Complete(complete) = &assignment {
+            self.check_not_older(complete)?;
         }
         let is_complete = matches!(assignment, Assignment::Complete(_));
         self.assignments.apply(assignment).map_err(|gap| failure(Severity::NotNow, gap.to_string()))?;
@@ -253,21 +254,21 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Refuses an assignment of an epoch that this node does not follow. For the time `BEHIND`, also refuses one with a
+    /// Refuses an assignment of an epoch that this node does not follow. For the time `CATCH_UP_WAIT`, also refuses one with a
     /// lower revision than the current one: it would remove the interfaces of new endpoints. A manager that has asked
     /// for this node's endpoints has the cluster's newest state, and has taken them over.
-    fn check_not_older(&mut self, whole: &NodeAssignment) -> Result<(), SessionFailure> {
-        let theirs = &whole.settings.lineage;
-        if let Some(reason) = self.assignments.lineage().refusal(theirs) {
+    fn check_not_older(&mut self, complete: &NodeAssignment) -> Result<(), SessionFailure> {
+        let manager_lineage = &complete.settings.lineage;
+        if let Some(reason) = self.assignments.lineage().refusal(manager_lineage) {
             return Err(failure(Severity::Refused, reason));
         }
         let held_epoch = self.assignments.read(|held| held.settings.lineage.epoch);
-        let (revision, epoch) = (whole.revision, theirs.epoch);
+        let (revision, epoch) = (complete.revision, manager_lineage.epoch);
         match self.assignments.revision() {
             // After a recovery the last changes may be lost, so a lower revision of another epoch is accepted.
             Some(held) if revision < held && epoch == held_epoch && !self.reports_endpoints => {
                 let since = *self.behind.get_or_insert_with(Instant::now);
-                if since.elapsed() < BEHIND {
+                if since.elapsed() < CATCH_UP_WAIT {
                     let behind = format!("it is behind (at revision {revision}, while this node has {held})");
                     return Err(failure(Severity::NotNow, behind));
                 }

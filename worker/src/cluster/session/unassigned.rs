@@ -23,10 +23,15 @@ impl UnassignedEndpoints {
         self.0.lock().retain(|_, revision| *revision > assigned);
     }
 
-    /// Returns and forgets up to `most` of the remembered endpoints that are in `unused`. If their release fails, the next session releases
+    /// Returns and forgets up to `limit` of the remembered endpoints that are in `unused`. If their release fails, the next session releases
     /// them.
-    pub(crate) fn take(&self, unused: &BTreeSet<EndpointId>, most: usize) -> Vec<EndpointId> {
+    pub(crate) fn take(&self, unused: &BTreeSet<EndpointId>, limit: usize) -> Vec<EndpointId> {
         let mut known = self.0.lock();
-        unused.iter().copied().filter(|id| known.remove(id).is_some()).take(most).collect()
+        let taken: Vec<EndpointId> =
+            unused.iter().copied().filter(|id| known.contains_key(id)).take(limit).collect();
+        for id in &taken {
+            known.remove(id);
+        }
+        taken
     }
 }

@@ -12,7 +12,7 @@ use swarm_model::RegistryLogin;
 use swarm_services::LocalImage;
 
 /// How long to wait for a registry to begin its answer when checking for a newer version of a local image. This is short: the client could
-/// not reach the registry either when it created the service: otherwise the image would have a digest, and would not be pulled again.
+/// not reach the registry either when it created the service. Otherwise the image would have a digest, and would not be pulled again.
 const REFRESH_WAIT: Duration = Duration::from_millis(500);
 /// How long to wait for a registry to begin its answer when the image is not on this host.
 const REGISTRY_WAIT: Duration = Duration::from_secs(60);
@@ -60,7 +60,7 @@ impl Images {
         Self { checks: Mutex::default(), pulled: Mutex::new(pulled), file }
     }
 
-    /// `force_update`: from the task's template.
+    /// Pulls the image if it is missing, or if a newer version may exist. `force_update` comes from the task's template.
     pub(crate) async fn fetch(
         &self,
         docker: &DockerClient,
@@ -79,7 +79,7 @@ impl Images {
             }
             match docker.pull_image(image, login, REFRESH_WAIT).await {
                 Ok(()) if pulled_id.is_some() => self.note_pulled(docker, image).await?,
-                // The name stays that of the user who has pulled it first.
+                // A user pulled this image first, so it is not recorded and never removed.
                 Ok(()) => {}
                 Err(e) => tracing::info!("using the local copy of image \"{image}\": {e}"),
             }

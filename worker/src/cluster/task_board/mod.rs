@@ -22,7 +22,7 @@ use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskStatus};
 use swarm_services::{EngineRun, TaskHistory, describe_host_access};
 use tokio::sync::{Notify, Semaphore, watch};
 
-const STARTS_PER_PROCESSOR: usize = 2;
+const STARTS_PER_CPU: usize = 2;
 /// After the engine has been absent for this time, the node reports that it has none.
 const ENGINE_GRACE: Duration = Duration::from_secs(30);
 
@@ -57,7 +57,7 @@ pub(crate) struct KnownTask {
     pub(crate) history: TaskHistory,
     status: Option<TaskStatus>,
     /// Notified when the engine reports something about a container of the task.
-    pub(crate) news: Arc<Notify>,
+    pub(crate) container_changed: Arc<Notify>,
     /// The task's container when its runner last inspected it; `None` if the container was not running.
     pub(crate) inspected: Option<ContainerOutline>,
 }
@@ -76,7 +76,7 @@ impl TaskBoard {
             changes: watch::Sender::default(),
             outdated: watch::Sender::default(),
             starting: Mutex::default(),
-            turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_PROCESSOR),
+            turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_CPU),
             images: Images::load(config.pulled_images_file()),
             files: Mutex::default(),
         }
@@ -100,17 +100,19 @@ impl TaskBoard {
 
     /// Handles an event of the engine about a container of this task.
     pub(crate) fn note_event(&self, task: &str) {
-        let known = task.parse().ok().and_then(|task| Some(self.tasks.lock().get(&task)?.news.clone()));
-        if let Some(news) = known {
-            news.notify_one();
+        let Ok(id) = task.parse::<TaskId>() else { return };
+        let container_changed = self.tasks.lock().get(&id).map(|known| known.container_changed.clone());
+        if let Some(container_changed) = container_changed {
+            container_changed.notify_one();
         }
     }
 
     /// Handles an event that names only a container. Events about networks have no labels that would name its task.
     pub(crate) fn note_container_event(&self, container: &str) {
-        let is_its = |known: &&KnownTask| known.inspected.as_ref().is_some_and(|last| last.id() == container);
-        if let Some(known) = self.tasks.lock().values().find(is_its) {
-            known.news.notify_one();
+        let has_container =
+            |known: &&KnownTask| known.inspected.as_ref().is_some_and(|last| last.id() == container);
+        if let Some(known) = self.tasks.lock().values().find(has_container) {
+            known.container_changed.notify_one();
         }
     }
 
@@ -119,7 +121,7 @@ impl TaskBoard {
     pub(crate) fn note_running(&self, running: &BTreeMap<TaskId, ContainerOutline>) {
         for (task, known) in self.tasks.lock().iter() {
             if known.inspected.as_ref() != running.get(task) {
-                known.news.notify_one();
+                known.container_changed.notify_one();
             }
         }
     }

@@ -31,9 +31,9 @@ impl TaskBoard {
             changes.mark_unchanged();
             revisions.mark_unchanged();
             let outdated = self.find_outdated(&assignments);
-            self.outdated.send_if_modified(|held| {
-                let changed = *held != outdated;
-                *held = outdated;
+            self.outdated.send_if_modified(|reported| {
+                let changed = *reported != outdated;
+                *reported = outdated;
                 changed
             });
             tokio::time::sleep(PAUSE).await;

@@ -51,21 +51,21 @@ struct ControlPortsTask {
 
 impl ControlPortsTask {
     async fn run(mut self) {
-        let (mut revisions, mut here) =
+        let (mut revisions, mut addresses) =
             (self.host.cluster.assignments.watch(), self.host.cluster.report.addresses.subscribe());
-        let mut follow_at = Some(Instant::now());
+        let mut refresh_at = Some(Instant::now());
         loop {
-            if follow_at.is_some_and(|at| Instant::now() >= at) {
-                follow_at = None;
+            if refresh_at.is_some_and(|at| Instant::now() >= at) {
+                refresh_at = None;
                 self.follow();
             }
             let tick_at = self.ports.next_ms().map(|ms| self.begun + Duration::from_millis(ms));
-            let next = tick_at.into_iter().chain(follow_at).min();
+            let next = tick_at.into_iter().chain(refresh_at).min();
             let pause = next.map_or(IDLE, |next| next.saturating_duration_since(Instant::now()));
             tokio::select! {
                 Some((node, is_connected)) = self.attempts.next() => self.ports.connected(&node, is_connected),
-                Ok(()) = revisions.changed(), if follow_at.is_none() => follow_at = Some(Instant::now() + CHANGES),
-                Ok(()) = here.changed() => follow_at = Some(Instant::now()),
+                Ok(()) = revisions.changed(), if refresh_at.is_none() => refresh_at = Some(Instant::now() + CHANGES),
+                Ok(()) = addresses.changed() => refresh_at = Some(Instant::now()),
                 due = self.check.due(pause) => self.tick(due),
             }
             self.report();
@@ -127,7 +127,7 @@ fn members(assigned: &NodeAssignment, own: &NodeId) -> BTreeMap<NodeId, Member> 
     others.map(|other| (other.node, member(other))).collect()
 }
 
-/// Reads what is known of single nodes.
+/// Collects the signs of life of each node, from gossip and from the session.
 struct SignReader<'a> {
     liveness: &'a Liveness,
     session: ManagerReachability,

@@ -29,8 +29,8 @@ const RETRY: Duration = Duration::from_millis(500);
 const REVISIT: Duration = Duration::from_secs(10);
 /// The longest pause when there is nothing to do.
 const IDLE: Duration = Duration::from_secs(3600);
-/// How long to count packets that this host drops for their reverse path. The other node sends some in this time, and the result is known
-/// before a fault is.
+/// How long to count packets that this host drops for their reverse path. The other node sends some in this time, and the count
+/// is ready before the check reports a fault.
 const DROPS_COUNTED_FOR: Duration = Duration::from_millis(500);
 /// How long a node's data-path address may take to answer.
 const ADDRESS_DEADLINE: Duration = Duration::from_secs(1);
@@ -75,21 +75,21 @@ impl DataPathTask {
         let (mut revisions, mut facts) =
             (self.host.cluster.assignments.watch(), self.host.kernel.facts.facts.clone());
         let liveness = self.host.cluster.liveness.clone();
-        let mut look_at = Instant::now();
+        let mut refresh_at = Instant::now();
         loop {
-            if Instant::now() >= look_at {
-                look_at = Instant::now() + self.follow().await;
+            if Instant::now() >= refresh_at {
+                refresh_at = Instant::now() + self.follow().await;
                 // An examination may have waited only for a node that is gone now.
                 self.report();
             }
             let tick_at = self.path.next_ms().map(|ms| self.begun + Duration::from_millis(ms));
-            let next = tick_at.map_or(look_at, |tick| tick.min(look_at));
+            let next = tick_at.map_or(refresh_at, |tick| tick.min(refresh_at));
             tokio::select! {
                 // Read received frames first, so that a busy host does not count answers as missing.
                 biased;
                 frame = receive(&mut self.socket) => match frame {
                     Ok(frame) => self.answer(&frame),
-                    Err(_) => (self.socket, look_at) = (None, Instant::now()),
+                    Err(_) => (self.socket, refresh_at) = (None, Instant::now()),
                 },
                 Some((node, result)) = self.tests.next() => match result {
                     TestResult::Address(result) => self.path.address_tested(&node, result),
@@ -100,8 +100,8 @@ impl DataPathTask {
                     let now = self.now();
                     nodes.into_iter().for_each(|node| self.path.hurry(now, node));
                 }
-                Ok(()) = revisions.changed() => look_at = look_at.min(Instant::now() + CHANGES),
-                Ok(()) = facts.changed() => look_at = look_at.min(Instant::now() + CHANGES),
+                Ok(()) = revisions.changed() => refresh_at = refresh_at.min(Instant::now() + CHANGES),
+                Ok(()) = facts.changed() => refresh_at = refresh_at.min(Instant::now() + CHANGES),
                 due = self.check.due(next.saturating_duration_since(Instant::now())) => self.tick(due),
             }
             self.report();
@@ -192,9 +192,9 @@ impl DataPathTask {
     }
 
     fn test_sending(&self, node: NodeId, frame: Vec<u8>) {
-        let folder = self.host.config.netns_dir();
+        let netns_dir = self.host.config.netns_dir();
         self.tests.push(Box::pin(async move {
-            let is_dropped = swarm_kernel::is_dropped_here(&folder, frame).await.unwrap_or_else(|error| {
+            let is_dropped = swarm_kernel::is_dropped_here(&netns_dir, frame).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot tell whether this host drops its packets to another node");
                 false
             });

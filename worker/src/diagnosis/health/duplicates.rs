@@ -36,9 +36,10 @@ async fn probe_one(host: &WorkerContext, own: IpAddr, interfaces: &[Interface]) 
         let is_doubted = host.cluster.liveness.is_doubted(&node.id);
         ProbedNode { node, address, is_doubted }
     };
-    let (doubted, well): (Vec<_>, Vec<_>) = nodes.into_iter().map(probed).partition(|other| other.is_doubted);
+    let (doubted, healthy): (Vec<_>, Vec<_>) =
+        nodes.into_iter().map(probed).partition(|other| other.is_doubted);
     let others: Vec<ProbedNode> =
-        doubted.into_iter().take(MAX_DOUBTED).chain(well.into_iter().take(COMPARED)).collect();
+        doubted.into_iter().take(MAX_DOUBTED).chain(healthy.into_iter().take(COMPARED)).collect();
     let wanted: Vec<Ipv4Addr> = others.iter().map(|other| other.address).chain([own]).collect();
     let found = tokio::task::spawn_blocking(move || address_holders(own, &wanted)).await.ok();
     let found = found.and_then(|found| {

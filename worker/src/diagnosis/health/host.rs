@@ -44,7 +44,7 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
         if is_probe_due {
             probe_at = Instant::now() + PROBE_EVERY;
         }
-        let read = async || {
+        let read_and_probe = async || {
             let reading = read(&host, &interfaces, due, begun).await;
             let interfaces = reading.interfaces.as_deref().filter(|_| is_probe_due);
             let probes = match interfaces {
@@ -53,10 +53,10 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
             };
             HostReading { probes, ..reading }
         };
-        let mut found = confirmation.confirm(state.findings(&host.health.node, &read().await));
+        let mut found = confirmation.confirm(state.findings(&host.health.node, &read_and_probe().await));
         if due == Due::Examination && confirmation.is_pending() {
             tokio::time::sleep(CONFIRM_NOW).await;
-            found = confirmation.confirm(state.findings(&host.health.node, &read().await));
+            found = confirmation.confirm(state.findings(&host.health.node, &read_and_probe().await));
         }
         check.report(found);
         wait = if confirmation.is_pending() { CONFIRM } else { INTERVAL };
@@ -145,11 +145,11 @@ pub(super) fn interface(read: InterfaceState) -> Interface {
 
 /// `None` if the file system does not answer.
 fn disk(config: &WorkerConfig, is_manager: bool) -> Option<Disk> {
-    let folder = &config.state_dir;
-    let system = statvfs(folder).ok()?;
+    let state_dir = &config.state_dir;
+    let system = statvfs(state_dir).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(system.fragment_size());
     Some(Disk {
-        folder: folder.display().to_string(),
+        folder: state_dir.display().to_string(),
         is_manager,
         free_bytes: bytes(system.blocks_available()),
         all_bytes: bytes(system.blocks()),
@@ -187,7 +187,7 @@ fn clock(host: &WorkerContext) -> Option<Clock> {
     Some(Clock { ahead_ms, manager: host.cluster.assignments.read(name) })
 }
 
-/// Where others see this node, unless an operator has said where its data path is reached.
+/// The addresses at which other nodes see this node. Empty if an operator has configured the advertised data-path address.
 fn seen_at(host: &WorkerContext, here: &crate::NodeAddresses) -> Vec<IpAddr> {
     let managers = &host.cluster.managers;
     let seen_from = managers.session_manager().and_then(|_| managers.seen_from());
@@ -219,24 +219,26 @@ fn kernel(host: &WorkerContext) -> KernelReading {
 
 /// The first difference between the kernel and what it should be: in interfaces, encryption or published ports. Empty if there is none.
 pub(crate) fn first_difference(host: &WorkerContext) -> String {
-    let encryption = || host.kernel.esp.status.borrow().trouble.clone();
-    let of_networks = host.kernel.reconciler.counters().last_error;
-    let others = || Some(encryption()).filter(|trouble| !trouble.is_empty());
-    of_networks.or_else(others).unwrap_or_else(|| host.balancer.trouble())
+    if let Some(error) = host.kernel.reconciler.counters().last_error {
+        return error;
+    }
+    let encryption_error = host.kernel.esp.status.borrow().trouble.clone();
+    if encryption_error.is_empty() { host.balancer.trouble() } else { encryption_error }
 }
 
 fn way_out(host: &WorkerContext, is_forwarding: bool) -> WayOut {
     let sandboxes: Vec<Sandbox> =
         host.sandboxes.store.read(|contents| contents.sandboxes.values().cloned().collect());
-    let needs = |one: &&Sandbox| {
+    let needs_egress = |sandbox: &&Sandbox| {
         // A virtual machine gets no interface on the gateway bridge.
-        one.origin != Origin::Tap
-            && (one.publishes() || host.cluster.assignments.zones.lead_outside(&one.networks()))
+        sandbox.origin != Origin::Tap
+            && (sandbox.publishes() || host.cluster.assignments.zones.lead_outside(&sandbox.networks()))
     };
     // Containers reach the external network by their engine's own bridges.
-    let needs_bridge = sandboxes.iter().filter(needs).any(|one| !one.origin.is_managed_by_engine());
+    let needs_bridge =
+        sandboxes.iter().filter(needs_egress).any(|sandbox| !sandbox.origin.is_managed_by_engine());
     WayOut {
-        is_needed: sandboxes.iter().any(|one| needs(&one)),
+        is_needed: sandboxes.iter().any(|sandbox| needs_egress(&sandbox)),
         is_forwarding,
         has_subnet: !needs_bridge || host.kernel.facts.facts.borrow().gateway_cidr.is_some(),
         obstacles: host.kernel.obstacles.borrow().clone(),

@@ -1,6 +1,6 @@
 //! Reads this host's sandboxes for `swarm_health::sandbox`, which decides what is wrong.
 //!
-//! A reading enters the sandbox's namespace on a short-lived thread, and takes about 0.3 ms. At most [`AT_ONCE`] sandboxes are read every
+//! A reading enters the sandbox's namespace on a short-lived thread, and takes about 0.3 ms. At most [`BATCH_SIZE`] sandboxes are read every
 //! ten seconds (every five while a new finding has to be confirmed), which is less than 0.05 % of a core, however many there are. An
 //! examination reads up to [`MAX_EXAMINED`].
 
@@ -25,7 +25,7 @@ use swarm_model::{HostPort, NodeAssignment, SandboxId};
 use swarm_overlay::GATEWAY_IFNAME;
 use swarm_overlay::resolv_conf::ResolvConf;
 
-const AT_ONCE: usize = 8;
+const BATCH_SIZE: usize = 8;
 /// Bounds the time of an examination.
 const MAX_EXAMINED: usize = 1000;
 
@@ -34,7 +34,7 @@ pub(crate) async fn check_sandboxes(host: Arc<WorkerContext>) {
     let mut check = host.health.check(Area::Sandboxes);
     let (mut checks, begun, mut wait) = (SandboxChecks::default(), Instant::now(), INTERVAL);
     while let Some(due) = host.tasks.stop.run_until_cancelled(check.due(wait)).await {
-        let count = if due == Due::Examination { MAX_EXAMINED } else { AT_ONCE };
+        let count = if due == Due::Examination { MAX_EXAMINED } else { BATCH_SIZE };
         read_some(&host, &mut checks, count, begun).await;
         if due == Due::Examination && checks.pending() > 0 {
             tokio::time::sleep(CONFIRM_NOW).await;
@@ -156,19 +156,22 @@ fn foreign_addresses(
     let networks: BTreeSet<_> = sandbox.links.iter().filter_map(|link| link.network).collect();
     let subnets =
         || networks.iter().filter_map(|id| assigned.networks.get(id)).flat_map(|network| &network.subnets);
-    let own = |ip: IpAddr| {
+    let is_own = |ip: IpAddr| {
         sandbox.links.iter().flat_map(|link| link.addresses(assigned)).any(|own| own.addr() == ip)
     };
     let owner = |ip: IpAddr| {
         let mut all = assigned.endpoints.values();
-        all.find(|endpoint| networks.contains(&endpoint.network) && endpoint.ips().any(|its| its == ip))
+        all.find(|endpoint| {
+            networks.contains(&endpoint.network) && endpoint.ips().any(|other_ip| other_ip == ip)
+        })
     };
-    let held =
-        interfaces.iter().flat_map(|one| one.addresses.iter().map(|address| (one.name.clone(), *address)));
-    let inside = held.filter(|(_, address)| {
-        subnets().any(|subnet| subnet.cidr.contains(&address.addr())) && !own(address.addr())
+    let configured = interfaces
+        .iter()
+        .flat_map(|interface| interface.addresses.iter().map(|address| (interface.name.clone(), *address)));
+    let unexpected = configured.filter(|(_, address)| {
+        subnets().any(|subnet| subnet.cidr.contains(&address.addr())) && !is_own(address.addr())
     });
-    let foreign = inside.filter_map(|(interface, address)| {
+    let foreign = unexpected.filter_map(|(interface, address)| {
         Some(ForeignAddress { address, interface, owner: owner(address.addr())?.name.to_string() })
     });
     foreign.collect()

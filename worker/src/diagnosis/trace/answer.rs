@@ -13,30 +13,30 @@ use swarm_health::trace::{
     CapturePoint, Flow, HostView, Listening, PacketPattern, Pair, PathProblem, Reply, Rule, Step,
 };
 use swarm_health::{Misconfiguration, MisconfigurationKind};
-use swarm_model::{Endpoint, EndpointId, HostPort, Protocol};
+use swarm_model::{EndpointId, HostPort, Protocol};
 use swarm_proto::v1;
 use swarm_proto::v1::{answer, misconfiguration, watch_packets};
 
 /// Follows packets from a sandbox of this host.
 pub(crate) async fn answer_trace(
     host: &WorkerContext,
-    asked: v1::Trace,
+    request: v1::Trace,
 ) -> Result<answer::Kind, WorkerError> {
-    let request = TraceRequest { port: port(asked.port, asked.udp)?, from: asked.from, to: asked.to };
-    trace(host, request).await.map(steps_to_wire)
+    let parsed = TraceRequest { port: port(request.port, request.udp)?, from: request.from, to: request.to };
+    trace(host, parsed).await.map(steps_to_wire)
 }
 
 /// Begins to look for a connection from outside to a published port.
 pub(crate) async fn watch_entry(
     host: &WorkerContext,
     searches: &Arc<TraceSearches>,
-    asked: v1::WatchEntry,
+    request: v1::WatchEntry,
 ) -> Result<answer::Kind, WorkerError> {
-    let wrong = || WorkerError::Invalid("a connection from outside needs two ports from 1 to 65535".into());
-    let from_port = u16::try_from(asked.from_port).ok().filter(|port| *port > 0).ok_or_else(wrong)?;
-    let published = port(asked.port, asked.udp)?.ok_or_else(wrong)?;
+    let invalid = || WorkerError::Invalid("a connection from outside needs two ports from 1 to 65535".into());
+    let from_port = u16::try_from(request.from_port).ok().filter(|port| *port > 0).ok_or_else(invalid)?;
+    let published = port(request.port, request.udp)?.ok_or_else(invalid)?;
     let search = Search::Entry(Box::new(EntryWatch::begin(host, published, from_port).await));
-    keep(host, searches, asked.id, search)?;
+    keep(host, searches, request.id, search)?;
     let addresses = vec![host.cluster.report.addresses.borrow().addr.to_string()];
     Ok(answer::Kind::EntryWatched(v1::EntryWatched { addresses }))
 }
@@ -45,17 +45,17 @@ pub(crate) async fn watch_entry(
 pub(crate) async fn trace_entry(
     host: &WorkerContext,
     searches: &Arc<TraceSearches>,
-    asked: v1::TraceEntry,
+    request: v1::TraceEntry,
 ) -> Result<answer::Kind, WorkerError> {
-    let reply = match asked.reply() {
+    let reply = match request.reply() {
         v1::Reply::Open => Reply::Open,
         v1::Reply::Refused => Reply::Refused,
         v1::Reply::Unreachable => Reply::Unreachable,
         v1::Reply::Silent | v1::Reply::Unspecified => Reply::Silent,
     };
-    match searches.take(asked.id) {
+    match searches.take(request.id) {
         Some(Search::Entry(watch)) => Ok(steps_to_wire(watch.trace(host, reply).await)),
-        Some(Search::Packets(_)) | None => Err(is_over()),
+        Some(Search::Packets(_)) | None => Err(trace_expired()),
     }
 }
 
@@ -63,19 +63,18 @@ pub(crate) async fn trace_entry(
 pub(crate) async fn watch_packets(
     host: &WorkerContext,
     searches: &Arc<TraceSearches>,
-    asked: v1::WatchPackets,
+    request: v1::WatchPackets,
 ) -> Result<answer::Kind, WorkerError> {
     let id = |field, text: &str| swarm_proto::parse::<EndpointId>(field, text, "an endpoint ID");
-    let (own, other) = (id("endpoint", &asked.endpoint)?, id("other", &asked.other)?);
-    let to: IpAddr = swarm_proto::parse("to", &asked.to, "an IP address")?;
-    let flow = flow_from_wire(asked.flow)?;
+    let (own, other) = (id("endpoint", &request.endpoint)?, id("other", &request.other)?);
+    let to: IpAddr = swarm_proto::parse("to", &request.to, "an IP address")?;
+    let flow = flow_from_wire(request.flow)?;
     let gone = || WorkerError::Precondition("one of the two endpoints is not known on this host".into());
     let pair = host.cluster.assignments.read(|assigned| {
         let (own, other) = (assigned.endpoints.get(&own)?, assigned.endpoints.get(&other)?);
         let network = assigned.networks.get(&own.network)?;
-        let is_pair =
-            |one: &Endpoint, two: &Endpoint| one.network == two.network && one.node == host.config.node;
-        is_pair(own, other).then(|| Pair {
+        let is_pair = own.network == other.network && own.node == host.config.node;
+        is_pair.then(|| Pair {
             network: network.id,
             network_name: network.name().to_string(),
             own: own.clone(),
@@ -83,11 +82,11 @@ pub(crate) async fn watch_packets(
         })
     });
     let pair = pair.ok_or_else(gone)?;
-    let (tunnel, finds_rule) = (VxlanTunnel::between(host, &pair), asked.finds_rule);
+    let (tunnel, finds_rule) = (VxlanTunnel::between(host, &pair), request.finds_rule);
     let observed = ObservedPair { tunnel, pair, is_sender: false, finds_rule };
     let pattern = PacketPattern { ipv4: to.is_ipv4(), from: None, to: Some(to), flow };
     let observer = Observer::begin(host, observed, pattern).await.ok_or_else(gone)?;
-    keep(host, searches, asked.id, Search::Packets(Box::new(observer)))?;
+    keep(host, searches, request.id, Search::Packets(Box::new(observer)))?;
     Ok(answer::Kind::PacketsWatched(v1::PacketsWatched {}))
 }
 
@@ -95,13 +94,13 @@ pub(crate) async fn watch_packets(
 pub(crate) async fn report_packets(
     host: &WorkerContext,
     searches: &Arc<TraceSearches>,
-    asked: v1::ReportPackets,
+    request: v1::ReportPackets,
 ) -> Result<answer::Kind, WorkerError> {
-    let port = port(asked.port, asked.udp)?;
-    let Some(Search::Packets(mut observer)) = searches.take(asked.id) else {
-        return Err(is_over());
+    let port = port(request.port, request.udp)?;
+    let Some(Search::Packets(mut observer)) = searches.take(request.id) else {
+        return Err(trace_expired());
     };
-    let ip = observer.own_ip().ok_or_else(is_over)?;
+    let ip = observer.own_ip().ok_or_else(trace_expired)?;
     let EndReport { view, listening, netns, mtu } = observer.report(host, (ip, port)).await;
     let (listening, listens_at) = match listening {
         None => (v1::Listening::Unspecified, Vec::new()),
@@ -111,7 +110,7 @@ pub(crate) async fn report_packets(
             (v1::Listening::Elsewhere, addresses.iter().map(ToString::to_string).collect())
         }
     };
-    let problems = view.problems.iter().map(|one| problem_to_wire(*one).into()).collect();
+    let problems = view.problems.iter().map(|problem| problem_to_wire(*problem).into()).collect();
     Ok(answer::Kind::PacketReport(v1::PacketReport {
         requests: view.requests.iter().map(|point| point_to_wire(*point).into()).collect(),
         answers: view.answers.iter().map(|point| point_to_wire(*point).into()).collect(),
@@ -142,15 +141,15 @@ fn keep(
     }
 }
 
-fn is_over() -> WorkerError {
+fn trace_expired() -> WorkerError {
     WorkerError::Precondition("the trace timed out or the daemon was restarted; try again".into())
 }
 
 /// 0 means no port.
 fn port(number: u32, is_udp: bool) -> Result<Option<HostPort>, WorkerError> {
-    let wrong = |_| WorkerError::Invalid(format!("{number} is not a port: expected 1 to 65535"));
+    let invalid = |_| WorkerError::Invalid(format!("{number} is not a port: expected 1 to 65535"));
     let protocol = if is_udp { Protocol::Udp } else { Protocol::Tcp };
-    let port = u16::try_from(number).map_err(wrong)?;
+    let port = u16::try_from(number).map_err(invalid)?;
     Ok((port > 0).then_some(HostPort { protocol, port }))
 }
 

@@ -46,7 +46,7 @@ impl Tracer<'_> {
     pub(super) async fn follow_to_endpoint(&mut self, pair: Pair, to: IpAddr) -> Result<(), Stopped> {
         let sandbox = self.host.sandboxes.store.get(self.from.id);
         let ifname = sandbox.and_then(|sandbox| Some(sandbox.link(pair.own.id)?.ifname.clone()));
-        let way = self.route(to, ifname.as_deref()).await?;
+        let route_out = self.route(to, ifname.as_deref()).await?;
         let tunnel = VxlanTunnel::between(self.host, &pair);
         let mut finds_rule = false;
         let mut attempt = self.attempt(&pair, to, tunnel, finds_rule).await?;
@@ -56,7 +56,7 @@ impl Tracer<'_> {
         }
         let is_answered = attempt.is_answered();
         let Attempt { outcome, sender, receiver, encrypted } = attempt;
-        let there =
+        let remote_end =
             self.other_end(&pair, receiver.as_ref().map(|report| report.netns.as_str()).unwrap_or_default());
         let (receiver, listening, accepted) = match receiver {
             Ok(report) => (Ok(report.view), report.listening, report.mtu),
@@ -65,9 +65,9 @@ impl Tracer<'_> {
         let from = self.from.end.clone();
         let path = Path {
             from: &from,
-            to: &there,
+            to: &remote_end,
             network: &pair.network_name,
-            source: way.source.unwrap_or(to),
+            source: route_out.source.unwrap_or(to),
             target: to,
             underlay: tunnel.map(|tunnel| underlay(&tunnel, encrypted)),
             sender,
@@ -77,12 +77,12 @@ impl Tracer<'_> {
         self.report.add(path.steps(is_answered))?;
         if let Some(port) = self.port {
             let rule = path.receiver.as_ref().ok().and_then(|view| view.rule.as_ref());
-            let test = PortTest { to: &there, ip: to, port, reply: outcome.reply, listening, rule };
+            let test = PortTest { to: &remote_end, ip: to, port, reply: outcome.reply, listening, rule };
             self.report.add([test.step()])?;
         }
         let underlay = path.underlay.as_ref().zip(tunnel.as_ref().map(added_bytes));
-        let sized = SizedPath { from: &from, to: Some(&there), accepted, underlay };
-        self.measure((to, way.mtu), &sized, outcome, Some((&pair, tunnel))).await
+        let sized = SizedPath { from: &from, to: Some(&remote_end), accepted, underlay };
+        self.measure((to, route_out.mtu), &sized, outcome, Some((&pair, tunnel))).await
     }
 
     /// Sends pings, and looks for a firewall rule that drops some of them. Returns whether the rule is at the other end, and the rule.
@@ -168,7 +168,8 @@ pub(super) async fn behind_virtual_address(
     let everywhere = CaptureSource { point: CapturePoint::Port, netns, interface: None, encapsulation: None };
     let mut capture = Capture::begin(pattern, vec![everywhere]).await;
     probe.send().await;
-    let mut sent = capture.read().iter().filter(|one| one.is_outgoing && !one.packet.is_answer);
+    let mut sent =
+        capture.read().iter().filter(|captured| captured.is_outgoing && !captured.packet.is_answer);
     let target = sent.next()?.packet.to;
     let pair = behind.iter().find(|pair| pair.other.ips().any(|ip| ip == target))?;
     Some((pair.clone(), target))

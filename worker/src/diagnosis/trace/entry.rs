@@ -110,14 +110,15 @@ impl EntryWatch {
 
     /// Where the connection comes from, and the interface at which it arrived.
     fn caller(&mut self) -> (Option<Caller>, Option<String>) {
-        let on_host = |one: &&CapturedPacket| one.point == CapturePoint::Wire && !one.packet.is_answer;
+        let on_host =
+            |captured: &&CapturedPacket| captured.point == CapturePoint::Wire && !captured.packet.is_answer;
         let requests: Vec<&CapturedPacket> = self.capture.read().iter().filter(on_host).collect();
-        match requests.iter().find(|one| !one.is_outgoing) {
-            Some(one) => {
+        match requests.iter().find(|captured| !captured.is_outgoing) {
+            Some(captured) => {
                 let interface =
-                    u32::try_from(one.interface).ok().and_then(|index| if_indextoname(index).ok());
+                    u32::try_from(captured.interface).ok().and_then(|index| if_indextoname(index).ok());
                 let name = interface.and_then(|name| name.into_string().ok());
-                (Some(Caller::Outside(one.packet.from)), name)
+                (Some(Caller::Outside(captured.packet.from)), name)
             }
             None => (requests.first().map(|_| Caller::Here), None),
         }
@@ -126,24 +127,27 @@ impl EntryWatch {
     /// The endpoint that the connection was passed on to, as far as the packets show it.
     fn target(&mut self, host: &WorkerContext) -> Option<Target> {
         let seen = self.capture.read();
-        let mut sent = seen.iter().filter(|one| one.is_outgoing && !one.packet.is_answer);
+        let mut sent = seen.iter().filter(|captured| captured.is_outgoing && !captured.packet.is_answer);
         let router = router(host);
-        if let Some(ip) = sent.clone().find(|one| one.point == CapturePoint::Port).map(|one| one.packet.to) {
+        if let Some(ip) = sent
+            .clone()
+            .find(|captured| captured.point == CapturePoint::Port)
+            .map(|captured| captured.packet.to)
+        {
             let router = host.sandboxes.store.get(router?)?;
             let endpoints: Vec<_> = router.links.iter().map(|link| link.endpoint).collect();
             let Destination::Endpoint(pair) = destination(host, &endpoints, ip) else { return None };
             return Some(Target::Elsewhere { pair, ip });
         }
         // The name of a sandbox's port on the gateway bridge contains the beginning of the sandbox's id.
-        sent.find_map(|one| {
-            let name = if_indextoname(u32::try_from(one.interface).ok()?).ok()?.into_string().ok()?;
+        sent.find_map(|captured| {
+            let name = if_indextoname(u32::try_from(captured.interface).ok()?).ok()?.into_string().ok()?;
             let short = name.strip_prefix(GATEWAY_PORT_PREFIX)?.to_owned();
-            let is_it = |id: &SandboxId| id.as_str().starts_with(&short) && Some(*id) != router;
-            let sandbox = host
-                .sandboxes
-                .store
-                .read(|contents| contents.sandboxes.values().find(|one| is_it(&one.id)).cloned())?;
-            Some(Target::Here { sandbox: Box::new(sandbox), ip: one.packet.to })
+            let owns_port = |id: &SandboxId| id.as_str().starts_with(&short) && Some(*id) != router;
+            let sandbox = host.sandboxes.store.read(|contents| {
+                contents.sandboxes.values().find(|sandbox| owns_port(&sandbox.id)).cloned()
+            })?;
+            Some(Target::Here { sandbox: Box::new(sandbox), ip: captured.packet.to })
         })
     }
 }
@@ -154,14 +158,14 @@ fn publishers(host: &WorkerContext, port: HostPort) -> Vec<End> {
         let own = contents
             .sandboxes
             .values()
-            .filter(|one| one.ports.iter().any(|published| published.port.host_port() == port));
+            .filter(|publisher| publisher.ports.iter().any(|published| published.port.host_port() == port));
         own.map(|sandbox| end(host, sandbox)).collect::<Vec<End>>()
     });
     let of_every_node = host.cluster.assignments.read(|assigned| {
         let all = assigned
             .endpoints
             .values()
-            .filter(|one| one.ports.iter().any(|published| published.host_port() == port));
+            .filter(|publisher| publisher.ports.iter().any(|published| published.host_port() == port));
         let named = all.map(|endpoint| {
             let peer = assigned.peers.get(&endpoint.node);
             let host = peer.map_or_else(|| host.config.hostname.clone(), |peer| peer.hostname.clone());
@@ -179,6 +183,7 @@ fn sandbox_name(endpoint: &swarm_model::Endpoint) -> &str {
 
 /// The port inside a sandbox to which a published port leads.
 fn inner_port(sandbox: &Sandbox, port: HostPort) -> Option<HostPort> {
-    let published = publications(sandbox).into_iter().find(|one| one.port.host_port() == port)?;
+    let published =
+        publications(sandbox).into_iter().find(|publication| publication.port.host_port() == port)?;
     Some(HostPort { port: published.port.target, ..port })
 }

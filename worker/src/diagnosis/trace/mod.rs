@@ -120,11 +120,11 @@ impl Traced {
 /// A sandbox of this host, as the steps name it.
 fn end(host: &WorkerContext, sandbox: &Sandbox) -> End {
     let netns = host.config.netns_of(sandbox.id).to_string_lossy().into_owned();
-    let has_own = sandbox.origin != Origin::Tap;
+    let has_netns = sandbox.origin != Origin::Tap;
     End {
         name: sandbox.name.to_string(),
         host: host.config.hostname.clone(),
-        netns: if has_own { netns } else { String::new() },
+        netns: if has_netns { netns } else { String::new() },
     }
 }
 
@@ -240,7 +240,7 @@ impl Tracer<'_> {
         self.report.add([PortTest { to: &self.from.end, ip: to, port, reply, listening, rule }.step()])
     }
 
-    /// Steps `size` and `round trip`. A destination that ignores pings has no step `size`. `endpoints`: given if the destination is an
+    /// Adds the steps `size` and `round trip`. A destination that ignores pings has no step `size`. `endpoints`: given if the destination is an
     /// endpoint.
     async fn measure(
         &mut self,
@@ -279,8 +279,8 @@ impl Tracer<'_> {
                 Some(endpoints) => self.rule_that_drops_some(endpoints, to, socket).await,
                 None => None,
             };
-            let dropped_by = rule.as_ref().map(|(is_there, rule)| {
-                let end = path.to.filter(|_| *is_there).unwrap_or(path.from);
+            let dropped_by = rule.as_ref().map(|(is_at_receiver, rule)| {
+                let end = path.to.filter(|_| *is_at_receiver).unwrap_or(path.from);
                 (end, rule)
             });
             self.report.add([search.step(path, dropped_by)])?;

@@ -18,7 +18,7 @@ const PORT: u16 = 53;
 /// A name server that asks others may need as long as its slowest one.
 const DEADLINE: Duration = Duration::from_secs(4);
 /// swarmd's own server answers this name itself, so it shows whether the server runs.
-const KNOWN_EVERYWHERE: &str = "localhost.";
+const ALWAYS_RESOLVED: &str = "localhost.";
 const MESSAGE_BYTES: usize = 4096;
 
 /// The name server that the sandbox's programs ask: the one in the `resolv.conf` of its oldest process. Without a process it is swarmd's.
@@ -59,42 +59,43 @@ pub(super) async fn look_up(netns: &NetNs, server: IpAddr, name: &str) -> NameAn
     if codes.contains(&ResponseCode::NXDomain) {
         return NameAnswer::NoSuchName;
     }
-    match (codes.contains(&ResponseCode::NoError), codes.is_empty()) {
-        (true, _) => NameAnswer::NoAddress,
-        (false, true) if server != NAME_SERVER || !runs(netns).await => NameAnswer::Silent,
-        (false, _) => NameAnswer::Failed,
+    if codes.contains(&ResponseCode::NoError) {
+        return NameAnswer::NoAddress;
     }
+    // If swarmd's own server runs and does not respond, the servers that it forwards to have failed.
+    let is_silent = codes.is_empty() && (server != NAME_SERVER || !is_own_server_running(netns).await);
+    if is_silent { NameAnswer::Silent } else { NameAnswer::Failed }
 }
 
 /// True if swarmd's name server answers in this namespace.
-async fn runs(netns: &NetNs) -> bool {
-    match Name::from_ascii(KNOWN_EVERYWHERE) {
+async fn is_own_server_running(netns: &NetNs) -> bool {
+    match Name::from_ascii(ALWAYS_RESOLVED) {
         Ok(name) => ask(netns, NAME_SERVER, name, RecordType::A).await.is_ok(),
         Err(_) => false,
     }
 }
 
 async fn ask(netns: &NetNs, server: IpAddr, name: Name, kind: RecordType) -> io::Result<Message> {
-    let mut question =
+    let mut query =
         Message::new(u16::from_ne_bytes(swarm_identity::random::bytes()), MessageType::Query, OpCode::Query);
-    question.metadata.recursion_desired = true;
-    question.add_query(Query::query(name, kind));
-    let bytes = question.to_vec().map_err(io::Error::other)?;
+    query.metadata.recursion_desired = true;
+    query.add_query(Query::query(name, kind));
+    let bytes = query.to_vec().map_err(io::Error::other)?;
     let socket =
         netns.run_async(move || connect(SocketAddr::new(server, PORT))).await.map_err(io::Error::other)??;
-    let asked = async {
+    let exchange = async {
         socket.send(&bytes).await?;
         let mut buffer = [0; MESSAGE_BYTES];
         loop {
-            let got = socket.recv(&mut buffer).await?;
+            let length = socket.recv(&mut buffer).await?;
             let answer =
-                Message::from_vec(buffer.get(..got).unwrap_or_default()).map_err(io::Error::other)?;
-            if answer.metadata.id == question.metadata.id {
+                Message::from_vec(buffer.get(..length).unwrap_or_default()).map_err(io::Error::other)?;
+            if answer.metadata.id == query.metadata.id {
                 return Ok(answer);
             }
         }
     };
-    timeout(DEADLINE, asked).await?
+    timeout(DEADLINE, exchange).await?
 }
 
 /// Must run inside the namespace.

@@ -12,7 +12,7 @@ use swarm_health::trace::{
     CapturePoint, Encapsulation, HostView, Listening, PacketPattern, Pair, PathProblem, listening,
 };
 use swarm_kernel::RouteTo;
-use swarm_model::{HostPort, MacAddr, SandboxId};
+use swarm_model::{HostPort, SandboxId};
 use swarm_netns::NetNs;
 use swarm_overlay::blocking_routes::VxlanFlow;
 use swarm_overlay::{OverlayNs, PortName, SandboxKind, VXLAN};
@@ -183,18 +183,19 @@ impl Observer {
 
     /// The sandbox's neighbor entry for the other endpoint, if its MAC is wrong.
     async fn wrong_mac_inside(&self) -> Option<Misconfiguration> {
-        let (ip, right) = (self.other_ip()?, self.observed.pair.other.mac);
-        let held =
+        let (ip, expected) = (self.other_ip()?, self.observed.pair.other.mac);
+        let entry =
             self.netns.as_ref()?.run_async(move || swarm_kernel::neighbour_mac(ip)).await.ok()?.ok()??;
-        (held.mac != right).then(|| Misconfiguration::neighbour(ip, &self.ifname, (held.mac, right)))
+        (entry.mac != expected).then(|| Misconfiguration::neighbour(ip, &self.ifname, (entry.mac, expected)))
     }
 
     /// Encrypted packets cannot be recognized between the hosts. The IPsec counters are used instead.
     fn add_encrypted(&self, view: &mut HostView) {
         let Some(tunnel) = self.observed.tunnel.filter(|tunnel| tunnel.is_encrypted) else { return };
         let now = tunnel.encrypted_packets();
-        let (out, into) = (now.sent > self.counted.sent, now.received > self.counted.received);
-        let (request, answer) = if self.observed.is_sender { (out, into) } else { (into, out) };
+        let (has_sent, has_received) = (now.sent > self.counted.sent, now.received > self.counted.received);
+        let (request, answer) =
+            if self.observed.is_sender { (has_sent, has_received) } else { (has_received, has_sent) };
         view.requests.extend(request.then_some(CapturePoint::Wire));
         view.answers.extend(answer.then_some(CapturePoint::Wire));
     }
@@ -229,9 +230,9 @@ impl Observer {
     fn is_member(&self, host: &WorkerContext) -> bool {
         let Some(tunnel) = self.observed.tunnel else { return true };
         host.cluster.assignments.read(|assigned| {
-            let there =
+            let on_network =
                 assigned.endpoints.values().filter(|endpoint| endpoint.network == self.observed.pair.network);
-            let mut peers = there.filter_map(|endpoint| assigned.peers.get(&endpoint.node));
+            let mut peers = on_network.filter_map(|endpoint| assigned.peers.get(&endpoint.node));
             peers.any(|peer| peer.data_path_addr == tunnel.other)
         })
     }
@@ -246,11 +247,11 @@ impl Observer {
 pub(super) async fn listening_in(netns: &NetNs, ip: IpAddr, port: HostPort) -> Option<Listening> {
     let read = move || {
         let OpenSockets { listeners, ipv6_only } = OpenSockets::read();
-        let listeners = listeners.into_iter().filter(|one| one.protocol == port.protocol);
-        let ipv6_only = ipv6_only.into_iter().filter(|one| one.protocol == port.protocol);
+        let listeners = listeners.into_iter().filter(|socket| socket.protocol == port.protocol);
+        let ipv6_only = ipv6_only.into_iter().filter(|socket| socket.protocol == port.protocol);
         (
-            listeners.map(|one| one.address).collect::<Vec<SocketAddr>>(),
-            ipv6_only.map(|one| one.port).collect(),
+            listeners.map(|socket| socket.address).collect::<Vec<SocketAddr>>(),
+            ipv6_only.map(|socket| socket.port).collect(),
         )
     };
     let (sockets, ipv6_only) = netns.run_async(read).await.ok()?;
@@ -301,11 +302,14 @@ fn firewalls(sandbox: Option<(&NetNs, &str)>, tunnel: Option<VxlanTunnel>) -> Ve
 fn is_source_refused(seen: &[CapturedPacket], observed: &ObservedPair) -> bool {
     let endpoint = &observed.pair.own;
     // The sender's sandbox sends the requests, and the receiver's sends the answers.
-    let sent = seen
-        .iter()
-        .filter(|one| one.point == CapturePoint::Port && one.packet.is_answer != observed.is_sender);
-    let is_own = |mac: Option<MacAddr>| mac.is_none_or(|mac| mac == endpoint.mac);
-    sent.into_iter().any(|one| !is_own(one.source_mac) || !endpoint.ips().any(|ip| ip == one.packet.from))
+    let mut sent = seen.iter().filter(|captured| {
+        captured.point == CapturePoint::Port && captured.packet.is_answer != observed.is_sender
+    });
+    let has_own_source = |captured: &CapturedPacket| {
+        captured.source_mac.is_none_or(|mac| mac == endpoint.mac)
+            && endpoint.ips().any(|ip| ip == captured.packet.from)
+    };
+    !sent.all(has_own_source)
 }
 
 /// Returns the problem, if any, that keeps this host from sending to the other one.

@@ -105,9 +105,10 @@ fn is_of_host(ip: IpAddr) -> bool {
 
 /// The interface by which the first packet left the host, and the address that it then came from.
 fn left_by(seen: &[CapturedPacket]) -> Option<(String, IpAddr)> {
-    let mut left =
-        seen.iter().filter(|one| one.point == CapturePoint::Wire && one.is_outgoing && !one.packet.is_answer);
-    let first = left.next()?;
+    let mut outgoing = seen.iter().filter(|captured| {
+        captured.point == CapturePoint::Wire && captured.is_outgoing && !captured.packet.is_answer
+    });
+    let first = outgoing.next()?;
     let name = if_indextoname(u32::try_from(first.interface).ok()?).ok()?;
     Some((name.to_string_lossy().into_owned(), first.packet.from))
 }

@@ -76,8 +76,8 @@ impl OtherEnd {
             Self::Unwatched(why) => return Err(why),
         };
         let is_udp = port.is_some_and(|port| port.protocol == Protocol::Udp);
-        let question = v1::ReportPackets { id, port: port.map_or(0, |port| port.port.into()), udp: is_udp };
-        match host.cluster.calls.ask_about_packets(endpoint, Kind::ReportPackets(question)).await {
+        let request = v1::ReportPackets { id, port: port.map_or(0, |port| port.port.into()), udp: is_udp };
+        match host.cluster.calls.ask_about_packets(endpoint, Kind::ReportPackets(request)).await {
             Ok(AnswerKind::PacketReport(report)) => Ok(answer::report_from_wire(report)),
             Ok(_) => Err("its release is too old".into()),
             Err(error) => Err(error.to_string()),

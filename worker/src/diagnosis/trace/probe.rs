@@ -21,7 +21,7 @@ const CONNECT_WITHIN: Duration = Duration::from_millis(1500);
 /// How long to wait for answers to packets of several sizes.
 const SIZES_WITHIN: Duration = Duration::from_millis(400);
 /// Plain text, because programs that get this datagram may write it to their logs.
-const GREETING: &[u8] = b"swarmctl trace\n";
+const UDP_PAYLOAD: &[u8] = b"swarmctl trace\n";
 const PACKET_BYTES: usize = 65_535;
 
 /// A socket that is ready to send to one address.
@@ -55,15 +55,15 @@ impl Probe {
                 Some(HostPort { protocol: Protocol::Tcp, .. }) => {
                     let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
                     socket.bind(SocketAddr::new(any(to), 0))?;
-                    let own = socket.local_addr()?.port();
-                    Socket::Tcp(socket, own)
+                    let source_port = socket.local_addr()?.port();
+                    Socket::Tcp(socket, source_port)
                 }
                 Some(HostPort { protocol: Protocol::Udp, port }) => {
                     let socket = std::net::UdpSocket::bind((any(to), 0))?;
                     socket.connect((to, port))?;
                     socket.set_nonblocking(true)?;
-                    let own = socket.local_addr()?.port();
-                    Socket::Udp(UdpSocket::from_std(socket)?, own)
+                    let source_port = socket.local_addr()?.port();
+                    Socket::Udp(UdpSocket::from_std(socket)?, source_port)
                 }
             })
         };
@@ -117,7 +117,7 @@ async fn exchange(socket: &UdpSocket) -> Reply {
     let mut buffer = [0; 64];
     for _ in 0..ATTEMPTS {
         // An error may be the answer to an earlier datagram.
-        let sent = socket.send(GREETING).await;
+        let sent = socket.send(UDP_PAYLOAD).await;
         if sent.is_err() {
             return reply_of(&sent);
         }

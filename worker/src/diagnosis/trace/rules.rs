@@ -22,9 +22,9 @@ pub(super) struct RulePlace {
 }
 
 /// When a search is dropped, its tables are removed.
-pub(super) struct RuleSearch(VecDeque<Following>);
+pub(super) struct RuleSearch(VecDeque<TracedNamespace>);
 
-struct Following {
+struct TracedNamespace {
     place: RulePlace,
     trace: Option<RuleTrace>,
     has_ingress: bool,
@@ -40,8 +40,8 @@ impl RuleSearch {
                 .as_deref()
                 .map(|name| ingress_rules(&pattern, place.encapsulation.as_ref(), name));
             let netns = place.netns.clone();
-            // Kept before the rules are loaded, so that they are removed in any case.
-            search.0.push_back(Following { place, trace: None, has_ingress: ingress.is_some() });
+            // Record the namespace before the rules are loaded, so that `drop` removes them even if this is cancelled.
+            search.0.push_back(TracedNamespace { place, trace: None, has_ingress: ingress.is_some() });
             let begin = move || {
                 let trace = RuleTrace::begin(&rules)?;
                 // Not every kernel has these chains.
@@ -51,8 +51,8 @@ impl RuleSearch {
             let begun = netns.run_async(begin).await;
             match begun.map_err(Into::into).and_then(|begun| begun) {
                 Ok((trace, has_ingress)) => {
-                    if let Some(following) = search.0.back_mut() {
-                        (following.trace, following.has_ingress) = (Some(trace), has_ingress);
+                    if let Some(traced) = search.0.back_mut() {
+                        (traced.trace, traced.has_ingress) = (Some(trace), has_ingress);
                     }
                 }
                 Err::<_, KernelError>(error) => {
@@ -67,12 +67,12 @@ impl RuleSearch {
     pub(super) async fn end(mut self) -> Option<Rule> {
         let mut found = None;
         // If this is cancelled, `drop` removes the remaining tables.
-        while let Some(mut following) = self.0.pop_front() {
-            let Some(trace) = following.trace.take() else { continue };
-            let (netns, is_inside) = (following.place.netns.clone(), following.place.is_inside);
+        while let Some(mut traced) = self.0.pop_front() {
+            let Some(trace) = traced.trace.take() else { continue };
+            let (netns, is_inside) = (traced.place.netns.clone(), traced.place.is_inside);
             let end = move || {
                 let reports = trace.end(&end_trace_rules());
-                following.end_ingress();
+                traced.end_ingress();
                 reports
             };
             let ended = netns.run_async(end).await;
@@ -89,7 +89,7 @@ impl RuleSearch {
     }
 }
 
-impl Following {
+impl TracedNamespace {
     /// Must run inside the namespace.
     fn end_ingress(&self) {
         if self.has_ingress
@@ -102,9 +102,9 @@ impl Following {
 
 impl Drop for RuleSearch {
     fn drop(&mut self) {
-        for following in self.0.drain(..) {
-            let removed = following.place.netns.run(|| {
-                following.end_ingress();
+        for traced in self.0.drain(..) {
+            let removed = traced.place.netns.run(|| {
+                traced.end_ingress();
                 load_rules(&end_trace_rules())
             });
             if let Err(error) = removed.map_err(Into::into).and_then(|removed| removed) {

@@ -42,9 +42,9 @@ fn routes(host: &WorkerContext) -> Result<HostRoutes, WorkerError> {
 
 /// Creates the predefined network `bridge` when it is first referred to.
 pub(crate) async fn make_host_bridge(host: &WorkerContext, references: &[&str]) -> Result<(), WorkerError> {
-    let there =
+    let exists =
         || host.sandboxes.store.read(|contents| find_network(&contents.networks, HOST_BRIDGE).is_some());
-    if !references.contains(&HOST_BRIDGE) || there() {
+    if !references.contains(&HOST_BRIDGE) || exists() {
         return Ok(());
     }
     let name: DnsName =
@@ -52,7 +52,7 @@ pub(crate) async fn make_host_bridge(host: &WorkerContext, references: &[&str]) 
     let id = host_network_id(host.config.node, HOST_BRIDGE);
     match make(host, id, plain(name), &routes(host)?).await {
         // Another request has created it in the meantime.
-        Err(_) if there() => Ok(()),
+        Err(_) if exists() => Ok(()),
         made => made.map(drop),
     }
 }
@@ -70,8 +70,8 @@ async fn make(
     let cluster = host.cluster.assignments.read(|assigned| assigned.networks.clone());
     let (made, change) = host.sandboxes.store.change(|contents| {
         let own: &Networks = &contents.networks;
-        let around = ExistingNetworks { own, cluster: &cluster, routes };
-        let network = plan(NetworkRequest { id, spec, created_ms: now_ms() }, &around)?;
+        let existing = ExistingNetworks { own, cluster: &cluster, routes };
+        let network = plan(NetworkRequest { id, spec, created_ms: now_ms() }, &existing)?;
         contents.networks.insert(network.id, network.clone());
         Ok::<_, LocalRefusal>(network)
     });

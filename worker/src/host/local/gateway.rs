@@ -12,27 +12,28 @@ pub(crate) fn keep_gateway_clear(host: &WorkerContext) {
         let subnets = assigned.networks.values().flat_map(|network| &network.subnets);
         subnets.map(|subnet| subnet.cidr).collect::<Vec<IpNet>>()
     });
-    let (own, before) = host.sandboxes.store.read(|contents| {
+    let (own, stored) = host.sandboxes.store.read(|contents| {
         let subnets = contents.networks.values().flat_map(|network| &network.subnets);
         (subnets.map(|subnet| subnet.cidr).collect::<Vec<IpNet>>(), contents.gateway)
     });
     let networks = [of_cluster, own].concat();
-    host.kernel.facts.networks.send_if_modified(|told| {
-        let changed = *told != networks;
-        *told = networks;
+    host.kernel.facts.networks.send_if_modified(|reported| {
+        let changed = *reported != networks;
+        *reported = networks;
         changed
     });
-    let Some(now) = host.kernel.facts.facts.borrow().gateway_cidr.filter(|now| Some(*now) != before) else {
+    let Some(subnet) = host.kernel.facts.facts.borrow().gateway_cidr.filter(|subnet| Some(*subnet) != stored)
+    else {
         return;
     };
-    if let Some(before) = before {
+    if let Some(stored) = stored {
         tracing::info!(
             "moving swarm_gwbridge from {} to {} because another network overlaps with its old subnet",
-            before.trunc(),
-            now.trunc()
+            stored.trunc(),
+            subnet.trunc()
         );
     }
-    host.sandboxes.store.change(|contents| assign_addresses(contents, now));
+    host.sandboxes.store.change(|contents| assign_addresses(contents, subnet));
 }
 
 /// Gives each sandbox an address on the gateway bridge. A sandbox keeps its address when others are created or removed. An engine's containers
@@ -41,7 +42,9 @@ fn assign_addresses(contents: &mut Contents, gateway: Ipv4Net) {
     let sandboxes = || contents.sandboxes.values().filter(|sandbox| !sandbox.origin.is_managed_by_engine());
     let given = assign(gateway, sandboxes().map(|sandbox| (sandbox.id, sandbox.gateway)));
     for (id, address) in given {
-        contents.sandboxes.get_mut(&id).into_iter().for_each(|sandbox| sandbox.gateway = Some(address));
+        if let Some(sandbox) = contents.sandboxes.get_mut(&id) {
+            sandbox.gateway = Some(address);
+        }
     }
     contents.gateway = Some(gateway);
 }

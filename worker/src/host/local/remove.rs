@@ -30,7 +30,7 @@ pub(crate) async fn remove(store: &Store, reference: &str) -> Result<String, Wor
     Ok(id.to_string())
 }
 
-/// The network of this host, or one that every host has and that need not exist yet.
+/// The name and id of a local network. The id is empty for a predefined network that has not been created.
 pub(crate) fn name_and_id(networks: &Networks, reference: &str) -> Result<(String, String), WorkerError> {
     match find_network(networks, reference) {
         Some(network) => Ok((network.name().to_string(), network.id.to_string())),
@@ -57,9 +57,9 @@ pub(crate) async fn prune(store: &Store) -> Result<Vec<String>, WorkerError> {
 }
 
 fn sandboxes_on(contents: &Contents, network: NetworkId) -> Vec<DnsName> {
-    let on = |sandbox: &&Sandbox| sandbox.networks().contains(&network);
+    let is_attached = |sandbox: &&Sandbox| sandbox.networks().contains(&network);
     let mut names: Vec<DnsName> =
-        contents.sandboxes.values().filter(on).map(|sandbox| sandbox.name.clone()).collect();
+        contents.sandboxes.values().filter(is_attached).map(|sandbox| sandbox.name.clone()).collect();
     names.sort();
     names
 }

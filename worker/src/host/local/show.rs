@@ -4,7 +4,7 @@ use swarm_model::{LocalNetwork, Scope};
 use swarm_proto::v1;
 
 pub(super) fn show(network: &LocalNetwork) -> v1::LocalNetwork {
-    let whole = v1::Network {
+    let details = v1::Network {
         id: network.id.to_string(),
         spec: Some((&network.spec).into()),
         vni: 0,
@@ -17,6 +17,6 @@ pub(super) fn show(network: &LocalNetwork) -> v1::LocalNetwork {
         name: network.name().to_string(),
         driver: network.spec.driver.as_str().into(),
         scope: Scope::Local.as_str().into(),
-        network: Some(whole),
+        network: Some(details),
     }
 }

@@ -28,23 +28,23 @@ const ERROR_PAUSE: Duration = Duration::from_secs(2);
 
 /// Releases an endpoint if the engine does not use its address.
 pub(in crate::sandbox) fn release_if_unused(host: &Arc<WorkerContext>, id: SandboxId) {
-    let watching = host.clone();
+    let task_host = host.clone();
     host.tasks.spawn(async move {
         tokio::select! {
             () = tokio::time::sleep(USE_DEADLINE) => {}
-            () = watching.tasks.stop.cancelled() => return,
+            () = task_host.tasks.stop.cancelled() => return,
         }
-        if watching.sandboxes.store.get(id).is_some_and(|sandbox| sandbox.phase == Phase::Ready) {
+        if task_host.sandboxes.store.get(id).is_some_and(|sandbox| sandbox.phase == Phase::Ready) {
             tracing::info!("releasing an address that the container engine requested but did not use");
-            remove_without_waiting(&watching, id).await;
+            remove_without_waiting(&task_host, id).await;
         }
     });
 }
 
 /// Waits until the engine has moved the interface into the container. From then on the interface is reconciled.
 pub(in crate::sandbox) fn watch_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: EndpointId) {
-    let watching = host.clone();
-    host.tasks.spawn(async move { claim_on_arrival(&watching, id, endpoint).await });
+    let task_host = host.clone();
+    host.tasks.spawn(async move { claim_on_arrival(&task_host, id, endpoint).await });
 }
 
 async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: EndpointId) {
@@ -138,9 +138,11 @@ async fn claim_if_arrived(
     host.sandboxes.store.update(sandbox.id, |sandbox| {
         let missing = mesh.filter(|mesh| sandbox.link(mesh.endpoint).is_none());
         sandbox.links.extend(missing);
-        for held in sandbox.links.iter_mut().filter(|held| held.endpoint == link.endpoint) {
-            held.ifname.clone_from(&ifname);
-            held.engine.iter_mut().for_each(|engine| engine.stage = Stage::Held);
+        for stored in sandbox.links.iter_mut().filter(|stored| stored.endpoint == link.endpoint) {
+            stored.ifname.clone_from(&ifname);
+            if let Some(engine) = &mut stored.engine {
+                engine.stage = Stage::Held;
+            }
         }
     });
     if has_mesh {
@@ -166,8 +168,8 @@ async fn open_container(
         // The task of another interface of this container has already opened the namespace.
         Err(other) if other == sandbox.id => return Ok(host.sandboxes.live.get(other)),
         Err(other) => {
-            let said = format!("its network namespace is already used by sandbox \"{}\"", other.short());
-            return Err(WorkerError::Exists(said));
+            let message = format!("its network namespace is already used by sandbox \"{}\"", other.short());
+            return Err(WorkerError::Exists(message));
         }
     };
     let busy = live.busy.lock().await;

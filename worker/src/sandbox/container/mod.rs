@@ -44,18 +44,19 @@ pub(crate) async fn reserve_endpoint(
     let sandbox = reserved_container(wanted, refused_if_new)?;
     let (id, links) = (sandbox.id, sandbox.links.clone());
     host.sandboxes.store.note(|contents| contents.sandboxes.insert(id, sandbox));
-    let asking = async {
+    let allocating = async {
         let allocated = allocate(&host, id, Phase::Ready).await?;
         await_revision(&host, allocated.revision).await?;
-        let of = |link: &Link| host.cluster.assignments.read(|a| a.endpoints.get(&link.endpoint).cloned());
-        links.first().and_then(of).ok_or_else(WorkerError::sandbox_ended)
+        let assigned_endpoint =
+            |link: &Link| host.cluster.assignments.read(|a| a.endpoints.get(&link.endpoint).cloned());
+        links.first().and_then(assigned_endpoint).ok_or_else(WorkerError::sandbox_ended)
     };
-    let given = asking.await;
-    match &given {
+    let result = allocating.await;
+    match &result {
         Ok(_) => release_if_unused(&host, id),
         Err(_) => remove_without_waiting(&host, id).await,
     }
-    given
+    result
 }
 
 fn reserved_container(
@@ -93,20 +94,20 @@ pub(crate) async fn confirm_endpoint(
 ) -> Result<MacAddr, WorkerError> {
     let (id, endpoint) =
         find_endpoint(&host, &EndpointRef::ByAddress(address)).ok_or_else(WorkerError::sandbox_ended)?;
-    let given = host
+    let current = host
         .cluster
         .assignments
         .read(|a| a.endpoints.get(&endpoint).cloned())
         .ok_or_else(WorkerError::sandbox_ended)?;
-    if mac.is_none_or(|mac| mac == given.mac) {
-        return set_engine_id(&host, id, endpoint, &engine_id).map(|()| given.mac);
+    if mac.is_none_or(|mac| mac == current.mac) {
+        return set_engine_id(&host, id, endpoint, &engine_id).map(|()| current.mac);
     }
-    let second_ip = given.ips().find(|ip| *ip != address);
+    let second_ip = current.ips().find(|ip| *ip != address);
     let wanted = WantedEndpoint { ip: Some(address), second_ip, mac, ..WantedEndpoint::default() };
-    let again = replace_endpoint(host.clone(), address, wanted).await?;
+    let replacement = replace_endpoint(host.clone(), address, wanted).await?;
     let (id, endpoint) =
         find_endpoint(&host, &EndpointRef::ByAddress(address)).ok_or_else(WorkerError::sandbox_ended)?;
-    set_engine_id(&host, id, endpoint, &engine_id).map(|()| again.mac)
+    set_engine_id(&host, id, endpoint, &engine_id).map(|()| replacement.mac)
 }
 
 /// Replaces an endpoint that the engine has not used yet by one on the same network with other addresses. The engine says in several calls
@@ -174,9 +175,9 @@ pub(crate) async fn make_interface(
     let (programmed, saved) = tokio::join!(host.program(id), host.sandboxes.store.saved(change));
     if let Err(e) = programmed.and(saved) {
         host.sandboxes.store.change(|contents| {
-            engine_endpoint(contents, id, endpoint)
-                .into_iter()
-                .for_each(|engine| engine.stage = Stage::Promised)
+            if let Some(engine) = engine_endpoint(contents, id, endpoint) {
+                engine.stage = Stage::Promised;
+            }
         });
         host.apply_and_wait_removed(id).await;
         return Err(e);
@@ -195,8 +196,8 @@ fn assign_netns(
 ) -> Option<SandboxId> {
     let to = container_at(contents, netns).map_or(from, |sandbox| sandbox.id);
     if to != from {
-        let mut left = contents.sandboxes.remove(&from)?;
-        contents.sandboxes.get_mut(&to)?.links.append(&mut left.links);
+        let mut emptied = contents.sandboxes.remove(&from)?;
+        contents.sandboxes.get_mut(&to)?.links.append(&mut emptied.links);
     }
     let sandbox = contents.sandboxes.get_mut(&to)?;
     (sandbox.origin, sandbox.phase) = (Origin::Engine(Some(netns.to_owned())), Phase::Running(None));
@@ -206,9 +207,10 @@ fn assign_netns(
 
 /// The container whose namespace the engine keeps at this path.
 fn container_at<'c>(contents: &'c Contents, netns: &Path) -> Option<&'c Sandbox> {
-    let has_it =
-        |s: &&Sandbox| s.phase.is_desired() && matches!(&s.origin, Origin::Engine(Some(k)) if k == netns);
-    contents.sandboxes.values().find(has_it)
+    let has_netns = |s: &&Sandbox| {
+        s.phase.is_desired() && matches!(&s.origin, Origin::Engine(Some(path)) if path == netns)
+    };
+    contents.sandboxes.values().find(has_netns)
 }
 
 /// True if the engine has not reported the names of all containers yet. The engine does not list containers that are being started.

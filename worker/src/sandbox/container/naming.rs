@@ -91,10 +91,11 @@ pub(crate) fn shares_name(host: &WorkerContext, address: IpAddr, new: &Container
 }
 
 fn is_shared(host: &WorkerContext, endpoint: &Endpoint, new: &ContainerNames) -> bool {
-    let has = |other: &Endpoint| other.names().any(|name| *name == new.name || new.aliases.contains(name));
+    let has_same_name =
+        |other: &Endpoint| other.names().any(|name| *name == new.name || new.aliases.contains(name));
     host.cluster.assignments.read(|assigned| {
         let mut all = assigned.endpoints.values();
-        all.any(|other| other.id != endpoint.id && other.network == endpoint.network && has(other))
+        all.any(|other| other.id != endpoint.id && other.network == endpoint.network && has_same_name(other))
     })
 }
 
@@ -142,15 +143,15 @@ fn request(endpoint: &Endpoint, id: SandboxId, new: &ContainerNames) -> v1::Name
 
 /// Renames the sandbox on this host. If another sandbox has the name, it gets the short id.
 fn rename_sandbox(host: &WorkerContext, id: SandboxId, new: &ContainerNames) {
-    let other_name = |contents: &Contents| {
+    let changed_name = |contents: &Contents| {
         let is_free =
-            |name: &&DnsName| contents.sandboxes.values().all(|one| one.id == id || one.name != **name);
+            |name: &&DnsName| contents.sandboxes.values().all(|other| other.id == id || other.name != **name);
         let name = [&new.name, &new.short_id].into_iter().find(is_free)?;
         (contents.sandboxes.get(&id)?.name != *name).then(|| name.clone())
     };
-    if host.sandboxes.store.read(other_name).is_some() {
+    if host.sandboxes.store.read(changed_name).is_some() {
         host.sandboxes.store.change(|contents| {
-            if let (Some(name), Some(sandbox)) = (other_name(contents), contents.sandboxes.get_mut(&id)) {
+            if let (Some(name), Some(sandbox)) = (changed_name(contents), contents.sandboxes.get_mut(&id)) {
                 (sandbox.hostname, sandbox.name) = (name.to_string(), name);
             }
         });

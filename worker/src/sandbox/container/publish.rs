@@ -19,7 +19,7 @@ pub(super) const CONTAINER_IFNAME: &str = "mesh0";
 pub(crate) async fn publish_container(
     host: &Arc<WorkerContext>,
     addresses: &[IpAddr],
-    called: ContainerNames,
+    names: ContainerNames,
     ports: Vec<PublishedPort>,
 ) -> Result<(), WorkerError> {
     let found = addresses.iter().find_map(|address| find_endpoint(host, &EndpointRef::ByAddress(*address)));
@@ -34,7 +34,7 @@ pub(crate) async fn publish_container(
     let wanted = WantedEndpoint {
         network: INGRESS.into(),
         ifname: Some(CONTAINER_IFNAME.into()),
-        aliases: [called.name].into_iter().chain(called.aliases).collect(),
+        aliases: [names.name].into_iter().chain(names.aliases).collect(),
         ports,
         ..WantedEndpoint::default()
     };

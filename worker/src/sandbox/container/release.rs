@@ -31,7 +31,7 @@ pub(super) fn find_endpoint(
     reference: &EndpointRef,
 ) -> Option<(SandboxId, EndpointId)> {
     host.cluster.assignments.read(|assigned| {
-        let has = |link: &&Link| match (reference, &link.engine) {
+        let is_referenced = |link: &&Link| match (reference, &link.engine) {
             (_, None) => false,
             (EndpointRef::ById(engine_id), Some(engine)) => !engine_id.is_empty() && engine.id == *engine_id,
             (EndpointRef::ByAddress(address), Some(_)) => {
@@ -41,7 +41,7 @@ pub(super) fn find_endpoint(
         };
         host.sandboxes.store.read(|contents| {
             let mut sandboxes = contents.sandboxes.values();
-            sandboxes.find_map(|s| s.links.iter().find(has).map(|link| (s.id, link.endpoint)))
+            sandboxes.find_map(|s| s.links.iter().find(is_referenced).map(|link| (s.id, link.endpoint)))
         })
     })
 }
@@ -58,7 +58,9 @@ pub(crate) async fn release_interface(host: Arc<WorkerContext>, engine_id: Strin
         let links = contents.sandboxes.get_mut(&id).into_iter().flat_map(|sandbox| &mut sandbox.links);
         for link in links.filter(|link| link.endpoint == endpoint) {
             link.ifname = engine_ifname(endpoint);
-            link.engine.iter_mut().for_each(|engine| engine.stage = Stage::Returned);
+            if let Some(engine) = &mut link.engine {
+                engine.stage = Stage::Returned;
+            }
         }
     });
     let Some(submitted) = host.submit() else { return };
@@ -82,12 +84,14 @@ pub(crate) async fn release_endpoint(host: Arc<WorkerContext>, reference: Endpoi
         None => None,
     };
     unlink(&host, id, endpoint);
-    let left = host.sandboxes.store.get(id).map(|left| left.networks()).unwrap_or_default();
-    if left.is_empty() {
+    let remaining = host.sandboxes.store.get(id).map(|sandbox| sandbox.networks()).unwrap_or_default();
+    if remaining.is_empty() {
         drop(busy);
         end(&host, id).await;
     } else {
-        live.iter().for_each(|live| live.dns_networks.set(left.clone()));
+        if let Some(live) = &live {
+            live.dns_networks.set(remaining);
+        }
         host.apply_and_wait_removed(id).await;
     }
     host.sandboxes.released(&[endpoint], RELEASE_WAIT).await;

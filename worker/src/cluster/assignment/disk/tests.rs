@@ -182,7 +182,7 @@ fn small_files_are_written_at_once_and_large_ones_limited() {
         passed += pause;
         files += 1;
     }
-    assert!(files * (1 << 20) / 61 <= BYTES_A_SECOND, "{files} files");
+    assert!(files * (1 << 20) / 61 <= BYTES_PER_SECOND, "{files} files");
     // After a quiet time, a write does not wait because of earlier ones.
     assert_eq!(debt.pause(1 << 20, Duration::from_secs(1)), PAUSE);
 }
