@@ -25,10 +25,8 @@ pub(crate) fn announcements(
     changed_ports: &BTreeSet<&PortName>,
     neighbours: &BTreeSet<IpAddr>,
 ) -> Vec<(IpAddr, MacAddr)> {
-    let mut changed: BTreeSet<IpAddr> = {
-        let one_way = |one, other| differing(changed_ports, one, other);
-        one_way(have, want).chain(one_way(want, have)).collect()
-    };
+    let mut changed: BTreeSet<IpAddr> = changed_addresses(changed_ports, have, want).collect();
+    changed.extend(changed_addresses(changed_ports, want, have));
     changed.extend(neighbours);
     if changed.is_empty() {
         return Vec::new();
@@ -41,22 +39,25 @@ pub(crate) fn announcements(
     let after =
         |ip: IpAddr| wanted.get(&ip).or_else(|| want.neighbours.get(&ip)).copied().unwrap_or(mac_for_ip(ip));
     // An observed neighbor entry can be wrong. Then the address may belong to a port that stays as it is.
-    let is_kept =
+    let is_on_unchanged_port =
         |ip: &IpAddr| !wanted.contains_key(ip) && want.ports.values().any(|port| port.allowed.contains(ip));
-    let with_new_mac = changed.iter().copied().filter(|ip| before(*ip) != after(*ip) && !is_kept(ip));
+    let with_new_mac =
+        changed.iter().copied().filter(|ip| before(*ip) != after(*ip) && !is_on_unchanged_port(ip));
     with_new_mac.take(MAX_ANNOUNCEMENTS).map(|ip| (ip, after(ip))).collect()
 }
 
-/// Addresses of ports that the other segment lacks, or has with another MAC or other addresses.
-fn differing<'s>(
+/// The addresses of the ports in `segment` that `other` lacks, or has with another MAC or other addresses.
+fn changed_addresses<'s>(
     changed_ports: &'s BTreeSet<&'s PortName>,
-    one: &'s Segment,
+    segment: &'s Segment,
     other: &'s Segment,
 ) -> impl Iterator<Item = IpAddr> + 's {
-    let changed = changed_ports.iter().filter_map(|name| Some((*name, one.ports.get(name)?)));
+    let changed = changed_ports.iter().filter_map(|name| Some((*name, segment.ports.get(name)?)));
     let ports = changed.filter(move |(name, port)| {
-        let same = other.ports.get(name).filter(|held| held.link.mac == port.link.mac);
-        same.is_none_or(|held| held.allowed != port.allowed)
+        other
+            .ports
+            .get(name)
+            .is_none_or(|held| held.link.mac != port.link.mac || held.allowed != port.allowed)
     });
     // A link-local address is made from the MAC, so its MAC never changes.
     let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local());
@@ -66,7 +67,7 @@ fn differing<'s>(
 /// The MAC of each address of these ports.
 fn port_macs(segment: &Segment, ports: &BTreeSet<&PortName>) -> BTreeMap<IpAddr, MacAddr> {
     let allowed = ports.iter().flat_map(|name| segment.allowed_of(name));
-    allowed.map(|one| (one.ip, one.mac)).collect()
+    allowed.map(|element| (element.ip, element.mac)).collect()
 }
 
 /// The Ethernet frame that announces the MAC of an address to all on the link.

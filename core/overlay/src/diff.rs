@@ -171,8 +171,10 @@ impl Steps {
             let ports = changed_ports.iter().flat_map(|name| segment.allowed_of(name));
             ports.chain(segment.strays.iter().copied()).collect()
         };
-        self.removals.extend(elements_of(have).into_iter().filter(|one| !want.allows(one)).map(Act::Forbid));
-        self.ports.extend(elements_of(want).into_iter().filter(|one| !have.allows(one)).map(Act::Allow));
+        self.removals
+            .extend(elements_of(have).into_iter().filter(|element| !want.allows(element)).map(Act::Forbid));
+        self.ports
+            .extend(elements_of(want).into_iter().filter(|element| !have.allows(element)).map(Act::Allow));
     }
 
     fn entries(&mut self, have: &Segment, want: &Segment) {
@@ -203,8 +205,8 @@ impl Steps {
 
     /// Must come last, because it depends on which ports are created.
     fn fast_path(&mut self, have: &Segment, want: &Segment) {
-        let name = |act: &Act| if let Act::AddPort(name, _) = act { Some(*name) } else { None };
-        let added = self.ports.iter().filter_map(name).collect();
+        let added_port = |act: &Act| if let Act::AddPort(name, _) = act { Some(*name) } else { None };
+        let added = self.ports.iter().filter_map(added_port).collect();
         let steps = FastPathSteps::between(have, want, &added);
         self.removals.splice(0..0, steps.removals);
         self.entries.extend(steps.entries);
@@ -213,9 +215,9 @@ impl Steps {
 
     /// Nothing is announced on a new bridge, because no sandbox there remembers any address.
     fn announcements(&mut self, have: &Segment, want: &Segment, changed_ports: &BTreeSet<&PortName>) {
-        let is_kept =
+        let keeps_neighbours =
             have.bridge.as_ref().is_some_and(|bridge| bridge.keeps_neighbours(want.bridge.as_ref()));
-        if is_kept && want.bridge.is_some() {
+        if keeps_neighbours && want.bridge.is_some() {
             let all = announcements(have, want, changed_ports, &self.changed_neighbours);
             self.announcements.extend(all.into_iter().map(|(ip, mac)| Act::Announce(ip, mac)));
         }

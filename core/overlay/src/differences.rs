@@ -5,22 +5,22 @@ use core::cmp::Ordering;
 
 /// The keys that only one of the maps has, or that have different values. Values behind the same `Arc` are not compared.
 pub(crate) fn differences<'a, K: Ord, V: PartialEq>(
-    one: &'a BTreeMap<K, V>,
-    other: &'a BTreeMap<K, V>,
+    left: &'a BTreeMap<K, V>,
+    right: &'a BTreeMap<K, V>,
 ) -> BTreeSet<&'a K> {
-    let (mut ones, mut others) = (one.iter().peekable(), other.iter().peekable());
+    let (mut left_entries, mut right_entries) = (left.iter().peekable(), right.iter().peekable());
     let mut different = BTreeSet::new();
     loop {
-        let order = match (ones.peek(), others.peek()) {
+        let order = match (left_entries.peek(), right_entries.peek()) {
             (None, None) => return different,
             (Some(_), None) => Ordering::Less,
             (None, Some(_)) => Ordering::Greater,
-            (Some((one, _)), Some((other, _))) => one.cmp(other),
+            (Some((left, _)), Some((right, _))) => left.cmp(right),
         };
-        let here = if order.is_le() { ones.next() } else { None };
-        let there = if order.is_ge() { others.next() } else { None };
-        if here.map(|(_, value)| value) != there.map(|(_, value)| value) {
-            different.extend(here.or(there).map(|(key, _)| key));
+        let left_entry = if order.is_le() { left_entries.next() } else { None };
+        let right_entry = if order.is_ge() { right_entries.next() } else { None };
+        if left_entry.map(|(_, value)| value) != right_entry.map(|(_, value)| value) {
+            different.extend(left_entry.or(right_entry).map(|(key, _)| key));
         }
     }
 }
@@ -33,11 +33,11 @@ mod tests {
     proptest! {
         #[test]
         fn equal_entries_are_left_out(
-            one in prop::collection::btree_map(0u8..20, 0u8..3, 0..15),
-            other in prop::collection::btree_map(0u8..20, 0u8..3, 0..15),
+            left in prop::collection::btree_map(0u8..20, 0u8..3, 0..15),
+            right in prop::collection::btree_map(0u8..20, 0u8..3, 0..15),
         ) {
-            let expected: BTreeSet<u8> = (0..20).filter(|key| one.get(key) != other.get(key)).collect();
-            prop_assert_eq!(differences(&one, &other).into_iter().copied().collect::<BTreeSet<u8>>(), expected);
+            let expected: BTreeSet<u8> = (0..20).filter(|key| left.get(key) != right.get(key)).collect();
+            prop_assert_eq!(differences(&left, &right).into_iter().copied().collect::<BTreeSet<u8>>(), expected);
         }
     }
 }

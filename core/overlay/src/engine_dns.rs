@@ -1,4 +1,4 @@
-//! The table that makes a container ask our name server instead of its engine's.
+//! Builds the nftables table that sends a container's DNS queries to our name server instead of its engine's.
 //!
 //! The engine redirects queries for 127.0.0.11 to its own server, which knows only the engine's containers. Our rule comes before the
 //! engine's and "redirects" them to the address that they already have, where our server answers. Only the first redirect counts, so the

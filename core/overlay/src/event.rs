@@ -167,7 +167,8 @@ fn contradicts_entry(event: &Event, want: &Segment) -> bool {
         // When an entry moves to a port, the kernel reports the new entry, but not that the old one is gone.
         Event::BridgeFdb { mac, remote, gone } => {
             let wanted = want.fdb.get(mac).is_some_and(|entry: &FdbEntry| entry.bridged);
-            wanted != (*remote && !*gone)
+            let points_to_vxlan = *remote && !*gone;
+            wanted != points_to_vxlan
         }
         Event::Neighbour { ip, gone: true, .. } => want.neighbours.contains_key(ip),
         Event::Neighbour { ip, mac, permanent, gone: false } => match want.neighbours.get(ip) {

@@ -44,10 +44,14 @@ impl FastPath {
             FastPathStep::DeletePort(name, _) => drop(self.ports.remove(name)),
             FastPathStep::PutRemote(mac) => self.remote.insert(*mac, ()),
             FastPathStep::DeleteRemote(mac) => self.remote.remove(mac),
-            FastPathStep::Admit(one) => self.admitted.iter_mut().for_each(|all| all.extend([*one])),
-            FastPathStep::Revoke(one) => {
+            FastPathStep::Admit(admission) => {
                 if let Some(all) = &mut self.admitted {
-                    all.remove(one);
+                    all.insert(*admission);
+                }
+            }
+            FastPathStep::Revoke(admission) => {
+                if let Some(all) = &mut self.admitted {
+                    all.remove(admission);
                 }
             }
         }
@@ -66,7 +70,7 @@ pub(crate) struct FastPathSteps {
 }
 
 impl FastPathSteps {
-    /// `added`: ports that are created, although there may have been others with the same names.
+    /// `added`: the ports that are created. Each needs its entries again, even if it replaces an equal port.
     pub(crate) fn between(have: &Segment, want: &Segment, added: &BTreeSet<PortName>) -> Self {
         let mut steps = Self::default();
         let Some(wanted) = &want.fast_path else {
@@ -88,17 +92,22 @@ impl FastPathSteps {
         let mut changed = differences(&held.ports, &wanted.ports);
         changed.extend(added);
         for name in changed {
-            let (held, wanted) = (held.ports.get(name), wanted.ports.get(name));
-            steps.removals.extend(held.map(|port| FastPathStep::DeletePort(*name, port.mac).into()));
-            steps.ports.extend(wanted.map(|port| FastPathStep::PutPort(*name, port.clone()).into()));
+            let (held_port, wanted_port) = (held.ports.get(name), wanted.ports.get(name));
+            steps.removals.extend(held_port.map(|port| FastPathStep::DeletePort(*name, port.mac).into()));
+            steps.ports.extend(wanted_port.map(|port| FastPathStep::PutPort(*name, port.clone()).into()));
         }
         let (gone, missing) = held.remote.difference(&wanted.remote);
         steps.removals.extend(gone.into_iter().map(|(mac, ())| FastPathStep::DeleteRemote(*mac).into()));
         steps.entries.extend(missing.into_iter().map(|(mac, ())| FastPathStep::PutRemote(*mac).into()));
         let none = BTreeSet::new();
-        let [held, wanted] = [held, wanted].map(|path| path.admitted.as_ref().unwrap_or(&none));
-        steps.removals.extend(held.difference(wanted).map(|one| FastPathStep::Revoke(*one).into()));
-        steps.entries.extend(wanted.difference(held).map(|one| FastPathStep::Admit(*one).into()));
+        let held_admissions = held.admitted.as_ref().unwrap_or(&none);
+        let wanted_admissions = wanted.admitted.as_ref().unwrap_or(&none);
+        for admission in held_admissions.difference(wanted_admissions) {
+            steps.removals.push(FastPathStep::Revoke(*admission).into());
+        }
+        for admission in wanted_admissions.difference(held_admissions) {
+            steps.entries.push(FastPathStep::Admit(*admission).into());
+        }
         steps
     }
 }

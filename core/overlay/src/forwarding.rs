@@ -65,28 +65,24 @@ impl ForwardingSettings {
     pub fn changes(&self, wanted: Option<&BTreeSet<u32>>, former: &FormerValues) -> BTreeMap<u32, u32> {
         // If the gateway bridge does not forward either, the whole host was switched off, or this is the first time.
         let is_reset = self.gateway.and_then(|index| self.value(index)).is_none_or(|value| value == OFF);
-        let new_value = |index: u32, now: u32| {
+        let new_value = |index: u32, current: u32| {
             let is_wanted = wanted.is_some_and(|wanted| wanted.contains(&index));
+            let is_gateway = Some(index) == self.gateway;
             // After a reset, the former values say nothing about what an administrator wants.
             let before = former.get(&index).filter(|_| !is_reset);
-            match (now, before) {
+            match (current, before) {
                 // The gateway bridge forwards while sandboxes need it. Otherwise it is turned off, unless the host is a router.
-                (_, _) if Some(index) == self.gateway => {
-                    if wanted.is_some() {
-                        now.max(ON)
-                    } else {
-                        now.min(self.is_router.into())
-                    }
-                }
+                _ if is_gateway && wanted.is_some() => current.max(ON),
+                _ if is_gateway && self.is_router => current.min(ON),
+                _ if is_gateway => OFF,
                 (FOR_SANDBOXES, _) if self.is_router => ON,
                 (FOR_SANDBOXES, _) if !is_wanted => OFF,
-                (_, _) if self.is_router || !is_wanted => now,
+                (_, _) if self.is_router || !is_wanted => current,
                 (OFF, None) => FOR_SANDBOXES,
-                // An administrator has turned this interface off. A finding reports that, with the command
-                // that turns it on again. That command sets 1, so here 1 does not mean that the host should
-                // become a router.
+                // An administrator has turned this interface off. swarmd reports that, and suggests a command that sets
+                // it to 1. So here 1 does not mean that the host should become a router.
                 (ON, Some(&OFF)) => FOR_SANDBOXES,
-                (now, _) => now,
+                (current, _) => current,
             }
         };
         let changed = |(index, setting): (&u32, &InterfaceSetting)| {
@@ -123,8 +119,8 @@ impl ForwardingSettings {
         let restricted: BTreeMap<u32, InterfaceSetting> = self
             .interfaces
             .iter()
-            .filter(|(_, one)| one.value == FOR_SANDBOXES)
-            .map(|(i, one)| (*i, *one))
+            .filter(|(_, setting)| setting.value == FOR_SANDBOXES)
+            .map(|(i, setting)| (*i, *setting))
             .collect();
         if restricted.is_empty() {
             return None;

@@ -47,23 +47,24 @@ pub fn assign<'a>(
     gateway: Ipv4Net,
     sandboxes: impl Iterator<Item = (SandboxId, Option<Ipv4Addr>)> + Clone + 'a,
 ) -> BTreeMap<SandboxId, Ipv4Addr> {
-    let mut given = BTreeMap::new();
+    let mut assigned = BTreeMap::new();
     let mut used = BTreeSet::from([gateway.addr()]);
     for (id, held) in sandboxes.clone() {
-        // `insert` is false if the gateway or an earlier sandbox has the address.
-        if let Some(address) = held.filter(|address| gateway.contains(address) && used.insert(*address)) {
-            given.insert(id, address);
+        let Some(address) = held.filter(|address| gateway.contains(address)) else { continue };
+        let is_free = used.insert(address);
+        if is_free {
+            assigned.insert(id, address);
         }
     }
     for (id, _) in sandboxes {
-        if !given.contains_key(&id)
+        if !assigned.contains_key(&id)
             && let Some(address) = choose(gateway, id, &used)
         {
             used.insert(address);
-            given.insert(id, address);
+            assigned.insert(id, address);
         }
     }
-    given
+    assigned
 }
 
 /// Chooses an address that is not in `used`. `None` if the subnet is full.

@@ -128,7 +128,9 @@ impl Guard {
     }
 
     pub fn covers(&self, vni: Vni) -> bool {
-        [GuardElement::Plain(vni), GuardElement::Encrypted(vni)].iter().any(|one| self.elements.contains(one))
+        [GuardElement::Plain(vni), GuardElement::Encrypted(vni)]
+            .iter()
+            .any(|element| self.elements.contains(element))
     }
 
     /// This guard without the given VNIs, which belong to other VXLAN devices of the host.
@@ -191,10 +193,14 @@ impl Guard {
         let rules = self.rules();
         let mut out = format!("create table inet {GUARD_TABLE}\ntable inet {GUARD_TABLE} {{\n");
         GuardSet::ALL.into_iter().for_each(|set| self.write_set(set, &mut out));
-        for (chain, hook) in CHAINS.into_iter().filter(|(chain, _)| rules.iter().any(|(of, _)| of == chain)) {
+        for (chain, hook) in
+            CHAINS.into_iter().filter(|(chain, _)| rules.iter().any(|(rule_chain, _)| rule_chain == chain))
+        {
             // Writing to a String cannot fail.
             let _ = writeln!(out, "  chain {chain} {{\n    {hook}; policy accept;");
-            for (number, (_, rule)) in rules.iter().enumerate().filter(|(_, (of, _))| *of == chain) {
+            for (number, (_, rule)) in
+                rules.iter().enumerate().filter(|(_, (rule_chain, _))| *rule_chain == chain)
+            {
                 let _ = writeln!(out, "    {rule} comment \"{}\"", comment(digest, number));
             }
             out.push_str("  }\n");

@@ -57,8 +57,10 @@ pub(crate) struct RemoteEntries {
     pub(crate) neighbours: SharedMap<IpAddr, MacAddr>,
     /// The keys of `fdb`.
     pub(crate) macs: SharedMap<MacAddr, ()>,
-    /// How many MACs and how many addresses the endpoints have.
-    owned: (usize, usize),
+    /// How many MACs the endpoints have, including duplicates.
+    mac_count: usize,
+    /// How many addresses the endpoints have, including duplicates.
+    address_count: usize,
 }
 
 /// Where an endpoint is.
@@ -79,21 +81,24 @@ impl IndexedAssignment {
     /// Applies the next message. On a gap nothing is changed.
     pub fn apply(&mut self, assignment: Assignment) -> Result<(), RevisionGapError> {
         let changes = match assignment {
-            Assignment::Complete(whole) => {
-                *self = Self::new(self.node, whole);
+            Assignment::Complete(complete) => {
+                *self = Self::new(self.node, complete);
                 return Ok(());
             }
             Assignment::Incremental { ref changes, .. } => changes,
         };
-        let dropped = |change: &Change| if let Change::DropNetwork(id) = change { Some(*id) } else { None };
-        let dropped: Vec<NetworkId> = changes.iter().filter_map(dropped).collect();
+        let dropped_network =
+            |change: &Change| if let Change::DropNetwork(id) = change { Some(*id) } else { None };
+        let dropped: Vec<NetworkId> = changes.iter().filter_map(dropped_network).collect();
         let affected = self.remove_affected(changes);
         let applied = self.assigned.apply(assignment);
         if applied.is_ok() {
-            dropped.iter().for_each(|network| drop(self.by_network.remove(network)));
+            for network in &dropped {
+                self.by_network.remove(network);
+            }
         }
         affected.iter().for_each(|endpoint| self.add(endpoint));
-        self.index_conflicts_again();
+        self.reindex_conflicts();
         applied
     }
 
@@ -101,15 +106,15 @@ impl IndexedAssignment {
     /// other sandbox. Such changes affect the desired state only if a sandbox has an interface for it.
     pub fn own_endpoint_in(&self, changes: &[Change]) -> Option<EndpointId> {
         let [change] = changes else { return None };
-        // `least_before`: how many endpoints this host must have on the network now, to be on it both before and after.
-        let (endpoint, least_before) = match change {
+        // `min_own_endpoints`: how many endpoints this host must have on the network now, to be on it both before and after.
+        let (endpoint, min_own_endpoints) = match change {
             Change::PutEndpoint(new) if !self.assigned.endpoints.contains_key(&new.id) => (new, 1),
             Change::DropEndpoint(id) => (self.assigned.endpoints.get(id)?, 2),
             _ => return None,
         };
         // This host needs the network's other nodes from when it gets its first endpoint there until it loses
         // its last one. Endpoints with published ports or virtual IPs concern all sandboxes.
-        let stays_on_network = self.by_network.get(&endpoint.network)?.own.len() >= least_before;
+        let stays_on_network = self.by_network.get(&endpoint.network)?.own.len() >= min_own_endpoints;
         let is_plain = endpoint.ports.is_empty() && endpoint.virtuals.is_empty();
         (endpoint.node == self.node && stays_on_network && is_plain).then_some(endpoint.id)
     }
@@ -125,9 +130,10 @@ impl IndexedAssignment {
         affected.iter().for_each(|endpoint| self.remove(endpoint));
         let moved: BTreeSet<NodeId> = changes.iter().filter_map(|change| self.moved_node(change)).collect();
         if !moved.is_empty() {
-            let there = self.assigned.endpoints.values().filter(|endpoint| moved.contains(&endpoint.node));
-            let there: Vec<EndpointId> = there.map(|endpoint| endpoint.id).collect();
-            for endpoint in there {
+            let on_moved_nodes =
+                self.assigned.endpoints.values().filter(|endpoint| moved.contains(&endpoint.node));
+            let on_moved_nodes: Vec<EndpointId> = on_moved_nodes.map(|endpoint| endpoint.id).collect();
+            for endpoint in on_moved_nodes {
                 if affected.insert(endpoint) {
                     self.remove(&endpoint);
                 }
@@ -174,7 +180,7 @@ impl IndexedAssignment {
     /// Each address and MAC belongs to one endpoint. If an assignment says otherwise, the last endpoint
     /// has it. So after a change, such a network is indexed again from all its endpoints, to find the last
     /// one.
-    fn index_conflicts_again(&mut self) {
+    fn reindex_conflicts(&mut self) {
         let conflicting = self.by_network.iter().filter(|(_, index)| index.has_conflict());
         let conflicting: BTreeSet<NetworkId> = conflicting.map(|(network, _)| *network).collect();
         if !conflicting.is_empty() {
@@ -248,7 +254,7 @@ impl NetworkIndex {
     }
 
     fn note(&mut self, endpoint: &Endpoint, location: &Location) {
-        if !(endpoint.ports.is_empty() && endpoint.virtuals.is_empty()) {
+        if !endpoint.ports.is_empty() || !endpoint.virtuals.is_empty() {
             self.balanced.insert(endpoint.id);
         }
         match location {
@@ -306,7 +312,8 @@ impl RemoteEntries {
                 .flat_map(|(endpoint, _)| endpoint.ips().map(|ip| (ip, endpoint.mac)))
                 .collect(),
             macs: endpoints.iter().map(|(endpoint, _)| (endpoint.mac, ())).collect(),
-            owned: (endpoints.len(), endpoints.iter().map(|(endpoint, _)| endpoint.ips().count()).sum()),
+            mac_count: endpoints.len(),
+            address_count: endpoints.iter().map(|(endpoint, _)| endpoint.ips().count()).sum(),
         }
     }
 
@@ -314,21 +321,21 @@ impl RemoteEntries {
         self.fdb.insert(endpoint.mac, forward_to(vtep));
         self.macs.insert(endpoint.mac, ());
         self.neighbours.extend(endpoint.ips().map(|ip| (ip, endpoint.mac)));
-        let (macs, addresses) = self.owned;
-        self.owned = (macs + 1, addresses + endpoint.ips().count());
+        self.mac_count += 1;
+        self.address_count += endpoint.ips().count();
     }
 
     fn remove(&mut self, endpoint: &Endpoint) {
         self.fdb.remove(&endpoint.mac);
         self.macs.remove(&endpoint.mac);
         endpoint.ips().for_each(|ip| self.neighbours.remove(&ip));
-        let (macs, addresses) = self.owned;
-        self.owned = (macs - 1, addresses - endpoint.ips().count());
+        self.mac_count -= 1;
+        self.address_count -= endpoint.ips().count();
     }
 
     /// True if endpoints share a MAC or an address, or did so before one of them was removed.
     fn has_conflict(&self) -> bool {
-        (self.fdb.len(), self.neighbours.len()) != self.owned
+        self.fdb.len() != self.mac_count || self.neighbours.len() != self.address_count
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) fn rules(port_check: &str) -> [String; 12] {
 pub(crate) fn sets(admitted: &BTreeSet<Admission>) -> String {
     let declare = |(name, key): (&str, &str)| {
         let all: Vec<String> =
-            admitted.iter().filter(|one| one.set() == name).map(ToString::to_string).collect();
+            admitted.iter().filter(|admission| admission.set() == name).map(ToString::to_string).collect();
         let elements =
             if all.is_empty() { String::new() } else { format!("    elements = {{ {} }}\n", all.join(", ")) };
         format!("  set {name} {{\n    type {key}\n{elements}  }}\n")

@@ -44,7 +44,10 @@ impl<I: Eq, V: Eq> Memo<I, V> {
 
     /// Drops the values that nobody has asked for since the last call, and marks the others as unused.
     pub(crate) fn forget_unused(&mut self) {
-        self.0.retain(|_, held| core::mem::take(&mut held.is_used));
+        self.0.retain(|_, held| held.is_used);
+        for held in self.0.values_mut() {
+            held.is_used = false;
+        }
     }
 }
 

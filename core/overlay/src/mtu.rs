@@ -29,8 +29,8 @@ const ESP_ICV: u32 = 16;
 
 /// The MTU of a cluster network on this host.
 pub fn network_mtu(network: &Network, assigned: &NodeAssignment, facts: &HostFacts) -> u32 {
-    let on_it = assigned.endpoints.values().filter(|endpoint| endpoint.network == network.id);
-    let nodes = on_it.filter_map(|endpoint| assigned.peers.get(&endpoint.node));
+    let endpoints = assigned.endpoints.values().filter(|endpoint| endpoint.network == network.id);
+    let nodes = endpoints.filter_map(|endpoint| assigned.peers.get(&endpoint.node));
     mtu_towards(nodes.map(|peer| peer.data_path_addr), network, facts)
 }
 
@@ -47,9 +47,9 @@ pub(crate) fn mtu_towards(others: impl Iterator<Item = IpAddr>, network: &Networ
 /// The MTU of an overlay whose packets leave from the address `local`, on a path that carries `underlay` bytes. The
 /// result is never less than the inner IP version needs. On a narrower path the outer packet is fragmented.
 pub fn overlay_mtu(underlay: u32, local: IpAddr, options: MtuOptions) -> u32 {
-    let least = if options.ipv6 { MIN_MTU_IPV6 } else { MIN_MTU_IPV4 };
+    let min_mtu = if options.ipv6 { MIN_MTU_IPV6 } else { MIN_MTU_IPV4 };
     let largest = largest_inner_packet(underlay, local, options.encrypted);
-    largest.min(options.cap.map_or(MAX_MTU, u32::from)).clamp(least, MAX_MTU)
+    largest.min(options.cap.map_or(MAX_MTU, u32::from)).clamp(min_mtu, MAX_MTU)
 }
 
 /// The options of a network that its MTU depends on.
@@ -82,11 +82,11 @@ fn largest_inner_packet(underlay: u32, local: IpAddr, encrypted: bool) -> u32 {
 /// The MTU of one of the host's own networks. 0 means the MTU of the parent interface. Frames on a bridge stay on the
 /// host, so any MTU works; the default is that of the host's uplink.
 pub fn local_mtu(network: &LocalNetwork, facts: &HostFacts) -> u32 {
-    let least = if network.spec.ipv6 { 1280 } else { 576 };
+    let min_mtu = if network.spec.ipv6 { MIN_MTU_IPV6 } else { MIN_MTU_IPV4 };
     match (network.spec.mtu, &network.parent) {
         (Some(mtu), _) => mtu.into(),
         (None, Some(_)) => 0,
-        (None, None) => facts.outside_mtu.clamp(least, 65_535),
+        (None, None) => facts.outside_mtu.clamp(min_mtu, MAX_MTU),
     }
 }
 

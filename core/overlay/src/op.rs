@@ -397,8 +397,8 @@ impl fmt::Display for FastPathStep {
             Self::DeletePort(name, _) => write!(f, "tc qdisc delete dev {name} ingress"),
             Self::PutRemote(mac) => write!(f, "bpftool map update name destinations key {mac} value vxlan0"),
             Self::DeleteRemote(mac) => write!(f, "bpftool map delete name destinations key {mac}"),
-            Self::Admit(one) => write!(f, "bpftool map update name admitted key {one}"),
-            Self::Revoke(one) => write!(f, "bpftool map delete name admitted key {one}"),
+            Self::Admit(admission) => write!(f, "bpftool map update name admitted key {admission}"),
+            Self::Revoke(admission) => write!(f, "bpftool map delete name admitted key {admission}"),
         }
     }
 }

@@ -15,8 +15,8 @@ use core::time::Duration;
 /// How long until a node is asked again. An interface's MTU seldom changes.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(15);
 /// The shortest time between two requests to a node, however often it announces another MTU.
-const LEAST_PAUSE: Duration = Duration::from_secs(1);
-/// With many nodes, each waits longer, so that on average one is asked in each period of this length.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+/// With many nodes, the interval grows, so that on average only one node is asked in each period of this length.
 const PACE: Duration = Duration::from_millis(100);
 
 /// The nodes that this host shares a network with, by their outer addresses. All times count from the same moment.
@@ -32,7 +32,7 @@ struct Path {
     /// The packet size that the last connection from the node's address announced, in bytes.
     announced: Option<u32>,
     /// When the node was last asked.
-    asked: Duration,
+    last_request: Duration,
     /// When to ask the node next.
     due: Duration,
 }
@@ -52,7 +52,7 @@ impl Paths {
     }
 
     /// Returns the nodes to ask now. Those that have waited longest come first.
-    pub fn take_due(&mut self, now: Duration, most: usize) -> Vec<IpAddr> {
+    pub fn take_due(&mut self, now: Duration, limit: usize) -> Vec<IpAddr> {
         let all = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
         let again = now + ASK_AGAIN_AFTER.max(PACE.saturating_mul(all));
         let mut due: Vec<(Duration, IpAddr)> = self
@@ -62,11 +62,11 @@ impl Paths {
             .map(|(node, path)| (path.due, *node))
             .collect();
         due.sort_unstable();
-        due.truncate(most);
+        due.truncate(limit);
         let due: Vec<IpAddr> = due.into_iter().map(|(_, node)| node).collect();
         for node in &due {
             let path = self.nodes.entry(*node).or_default();
-            (path.asked, path.due) = (now, again);
+            (path.last_request, path.due) = (now, again);
         }
         due
     }
@@ -77,7 +77,7 @@ impl Paths {
         let Some(path) = self.nodes.get_mut(&node) else { return };
         let before = path.announced.replace(mtu).or(path.mtu);
         if before.is_some_and(|before| before != mtu) {
-            path.due = path.due.min(path.asked + LEAST_PAUSE);
+            path.due = path.due.min(path.last_request + MIN_PAUSE);
         }
     }
 

@@ -54,13 +54,14 @@ pub(crate) fn ports_on_bridge(
     memo: &mut PortMemo,
 ) -> BTreeMap<PortName, Arc<Port>> {
     let subnets = cidrs(subnets);
-    let mut port = |local: &Local<'_>| {
+    let mut ports = BTreeMap::new();
+    for local in locals {
         let name = local.port_name();
         let is_isolated = is_ingress && !local.endpoint.is_router();
-        let port = EndpointPort { is_isolated, ..EndpointPort::of(local, &subnets, mtu) };
-        (name, memo.endpoints.get(name, port, EndpointPort::derive))
-    };
-    locals.iter().map(&mut port).collect()
+        let input = EndpointPort { is_isolated, ..EndpointPort::of(local, &subnets, mtu) };
+        ports.insert(name, memo.endpoints.get(name, input, EndpointPort::derive));
+    }
+    ports
 }
 
 pub(crate) fn cidrs(subnets: &[Subnet]) -> Arc<[IpNet]> {
@@ -91,14 +92,15 @@ impl EndpointPort {
         }
     }
 
-    /// The port of a sandbox that has its interface.
+    /// The port of an ordinary sandbox: not a tap, and not lent to a container engine.
     fn plain(&self) -> Port {
         let mut addresses: BTreeSet<IpNet> = self.addresses.iter().copied().collect();
         if addresses.iter().any(|own| own.addr().is_ipv6()) {
             addresses.extend(Ipv6Net::new(link_local(self.mac), 64).map(IpNet::V6));
         }
-        let family = |net: &IpNet| addresses.iter().any(|a| a.addr().is_ipv4() == net.addr().is_ipv4());
-        let subnets = self.subnets.iter().copied().filter(family);
+        let has_address_in_family =
+            |net: &IpNet| addresses.iter().any(|a| a.addr().is_ipv4() == net.addr().is_ipv4());
+        let subnets = self.subnets.iter().copied().filter(has_address_in_family);
         let on_link = addresses.iter().map(IpNet::trunc).chain(subnets);
         let ifname = self.sandbox.interfaces.get(&self.endpoint).cloned().unwrap_or_default();
         Port {

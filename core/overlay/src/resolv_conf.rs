@@ -23,7 +23,7 @@ pub struct ResolvConf {
     pub options: Vec<String>,
     /// How many times all servers are asked if none answers.
     pub attempts: u64,
-    /// Each question goes first to the next server in turn.
+    /// Each query goes first to the next server in turn.
     pub rotates: bool,
     timeout_s: u64,
 }
@@ -84,8 +84,8 @@ impl ResolvConf {
         match keyword {
             "nameserver" => self.servers.extend(values.next().as_deref().and_then(parse_server)),
             "domain" | "search" => {
-                let most = if keyword == "domain" { 1 } else { usize::MAX };
-                let domains: Vec<String> = values.take(most).collect();
+                let limit = if keyword == "domain" { 1 } else { usize::MAX };
+                let domains: Vec<String> = values.take(limit).collect();
                 // The last `domain` or `search` line with a value counts.
                 if !domains.is_empty() {
                     self.search = domains;
@@ -127,31 +127,31 @@ impl ResolvConf {
 
     /// Seconds to wait for the server at this position in the list before the next one is asked (`send_dg` in glibc's
     /// `resolv/res_send.c`).
-    pub fn server_timeout_s(&self, place: usize) -> u64 {
-        match place.min(MAX_SERVERS) {
+    pub fn server_timeout_s(&self, position: usize) -> u64 {
+        match position.min(MAX_SERVERS) {
             0 => self.timeout_s,
-            place => ((self.timeout_s << place) / self.servers.len().max(1) as u64).max(1),
+            position => ((self.timeout_s << position) / self.servers.len().max(1) as u64).max(1),
         }
     }
 
-    /// The options for a program that asks only one server, which passes the question on to all servers of this file.
+    /// The options for a program that asks only one server, which forwards the query to all servers of this file.
     /// The program has to wait until that server has asked them all.
     pub fn options_for_one_server(&self) -> Vec<String> {
         if self.servers.len() == 1 {
             return self.options.clone();
         }
-        let all_s: u64 = (0..self.servers.len()).map(|place| self.server_timeout_s(place)).sum();
+        let all_s: u64 = (0..self.servers.len()).map(|position| self.server_timeout_s(position)).sum();
         let others = self.options.iter().filter(|option| !option.starts_with("timeout:")).cloned();
         others.chain([format!("timeout:{}", all_s.min(MAX_TIMEOUT_S))]).collect()
     }
 }
 
 /// Reads a number like `atoi(3)`, and returns at least 1: with 0 no server would be asked.
-fn number_up_to(text: &str, most: u64) -> u64 {
+fn number_up_to(text: &str, limit: u64) -> u64 {
     let digits: String = text.chars().take_while(char::is_ascii_digit).collect();
     // Parsing fails without digits, and for a number that is too large.
-    let overflow = if digits.is_empty() { 0 } else { most };
-    digits.parse().unwrap_or(overflow).clamp(1, most)
+    let overflow = if digits.is_empty() { 0 } else { limit };
+    digits.parse().unwrap_or(overflow).clamp(1, limit)
 }
 
 fn parse_server(text: &str) -> Option<NameServer> {
@@ -172,11 +172,13 @@ fn parse_ipv4(text: &str) -> Option<Ipv4Addr> {
         address = (address << 8) | u32::from(u8::try_from(*byte).ok()?);
     }
     // The last part fills the remaining bytes.
-    let left = 32u32.checked_sub(8 * u32::try_from(bytes.len()).ok()?).filter(|left| *left > 0)?;
-    if left == 32 {
+    let remaining_bits = 32u32
+        .checked_sub(8 * u32::try_from(bytes.len()).ok()?)
+        .filter(|remaining_bits| *remaining_bits > 0)?;
+    if remaining_bits == 32 {
         return Some(Ipv4Addr::from(*last));
     }
-    (last >> left == 0).then(|| Ipv4Addr::from((address << left) | last))
+    (last >> remaining_bits == 0).then(|| Ipv4Addr::from((address << remaining_bits) | last))
 }
 
 fn parse_part(text: &str) -> Option<u32> {

@@ -103,8 +103,8 @@ fn source_rules(scope: Scope, gateway_settings: Option<GatewaySettings>) -> impl
 /// The host may send an ARP request for a sandbox from any of the host's own addresses, and the sandbox must be able
 /// to answer. So ARP answers are checked by their destination MAC.
 fn towards_gateway(gateway_settings: GatewaySettings) -> [String; 3] {
-    let (gateway, mac) =
-        (gateway_settings.gateway_cidr.addr(), mac_for_ip(gateway_settings.gateway_cidr.addr().into()));
+    let gateway = gateway_settings.gateway_cidr.addr();
+    let mac = mac_for_ip(gateway.into());
     [
         format!("arp operation request arp daddr ip != {gateway} drop"),
         format!("arp operation != request ether daddr != {mac} drop"),
@@ -142,13 +142,9 @@ const CHAINS: [(&str, &str); 6] = [
 const CALLED: &str = "map called { type ipv4_addr . inet_service . inet_service : ipv4_addr; size 65535; flags dynamic, timeout; timeout 2m; }";
 
 fn gateway_rules(gateway_settings: GatewaySettings) -> [(&'static str, String); 12] {
-    let (subnet, bridge, port, vtep) = (
-        gateway_settings.gateway_cidr.trunc(),
-        GATEWAY_BRIDGE,
-        gateway_settings.data_path_port,
-        gateway_settings.vtep,
-    );
-    let gateway = gateway_settings.gateway_cidr.addr();
+    let GatewaySettings { gateway_cidr, vtep, data_path_port: port } = gateway_settings;
+    let (subnet, bridge) = (gateway_cidr.trunc(), GATEWAY_BRIDGE);
+    let gateway = gateway_cidr.addr();
     let family = if vtep.is_ipv4() { "ip" } else { "ip6" };
     [
         // Published ports. Only this host's own rules redirect a connection.
@@ -192,16 +188,18 @@ pub struct Expected {
 }
 
 pub fn expected(scope: Scope, gateway_settings: Option<GatewaySettings>, is_ingress: bool) -> Expected {
+    let mut rules: Vec<String> = source_rules(scope, gateway_settings).collect();
+    if is_ingress {
+        rules.extend(ingress::rules(SET_V4));
+    }
+    if let Some(gateway_settings) = gateway_settings {
+        rules.extend(gateway_rules(gateway_settings).map(|(_, rule)| rule));
+    }
     let mut digest = Fnv::new();
-    let mut rules = 0;
-    let mut count = |rule: &str| {
+    for rule in &rules {
         digest.add(rule.as_bytes());
-        rules += 1;
-    };
-    source_rules(scope, gateway_settings).for_each(|rule| count(&rule));
-    is_ingress.then(|| ingress::rules(SET_V4)).into_iter().flatten().for_each(|rule| count(&rule));
-    gateway_settings.map(gateway_rules).into_iter().flatten().for_each(|(_, rule)| count(&rule));
-    Expected { digest: RulesDigest(digest.0), rules }
+    }
+    Expected { digest: RulesDigest(digest.value()), rules: rules.len() }
 }
 
 /// The comment of rule `number`, counted from 0 over the whole text.
@@ -221,11 +219,11 @@ pub fn creation(
     let digest = expected(scope, gateway_settings, admitted.is_some()).digest;
     let mut out = String::new();
     let mut number = 0;
-    let mut next = |rule: String| {
+    let mut commented_line = |rule: String| {
         number += 1;
         format!("    {rule} comment \"{}\"\n", comment(digest, number - 1))
     };
-    let source: String = source_rules(scope, gateway_settings).map(&mut next).collect();
+    let source: String = source_rules(scope, gateway_settings).map(&mut commented_line).collect();
     // Writing to a String cannot fail.
     let _ = write!(
         out,
@@ -237,7 +235,8 @@ pub fn creation(
         elements(allowed, IpAddr::is_ipv6),
     );
     if let Some(admitted) = admitted {
-        let (sets, rules) = (ingress::sets(admitted), ingress::rules(SET_V4).map(&mut next).concat());
+        let (sets, rules) =
+            (ingress::sets(admitted), ingress::rules(SET_V4).map(&mut commented_line).concat());
         let _ = write!(
             out,
             "table bridge {TABLE} {{\n{sets}  chain mesh {{\n    \
@@ -245,11 +244,14 @@ pub fn creation(
         );
     }
     if let Some(gateway_settings) = gateway_settings {
-        let rules = gateway_rules(gateway_settings).map(|(chain, rule)| (chain, next(rule)));
+        let rules = gateway_rules(gateway_settings).map(|(chain, rule)| (chain, commented_line(rule)));
         let _ = writeln!(out, "create table inet {TABLE}\ntable inet {TABLE} {{\n  {CALLED}");
         for (chain, hook) in CHAINS {
             let _ = writeln!(out, "  chain {chain} {{\n    {hook}; policy accept;");
-            rules.iter().filter(|(of, _)| *of == chain).for_each(|(_, rule)| out.push_str(rule));
+            rules
+                .iter()
+                .filter(|(rule_chain, _)| *rule_chain == chain)
+                .for_each(|(_, rule)| out.push_str(rule));
             out.push_str("  }\n");
         }
         out.push_str("}\n");
@@ -273,11 +275,11 @@ pub fn table_removal(family: &str, table: &str) -> String {
 }
 
 fn elements(allowed: &[Allowed], family: fn(&IpAddr) -> bool) -> String {
-    let one = |a: &Allowed| match a.ip {
+    let element = |a: &Allowed| match a.ip {
         IpAddr::V4(ip) => format!("\"{}\" . {} . {ip}", a.port, a.mac),
         IpAddr::V6(ip) => format!("\"{}\" . {} . {:#034x}", a.port, a.mac, ip.to_bits()),
     };
-    let list: alloc::vec::Vec<String> = allowed.iter().filter(|a| family(&a.ip)).map(one).collect();
+    let list: alloc::vec::Vec<String> = allowed.iter().filter(|a| family(&a.ip)).map(element).collect();
     if list.is_empty() { String::new() } else { format!("    elements = {{ {} }}\n", list.join(", ")) }
 }
 

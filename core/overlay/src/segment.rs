@@ -212,9 +212,9 @@ impl Segment {
     }
 
     /// True if this is an element of the port check.
-    pub fn allows(&self, one: &Allowed) -> bool {
-        let of_port = |port: &Arc<Port>| port.link.mac == one.mac && port.allowed.contains(&one.ip);
-        self.ports.get(&one.port).is_some_and(of_port) || self.strays.contains(one)
+    pub fn allows(&self, element: &Allowed) -> bool {
+        let of_port = |port: &Arc<Port>| port.link.mac == element.mac && port.allowed.contains(&element.ip);
+        self.ports.get(&element.port).is_some_and(of_port) || self.strays.contains(element)
     }
 }
 

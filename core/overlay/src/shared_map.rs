@@ -174,9 +174,11 @@ impl<'a, K, V> Cursor<'a, K, V> {
 
     /// If both are at the beginning of a chunk that they share, skips it in both and returns true.
     fn skip_shared(&mut self, other: &mut Self) -> bool {
-        let begin_chunk = self.at == 0 && other.at == 0;
+        let at_chunk_start = self.at == 0 && other.at == 0;
         match (self.chunks.split_first(), other.chunks.split_first()) {
-            (Some((one, rest)), Some((two, other_rest))) if begin_chunk && Arc::ptr_eq(one, two) => {
+            (Some((chunk, rest)), Some((other_chunk, other_rest)))
+                if at_chunk_start && Arc::ptr_eq(chunk, other_chunk) =>
+            {
                 (self.chunks, other.chunks) = (rest, other_rest);
                 true
             }

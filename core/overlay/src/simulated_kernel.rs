@@ -48,13 +48,15 @@ impl Segment {
                 elements.remove(allowed);
                 elements
             }
-            Act::Admit(one) => {
-                self.admitted.iter_mut().for_each(|all| all.extend([*one]));
+            Act::Admit(admission) => {
+                if let Some(all) = &mut self.admitted {
+                    all.insert(*admission);
+                }
                 elements
             }
-            Act::Revoke(one) => {
+            Act::Revoke(admission) => {
                 if let Some(all) = &mut self.admitted {
-                    all.remove(one);
+                    all.remove(admission);
                 }
                 elements
             }

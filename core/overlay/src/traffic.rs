@@ -143,7 +143,7 @@ impl CountedNetwork {
                 total.to_endpoints += sent;
             }
         }
-        let interfaces = interfaces.into_iter().map(|one| (one.name.clone(), one)).collect();
+        let interfaces = interfaces.into_iter().map(|counters| (counters.name.clone(), counters)).collect();
         Self { total, interfaces }
     }
 }

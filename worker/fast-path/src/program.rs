@@ -50,7 +50,7 @@ pub struct Program {
     received: PerCpuHashMap<MapData, u32, [u64; 2]>,
 }
 
-/// The programs that were loaded when this was made, by their numbers.
+/// A snapshot of the programs that are loaded in the kernel, by ID.
 pub struct LoadedPrograms(BTreeMap<u32, ProgramInfo>);
 
 impl LoadedPrograms {
@@ -86,7 +86,7 @@ impl Program {
         let defined = std::mem::take(&mut object.maps);
         let mut maps = BTreeMap::new();
         for (name, map) in &defined {
-            let most = match name.as_str() {
+            let max_entries = match name.as_str() {
                 "destinations" => room,
                 "admitted" if is_filtered => MAX_ADMITTED,
                 _ => map.max_entries(),
@@ -95,7 +95,7 @@ impl Program {
                 map.map_type(),
                 map.key_size(),
                 map.value_size(),
-                most,
+                max_entries,
                 map.map_flags(),
             );
             maps.insert(name.as_str(), MapData::create(map, name, None).map_err(|e| cannot("create", e))?);
@@ -114,8 +114,12 @@ impl Program {
         Self::new(program.fd, program.id, |name| Map::from_map_data(maps.remove(name)?).ok())
     }
 
-    fn new(fd: OwnedFd, id: u32, mut map: impl FnMut(&str) -> Option<Map>) -> Result<Self, FastPathError> {
-        let mut map = |name| map(name).ok_or_else(|| missing(name));
+    fn new(
+        fd: OwnedFd,
+        id: u32,
+        mut take_map: impl FnMut(&str) -> Option<Map>,
+    ) -> Result<Self, FastPathError> {
+        let mut map = |name| take_map(name).ok_or_else(|| missing(name));
         let destinations: HashMap<MapData, MacBytes, DestinationBytes> =
             map("destinations")?.try_into().map_err(|e| cannot("open", e))?;
         let admitted: HashMap<MapData, AdmittedBytes, u8> =
@@ -149,16 +153,15 @@ impl Program {
 
     /// Allows a device, given by its index, to send past the bridge, and begins to count what it gets.
     pub fn put_source(&mut self, index: u32, source: Source) -> Result<(), FastPathError> {
-        let processors = nr_cpus().map_err(|(_, error)| cannot("write to", error))?;
-        let zero_counters =
-            PerCpuValues::try_from(vec![[0; 2]; processors]).map_err(|e| cannot("write to", e))?;
+        let cpus = nr_cpus().map_err(|(_, error)| cannot("write to", error))?;
+        let zero_counters = PerCpuValues::try_from(vec![[0; 2]; cpus]).map_err(|e| cannot("write to", e))?;
         self.received.insert(index, zero_counters, 0).map_err(|e| cannot("write to", e))?;
         self.sources.insert(index, source.to_bytes(self.is_filtered), 0).map_err(|e| cannot("write to", e))
     }
 
     pub fn delete_source(&mut self, index: u32) -> Result<(), FastPathError> {
-        unless_gone(self.received.remove(&index))?;
-        unless_gone(self.sources.remove(&index))
+        ignore_missing(self.received.remove(&index))?;
+        ignore_missing(self.sources.remove(&index))
     }
 
     /// True if the map holds exactly this for the device.
@@ -175,7 +178,7 @@ impl Program {
     }
 
     pub fn delete_destination(&mut self, mac: MacAddr) -> Result<(), FastPathError> {
-        unless_gone(self.destinations.remove(&mac_key(mac)))
+        ignore_missing(self.destinations.remove(&mac_key(mac)))
     }
 
     pub fn destinations(&self) -> Result<BTreeMap<MacAddr, Destination>, FastPathError> {
@@ -183,12 +186,12 @@ impl Program {
         Ok(entries.into_iter().map(|(mac, to)| (mac_of(mac), Destination::from_bytes(to))).collect())
     }
 
-    pub fn admit(&mut self, one: Admitted) -> Result<(), FastPathError> {
-        self.admitted.insert(one.to_bytes(), 0, 0).map_err(|e| cannot("write to", e))
+    pub fn admit(&mut self, element: Admitted) -> Result<(), FastPathError> {
+        self.admitted.insert(element.to_bytes(), 0, 0).map_err(|e| cannot("write to", e))
     }
 
-    pub fn revoke(&mut self, one: Admitted) -> Result<(), FastPathError> {
-        unless_gone(self.admitted.remove(&one.to_bytes()))
+    pub fn revoke(&mut self, element: Admitted) -> Result<(), FastPathError> {
+        ignore_missing(self.admitted.remove(&element.to_bytes()))
     }
 
     /// `None` if the program does not filter.
@@ -211,7 +214,7 @@ impl Program {
 
     /// The traffic that each device has received past the bridge, by its index.
     pub fn received(&self) -> Result<BTreeMap<u32, Amount>, FastPathError> {
-        let counted = self.received.iter().map(|one| one.map(|(index, counted)| (index, sum(&counted))));
+        let counted = self.received.iter().map(|entry| entry.map(|(index, counted)| (index, sum(&counted))));
         counted.collect::<Result<_, _>>().map_err(|e| cannot("read", e))
     }
 }
@@ -224,17 +227,17 @@ fn encoded(instruction: &bpf_insn) -> [u8; 8] {
 }
 
 fn cannot(act: &'static str, error: impl std::error::Error + 'static) -> FastPathError {
-    FastPathError::Map { act, reason: first_cause(&error) }
+    FastPathError::Map { act, reason: root_cause(&error) }
 }
 
 /// The sum of what each CPU has counted: packets and bytes.
 fn sum(counted: &[[u64; 2]]) -> Amount {
     let amounts = counted.iter().map(|[packets, bytes]| Amount { packets: *packets, bytes: *bytes });
-    amounts.fold(Amount::default(), |sum, one| sum + one)
+    amounts.fold(Amount::default(), |sum, amount| sum + amount)
 }
 
 fn refused(error: &dyn std::error::Error) -> FastPathError {
-    FastPathError::Refused(first_cause(error))
+    FastPathError::Refused(root_cause(error))
 }
 
 fn missing(name: &str) -> FastPathError {
@@ -242,7 +245,7 @@ fn missing(name: &str) -> FastPathError {
 }
 
 /// An entry that does not exist counts as deleted.
-fn unless_gone(deleted: Result<(), MapError>) -> Result<(), FastPathError> {
+fn ignore_missing(deleted: Result<(), MapError>) -> Result<(), FastPathError> {
     match deleted {
         Err(MapError::KeyNotFound | MapError::ElementNotFound) => Ok(()),
         Err(MapError::SyscallError(error)) if error.io_error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -252,7 +255,7 @@ fn unless_gone(deleted: Result<(), MapError>) -> Result<(), FastPathError> {
 
 /// The innermost error, which is the kernel's response. The errors that wrap it name system calls, and contain the
 /// verifier's log.
-fn first_cause(error: &dyn std::error::Error) -> String {
+fn root_cause(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.last().unwrap_or(error).to_string()
 }

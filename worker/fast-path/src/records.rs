@@ -118,10 +118,10 @@ pub struct Amount {
 
 impl std::iter::Sum for Traffic {
     fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
-        all.fold(Self::default(), |sum, one| Self {
-            to_other_hosts: sum.to_other_hosts + one.to_other_hosts,
-            from_other_hosts: sum.from_other_hosts + one.from_other_hosts,
-            within_host: sum.within_host + one.within_host,
+        all.fold(Self::default(), |sum, traffic| Self {
+            to_other_hosts: sum.to_other_hosts + traffic.to_other_hosts,
+            from_other_hosts: sum.from_other_hosts + traffic.from_other_hosts,
+            within_host: sum.within_host + traffic.within_host,
         })
     }
 }

@@ -83,8 +83,10 @@ pub fn detect() -> Result<(), String> {
         let loopback = index_of(&mut route, "lo")?.unwrap_or(1);
         attach(&mut route, loopback, &program)
     };
-    let tested = NetNs::unnamed().and_then(|namespace| namespace.run(test));
-    tested.map_err(KernelError::from).and_then(|tested| tested).map_err(|error| error.to_string())
+    match NetNs::unnamed().and_then(|namespace| namespace.run(test)) {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(error) => Err(KernelError::from(error).to_string()),
+    }
 }
 
 /// Attaches the program to a device, in place of any other.

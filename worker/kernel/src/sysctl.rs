@@ -73,7 +73,7 @@ pub fn enable_forwarding_on_all() -> Result<(), KernelError> {
     Ok(())
 }
 
-/// Returns the given interfaces on which forwarding is off although the gateway bridge forwards. Packets that
+/// Returns those of the given interfaces on which forwarding is off although the gateway bridge forwards. Packets that
 /// arrive there do not reach the bridge.
 pub fn interfaces_not_forwarding(outs: &BTreeSet<String>) -> Vec<&String> {
     let bridge = Path::new("/proc/sys/net/ipv4/conf").join(GATEWAY_BRIDGE);
@@ -148,8 +148,8 @@ pub fn raise_neighbour_limits() {
     for family in ["ipv4", "ipv6"] {
         for (name, least) in NEIGHBOUR_LIMITS {
             let path = format!("/proc/sys/net/{family}/neigh/default/{name}");
-            let lower = |held: &String| held.trim().parse::<u64>().ok() < least.parse::<u64>().ok();
-            if fs::read_to_string(&path).is_ok_and(|held| lower(&held)) {
+            let is_lower = |held: &String| held.trim().parse::<u64>().ok() < least.parse::<u64>().ok();
+            if fs::read_to_string(&path).is_ok_and(|held| is_lower(&held)) {
                 match fs::write(&path, least) {
                     Ok(()) => tracing::info!(path, least, "raised a neighbor table limit"),
                     Err(error) => {

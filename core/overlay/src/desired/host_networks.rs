@@ -30,7 +30,7 @@ impl Desired {
     ) {
         let own = local_endpoints(here.endpoints, here.sandboxes, facts.node);
         let networks = own.iter().filter_map(|(id, locals)| Some((here.networks.get(id)?, locals)));
-        let (bridges, on_parents): (Vec<NetworkWithEndpoints<'_>>, Vec<NetworkWithEndpoints<'_>>) =
+        let (bridges, macvlans): (Vec<NetworkWithEndpoints<'_>>, Vec<NetworkWithEndpoints<'_>>) =
             networks.partition(|(network, _)| network.parent.is_none());
         for (network, locals) in bridges {
             let ns = OverlayNs::of(network.id);
@@ -41,7 +41,7 @@ impl Desired {
                 with_default_route.extend(locals.iter().map(|local| local.sandbox.id));
             }
         }
-        self.add_macvlans(&on_parents, facts, with_default_route.clone(), memo);
+        self.add_macvlans(&macvlans, facts, with_default_route.clone(), memo);
     }
 
     fn add_macvlans(
@@ -57,12 +57,15 @@ impl Desired {
             for local in *locals {
                 // A sandbox gets only one default route, because with two it would be unclear which one is used.
                 let gets_default_route = with_default_route.insert(local.sandbox.id);
-                let gateways =
-                    network.subnets.iter().map(|subnet| subnet.gateway).filter(|_| gets_default_route);
+                let gateways = if gets_default_route {
+                    network.subnets.iter().map(|subnet| subnet.gateway).collect()
+                } else {
+                    Vec::new()
+                };
                 let port = MacvlanPort {
                     endpoint: EndpointPort::of(local, &subnets, mtu),
                     parent: network.parent.clone(),
-                    gateways: gateways.collect(),
+                    gateways,
                 };
                 ports.insert(
                     local.port_name(),

@@ -93,14 +93,14 @@ impl Desired {
             } else {
                 GuardElement::Plain(vni)
             });
-            let there = assigned.peers_on(&network.id).map(|peer| peer.data_path_addr);
-            let reachable = there.filter(|to| can_send_to(facts.data_path_addr, *to));
+            let vteps = assigned.peers_on(&network.id).map(|peer| peer.data_path_addr);
+            let reachable = vteps.filter(|to| can_send_to(facts.data_path_addr, *to));
             elements.extend(reachable.map(|to| GuardElement::Member(vni, to)));
         }
         if let Some(path_check) = self.segment(Scope::Overlay(OverlayNs::PATH_CHECK)) {
             elements.insert(GuardElement::Plain(Vni::PATH_CHECK));
-            let there = path_check.fdb.values().filter_map(|entry| entry.vtep);
-            elements.extend(there.map(|to| GuardElement::Member(Vni::PATH_CHECK, to)));
+            let vteps = path_check.fdb.values().filter_map(|entry| entry.vtep);
+            elements.extend(vteps.map(|to| GuardElement::Member(Vni::PATH_CHECK, to)));
         }
         let (vtep, port) = (facts.data_path_addr, assigned.settings.data_path_port);
         (!elements.is_empty()).then_some(Guard { vtep, port, elements })
@@ -109,8 +109,9 @@ impl Desired {
     /// Replaces the guard, which is part of the gateway's segment.
     pub fn put_guard(&mut self, guard: Option<Arc<Guard>>) {
         if self.segment(Scope::Gateway).and_then(|held| held.guard.as_ref()) != guard.as_ref() {
-            let held = Arc::make_mut(self.segments.entry(Scope::Gateway).or_default());
-            (held.namespace, held.guard) = (true, guard);
+            let gateway = Arc::make_mut(self.segments.entry(Scope::Gateway).or_default());
+            gateway.namespace = true;
+            gateway.guard = guard;
         }
     }
 
@@ -144,8 +145,8 @@ impl Desired {
         for sandbox in gateway.sandboxes.iter().filter(has_port) {
             if let Some(address) = addresses.get(&sandbox.id) {
                 let name = PortName::of_gateway(sandbox.id);
-                let (netns, is_reachable) =
-                    (sandbox.netns.clone(), gateway.reachable_by_port.contains(&sandbox.id));
+                let netns = sandbox.netns.clone();
+                let is_reachable = gateway.reachable_by_port.contains(&sandbox.id);
                 let port = GatewayPort { netns, address: *address, gateway_cidr, mtu, is_reachable };
                 ports.insert(name, memo.gateways.get(name, port, GatewayPort::derive));
                 self.ports_of_sandboxes.push((sandbox.id, Scope::Gateway, name));
@@ -190,6 +191,7 @@ struct Context<'a> {
 /// The sandboxes of this host, and those that need an interface on the gateway bridge.
 struct GatewayUsers<'a> {
     sandboxes: &'a [Arc<LocalSandbox>],
+    /// Sandboxes that can reach the external network.
     outgoing: BTreeSet<SandboxId>,
     /// Sandboxes that other sandboxes of this host can reach through a published port.
     reachable_by_port: BTreeSet<SandboxId>,
@@ -204,19 +206,20 @@ impl<'a> GatewayUsers<'a> {
         sandboxes: &'a [Arc<LocalSandbox>],
         local: &BTreeMap<NetworkId, Vec<Local<'_>>>,
     ) -> Self {
-        let (mut outgoing, mut inside, mut on_ingress) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut outgoing, mut internal, mut on_ingress) =
+            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (id, locals) in local {
             let set = match assigned.networks.get(id) {
                 Some(network) if network.predefined => &mut on_ingress,
                 Some(network) if !network.spec.internal => &mut outgoing,
-                Some(_) | None => &mut inside,
+                Some(_) | None => &mut internal,
             };
             // A virtual machine has no second interface that could be on the gateway bridge.
             set.extend(locals.iter().filter(|local| !local.is_machine()).map(|local| local.sandbox.id));
         }
         let with_ports = sandboxes.iter().filter(|s| !s.ports.is_empty()).map(|s| s.id);
         let reachable_by_port = on_ingress.iter().copied().chain(with_ports).collect();
-        outgoing.extend(on_ingress.difference(&inside).copied());
+        outgoing.extend(on_ingress.difference(&internal).copied());
         Self { sandboxes, outgoing, reachable_by_port }
     }
 }

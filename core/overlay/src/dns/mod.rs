@@ -1,4 +1,4 @@
-//! Answers DNS questions about endpoints, from the networks that a sandbox is on.
+//! Answers DNS queries about endpoints, from the networks that a sandbox is on.
 
 mod stacks;
 
@@ -84,9 +84,9 @@ impl Zone {
                 insert_sorted(self.names.entry(name.clone()).or_default(), at);
             }
         }
-        for one in &endpoint.virtuals {
-            let at = NamedAddress { ip: one.ip.into(), endpoint: endpoint.id, node: endpoint.node };
-            insert_sorted(self.virtuals.entry(one.alias.key()).or_default(), at);
+        for virtual_ip in &endpoint.virtuals {
+            let at = NamedAddress { ip: virtual_ip.ip.into(), endpoint: endpoint.id, node: endpoint.node };
+            insert_sorted(self.virtuals.entry(virtual_ip.alias.key()).or_default(), at);
         }
         let first_alias = endpoint.aliases.first().map(DnsName::key);
         self.endpoints
@@ -131,28 +131,28 @@ impl Zone {
         self.lookup_among(name, &|_| true, is_doubted)
     }
 
-    /// Like [`Self::lookup`], as if only the endpoints that `counts` accepts had the name.
+    /// Like [`Self::lookup`], as if only the endpoints that `is_included` accepts had the name.
     fn lookup_among(
         &self,
         name: &str,
-        counts: &dyn Fn(&EndpointId) -> bool,
+        is_included: &dyn Fn(&EndpointId) -> bool,
         is_doubted: &dyn Fn(&NodeId) -> bool,
     ) -> Option<Vec<NamedAddress>> {
         // If the alias has a virtual IP, only that is returned. Connections to it are load-balanced across the endpoints.
-        if let Some(of_alias) =
-            self.virtuals.get(name).and_then(|all| all.iter().find(|at| counts(&at.endpoint)))
-        {
-            return Some(Vec::from([*of_alias]));
+        let virtual_ip =
+            self.virtuals.get(name).and_then(|all| all.iter().find(|at| is_included(&at.endpoint)));
+        if let Some(virtual_ip) = virtual_ip {
+            return Some(Vec::from([*virtual_ip]));
         }
         let named: Vec<NamedAddress> =
-            self.names.get(name)?.iter().filter(|at| counts(&at.endpoint)).copied().collect();
+            self.names.get(name)?.iter().filter(|at| is_included(&at.endpoint)).copied().collect();
         let rank = |at: &NamedAddress| {
             self.endpoints.get(&at.endpoint).map_or(0, |endpoint| endpoint.readiness.rank())
         };
-        // Only the endpoints of the best rank answer. That rank is taken from nodes that are not doubted, if there are any.
-        let of_live = named.iter().filter(|at| !is_doubted(&at.node)).map(rank).min();
-        let least = of_live.or_else(|| named.iter().map(rank).min())?;
-        Some(named.into_iter().filter(|at| rank(at) <= least).collect())
+        // Only the endpoints of the best rank answer. That rank is taken from nodes that are believed to be up, if there are any.
+        let best_live_rank = named.iter().filter(|at| !is_doubted(&at.node)).map(rank).min();
+        let best_rank = best_live_rank.or_else(|| named.iter().map(rank).min())?;
+        Some(named.into_iter().filter(|at| rank(at) <= best_rank).collect())
     }
 
     fn reverse(&self, ip: IpAddr, names: &mut Vec<String>) {
@@ -228,7 +228,7 @@ pub struct Order<'o> {
     pub last: &'o dyn Fn(&NodeId) -> bool,
 }
 
-/// Answers a question from the networks of one sandbox. The first network that knows the name answers alone, so that another
+/// Answers a query from the networks of one sandbox. The first network that knows the name answers alone, so that another
 /// network cannot add endpoints to a name of the first. The names of the caller's stack come before all others.
 /// `name` is in lower case and without the last dot.
 pub fn answer<'a>(
@@ -262,8 +262,8 @@ pub fn answer<'a>(
     match found.len() {
         0 => return Answer::Empty,
         1 => {}
-        many => {
-            found.rotate_left(first_in_turn((order.turn)(), many as u64) as usize);
+        address_count => {
+            found.rotate_left(first_in_turn((order.turn)(), address_count as u64) as usize);
             found.sort_by_key(|at| (order.last)(&at.node));
         }
     }
@@ -302,16 +302,16 @@ pub fn answer_searched(
     (known.unwrap_or(Answer::Unknown), may_forward)
 }
 
-/// The number of the address that comes first. In each round of `many` answers, every address is the first once.
+/// The index of the address that comes first. In each round of `address_count` answers, every address is the first once.
 ///
 /// Each round begins at another address. Otherwise a program that looks up a name twice for each connection would use only half of an even
 /// number of addresses.
-fn first_in_turn(turn: u64, many: u64) -> u64 {
+fn first_in_turn(turn: u64, address_count: u64) -> u64 {
     // Multiples of the golden ratio spread evenly, whatever the distance between the rounds that a program uses.
     const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
-    let (round, place) = (turn / many, turn % many);
+    let (round, position) = (turn / address_count, turn % address_count);
     let begin = round.wrapping_mul(GOLDEN_RATIO) >> 32;
-    (begin % many + place) % many
+    (begin % address_count + position) % address_count
 }
 
 /// `localhost` always means the local host, even if an endpoint from an earlier release has this name.
@@ -344,8 +344,11 @@ pub fn reverse_name(name: &str) -> Option<IpAddr> {
         for byte in bytes.iter_mut().rev() {
             let part = parts.next()?;
             // `parse` would also accept leading zeros and a plus sign.
-            let plain = !part.is_empty() && (part == "0" || !part.starts_with('0'));
-            *byte = part.parse().ok().filter(|_| plain && !part.starts_with('+'))?;
+            let has_leading_zero = part != "0" && part.starts_with('0');
+            if has_leading_zero || part.starts_with('+') {
+                return None;
+            }
+            *byte = part.parse().ok()?;
         }
         return parts.next().is_none().then(|| Ipv4Addr::from(bytes).into());
     }

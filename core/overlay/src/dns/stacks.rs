@@ -84,10 +84,13 @@ impl StackServices {
         let successor =
             self.services.values().find(|other| (&other.stack, &other.name) == (&names.stack, &names.name));
         let of_stack = self.by_alias.get_mut(&names.stack)?;
-        for alias in
-            names.aliases.iter().filter(|alias| successor.is_none_or(|new| !new.aliases.contains(*alias)))
-        {
-            if of_stack.get_mut(alias).is_some_and(|all| all.remove(&names.name) && all.is_empty()) {
+        for alias in &names.aliases {
+            if successor.is_some_and(|successor| successor.aliases.contains(alias)) {
+                continue;
+            }
+            let Some(services) = of_stack.get_mut(alias) else { continue };
+            let was_listed = services.remove(&names.name);
+            if was_listed && services.is_empty() {
                 of_stack.remove(alias);
             }
         }
@@ -140,11 +143,11 @@ impl Zone {
             let service = self.endpoints.get(endpoint).and_then(|names| names.first_alias.as_deref());
             service.is_some_and(|service| self.stacks.with_alias(caller, service).contains(service))
         };
-        // Other names of tasks, such as their host names.
+        // No service has this alias, but a task of the stack may have the name, for example as its host name.
         if services.is_empty() {
             return self.lookup_among(name, &is_own, is_doubted);
         }
-        // Only the alias's own virtual IP load-balances across several services.
+        // Only the alias's own virtual IP load-balances across several services. It can be used if no other stack has the alias.
         let is_exclusive =
             || self.names.get(name).is_some_and(|all| all.iter().all(|at| is_own(&at.endpoint)));
         if services.len() > 1 && is_exclusive() {

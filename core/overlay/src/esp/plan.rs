@@ -50,7 +50,7 @@ pub struct Memory {
     own: Incarnation,
     renewed_ms: Option<u64>,
     /// Every association created by this incarnation, even if it is gone.
-    made: BTreeSet<SaId>,
+    created: BTreeSet<SaId>,
     /// When a probe last came back through an association.
     verified: BTreeMap<SaId, u64>,
     probed: BTreeMap<SaId, Probed>,
@@ -109,8 +109,8 @@ pub struct Plan {
 
 impl Memory {
     pub fn new(own: Incarnation) -> Self {
-        let (made, verified, probed, counts) = Default::default();
-        Self { own, renewed_ms: None, made, verified, probed, counts }
+        let (created, verified, probed, counts) = Default::default();
+        Self { own, renewed_ms: None, created, verified, probed, counts }
     }
 
     pub fn own(&self) -> Incarnation {
@@ -121,7 +121,7 @@ impl Memory {
     pub fn renew(&mut self, own: Incarnation, now_ms: u64) {
         self.own = own;
         self.renewed_ms = Some(now_ms);
-        self.made.clear();
+        self.created.clear();
         self.verified.clear();
         self.probed.clear();
     }
@@ -129,13 +129,12 @@ impl Memory {
     /// Notes that a probe came back. True if it is the first one for this association, or the first after a silence, so
     /// that there is something to plan.
     pub fn record_answer(&mut self, id: SaId, now_ms: u64) -> bool {
-        let probed = self.probed.get_mut(&id);
-        let was_silent = probed.is_some_and(|probed| {
-            let was_silent = probed.is_silent(now_ms);
+        let mut was_silent = false;
+        if let Some(probed) = self.probed.get_mut(&id) {
+            was_silent = probed.is_silent(now_ms);
             probed.unanswered = 0;
-            was_silent
-        });
-        let is_first = self.made.contains(&id) && self.verified.insert(id, now_ms).is_none();
+        }
+        let is_first = self.created.contains(&id) && self.verified.insert(id, now_ms).is_none();
         is_first || was_silent
     }
 
@@ -146,7 +145,7 @@ impl Memory {
 
     /// Notes that an association could not be created, so nothing was ever sent with its key.
     pub fn record_failed_creation(&mut self, id: SaId) {
-        self.made.remove(&id);
+        self.created.remove(&id);
     }
 
     fn may_renew(&self, now_ms: u64) -> bool {
@@ -162,7 +161,7 @@ impl Memory {
             let first =
                 PacketCount { packets: *packets, since_ms: now_ms, stale_ms: None, former_peer_ms: None };
             let count = self.counts.entry(*id).or_insert(first);
-            was_recreated |= *packets < count.packets && self.made.contains(id);
+            was_recreated |= *packets < count.packets && self.created.contains(id);
             if *packets != count.packets {
                 (count.packets, count.since_ms) = (*packets, now_ms);
             }
@@ -177,8 +176,10 @@ impl Memory {
         if now_ms < due {
             return Err(due - now_ms);
         }
-        let begun = before.filter(|probed| probed.unanswered > 0);
-        let (unanswered, since_ms) = begun.map_or((0, now_ms), |probed| (probed.unanswered, probed.since_ms));
+        let (unanswered, since_ms) = match before {
+            Some(probed) if probed.unanswered > 0 => (probed.unanswered, probed.since_ms),
+            _ => (0, now_ms),
+        };
         self.probed.insert(id, Probed { unanswered: unanswered + 1, since_ms, at_ms: now_ms });
         Ok(())
     }
@@ -228,12 +229,24 @@ struct PlannedSteps {
     remove_sas: Vec<Step>,
 }
 
+/// The progress of the switch to the newest key with one node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeySwitch {
+    /// The node is no longer a peer, or the association is for a former address of this host.
+    FormerPeer,
+    /// The newest key is not verified yet.
+    Pending,
+    /// This host sends to the peer with the newest key.
+    Done,
+}
+
 struct Planner<'a> {
     wanted: &'a Wanted,
     observed: &'a Observed,
     memory: &'a mut Memory,
     spi: &'a dyn Fn(&PairSecret, &Tunnel) -> Spi,
     now_ms: u64,
+    /// The associations that are still wanted. All others are stale.
     kept: BTreeSet<SaId>,
     /// True if the probes of the most recently probed key do not come back.
     is_silent: bool,
@@ -280,16 +293,18 @@ impl Planner<'_> {
             // The association exists. If this incarnation has not created it, somebody else has, and it has the same
             // SPI by chance or on purpose. Then it is not used, and a new incarnation is generated.
             Some(seen) => {
-                self.out.plan.renew |= seen.is_near_limit() || !self.memory.made.contains(&id);
+                let is_ours = self.memory.created.contains(&id);
+                self.out.plan.renew |= seen.is_near_limit() || !is_ours;
                 self.kept.insert(id);
-                self.memory.made.contains(&id).then_some(id)
+                is_ours.then_some(id)
             }
-            None if self.memory.made.contains(&id) => {
+            // The association is gone. Creating it again would reuse its nonces.
+            None if self.memory.created.contains(&id) => {
                 self.out.plan.renew = true;
                 None
             }
             None => {
-                self.memory.made.insert(id);
+                self.memory.created.insert(id);
                 self.out.add_sas.push(Step::AddSa { id, tunnel });
                 Some(id)
             }
@@ -389,10 +404,10 @@ impl Planner<'_> {
     fn remove_stale_sas(&mut self) {
         for id in self.observed.sas.keys() {
             let kept = self.kept.contains(id);
-            let has_switched = self.sends_by_newest_key(id);
+            let key_switch = self.key_switch(id);
             let inbound = id.dst == self.wanted.vtep;
             let Some(count) = self.memory.counts.get_mut(id) else { continue };
-            let is_former_peer = has_switched.is_none();
+            let is_former_peer = key_switch == KeySwitch::FormerPeer;
             count.former_peer_ms = is_former_peer.then_some(count.former_peer_ms.unwrap_or(self.now_ms));
             if count.former_peer_ms.is_some_and(|then| self.now_ms >= then + TRUSTED_MS) {
                 self.memory.verified.remove(id);
@@ -402,15 +417,18 @@ impl Planner<'_> {
                 continue;
             }
             let stale_ms = *count.stale_ms.get_or_insert(self.now_ms);
-            if has_switched != Some(true) {
+            if key_switch != KeySwitch::Done {
                 // As long as this host has not switched to the newest key, the peer may not have been able to switch
                 // either. So silence is measured only from then on.
                 count.since_ms = self.now_ms;
             }
             let quiet = self.now_ms.saturating_sub(count.since_ms.max(stale_ms)) >= QUIET_MS;
-            let can_be_removed = match has_switched {
-                None => count.former_peer_ms.is_some_and(|then| self.now_ms >= then + LINGER_MS),
-                Some(has_switched) => has_switched && (quiet || !inbound),
+            let can_be_removed = match key_switch {
+                KeySwitch::FormerPeer => {
+                    count.former_peer_ms.is_some_and(|then| self.now_ms >= then + LINGER_MS)
+                }
+                KeySwitch::Pending => false,
+                KeySwitch::Done => quiet || !inbound,
             };
             if can_be_removed {
                 self.out.remove_sas.push(Step::DeleteSa(*id));
@@ -418,12 +436,16 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether this host already sends to the peer by the newest key. `None` if the other end is not a peer.
-    fn sends_by_newest_key(&self, id: &SaId) -> Option<bool> {
+    /// How far this host has switched keys with the other end of an association.
+    fn key_switch(&self, id: &SaId) -> KeySwitch {
         let other = if id.src == self.wanted.vtep { id.dst } else { id.src };
-        let (node, _) = self.wanted.peers.iter().find(|(_, peer)| peer.vtep == other)?;
-        let ours = id.src == self.wanted.vtep || id.dst == self.wanted.vtep;
-        ours.then(|| matches!(self.out.plan.peers.get(node), Some(PeerState::Verified { .. })))
+        let peer = self.wanted.peers.iter().find(|(_, peer)| peer.vtep == other);
+        let has_our_address = id.src == self.wanted.vtep || id.dst == self.wanted.vtep;
+        let Some((node, _)) = peer.filter(|_| has_our_address) else { return KeySwitch::FormerPeer };
+        match self.out.plan.peers.get(node) {
+            Some(PeerState::Verified { .. }) => KeySwitch::Done,
+            _ => KeySwitch::Pending,
+        }
     }
 
     fn finish(self) -> Plan {

@@ -11,22 +11,22 @@ impl Wanted {
     /// Every node that has an endpoint on an encrypted network is a peer, if this node has one there too.
     pub fn derive(assigned: &IndexedAssignment, node: NodeId, vtep: IpAddr) -> Self {
         let encrypted = |id: &&NetworkId| assigned.networks.get(*id).is_some_and(|n| n.spec.encrypted);
-        let here = || assigned.own_networks().filter(encrypted);
-        let nodes = here().flat_map(|id| assigned.peers_on(id)).map(|peer| peer.node);
+        let own_encrypted_networks = || assigned.own_networks().filter(encrypted);
+        let nodes = own_encrypted_networks().flat_map(|id| assigned.peers_on(id)).map(|peer| peer.node);
         let peers: BTreeMap<NodeId, WantedPeer> =
             nodes.filter_map(|id| Some((id, peer(assigned, id, vtep)?))).collect();
-        Self { node, vtep, has_encrypted_network: here().next().is_some(), peers }
+        Self { node, vtep, has_encrypted_network: own_encrypted_networks().next().is_some(), peers }
     }
 }
 
 /// `None` if this host cannot send to the node's address.
 fn peer(assigned: &NodeAssignment, id: NodeId, vtep: IpAddr) -> Option<WantedPeer> {
-    let there = assigned.peers.get(&id)?.data_path_addr;
-    let reachable = there.is_ipv4() == vtep.is_ipv4() && there != vtep;
+    let peer_vtep = assigned.peers.get(&id)?.data_path_addr;
+    let reachable = peer_vtep.is_ipv4() == vtep.is_ipv4() && peer_vtep != vtep;
     let pair = assigned.pairs.get(&id);
     let ring = pair.map(|pair| &pair.ring).filter(|ring| !ring.secrets.is_empty());
     reachable.then(|| WantedPeer {
-        vtep: there,
+        vtep: peer_vtep,
         incarnation: pair.and_then(|pair| pair.incarnation),
         ring: ring.cloned(),
     })

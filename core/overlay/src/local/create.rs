@@ -37,8 +37,8 @@ pub struct ExistingNetworks<'a> {
     pub routes: &'a HostRoutes,
 }
 
-pub fn plan(asked: NetworkRequest, existing: &ExistingNetworks<'_>) -> Result<LocalNetwork, LocalRefusal> {
-    let NetworkRequest { id, spec, created_ms } = asked;
+pub fn plan(request: NetworkRequest, existing: &ExistingNetworks<'_>) -> Result<LocalNetwork, LocalRefusal> {
+    let NetworkRequest { id, spec, created_ms } = request;
     spec.check().and_then(|()| spec.check_text()).map_err(LocalRefusal::Invalid)?;
     check_options(&spec)?;
     let parent = parent(&spec)?;
@@ -93,8 +93,8 @@ impl ExistingNetworks<'_> {
     /// The name `bridge` is accepted, because the predefined network of that name is created through this check too.
     fn check_name(&self, name: &DnsName) -> Result<(), LocalRefusal> {
         let key = name.key();
-        if (HOST_NETWORKS.contains(&key.as_str()) && key != HOST_BRIDGE) || check_network_name(&key).is_err()
-        {
+        let is_reserved = HOST_NETWORKS.contains(&key.as_str()) && key != HOST_BRIDGE;
+        if is_reserved || check_network_name(&key).is_err() {
             return Err(LocalRefusal::Reserved(name.clone()));
         }
         let of_host = self.own.values().any(|network| network.name() == name);
@@ -107,19 +107,20 @@ impl ExistingNetworks<'_> {
 
     /// The requested subnets in their order, then a free one for each family that has none.
     fn subnets(&self, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<Subnet>, LocalRefusal> {
-        let mut subnets = Vec::new();
+        let mut subnets: Vec<Subnet> = Vec::new();
         for config in &spec.ipam {
             if let Some(cidr) = config.subnet {
                 self.check_given(cidr, spec.driver)?;
                 subnets.push(subnet(cidr, config)?);
             }
         }
-        let has = |ipv4, subnets: &[Subnet]| subnets.iter().any(|s| s.cidr.addr().is_ipv4() == ipv4);
-        if spec.driver == Driver::Bridge && !has(true, &subnets) {
+        let has_ipv4 = subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4());
+        let has_ipv6 = subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv6());
+        if spec.driver == Driver::Bridge && !has_ipv4 {
             let given: Vec<IpNet> = subnets.iter().map(|subnet| subnet.cidr).collect();
             subnets.push(subnet(self.free_subnet(&given)?, &IpamConfig::default())?);
         }
-        if spec.driver == Driver::Bridge && spec.ipv6 && !has(false, &subnets) {
+        if spec.driver == Driver::Bridge && spec.ipv6 && !has_ipv6 {
             subnets.push(subnet(unique_local(id), &IpamConfig::default())?);
         }
         Ok(subnets)
@@ -159,9 +160,9 @@ fn subnet(cidr: IpNet, config: &IpamConfig) -> Result<Subnet, LocalRefusal> {
 
 /// A unique local /64 (RFC 4193 §3.2.2), derived from the network's random id.
 fn unique_local(id: NetworkId) -> IpNet {
-    let mut drawn = id.as_str().bytes().fold(0u64, |sum, c| sum.wrapping_mul(36).wrapping_add(c.into()));
+    let mut bits = id.as_str().bytes().fold(0u64, |sum, c| sum.wrapping_mul(36).wrapping_add(c.into()));
     // 56 bits of the id go between the prefix fd00::/8 and the interface's 64 bits.
-    drawn = (drawn ^ (drawn >> 29)) & ((1 << 56) - 1);
-    let address = Ipv6Addr::from((0xfd << 120) | (u128::from(drawn) << 64));
+    bits = (bits ^ (bits >> 29)) & ((1 << 56) - 1);
+    let address = Ipv6Addr::from((0xfd << 120) | (u128::from(bits) << 64));
     Ipv6Net::new(address, 64).map(IpNet::V6).unwrap_or_default()
 }

@@ -28,12 +28,12 @@ pub fn lease(
     requested: RequestedAddresses,
     holders: &[Holder<'_>],
 ) -> Result<LocalAddresses, LocalRefusal> {
-    let asked = requested.ips.into_iter().flatten().map(|ip| check_requested(network, ip, holders));
-    let asked: Vec<IpNet> = asked.collect::<Result<_, _>>()?;
+    let requested_nets = requested.ips.into_iter().flatten().map(|ip| check_requested(network, ip, holders));
+    let requested_nets: Vec<IpNet> = requested_nets.collect::<Result<_, _>>()?;
     let mut addresses: Vec<IpNet> = Vec::new();
     for ipv4 in [true, false] {
-        match asked.iter().find(|asked| asked.addr().is_ipv4() == ipv4) {
-            Some(asked) => addresses.push(*asked),
+        match requested_nets.iter().find(|net| net.addr().is_ipv4() == ipv4) {
+            Some(net) => addresses.push(*net),
             _ if network.subnets.iter().any(|s| s.cidr.addr().is_ipv4() == ipv4) => {
                 // Unless a MAC is requested, it is derived from the first address.
                 let with_mac = requested.mac.is_none() && addresses.is_empty();

@@ -165,13 +165,13 @@ impl fmt::Display for LocalRefusal {
 }
 
 /// How many items of a long list are named.
-const NAMED: usize = 5;
+const MAX_NAMED: usize = 5;
 
 fn list<T: fmt::Display>(f: &mut fmt::Formatter<'_>, all: &[T]) -> fmt::Result {
-    for (number, one) in all.iter().take(NAMED).enumerate() {
-        write!(f, "{}{one}", if number == 0 { "" } else { ", " })?;
+    for (number, item) in all.iter().take(MAX_NAMED).enumerate() {
+        write!(f, "{}{item}", if number == 0 { "" } else { ", " })?;
     }
-    match all.len().saturating_sub(NAMED) {
+    match all.len().saturating_sub(MAX_NAMED) {
         0 => Ok(()),
         more => write!(f, " and {more} more"),
     }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use swarm_model::{Endpoint, NodeAssignment, NodeId, Readiness};
 
-/// The facts that decide whether an endpoint gets connections while there are others.
+/// The facts by which endpoints are ranked. Only the best-ranked endpoints get new connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
     pub node: NodeId,
@@ -31,14 +31,16 @@ pub struct Eligible<T> {
 /// Chooses endpoints. `doubted`: nodes that may be down; they are still better than none.
 pub fn choose<T: Copy>(all: &[(Standing, T)], doubted: &dyn Fn(&NodeId) -> bool) -> Eligible<T> {
     // Lower is better. Compares first whether the node may be down, then the readiness, then whether the node is drained.
-    let rank = |one: &Standing| (doubted(&one.node), one.readiness.rank(), one.is_drained);
-    let rank_if_ready = |one: &Standing| (doubted(&one.node), one.is_drained);
-    let least = all.iter().map(|(one, _)| rank(one)).min();
-    let least_if_ready = all.iter().map(|(one, _)| rank_if_ready(one)).min();
-    let is_new = |one: &Standing| Some(rank(one)) == least;
-    let is_kept = |one: &Standing| is_new(one) || Some(rank_if_ready(one)) == least_if_ready;
+    let rank =
+        |candidate: &Standing| (doubted(&candidate.node), candidate.readiness.rank(), candidate.is_drained);
+    let rank_if_ready = |candidate: &Standing| (doubted(&candidate.node), candidate.is_drained);
+    let best_rank = all.iter().map(|(candidate, _)| rank(candidate)).min();
+    let best_rank_if_ready = all.iter().map(|(candidate, _)| rank_if_ready(candidate)).min();
+    let is_new = |candidate: &Standing| Some(rank(candidate)) == best_rank;
+    let is_kept =
+        |candidate: &Standing| is_new(candidate) || Some(rank_if_ready(candidate)) == best_rank_if_ready;
     let targets_where = |is_wanted: &dyn Fn(&Standing) -> bool| {
-        all.iter().filter(|(one, _)| is_wanted(one)).map(|(_, target)| *target).collect()
+        all.iter().filter(|(candidate, _)| is_wanted(candidate)).map(|(_, target)| *target).collect()
     };
     Eligible { new: targets_where(&is_new), kept: targets_where(&is_kept) }
 }

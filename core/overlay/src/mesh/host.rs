@@ -28,20 +28,21 @@ const FIRST: Hook = Hook::filter(Stage::Prerouting, -300);
 /// `None` if no port is published.
 pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Option<Table> {
     let gateway_cidr = mesh.gateway_cidr?;
-    let hops = |port: &HostPort, of: fn(&Eligible<Hop>) -> &Vec<Hop>| {
-        targets(mesh, *port, eligible.get(port).map(of).map(Vec::as_slice).unwrap_or_default())
-    };
+    let new_targets =
+        |port: &HostPort| eligible.get(port).map(|hops| targets(mesh, *port, &hops.new)).unwrap_or_default();
+    let kept_targets =
+        |port: &HostPort| eligible.get(port).map(|hops| targets(mesh, *port, &hops.kept)).unwrap_or_default();
     let chains: Vec<(HostPort, Vec<String>)> = mesh
         .services
         .keys()
-        .map(|port| (*port, rules(mesh, *port, &hops(port, |eligible| &eligible.new))))
+        .map(|port| (*port, rules(mesh, *port, &new_targets(port))))
         .filter(|(_, rules)| !rules.is_empty())
         .collect();
     if chains.is_empty() {
         return None;
     }
     let key = |port: &HostPort| format!("{} . {}", port.protocol, port.port);
-    let all = || chains.iter().map(|(port, _)| (key(port), name(*port)));
+    let all = || chains.iter().map(|(port, _)| (key(port), chain_name(*port)));
     let dispatch = || dispatch_rule("fib daddr type local meta l4proto . th dport", all());
     let (bridge, subnet) = (GATEWAY_BRIDGE, gateway_cidr.trunc());
     // With `route_localnet` the kernel can send packets from 127.0.0.1 to the bridge. But it would also accept
@@ -50,21 +51,28 @@ pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Optio
     // The kernel drops packets for 127.0.0.0/8 that come from other hosts, but only if they still have that destination when they are
     // routed. Translating them would open a port at 127.0.0.1 to the host's neighbors.
     let arriving = dispatch().into_iter().map(|rule| format!("ip daddr != 127.0.0.0/8 {rule}"));
-    let back = format!("oifname \"{bridge}\" ct status dnat ip saddr {{ 127.0.0.0/8, {subnet} }} masquerade");
-    let table = Table::new(HOST_TABLE)
+    let masquerade =
+        format!("oifname \"{bridge}\" ct status dnat ip saddr {{ 127.0.0.0/8, {subnet} }} masquerade");
+    let mut table = Table::new(HOST_TABLE)
         .hooked("closed", FIRST, [closed])
         .hooked("arriving", ARRIVING, arriving)
         .hooked("own", OWN, dispatch())
-        .hooked("leaving", LEAVING, [back]);
-    let table = chains.into_iter().fold(table, |table, (port, rules)| table.chain(name(port), rules));
+        .hooked("leaving", LEAVING, [masquerade]);
+    for (port, rules) in chains {
+        table = table.chain(chain_name(port), rules);
+    }
     // Notes where existing flows may stay. As in the rules, targets that only this host publishes come first.
-    Some(mesh.services.iter().fold(table, |table, (port, service)| {
-        let table = service.host.iter().fold(table, |table, target| {
-            let at = target.at.0.map(|ip| Destination::Socket(ip, *port));
-            table.with_redirect(at.unwrap_or(Destination::Port(*port)), [target.to])
-        });
-        table.with_redirect(Destination::Port(*port), hops(port, |eligible| &eligible.kept))
-    }))
+    for (port, service) in &mesh.services {
+        for target in &service.host {
+            let destination = match target.at.0 {
+                Some(ip) => Destination::Socket(ip, *port),
+                None => Destination::Port(*port),
+            };
+            table = table.with_redirect(destination, [target.to]);
+        }
+        table = table.with_redirect(Destination::Port(*port), kept_targets(port));
+    }
+    Some(table)
 }
 
 /// True if the rules for a port of this host take connections away from a socket that accepts IPv4 at this address.
@@ -77,7 +85,7 @@ pub fn shadows(published: &Publication, protocol: Protocol, socket: SocketAddr) 
     is_same_address && published.port.host_port() == HostPort { protocol, port: socket.port() }
 }
 
-fn name(port: HostPort) -> String {
+fn chain_name(port: HostPort) -> String {
     format!("{}{}", port.protocol, port.port)
 }
 
@@ -99,9 +107,9 @@ fn rules(mesh: &Mesh, port: HostPort, targets: &[SocketAddrV4]) -> Vec<String> {
 /// Where this host sends connections for these endpoints. Endpoints on other hosts are behind the router.
 pub(super) fn targets(mesh: &Mesh, port: HostPort, hops: &[Hop]) -> Vec<SocketAddrV4> {
     let router = mesh.router.map(|(_, ip)| SocketAddrV4::new(ip, port.port));
-    let step = |hop: &Hop| match hop {
+    let target_of = |hop: &Hop| match hop {
         Hop::Local(to) => Some(*to),
         Hop::Ingress(_) => router,
     };
-    hops.iter().filter_map(step).collect()
+    hops.iter().filter_map(target_of).collect()
 }

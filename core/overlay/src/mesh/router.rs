@@ -28,7 +28,7 @@ pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Table {
     let name = |port: &HostPort| format!("{}{}", port.protocol, port.port);
     let all = chains.iter().map(|(port, _)| (format!("{} . {}", port.protocol, port.port), name(port)));
     let dispatch = dispatch_rule(&format!("iifname \"{GATEWAY_IFNAME}\" meta l4proto . th dport"), all);
-    let table = Table::new(INSIDE_TABLE)
+    let mut table = Table::new(INSIDE_TABLE)
         .hooked("arriving", ARRIVING, dispatch)
         .hooked("leaving", LEAVING, [format!("oifname != \"{GATEWAY_IFNAME}\" ct status dnat masquerade")])
         .hooked(
@@ -43,10 +43,13 @@ pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Table {
             ],
         )
         .hooked("answers", ANSWERS, [false_resets()]);
-    let table = chains.iter().fold(table, |table, (port, rule)| table.chain(name(port), [rule.as_str()]));
-    eligible
-        .iter()
-        .fold(table, |table, (port, all)| table.with_redirect(Destination::Port(*port), targets(&all.kept)))
+    for (port, rule) in &chains {
+        table = table.chain(name(port), [rule.as_str()]);
+    }
+    for (port, hops) in eligible {
+        table = table.with_redirect(Destination::Port(*port), targets(&hops.kept));
+    }
+    table
 }
 
 fn rule(port: HostPort, hops: &[Hop]) -> Option<String> {
@@ -54,9 +57,9 @@ fn rule(port: HostPort, hops: &[Hop]) -> Option<String> {
 }
 
 fn targets(hops: &[Hop]) -> Vec<SocketAddrV4> {
-    let step = |hop: &Hop| match hop {
+    let target_of = |hop: &Hop| match hop {
         Hop::Local(_) => None,
         Hop::Ingress(to) => Some(*to),
     };
-    hops.iter().filter_map(step).collect()
+    hops.iter().filter_map(target_of).collect()
 }

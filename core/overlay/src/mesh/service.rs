@@ -69,10 +69,10 @@ impl Mesh {
         }
         for sandbox in sandboxes.iter().filter(|sandbox| !sandbox.ports.is_empty()) {
             let Some(ip) = address(sandbox.id) else { continue };
-            for one in &sandbox.ports {
-                let at = core::cmp::Reverse(one.ip);
-                let to = SocketAddrV4::new(ip, one.port.target);
-                services.entry(one.port.host_port()).or_default().host.insert(HostTarget { at, to });
+            for publication in &sandbox.ports {
+                let at = core::cmp::Reverse(publication.ip);
+                let to = SocketAddrV4::new(ip, publication.port.target);
+                services.entry(publication.port.host_port()).or_default().host.insert(HostTarget { at, to });
             }
         }
         let router = sandboxes
@@ -84,7 +84,7 @@ impl Mesh {
         Self { gateway_cidr, has_way_out, services, router, balanced }
     }
 
-    /// True if a published port has endpoints that only a router leads to.
+    /// True if a published port has endpoints that can be reached only through the router.
     pub fn needs_router(&self) -> bool {
         let mut all = self.services.values().flat_map(|service| &service.ingress);
         all.any(|(_, hop)| matches!(hop, Hop::Ingress(_)))
@@ -105,12 +105,12 @@ impl Service {
 fn targets(
     assigned: &NodeAssignment,
     endpoint: &Endpoint,
-    here: Option<Ipv4Addr>,
+    gateway_ip: Option<Ipv4Addr>,
 ) -> impl Iterator<Item = (HostPort, (Standing, Hop))> {
     let standing = Standing::of(endpoint, assigned);
     let ingress = endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None });
     endpoint.ports.iter().filter_map(move |port| {
-        let hop = match here {
+        let hop = match gateway_ip {
             Some(ip) => Hop::Local(SocketAddrV4::new(ip, port.target)),
             None => Hop::Ingress(SocketAddrV4::new(ingress?, port.target)),
         };

@@ -50,9 +50,9 @@ impl Mesh {
                 Protocol::Udp => Vec::from([format!("{}-{}", REGISTERED.start(), REGISTERED.end())]),
             };
             let unprivileged: Vec<String> = registered.into_iter().chain(used_in(TEMPORARY)).collect();
-            let keeping = self.sockets_keeping_their_port(protocol);
-            if !keeping.is_empty() {
-                rules.push(format!("ip saddr . {protocol} sport {{ {} }} return", keeping.join(", ")));
+            let exempt_sockets = self.sockets_keeping_their_port(protocol);
+            if !exempt_sockets.is_empty() {
+                rules.push(format!("ip saddr . {protocol} sport {{ {} }} return", exempt_sockets.join(", ")));
             }
             // A privileged port is replaced by a privileged one, any other by a temporary one.
             for (replaced, replacements) in

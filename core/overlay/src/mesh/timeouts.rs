@@ -91,7 +91,7 @@ pub fn timeouts(bridge: Option<&'static str>, setting: &dyn Fn(&str) -> Option<u
         None => leaving.push(keep_if(&[])),
     }
     let connections = Vec::from([Condition::Protocol(Protocol::Tcp)]);
-    // A resolver sends each question from another port, and gets its answer within seconds.
+    // A resolver sends each query from another port, and gets its answer within seconds.
     let datagrams = Vec::from([Condition::Protocol(Protocol::Udp), Condition::OriginalPortIsNot(53)]);
     let keep = [
         Rule::Typed(connections, Action::SetTimeouts(CONNECTIONS)),
@@ -110,14 +110,14 @@ fn policy(
     timeouts: &[Timeout],
     setting: &dyn Fn(&str) -> Option<u32>,
 ) -> Object {
-    let seconds = |one: &Timeout| match setting(one.setting) {
-        Some(changed) if changed != one.kernel_default => changed,
-        Some(_) | None => one.ours,
+    let seconds = |timeout: &Timeout| match setting(timeout.setting) {
+        Some(changed) if changed != timeout.kernel_default => changed,
+        Some(_) | None => timeout.ours,
     };
     Object::Timeouts {
         name,
         protocol,
-        seconds: timeouts.iter().map(|one| (one.state, seconds(one))).collect(),
+        seconds: timeouts.iter().map(|timeout| (timeout.state, seconds(timeout))).collect(),
     }
 }
 

@@ -42,11 +42,11 @@ pub fn derive(
         assigned.networks.get(&endpoint.network).is_some_and(|network| network.predefined)
     };
     for endpoint in assigned.balanced_endpoints().filter(|endpoint| !is_on_ingress(endpoint)) {
-        for one in &endpoint.virtuals {
+        for virtual_ip in &endpoint.virtuals {
             let all = networks.entry(endpoint.network).or_default();
-            let held = all.entry(one.ip).or_insert_with(|| {
-                by_alias.insert((endpoint.network, &one.alias), one.ip);
-                VirtualService { ip: one.ip, endpoints: Vec::new(), retired: Vec::new() }
+            let held = all.entry(virtual_ip.ip).or_insert_with(|| {
+                by_alias.insert((endpoint.network, &virtual_ip.alias), virtual_ip.ip);
+                VirtualService { ip: virtual_ip.ip, endpoints: Vec::new(), retired: Vec::new() }
             });
             held.endpoints.extend(balanced_endpoint(assigned, endpoint));
         }
@@ -62,20 +62,22 @@ pub fn derive(
         }
     }
     let mut lists: BTreeMap<BTreeSet<NetworkId>, Arc<[VirtualService]>> = BTreeMap::new();
-    let callable_from = |sandbox: &Arc<LocalSandbox>| {
-        let own = sandbox.interfaces.keys().filter_map(|id| assigned.endpoints.get(id));
-        let own = own.map(|endpoint| endpoint.network).collect();
-        let list = lists.entry(own).or_insert_with_key(|own| {
-            own.iter().filter_map(|id| networks.get(id)).flat_map(BTreeMap::values).cloned().collect()
+    let mut by_sandbox = BTreeMap::new();
+    for sandbox in sandboxes {
+        // A virtual machine has no namespace of its own in which its connections could be redirected. The router has another table.
+        if matches!(sandbox.kind, SandboxKind::VirtualMachine | SandboxKind::Router) {
+            continue;
+        }
+        let endpoints = sandbox.interfaces.keys().filter_map(|id| assigned.endpoints.get(id));
+        let network_ids = endpoints.map(|endpoint| endpoint.network).collect();
+        let list = lists.entry(network_ids).or_insert_with_key(|ids| {
+            ids.iter().filter_map(|id| networks.get(id)).flat_map(BTreeMap::values).cloned().collect()
         });
-        (!list.is_empty()).then(|| (sandbox.id, list.clone()))
-    };
-    // A virtual machine has no namespace of its own in which its connections could be redirected. The router has another table.
-    sandboxes
-        .iter()
-        .filter(|sandbox| !matches!(sandbox.kind, SandboxKind::VirtualMachine | SandboxKind::Router))
-        .filter_map(callable_from)
-        .collect()
+        if !list.is_empty() {
+            by_sandbox.insert(sandbox.id, list.clone());
+        }
+    }
+    by_sandbox
 }
 
 fn balanced_endpoint(assigned: &NodeAssignment, endpoint: &Endpoint) -> Option<(Standing, Ipv4Addr)> {
@@ -89,18 +91,25 @@ pub fn tables(
     doubted: &dyn Fn(&NodeId) -> bool,
 ) -> BTreeMap<SandboxId, Arc<Table>> {
     let mut built: BTreeMap<*const VirtualService, Arc<Table>> = BTreeMap::new();
-    let table_of = |(sandbox, list): (&SandboxId, &Arc<[VirtualService]>)| {
-        (*sandbox, built.entry(list.as_ptr()).or_insert_with(|| Arc::new(table(list, doubted))).clone())
-    };
-    balanced.iter().map(table_of).collect()
+    let mut by_sandbox = BTreeMap::new();
+    for (sandbox, list) in balanced {
+        let shared = built.entry(list.as_ptr()).or_insert_with(|| Arc::new(table(list, doubted)));
+        by_sandbox.insert(*sandbox, shared.clone());
+    }
+    by_sandbox
 }
 
 fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Table {
     let name = |ip: Ipv4Addr| format!("to{ip}");
-    let chosen: Vec<_> = balanced.iter().map(|one| (one, choose(&one.endpoints, doubted))).collect();
-    let retired: BTreeMap<Ipv4Addr, Retired> =
-        chosen.iter().flat_map(|(one, eligible)| one.redirected(&eligible.new)).collect();
-    let virtuals = balanced.iter().map(|one| (one.ip, one.ip));
+    let chosen: Vec<_> = balanced
+        .iter()
+        .map(|virtual_service| (virtual_service, choose(&virtual_service.endpoints, doubted)))
+        .collect();
+    let retired: BTreeMap<Ipv4Addr, Retired> = chosen
+        .iter()
+        .flat_map(|(virtual_service, eligible)| virtual_service.redirected(&eligible.new))
+        .collect();
+    let virtuals = balanced.iter().map(|virtual_service| (virtual_service.ip, virtual_service.ip));
     let all = virtuals.chain(retired.iter().map(|(ip, retired)| (*ip, retired.service)));
     let dispatch = Action::GotoByDestination(all.map(|(ip, service)| (ip, name(service))).collect());
     // A stopping task must still reach itself at its own address, for example from a shutdown script.
@@ -109,13 +118,16 @@ fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Tabl
         .hooked("own", OWN, [to_itself, dispatch.into()])
         .hooked("answers", ANSWERS, [false_resets()])
         .with_retired(retired);
-    for (one, eligible) in chosen {
+    for (virtual_service, eligible) in chosen {
         // The choice is random, because all sandboxes have this table. If each chose the targets in order, all would begin with the same.
         let rule = (!eligible.new.is_empty()).then(|| Action::DnatToAny(eligible.new.clone()));
-        table = table.chain(name(one.ip), rule).with_new_connections(one.ip, &eligible.new).with_redirect(
-            Destination::Address(one.ip),
-            eligible.kept.into_iter().map(|ip| SocketAddrV4::new(ip, 0)),
-        );
+        table = table
+            .chain(name(virtual_service.ip), rule)
+            .with_new_connections(virtual_service.ip, &eligible.new)
+            .with_redirect(
+                Destination::Address(virtual_service.ip),
+                eligible.kept.into_iter().map(|ip| SocketAddrV4::new(ip, 0)),
+            );
     }
     table
 }

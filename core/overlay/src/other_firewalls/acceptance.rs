@@ -71,9 +71,9 @@ impl Search<'_> {
             ["oif" | "oifname", value @ ..] => self.matches_interface(value, Direction::In),
             ["ct", "state", value @ ..] => {
                 let is_listed =
-                    |state: &str| value.iter().any(|word| word.split(',').any(|one| one == state));
-                let is_answer = self.direction == Direction::In && is_listed("established");
-                value.first() == Some(&"!=") || is_listed("new") || is_answer
+                    |state: &str| value.iter().any(|word| word.split(',').any(|listed| listed == state));
+                let is_reply = self.direction == Direction::In && is_listed("established");
+                value.first() == Some(&"!=") || is_listed("new") || is_reply
             }
             // Only connections to published ports have their destination translated.
             ["ct", "status", ..] => self.direction == Direction::In,
@@ -90,14 +90,14 @@ impl Search<'_> {
     /// external network.
     fn matches_interface(&self, value: &[&str], bridge_in: Direction) -> bool {
         match self.direction == bridge_in {
-            true => names(value, GATEWAY_BRIDGE),
-            false => self.outs.is_empty() || self.outs.iter().any(|out| names(value, out)),
+            true => holds_for_interface(value, GATEWAY_BRIDGE),
+            false => self.outs.is_empty() || self.outs.iter().any(|out| holds_for_interface(value, out)),
         }
     }
 }
 
 /// True if a condition on an interface holds for this one. `value`: the words after its key.
-fn names(value: &[&str], interface: &str) -> bool {
+fn holds_for_interface(value: &[&str], interface: &str) -> bool {
     let (is_negated, value) = match value {
         ["!=", rest @ ..] => (true, rest),
         all => (false, all),

@@ -62,7 +62,7 @@ pub fn missing_rules(foreign: ForeignTable, listing: &Listing, outs: &BTreeSet<S
         format!("add rule {table} {CHAIN} {matches} counter {verdict}\n")
     };
     let others: Vec<&Rule> = rules_of(listing, chain).filter(|rule| !is_ours(rule)).collect();
-    let verb = match positions.insert_before(&others) {
+    let command = match positions.insert_before(&others) {
         Some(before) => format!("insert rule {table} {chain} handle {}", before.handle),
         None => format!("add rule {table} {chain}"),
     };
@@ -70,7 +70,7 @@ pub fn missing_rules(foreign: ForeignTable, listing: &Listing, outs: &BTreeSet<S
         format!("add chain {table} {CHAIN}\nflush chain {table} {CHAIN}\n")
             + &wanted.iter().map(rule).collect::<String>()
             + &delete_jumps(foreign, listing)
-            + &format!("{verb} counter jump {CHAIN} comment \"swarmd\"\n"),
+            + &format!("{command} counter jump {CHAIN} comment \"swarmd\"\n"),
     )
 }
 
@@ -108,8 +108,8 @@ fn has_right_jump(
     positions: &PositionFinder<'_>,
 ) -> bool {
     let all: Vec<&Rule> = rules_of(listing, chain).collect();
-    let mut sides = all.split(|rule| is_ours(rule));
-    let (ahead, behind) = (sides.next().unwrap_or_default(), sides.next());
+    let mut around_jump = all.split(|rule| is_ours(rule));
+    let (ahead, behind) = (around_jump.next().unwrap_or_default(), around_jump.next());
     jumps(foreign, listing).count() == 1
         && behind.is_some_and(|behind| positions.is_good_position(ahead, behind))
 }

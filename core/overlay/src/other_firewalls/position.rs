@@ -105,34 +105,35 @@ impl PositionFinder<'_> {
 
     fn of_chain(&self, name: &str, jumps: usize) -> Effect {
         let chain = self.listing.chain(name).filter(|_| jumps < MAX_JUMPS);
-        let mut whole = Effect { drops: false, onward: Onward::Back };
+        let mut chain_effect = Effect { drops: false, onward: Onward::Back };
         for rule in chain.into_iter().flat_map(|chain| &chain.rules) {
             let effect = self.effect(rule, jumps + 1);
-            whole.drops |= effect.drops;
+            chain_effect.drops |= effect.drops;
             if effect.ends_chain() {
-                whole.onward = effect.onward;
+                chain_effect.onward = effect.onward;
                 break;
             }
         }
-        whole
+        chain_effect
     }
 
     /// True if packets between the gateway bridge and the interfaces `outs` can match these conditions. Only
     /// conditions on interfaces are considered.
     fn can_match(&self, conditions: &[&str]) -> bool {
-        let named = |keys: [&str; 2]| {
+        let interface_after = |keys: [&str; 2]| {
             conditions.windows(2).find_map(|pair| match pair {
                 [key, name] if keys.contains(key) => name.strip_prefix('"')?.strip_suffix('"'),
                 _ => None,
             })
         };
-        let known = |name: &str| name == GATEWAY_BRIDGE || name.ends_with('*') || self.outs.contains(name);
-        match (named(["iif", "iifname"]), named(["oif", "oifname"])) {
+        let is_relevant =
+            |name: &str| name == GATEWAY_BRIDGE || name.ends_with('*') || self.outs.contains(name);
+        match (interface_after(["iif", "iifname"]), interface_after(["oif", "oifname"])) {
             (None, None) => true,
-            (Some(one), None) | (None, Some(one)) => known(one),
+            (Some(name), None) | (None, Some(name)) => is_relevant(name),
             (Some(from), Some(to)) => {
-                known(from)
-                    && known(to)
+                is_relevant(from)
+                    && is_relevant(to)
                     && [from, to].iter().any(|n| *n == GATEWAY_BRIDGE || n.ends_with('*'))
             }
         }

@@ -63,9 +63,16 @@ impl Flow {
             covering.map(|redirect| redirect.has_target(self.answered_by))
         };
         let retired = wanted.and_then(|table| table.retired.get(self.answered_by.ip()));
-        // If no rule applies anymore, only flows that an earlier rule redirected are outdated.
-        (self.can_be_forgotten() || retired.is_some_and(|retired| retired.has_exited))
-            && has_target(wanted).map_or_else(|| has_target(held) == Some(true), |is_target| !is_target)
+        let has_target_exited = retired.is_some_and(|retired| retired.has_exited);
+        let may_forget = self.can_be_forgotten() || has_target_exited;
+        if !may_forget {
+            return false;
+        }
+        match has_target(wanted) {
+            Some(is_still_target) => !is_still_target,
+            // If no rule applies anymore, only flows that an earlier rule redirected are outdated.
+            None => has_target(held) == Some(true),
+        }
     }
 
     /// True if the flow leaves the gateway's subnet with a sandbox's own address, because it began while the
@@ -88,8 +95,8 @@ impl Flow {
 }
 
 impl Redirect {
-    fn has_target(&self, one: SocketAddrV4) -> bool {
-        self.targets.contains(&one) || self.targets.contains(&SocketAddrV4::new(*one.ip(), 0))
+    fn has_target(&self, target: SocketAddrV4) -> bool {
+        self.targets.contains(&target) || self.targets.contains(&SocketAddrV4::new(*target.ip(), 0))
     }
 }
 

@@ -89,10 +89,14 @@ impl Table {
     /// True if both tables redirect the same destinations, and new connections can still get every target that they had
     /// with `other`.
     pub fn only_adds_targets_to(&self, other: &Self) -> bool {
-        let redirect = |(ip, retired): (&Ipv4Addr, &Retired)| (*ip, retired.service);
+        let service_of = |(ip, retired): (&Ipv4Addr, &Retired)| (*ip, retired.service);
         self.new_connections.is_superset(&other.new_connections)
-            && other.retired.iter().map(redirect).eq(self.retired.iter().map(redirect))
-            && other.redirects.iter().map(|one| one.to).eq(self.redirects.iter().map(|one| one.to))
+            && other.retired.iter().map(service_of).eq(self.retired.iter().map(service_of))
+            && other
+                .redirects
+                .iter()
+                .map(|redirect| redirect.to)
+                .eq(self.redirects.iter().map(|redirect| redirect.to))
     }
 
     /// Notes the targets that the rules give to new flows. Without targets, nothing is noted.

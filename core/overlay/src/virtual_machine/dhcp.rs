@@ -41,15 +41,15 @@ mod kind {
 }
 
 /// The answer and its receiver. `None` if the message is not a request from this machine, or is for another server.
-pub fn answer(asked: &[u8], lease: &Lease) -> Option<(Vec<u8>, DatagramEnd)> {
+pub fn answer(request: &[u8], lease: &Lease) -> Option<(Vec<u8>, DatagramEnd)> {
     // The first bytes say: a request, Ethernet, addresses of 6 bytes. `chaddr` is at byte 28, and `ciaddr` at byte 12.
-    let is_request = asked.get(..3)? == [1, 1, 6] && asked.get(236..OPTIONS_START)? == COOKIE;
-    let from = MacAddr(asked.get(28..34)?.try_into().ok()?);
+    let is_request = request.get(..3)? == [1, 1, 6] && request.get(236..OPTIONS_START)? == COOKIE;
+    let from = MacAddr(request.get(28..34)?.try_into().ok()?);
     if !is_request || from != lease.mac {
         return None;
     }
-    let current = address(asked.get(12..16)?)?;
-    let option = |wanted: u8| find(asked.get(OPTIONS_START..)?, wanted);
+    let current = address(request.get(12..16)?)?;
+    let option = |wanted: u8| find(request.get(OPTIONS_START..)?, wanted);
     if option(option::SERVER).is_some_and(|server| server != lease.server.octets()) {
         return None;
     }
@@ -67,7 +67,7 @@ pub fn answer(asked: &[u8], lease: &Lease) -> Option<(Vec<u8>, DatagramEnd)> {
         _ if reply == kind::NAK => (MacAddr([0xff; 6]), Ipv4Addr::BROADCAST),
         current => (from, current),
     };
-    Some((message(asked, reply, lease)?, DatagramEnd { mac, socket: SocketAddrV4::new(ip, CLIENT) }))
+    Some((message(request, reply, lease)?, DatagramEnd { mac, socket: SocketAddrV4::new(ip, CLIENT) }))
 }
 
 fn address(bytes: &[u8]) -> Option<Ipv4Addr> {
@@ -92,16 +92,16 @@ fn find(mut options: &[u8], wanted: u8) -> Option<&[u8]> {
     }
 }
 
-fn message(asked: &[u8], reply: u8, lease: &Lease) -> Option<Vec<u8>> {
+fn message(request: &[u8], reply: u8, lease: &Lease) -> Option<Vec<u8>> {
     let own = if reply == kind::NAK { Ipv4Addr::UNSPECIFIED } else { lease.address.addr() };
     // A reply, Ethernet, addresses of 6 bytes, no hops.
     let mut bytes = [2, 1, 6, 0].to_vec();
     // Transaction, seconds, flags, and the client's current address.
-    bytes.extend_from_slice(asked.get(4..16)?);
+    bytes.extend_from_slice(request.get(4..16)?);
     bytes.extend_from_slice(&own.octets());
     // No next server, then the relay, if any, and the client's hardware address.
     bytes.extend_from_slice(&[0; 4]);
-    bytes.extend_from_slice(asked.get(24..44)?);
+    bytes.extend_from_slice(request.get(24..44)?);
     bytes.resize(236, 0);
     bytes.extend_from_slice(&COOKIE);
     let mut put = |kind: u8, value: &[u8]| {
@@ -131,12 +131,12 @@ fn message(asked: &[u8], reply: u8, lease: &Lease) -> Option<Vec<u8>> {
 /// Each route is a prefix length, the significant bytes of the network, and a gateway: 0.0.0.0 for a route on the
 /// link.
 fn routes(lease: &Lease) -> Vec<u8> {
-    let one = |net: &ipnet::Ipv4Net| {
+    let encode = |net: &ipnet::Ipv4Net| {
         let significant = usize::from(net.prefix_len()).div_ceil(8);
         let mut route = [net.prefix_len()].to_vec();
         route.extend(net.network().octets().into_iter().take(significant));
         route.extend([0; 4]);
         route
     };
-    lease.on_link.iter().flat_map(one).collect()
+    lease.on_link.iter().flat_map(encode).collect()
 }

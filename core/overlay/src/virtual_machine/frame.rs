@@ -33,7 +33,7 @@ pub struct DatagramAddresses {
 }
 
 pub enum Frame<'a> {
-    ArpRequest { asked: Ipv4Addr, sender: ArpAddress },
+    ArpRequest { target: Ipv4Addr, sender: ArpAddress },
     Datagram { addresses: DatagramAddresses, payload: &'a [u8] },
 }
 
@@ -43,7 +43,7 @@ pub fn read(bytes: &[u8]) -> Option<Frame<'_>> {
     match array::<2>(bytes, 12)? {
         // A request for Ethernet and IPv4.
         ARP if array(body, 0)? == [0, 1, 8, 0, 6, 4, 0, 1] => Some(Frame::ArpRequest {
-            asked: ip(body, 24)?,
+            target: ip(body, 24)?,
             sender: ArpAddress { mac: mac(body, 8)?, ip: ip(body, 14)? },
         }),
         IPV4 => {
@@ -77,10 +77,10 @@ fn ip(bytes: &[u8], at: usize) -> Option<Ipv4Addr> {
 }
 
 /// The ARP reply that says which MAC has the address in `own`.
-pub fn arp_reply(own: ArpAddress, asker: ArpAddress) -> Vec<u8> {
-    let mut frame = begin(asker.mac, own.mac, ARP);
+pub fn arp_reply(own: ArpAddress, requester: ArpAddress) -> Vec<u8> {
+    let mut frame = begin(requester.mac, own.mac, ARP);
     frame.extend_from_slice(&[0, 1, 8, 0, 6, 4, 0, 2]);
-    for ArpAddress { mac, ip } in [own, asker] {
+    for ArpAddress { mac, ip } in [own, requester] {
         frame.extend_from_slice(&mac.0);
         frame.extend_from_slice(&ip.octets());
     }
@@ -100,22 +100,22 @@ pub fn datagram(addresses: &DatagramAddresses, payload: &[u8], mtu: u32) -> Vec<
     }
     udp.extend_from_slice(payload);
     // Fragment offsets count in units of eight bytes.
-    let most = (usize::try_from(mtu).unwrap_or_default().max(HEADERS + 8) - 20) & !7;
-    let last = udp.len().saturating_sub(1) / most;
+    let fragment_bytes = (usize::try_from(mtu).unwrap_or_default().max(HEADERS + 8) - 20) & !7;
+    let last = udp.len().saturating_sub(1) / fragment_bytes;
     // All fragments of a datagram have the same identification. It is made from the content, so two datagrams sent at
     // the same time usually differ.
-    let identity = payload.iter().fold(length, |sum, byte| sum.rotate_left(5) ^ u16::from(*byte));
-    let fragments = udp.chunks(most).enumerate().map(|(number, part)| {
-        let offset = u16::try_from(number * most / 8).unwrap_or_default();
+    let identification = payload.iter().fold(length, |sum, byte| sum.rotate_left(5) ^ u16::from(*byte));
+    let fragments = udp.chunks(fragment_bytes).enumerate().map(|(number, part)| {
+        let offset = u16::try_from(number * fragment_bytes / 8).unwrap_or_default();
         let more_fragments = if number < last { 0x2000 } else { 0 };
-        packet(addresses, identity, offset | more_fragments, part)
+        packet(addresses, identification, offset | more_fragments, part)
     });
     fragments.collect()
 }
 
-fn packet(addresses: &DatagramAddresses, identity: u16, offset: u16, part: &[u8]) -> Vec<u8> {
+fn packet(addresses: &DatagramAddresses, identification: u16, offset: u16, part: &[u8]) -> Vec<u8> {
     let length = u16::try_from(part.len() + 20).unwrap_or(u16::MAX);
-    let ([a, b], [c, d], [e, f]) = (length.to_be_bytes(), identity.to_be_bytes(), offset.to_be_bytes());
+    let ([a, b], [c, d], [e, f]) = (length.to_be_bytes(), identification.to_be_bytes(), offset.to_be_bytes());
     // An IPv4 header without options, with a TTL of 64. The checksum at byte 10 is filled in below.
     let mut header = [0x45, 0, a, b, c, d, e, f, 64, UDP, 0, 0].to_vec();
     header.extend_from_slice(&addresses.from.socket.ip().octets());

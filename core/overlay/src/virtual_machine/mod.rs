@@ -60,10 +60,10 @@ impl DnsQuery {
 pub fn answer_frame(bytes: &[u8], lease: &Lease) -> Option<FrameAction> {
     let own = mac_for_ip(lease.server.into());
     match frame::read(bytes)? {
-        Frame::ArpRequest { asked, sender } => {
-            let ours = asked == lease.server && sender.ip == lease.address.addr();
-            ours.then(|| {
-                FrameAction::Reply([frame::arp_reply(ArpAddress { mac: own, ip: asked }, sender)].into())
+        Frame::ArpRequest { target, sender } => {
+            let is_for_server = target == lease.server && sender.ip == lease.address.addr();
+            is_for_server.then(|| {
+                FrameAction::Reply([frame::arp_reply(ArpAddress { mac: own, ip: target }, sender)].into())
             })
         }
         Frame::Datagram { addresses, payload } if addresses.to.socket.port() == DHCP_SERVER => {
@@ -73,7 +73,8 @@ pub fn answer_frame(bytes: &[u8], lease: &Lease) -> Option<FrameAction> {
             Some(FrameAction::Reply(frame::datagram(&back, &message, lease.mtu)))
         }
         Frame::Datagram { addresses, payload } => {
-            let ours = *addresses.to.socket.ip() == lease.server && addresses.to.socket.port() == DNS;
+            let is_for_server =
+                *addresses.to.socket.ip() == lease.server && addresses.to.socket.port() == DNS;
             let query = || DnsQuery {
                 message: payload.into(),
                 addresses: DatagramAddresses {
@@ -81,7 +82,7 @@ pub fn answer_frame(bytes: &[u8], lease: &Lease) -> Option<FrameAction> {
                     to: addresses.from,
                 },
             };
-            ours.then(|| FrameAction::AskNameServer(query()))
+            is_for_server.then(|| FrameAction::AskNameServer(query()))
         }
     }
 }

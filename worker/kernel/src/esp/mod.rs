@@ -75,7 +75,7 @@ impl Esp {
             targets,
             status,
             incarnations,
-            begun: Instant::now(),
+            started: Instant::now(),
             state: Some(PassState::new(memory)),
             socket: None,
             waiting: BTreeMap::new(),
@@ -122,7 +122,7 @@ struct Task {
     targets: watch::Receiver<Option<Arc<EspTarget>>>,
     status: watch::Sender<EspStatus>,
     incarnations: watch::Sender<Option<Incarnation>>,
-    begun: Instant,
+    started: Instant,
     /// `None` while a pass uses it.
     state: Option<PassState>,
     socket: Option<AsyncFd<ProbeReader>>,
@@ -142,7 +142,7 @@ impl AsRawFd for ProbeReader {
 
 impl Task {
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     async fn run(mut self) {
@@ -164,7 +164,7 @@ impl Task {
         tokio::select! {
             changed = self.targets.changed() => changed.is_ok(),
             () = sleep_until(until) => true,
-            () = wait_for_reply(self.socket.as_ref(), &mut self.waiting, &self.probed, self.state.as_mut(), self.begun) => true,
+            () = wait_for_reply(self.socket.as_ref(), &mut self.waiting, &self.probed, self.state.as_mut(), self.started) => true,
         }
     }
 
@@ -176,15 +176,17 @@ impl Task {
         let passed =
             tokio::task::spawn_blocking(move || pass(state, &target, socket.as_deref(), now_ms)).await;
         // A pass that panicked has lost its state. Continue with a new state, as after a restart.
-        let PassResult { state, peers, silent, trouble, sent, pause } =
+        let PassResult { state, peers, silent, first_error, sent, pause } =
             passed.unwrap_or_else(|error| PassResult {
-                trouble: format!("the encryption task exited unexpectedly: {error}"),
+                first_error: format!("the encryption task exited unexpectedly: {error}"),
                 ..PassResult::nothing(PassState::new(Memory::new(new_incarnation())))
             });
-        self.incarnations.send_if_modified(|told| {
+        self.incarnations.send_if_modified(|reported| {
             // An incarnation that was reported is only replaced, never withdrawn.
-            let own = state.incarnation_to_report().or(*told);
-            std::mem::replace(told, own) != own
+            let own = state.incarnation_to_report().or(*reported);
+            let is_changed = *reported != own;
+            *reported = own;
+            is_changed
         });
         self.state = Some(state);
         if self.waiting.len() + sent.len() > MAX_WAITING {
@@ -192,7 +194,7 @@ impl Task {
         }
         self.probed = sent.iter().map(|(_, id)| *id).collect();
         self.waiting.extend(sent);
-        let status = EspStatus { peers, silent, trouble };
+        let status = EspStatus { peers, silent, trouble: first_error };
         self.status.send_if_modified(|held| {
             let is_changed = *held != status;
             if is_changed && !status.trouble.is_empty() && held.trouble != status.trouble {
@@ -229,7 +231,7 @@ async fn wait_for_reply(
     waiting: &mut BTreeMap<Nonce, SaId>,
     probed: &[SaId],
     state: Option<&mut PassState>,
-    begun: Instant,
+    started: Instant,
 ) {
     let (Some(socket), Some(PassState { memory, .. })) = (socket, state) else {
         return std::future::pending().await;
@@ -251,11 +253,12 @@ async fn wait_for_reply(
         match ready.try_io(|socket| socket.get_ref().0.receive()) {
             Ok(Ok(Some(nonce))) => {
                 let Some(id) = waiting.remove(&nonce) else { continue };
-                let now_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+                let now_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
                 if memory.record_answer(id, now_ms) {
                     return;
                 }
             }
+            // The packet was no echo reply, or no packet was waiting.
             Ok(Ok(None)) | Err(_) => {}
             Ok(Err(error)) => tracing::debug!(%error, "cannot read the replies to probes"),
         }

@@ -19,15 +19,15 @@ pub struct PassState {
     /// The kernel's IPsec features, once they are known to suffice.
     features: Option<EspContext>,
     /// True if the kernel may hold associations or policies of ours. Otherwise there is nothing to read.
-    used: bool,
+    may_have_kernel_state: bool,
     /// True if this node has something to encrypt, so its peers must know its incarnation.
     wanted: bool,
 }
 
 impl PassState {
     pub fn new(memory: Memory) -> Self {
-        // `used` is true so that the first pass reads what an earlier daemon has left.
-        Self { memory, features: None, used: true, wanted: false }
+        // `may_have_kernel_state` is true so that the first pass reads what an earlier daemon has left.
+        Self { memory, features: None, may_have_kernel_state: true, wanted: false }
     }
 
     /// The incarnation that the managers must know, if any.
@@ -41,7 +41,7 @@ pub struct PassResult {
     pub peers: BTreeMap<NodeId, PeerState>,
     pub silent: BTreeSet<NodeId>,
     /// The first error as a message; empty if there is none.
-    pub trouble: String,
+    pub first_error: String,
     /// The probes that were sent, and the associations that they test.
     pub sent: Vec<(Nonce, SaId)>,
     /// The time until the next pass.
@@ -50,8 +50,8 @@ pub struct PassResult {
 
 impl PassResult {
     pub fn nothing(state: PassState) -> Self {
-        let (peers, silent, trouble, sent) = Default::default();
-        Self { state, peers, silent, trouble, sent, pause: RETRY }
+        let (peers, silent, first_error, sent) = Default::default();
+        Self { state, peers, silent, first_error, sent, pause: RETRY }
     }
 }
 
@@ -64,7 +64,7 @@ pub fn pass(
     socket: Option<&ProbeSocket>,
     now_ms: u64,
 ) -> PassResult {
-    if !target.wanted.has_encrypted_network && !state.used {
+    if !target.wanted.has_encrypted_network && !state.may_have_kernel_state {
         return PassResult { pause: IDLE, ..PassResult::nothing(state) };
     }
     let features = state.features.map_or_else(|| xfrm::detect(target.wanted.vtep.is_ipv4()), Ok);
@@ -72,27 +72,33 @@ pub fn pass(
         Ok(context) => EspContext { port: target.port, ..context },
         // Without IPsec, an earlier daemon cannot have left anything either.
         Err(_) if !target.wanted.has_encrypted_network => {
-            state.used = false;
+            state.may_have_kernel_state = false;
             return PassResult { pause: IDLE, ..PassResult::nothing(state) };
         }
         Err(lacks) => {
             let refused = |node: &NodeId| (*node, PeerState::Refused(lacks.clone()));
             let peers = target.wanted.peers.keys().map(refused).collect();
-            return PassResult { peers, trouble: lacks, ..PassResult::nothing(state) };
+            return PassResult { peers, first_error: lacks, ..PassResult::nothing(state) };
         }
     };
-    (state.features, state.wanted) = (Some(context), target.wanted.has_encrypted_network);
+    state.features = Some(context);
+    state.wanted = target.wanted.has_encrypted_network;
     match run_steps(&mut state, target, context, socket, now_ms) {
-        Ok((planned, trouble, sent)) => {
-            let pause = if trouble.is_empty() { Duration::from_millis(planned.again_ms) } else { RETRY };
-            PassResult { state, peers: planned.peers, silent: planned.silent, trouble, sent, pause }
+        Ok(StepsResult { planned, first_error, sent }) => {
+            let pause = if first_error.is_empty() { Duration::from_millis(planned.again_ms) } else { RETRY };
+            PassResult { state, peers: planned.peers, silent: planned.silent, first_error, sent, pause }
         }
-        Err(error) => PassResult { trouble: error.to_string(), ..PassResult::nothing(state) },
+        Err(error) => PassResult { first_error: error.to_string(), ..PassResult::nothing(state) },
     }
 }
 
-/// The plan, the first error as a message (empty if there is none), and the probes that were sent.
-type StepsResult = (Plan, String, Vec<(Nonce, SaId)>);
+/// The result of [`run_steps`].
+struct StepsResult {
+    planned: Plan,
+    /// Empty if no step failed.
+    first_error: String,
+    sent: Vec<(Nonce, SaId)>,
+}
 
 fn run_steps(
     state: &mut PassState,
@@ -105,18 +111,19 @@ fn run_steps(
     let observed = xfrm::observe(&mut kernel, context.port)?;
     let memory = &mut state.memory;
     let mut planned = plan(&target.wanted, &observed, memory, &keys::spi, now_ms);
-    state.used =
+    state.may_have_kernel_state =
         target.wanted.has_encrypted_network || !observed.sas.is_empty() || !observed.policies.is_empty();
     let failed = xfrm::execute(&mut kernel, &planned.steps, context, &|step| key(target, step))?;
-    let trouble = failed.first().map(|failed| failed.error.to_string()).unwrap_or_default();
+    let first_error = failed.first().map(|failed| failed.error.to_string()).unwrap_or_default();
     failed.iter().for_each(|failed| forget_refused_sa(memory, failed));
     if planned.renew {
         memory.renew(new_incarnation(), now_ms);
         planned.again_ms = 0;
-        return Ok((planned, trouble, Vec::new()));
+        return Ok(StepsResult { planned, first_error, sent: Vec::new() });
     }
+    let Some(socket) = socket else { return Ok(StepsResult { planned, first_error, sent: Vec::new() }) };
     let mut sent = Vec::new();
-    for id in planned.probes.iter().filter(|_| socket.is_some()) {
+    for id in &planned.probes {
         let policy = Policy::Encrypt { purpose: Purpose::Probe, src: id.src, dst: id.dst };
         // The kernel looks the policy up when the probe is sent. So the policy first gets the SPI of the association to test.
         let select = [Step::PutPolicy(policy, Some(id.spi))];
@@ -124,12 +131,10 @@ fn run_steps(
             continue;
         }
         let nonce: Nonce = random::bytes();
-        if let Some(socket) = socket {
-            socket.send(id.dst, &nonce);
-        }
+        socket.send(id.dst, &nonce);
         sent.push((nonce, *id));
     }
-    Ok((planned, trouble, sent))
+    Ok(StepsResult { planned, first_error, sent })
 }
 
 /// Forgets an association that the kernel refused. Its key was never used, so the next pass may try the same key again.

@@ -25,8 +25,8 @@ pub fn address_holders(own: Ipv4Addr, wanted: &[Ipv4Addr]) -> Result<Option<Addr
     let (addresses, links) = (addresses(&mut netlink)?, links(&mut netlink)?);
     let has_own =
         |index| addresses.get(&index).is_some_and(|all| all.iter().any(|net| net.addr() == IpAddr::V4(own)));
-    let holder = links.iter().find(|link| link.up && !link.loopback && !link.no_arp && has_own(link.index));
-    let Some((link, mac)) = holder.and_then(|link| Some((link, link.mac.filter(|mac| mac.0 != [0; 6])?)))
+    let own_link = links.iter().find(|link| link.up && !link.loopback && !link.no_arp && has_own(link.index));
+    let Some((link, mac)) = own_link.and_then(|link| Some((link, link.mac.filter(|mac| mac.0 != [0; 6])?)))
     else {
         return Ok(None);
     };
@@ -34,11 +34,11 @@ pub fn address_holders(own: Ipv4Addr, wanted: &[Ipv4Addr]) -> Result<Option<Addr
     let answers = ask(link.index, (Ipv4Addr::UNSPECIFIED.into(), mac), &wanted)
         .map_err(|error| KernelError::io("probe for duplicates of this node's address", error))?;
     let is_ours = |mac: &MacAddr| links.iter().any(|link| link.mac == Some(*mac));
-    let other = |(ip, mac): (IpAddr, MacAddr)| match ip {
+    let foreign_holder = |(ip, mac): (IpAddr, MacAddr)| match ip {
         IpAddr::V4(ip) if !is_ours(&mac) => Some((ip, mac)),
         _ => None,
     };
-    let mut holders: Vec<_> = answers.into_iter().filter_map(other).collect();
+    let mut holders: Vec<_> = answers.into_iter().filter_map(foreign_holder).collect();
     holders.sort_unstable();
     holders.dedup();
     Ok(Some(AddressHolders { interface: link.name.clone(), mac, holders }))

@@ -35,10 +35,10 @@ impl CounterReader {
 
 /// The counters of all ports and VXLAN devices in the calling thread's namespace, with their indices.
 fn bridge_counters() -> Result<Vec<(u32, InterfaceCounters)>, KernelError> {
-    let question = |messages: &mut Messages| {
+    let request = |messages: &mut Messages| {
         messages.begin(GET_LINK, 0, &link_header(0, 0, 0));
     };
-    let answers = NetlinkSocket::route()?.dump(question, "read the traffic counters")?;
+    let answers = NetlinkSocket::route()?.dump(request, "read the traffic counters")?;
     Ok(answers.iter().filter_map(|answer| Some((u32_at(&answer.body, 4)?, read(&answer.body)?))).collect())
 }
 

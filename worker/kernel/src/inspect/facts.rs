@@ -24,8 +24,8 @@ const SETTLE: Duration = Duration::from_millis(100);
 const MAX_DISCARDED: usize = 4096;
 const READ_BYTES: usize = 16 * 1024;
 /// How long a negative answer about IPsec is kept.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
-/// How long to wait until the facts show that encryption is possible now.
+const RETEST_AFTER: Duration = Duration::from_secs(10);
+/// How long `recheck_encryption` waits for the facts to show that the kernel can encrypt.
 const SEEN_WITHIN: Duration = Duration::from_secs(2);
 /// Used if the link is unknown.
 const ETHERNET_MTU: u32 = 1500;
@@ -83,7 +83,7 @@ impl FactsWatch {
     ) -> Result<Self, KernelError> {
         // Subscribe before reading, so that no change is missed in between.
         let events = EventSocket::for_host()?.into_async()?;
-        let mut encryption = Encryption::default();
+        let mut encryption = EncryptionSupport::default();
         let (data_path, data_path_receiver) = watch::channel(data_path);
         let (smaller_mtus, mtus_receiver) = watch::channel(Arc::default());
         let (networks, networks_receiver) = watch::channel(Vec::new());
@@ -139,9 +139,9 @@ impl FastPathMode {
 /// The test creates a security association, for which the kernel may load modules. So the result is kept, and the test is not repeated
 /// whenever a link changes.
 #[derive(Default)]
-struct Encryption {
+struct EncryptionSupport {
     /// The address family for which the kernel can encrypt: true for IPv4.
-    can: Option<bool>,
+    supported_family: Option<bool>,
     /// The last negative answer.
     lacks: Option<Missing>,
 }
@@ -149,11 +149,11 @@ struct Encryption {
 /// What the kernel lacks for encryption, when it was asked, and for which address family.
 struct Missing {
     ipv4: bool,
-    asked: Instant,
-    sentence: Arc<str>,
+    tested_at: Instant,
+    message: Arc<str>,
 }
 
-impl Encryption {
+impl EncryptionSupport {
     /// Returns what the kernel lacks for encryption. `None` means that it lacks nothing; after that result
     /// the kernel is not asked again.
     fn lacks(
@@ -161,22 +161,23 @@ impl Encryption {
         ipv4: bool,
         detect: impl FnOnce(bool) -> Result<EspContext, String>,
     ) -> Option<Arc<str>> {
-        if self.can == Some(ipv4) {
+        if self.supported_family == Some(ipv4) {
             return None;
         }
-        let held = self.lacks.as_ref().filter(|held| held.ipv4 == ipv4 && held.asked.elapsed() < ASK_AGAIN);
+        let held =
+            self.lacks.as_ref().filter(|held| held.ipv4 == ipv4 && held.tested_at.elapsed() < RETEST_AFTER);
         if let Some(held) = held {
-            return Some(held.sentence.clone());
+            return Some(held.message.clone());
         }
         match detect(ipv4) {
             Ok(_) => {
-                self.can = Some(ipv4);
+                self.supported_family = Some(ipv4);
                 None
             }
-            Err(sentence) => {
-                let sentence: Arc<str> = Arc::from(sentence);
-                self.lacks = Some(Missing { ipv4, asked: Instant::now(), sentence: sentence.clone() });
-                Some(sentence)
+            Err(message) => {
+                let message: Arc<str> = Arc::from(message);
+                self.lacks = Some(Missing { ipv4, tested_at: Instant::now(), message: message.clone() });
+                Some(message)
             }
         }
     }
@@ -186,7 +187,7 @@ async fn follow(
     events: &AsyncFd<EventSocket>,
     mut inputs: FactInputs,
     sender: &watch::Sender<HostFacts>,
-    mut encryption: Encryption,
+    mut encryption: EncryptionSupport,
 ) {
     let mut buffer = vec![0; READ_BYTES];
     loop {
@@ -206,8 +207,11 @@ async fn follow(
         };
         sleep(SETTLE).await;
         // The read that follows covers everything that has been reported until now. So these notifications are skipped.
-        let _discarded =
-            (0..MAX_DISCARDED).take_while(|_| events.get_ref().discard(&mut buffer).is_ok()).count();
+        for _ in 0..MAX_DISCARDED {
+            if events.get_ref().discard(&mut buffer).is_err() {
+                break;
+            }
+        }
         inputs.gateway = sender.borrow().gateway_cidr;
         if must_recheck_encryption {
             encryption.lacks = None;
@@ -223,7 +227,7 @@ async fn follow(
     }
 }
 
-fn read_facts(inputs: &mut FactInputs, encryption: &mut Encryption) -> Result<HostFacts, KernelError> {
+fn read_facts(inputs: &mut FactInputs, encryption: &mut EncryptionSupport) -> Result<HostFacts, KernelError> {
     let DataPathSource { addr: data_path_addr, is_translated } = *inputs.data_path.borrow_and_update();
     let smaller_mtus = inputs.smaller_mtus.borrow_and_update().clone();
     let networks = inputs.networks.borrow_and_update().clone();
@@ -269,11 +273,12 @@ pub fn has_foreign_links() -> Result<bool, KernelError> {
 pub fn outbound_interfaces() -> Result<BTreeSet<String>, KernelError> {
     let mut route = NetlinkSocket::route()?;
     let routes = read_all(&mut route)?;
-    let leads = |link: &Link| {
+    let leads_out_of_host = |link: &Link| {
         let mut hops = ipv4_hops(&routes).filter(|hop| hop.interface == link.index);
         hops.any(|hop| hop.via.is_some() || link.kind != "bridge")
     };
-    let out = |link: &Link| link.up && !link.loopback && link.name != GATEWAY_BRIDGE && leads(link);
+    let out =
+        |link: &Link| link.up && !link.loopback && link.name != GATEWAY_BRIDGE && leads_out_of_host(link);
     Ok(links(&mut route)?.into_iter().filter(out).map(|link| link.name).collect())
 }
 
@@ -337,9 +342,9 @@ mod tests {
         let (ipv4, ipv6) = (true, false);
         let (able, unable) = (true, false);
         let mut asked = 0;
-        let mut encryption = Encryption::default();
+        let mut encryption = EncryptionSupport::default();
         // Returns whether the kernel counts as unable, and how often it has been asked so far.
-        let mut ask = |encryption: &mut Encryption, ipv4, can: bool| {
+        let mut ask = |encryption: &mut EncryptionSupport, ipv4, can: bool| {
             let lacks = encryption.lacks(ipv4, |_| {
                 asked += 1;
                 if can { Ok(EspContext { port: 0, extended: true }) } else { Err("no ESP".to_owned()) }

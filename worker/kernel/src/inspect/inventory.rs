@@ -31,8 +31,8 @@ pub struct InterfaceState {
 /// The interfaces in the calling thread's namespace.
 pub fn interfaces() -> Result<Vec<InterfaceState>, KernelError> {
     let mut socket = NetlinkSocket::route()?;
-    let (mut addresses, mut refused) =
-        (BTreeMap::<u32, Vec<IpNet>>::new(), BTreeMap::<u32, Vec<IpAddr>>::new());
+    let mut addresses: BTreeMap<u32, Vec<IpNet>> = BTreeMap::new();
+    let mut refused: BTreeMap<u32, Vec<IpAddr>> = BTreeMap::new();
     for answer in dump_addresses(&mut socket)? {
         let Some((index, address)) = read::address(&answer.body) else { continue };
         addresses.entry(index).or_default().push(address);
@@ -40,8 +40,8 @@ pub fn interfaces() -> Result<Vec<InterfaceState>, KernelError> {
             refused.entry(index).or_default().push(address.addr());
         }
     }
-    let (mut routes, mut gateways) =
-        (BTreeMap::<u32, Vec<IpNet>>::new(), BTreeMap::<u32, Vec<IpAddr>>::new());
+    let mut routes: BTreeMap<u32, Vec<IpNet>> = BTreeMap::new();
+    let mut gateways: BTreeMap<u32, Vec<IpAddr>> = BTreeMap::new();
     for route in read_all(&mut socket)? {
         for hop in &route.hops {
             routes.entry(hop.interface).or_default().push(route.to);

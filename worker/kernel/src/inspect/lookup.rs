@@ -42,14 +42,14 @@ pub enum RouteTo {
 pub fn outgoing(to: IpAddr) -> Result<RouteTo, KernelError> {
     let mut request = Messages::default();
     messages::get_route(&mut request, to);
-    ask(request)
+    look_up_route(request)
 }
 
 /// Asks for the route of this host's VXLAN packets to another host.
 pub fn outgoing_vxlan(flow: &VxlanFlow) -> Result<RouteTo, KernelError> {
     let mut request = Messages::default();
     messages::get_vxlan_route(&mut request, flow);
-    ask(request)
+    look_up_route(request)
 }
 
 /// The routing rule or the route that refuses these packets.
@@ -68,7 +68,7 @@ pub fn refusal_of(flow: &VxlanFlow) -> Result<Option<Refusal>, KernelError> {
     Ok(refusal(&rules, &routes, flow))
 }
 
-fn ask(request: Messages) -> Result<RouteTo, KernelError> {
+fn look_up_route(request: Messages) -> Result<RouteTo, KernelError> {
     let mut route = NetlinkSocket::route()?;
     let answer = match route.get(request, "look up a route") {
         Ok(Some(answer)) => answer.body,

@@ -17,8 +17,8 @@ const SOCKET_ID: usize = 48;
 const SOCKET: usize = 72;
 /// `INET_DIAG_SKV6ONLY`.
 const IPV6_ONLY: u16 = 11;
-/// The number of each protocol, and the state of sockets that accept connections or datagrams. Asking for any other state of TCP
-/// makes the kernel go through all connections.
+/// Each protocol with its IP protocol number, and the state of its listening sockets: `TCP_LISTEN` (10), or `TCP_CLOSE`
+/// (7) for UDP. Asking for any other state of TCP makes the kernel go through all connections.
 const PROTOCOLS: [(Protocol, u8, u32); 2] = [(Protocol::Tcp, 6, 10), (Protocol::Udp, 17, 7)];
 
 /// The maximum number of sockets that are listed. Programs in a sandbox can open any number of them.
@@ -40,7 +40,7 @@ pub fn open_sockets() -> Result<Vec<OpenSocket>, KernelError> {
     for (protocol, number, state) in PROTOCOLS {
         for family in [AF_INET, AF_INET6] {
             let states: u32 = 1 << state;
-            let ask = |messages: &mut Messages| {
+            let request = |messages: &mut Messages| {
                 // `inet_diag_req_v2`
                 messages.begin(GET_SOCKETS, 0, &[family, number, 0, 0]);
                 messages.raw(&states.to_ne_bytes()).raw(&[0; SOCKET_ID]);
@@ -50,7 +50,7 @@ pub fn open_sockets() -> Result<Vec<OpenSocket>, KernelError> {
                     found.extend(read(body, protocol));
                 }
             };
-            netlink.list(ask, "read the open sockets", keep)?;
+            netlink.list(request, "read the open sockets", keep)?;
         }
     }
     Ok(found)
@@ -64,7 +64,7 @@ fn read(body: &[u8], protocol: Protocol) -> Option<OpenSocket> {
         AF_INET => IpAddr::from(<[u8; 4]>::try_from(body.get(8..12)?).ok()?),
         _ => IpAddr::from(<[u8; 16]>::try_from(body.get(8..24)?).ok()?).to_canonical(),
     };
-    let is_only = wire::attr(body, SOCKET, IPV6_ONLY).is_some_and(|value| *value != [0]);
-    let is_ipv6_only = is_only && ip.is_ipv6() && ip.is_unspecified();
+    let has_v6only_option = wire::attr(body, SOCKET, IPV6_ONLY).is_some_and(|value| *value != [0]);
+    let is_ipv6_only = has_v6only_option && ip.is_ipv6() && ip.is_unspecified();
     Some(OpenSocket { protocol, address: SocketAddr::new(ip, port), is_ipv6_only })
 }

@@ -35,6 +35,13 @@ pub fn wrong_neighbour(flow: &VxlanFlow) -> Result<Option<WrongNeighbour>, Kerne
         .map_err(|e| KernelError::io("look up a neighbor's MAC address", e))?;
     // Several machines may answer, such as one that answers for others (proxy ARP).
     let is_right = answers.iter().any(|(_, mac)| *mac == entry.mac);
-    let other = answers.first().filter(|_| !is_right);
-    Ok(other.map(|(_, answers)| WrongNeighbour { ip, interface, mac: entry.mac, answers: *answers }))
+    if is_right {
+        return Ok(None);
+    }
+    Ok(answers.first().map(|(_, replying_mac)| WrongNeighbour {
+        ip,
+        interface,
+        mac: entry.mac,
+        answers: *replying_mac,
+    }))
 }

@@ -100,21 +100,24 @@ pub fn delete_flows_from(gateway: Ipv4Net, ports: &BTreeSet<u16>) -> Result<(), 
     }
 }
 
-fn delete_flows(selection: Selection, mut must_go: impl FnMut(&Flow) -> bool) -> Result<(), KernelError> {
+fn delete_flows(
+    selection: Selection,
+    mut should_delete: impl FnMut(&Flow) -> bool,
+) -> Result<(), KernelError> {
     // The kernel walks through the entries of all namespaces, which takes 20 ms and more, even if this one has none.
     if conntrack_setting("count") == Some(0) {
         return Ok(());
     }
     let mut socket = NetlinkSocket::filter()?;
-    let ask = |messages: &mut Messages| {
+    let request = |messages: &mut Messages| {
         messages.begin(GET, 0, &IPV4);
         if selection == Selection::Unanswered {
             messages.attr(STATUS, &[0; 4]).attr(STATUS_MASK, &SEEN_REPLY.to_be_bytes());
         }
     };
-    let held = socket.dump(ask, "read the connection tracking table")?;
+    let held = socket.dump(request, "read the connection tracking table")?;
     let mut batch = Messages::default();
-    for entry in held.iter().filter(|entry| flow(&entry.body).is_some_and(|flow| must_go(&flow))) {
+    for entry in held.iter().filter(|entry| flow(&entry.body).is_some_and(|flow| should_delete(&flow))) {
         if let Some(original) = wire::attr(&entry.body, 4, ORIGINAL) {
             batch.begin(DELETE, 0, &IPV4).attr(ORIGINAL | NESTED, original);
         }
@@ -131,14 +134,14 @@ fn own_addresses() -> Result<Vec<IpNet>, KernelError> {
 
 /// `None` unless the entry is about TCP or UDP.
 fn flow(body: &[u8]) -> Option<Flow> {
-    let (protocol, from, to) = ends(wire::attr(body, 4, ORIGINAL)?)?;
-    let (_, answered_by, answered_to) = ends(wire::attr(body, 4, REPLY)?)?;
+    let (protocol, from, to) = parse_tuple(wire::attr(body, 4, ORIGINAL)?)?;
+    let (_, answered_by, answered_to) = parse_tuple(wire::attr(body, 4, REPLY)?)?;
     let status = u32::from_be_bytes(wire::attr(body, 4, STATUS)?.try_into().ok()?);
     Some(Flow { protocol, from, to, answered_by, answered_to, is_answered: status & SEEN_REPLY != 0 })
 }
 
 /// Protocol, source and destination.
-fn ends(tuple: &[u8]) -> Option<(Protocol, SocketAddrV4, SocketAddrV4)> {
+fn parse_tuple(tuple: &[u8]) -> Option<(Protocol, SocketAddrV4, SocketAddrV4)> {
     let (ip, ports) = (wire::attr(tuple, 0, TUPLE_IP)?, wire::attr(tuple, 0, TUPLE_PROTO)?);
     let protocol = match wire::attr(ports, 0, PROTO_NUMBER)? {
         [TCP] => Protocol::Tcp,

@@ -1,7 +1,7 @@
 //! Loads the guard, the nftables table that decides which VXLAN packets may leave and come in.
 //!
 //! No VXLAN device goes up before the guard covers its network. There is one guard in the host's namespace
-//! for all scopes. The first scope that needs a change of the guard makes it. `core/overlay/src/guard.rs`
+//! for all scopes. Whichever scope first needs a newer guard loads it. `core/overlay/src/guard.rs`
 //! describes the rules.
 
 use super::filter::LoadedRules;
@@ -61,7 +61,10 @@ impl GuardLoader {
     pub fn admit_new_nodes(&self) -> Result<(), KernelError> {
         let mut table = self.table.lock();
         let newest = self.newest().map(|guard| self.without_foreign(guard));
-        newest.filter(|newest| table.known.as_ref() != Some(newest)).map_or(Ok(()), |guard| table.load(guard))
+        match newest {
+            Some(guard) if table.known.as_ref() != Some(&guard) => table.load(guard),
+            _ => Ok(()),
+        }
     }
 
     /// Excludes a VNI from the guard because another program's VXLAN device uses it.
@@ -145,8 +148,8 @@ impl GuardTable {
     }
 
     fn compare_rules(&mut self, guard: &Guard) -> Result<LoadedRules, KernelError> {
-        let ask = |m: &mut Messages| filter::get_rules(m, NFT_FAMILY_INET, GUARD_TABLE);
-        let rules = self.socket()?.dump_or_nothing(ask, "read the guard's rules")?;
+        let request = |m: &mut Messages| filter::get_rules(m, NFT_FAMILY_INET, GUARD_TABLE);
+        let rules = self.socket()?.dump_or_nothing(request, "read the guard's rules")?;
         Ok(filter::compare_rules(&rules, GUARD_TABLE, guard.expected()))
     }
 

@@ -47,8 +47,8 @@ fn read_key(set: GuardSet, key: &[u8]) -> Option<GuardElement> {
 pub fn read(socket: &mut NetlinkSocket) -> Result<BTreeSet<GuardElement>, KernelError> {
     let mut elements = BTreeSet::new();
     for set in GuardSet::ALL {
-        let ask = |m: &mut Messages| filter::get_elements(m, NFT_FAMILY_INET, GUARD_TABLE, set.name());
-        let answers = socket.dump_or_nothing(ask, "read the guard's sets")?;
+        let request = |m: &mut Messages| filter::get_elements(m, NFT_FAMILY_INET, GUARD_TABLE, set.name());
+        let answers = socket.dump_or_nothing(request, "read the guard's sets")?;
         let keys = answers.iter().flat_map(|answer| filter::element_keys(&answer.body));
         elements.extend(keys.filter_map(|key| read_key(set, key)));
     }
@@ -87,8 +87,8 @@ pub fn change(
     if changes.len() > MAX_CHANGES {
         return Ok(false);
     }
-    let (batch, answers_to) = filter::transaction(&changes);
-    let failures = socket.transact(batch, answers_to)?;
+    let (batch, ack_index) = filter::transaction(&changes);
+    let failures = socket.transact(batch, ack_index)?;
     failures.iter().for_each(|failure| tracing::debug!(?failure, "cannot change the guard's sets"));
     Ok(failures.is_empty())
 }

@@ -19,12 +19,12 @@ pub fn load(text: &str) -> Result<(), KernelError> {
     let written = child.stdin.take().map(|mut stdin| stdin.write_all(text.as_bytes()));
     let stderr = child.stderr.take();
     let error_output = read_output(&mut child, stderr, MAX_ERROR_BYTES);
-    let ended = child.wait().map_err(|e| rules_error(format!("cannot get the exit status of nft: {e}")))?;
+    let status = child.wait().map_err(|e| rules_error(format!("cannot get the exit status of nft: {e}")))?;
     match (error_output, written) {
-        (Some(_), _) if ended.success() => Ok(()),
+        (Some(_), _) if status.success() => Ok(()),
         (None, _) => Err(timed_out()),
-        (Some(words), Some(Ok(()))) => Err(rules_error(refusal(&words))),
-        (Some(words), _) => Err(rules_error(format!("nft did not read its rules: {}", first_line(&words)))),
+        (Some(output), Some(Ok(()))) => Err(rules_error(refusal(&output))),
+        (Some(output), _) => Err(rules_error(format!("nft did not read its rules: {}", first_line(&output)))),
     }
 }
 
@@ -41,9 +41,9 @@ pub fn list(args: &[&str]) -> Result<String, KernelError> {
     let mut child = start(nft(args).stdout(Stdio::piped()))?;
     let stdout = child.stdout.take();
     let listed = read_output(&mut child, stdout, MAX_LISTING_BYTES);
-    let ended = child.wait().map_err(|e| rules_error(format!("cannot get the exit status of nft: {e}")))?;
+    let status = child.wait().map_err(|e| rules_error(format!("cannot get the exit status of nft: {e}")))?;
     match listed {
-        Some(text) if ended.success() => Ok(text),
+        Some(text) if status.success() => Ok(text),
         Some(_) => Err(rules_error(format!("`nft {}` failed", args.join(" ")))),
         None => Err(timed_out()),
     }
@@ -76,7 +76,7 @@ fn timed_out() -> KernelError {
 /// Reads what nft prints until it ends, and keeps about `max_bytes` of it. Kills nft and returns `None` after [`DEADLINE`].
 fn read_output(child: &mut Child, stream: Option<impl Read + AsFd>, max_bytes: usize) -> Option<String> {
     let mut stream = stream?;
-    let (mut words, mut buffer, deadline) = (Vec::new(), [0; 4096], Instant::now() + DEADLINE);
+    let (mut output, mut buffer, deadline) = (Vec::new(), [0; 4096], Instant::now() + DEADLINE);
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
@@ -90,9 +90,9 @@ fn read_output(child: &mut Child, stream: Option<impl Read + AsFd>, max_bytes: u
             }
         }
         match stream.read(&mut buffer) {
-            Ok(0) | Err(_) => return Some(String::from_utf8_lossy(&words).into_owned()),
-            Ok(got) if words.len() < max_bytes => {
-                words.extend_from_slice(buffer.get(..got).unwrap_or_default())
+            Ok(0) | Err(_) => return Some(String::from_utf8_lossy(&output).into_owned()),
+            Ok(length) if output.len() < max_bytes => {
+                output.extend_from_slice(buffer.get(..length).unwrap_or_default())
             }
             Ok(_) => {}
         }
@@ -100,16 +100,16 @@ fn read_output(child: &mut Child, stream: Option<impl Read + AsFd>, max_bytes: u
 }
 
 /// Explains why nft refused rules, from its error messages.
-fn refusal(words: &str) -> String {
+fn refusal(output: &str) -> String {
     // Earlier versions cannot combine raw parts of a packet with other values in one set.
-    if words.contains("variable sized data types") {
+    if output.contains("variable sized data types") {
         return "the installed nftables is too old; swarmd needs version 1.0.4 or newer".to_owned();
     }
-    first_line(words)
+    first_line(output)
 }
 
-fn first_line(words: &str) -> String {
-    words
+fn first_line(output: &str) -> String {
+    output
         .lines()
         .find(|line| !line.trim().is_empty())
         .unwrap_or("nft failed without a message")

@@ -70,8 +70,8 @@ impl PortRedirect {
     /// Loads the redirect again if another program has flushed the rules.
     pub fn ensure(self) -> Result<(), KernelError> {
         let name = self.table();
-        let ask = |m: &mut Messages| get_rules(m, NFT_FAMILY_IPV4, &name);
-        let answers = NetlinkSocket::filter()?.dump_or_nothing(ask, "read the port redirect")?;
+        let request = |m: &mut Messages| get_rules(m, NFT_FAMILY_IPV4, &name);
+        let answers = NetlinkSocket::filter()?.dump_or_nothing(request, "read the port redirect")?;
         let is_in_table =
             |body: &[u8]| wire::attr(body, 4, NFTA_RULE_TABLE).map(wire::text) == Some(name.as_str());
         let rule_count = answers.iter().filter(|answer| is_in_table(&answer.body)).count();

@@ -44,8 +44,8 @@ pub fn is_loaded(name: &str, wanted: Option<&Table>) -> Result<bool, KernelError
 }
 
 fn compare(name: &str, wanted: Option<&Table>) -> Result<LoadedRules, KernelError> {
-    let ask = |m: &mut Messages| filter::get_rules(m, NFT_FAMILY_IPV4, name);
-    let answers = NetlinkSocket::filter()?.dump_or_nothing(ask, &format!("read the table {name}"))?;
+    let request = |m: &mut Messages| filter::get_rules(m, NFT_FAMILY_IPV4, name);
+    let answers = NetlinkSocket::filter()?.dump_or_nothing(request, &format!("read the table {name}"))?;
     let nothing = Expected { digest: RulesDigest(0), rules: 0 };
     Ok(filter::compare_rules(&answers, name, wanted.map_or(nothing, Table::expected)))
 }

@@ -211,10 +211,10 @@ impl<'t> Transaction<'t> {
     }
 
     fn elements(&mut self, set: SetRef<'_>, elements: &[([u8; 4], Option<Data<'_>>)]) {
-        for some in elements.chunks(ELEMENTS_PER_MESSAGE) {
+        for chunk in elements.chunks(ELEMENTS_PER_MESSAGE) {
             let message = self.message(NFT_NEW_SETELEM, CREATE).attr_text(NFTA_ELEMS_SET, set.name);
             let list = number(message, nf::ELEMENTS_SET_ID, set.id).open(NFTA_ELEMS_LIST);
-            for (key, data) in some {
+            for (key, data) in chunk {
                 let element = message.open(NFTA_LIST_ELEM);
                 Data::Bytes(key).write(message, NFTA_ELEM_KEY);
                 data.iter().for_each(|data| data.write(message, nf::ELEMENT_DATA));

@@ -185,15 +185,15 @@ pub fn route(body: &[u8]) -> Option<(u32, Route)> {
 
 fn refusal_kind(number: u8) -> Option<RefusalKind> {
     let kinds = [RefusalKind::Blackhole, RefusalKind::Unreachable, RefusalKind::Prohibit];
-    REFUSES.into_iter().zip(kinds).find(|(one, _)| *one == number).map(|(_, kind)| kind)
+    REFUSES.into_iter().zip(kinds).find(|(code, _)| *code == number).map(|(_, kind)| kind)
 }
 
 /// A route that refuses packets.
 pub fn refusing_route(body: &[u8]) -> Option<RefusingRoute> {
     let (family, length) = (*body.first()?, *body.get(1)?);
     let kind = refusal_kind(*body.get(7)?)?;
-    let everywhere = if family == AF_INET { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
-    let to = attr(body, ROUTE_HEADER, RTA_DST).and_then(ip).unwrap_or(everywhere);
+    let unspecified = if family == AF_INET { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
+    let to = attr(body, ROUTE_HEADER, RTA_DST).and_then(ip).unwrap_or(unspecified);
     let table = attr(body, ROUTE_HEADER, RTA_TABLE).and_then(|value| u32_at(value, 0));
     let table = table.unwrap_or_else(|| body.get(4).copied().unwrap_or_default().into());
     Some(RefusingRoute { kind, to: IpNet::new(to, length).ok()?, table })
@@ -299,8 +299,8 @@ pub fn route_with_hops(body: &[u8]) -> Option<RouteWithHops> {
     if ![ROUTE_UNICAST, ROUTE_LOCAL].contains(&kind) {
         return None;
     }
-    let everywhere = if family == AF_INET { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
-    let to = attr(body, ROUTE_HEADER, RTA_DST).and_then(ip).unwrap_or(everywhere);
+    let unspecified = if family == AF_INET { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
+    let to = attr(body, ROUTE_HEADER, RTA_DST).and_then(ip).unwrap_or(unspecified);
     let single = attr(body, ROUTE_HEADER, RTA_OIF).and_then(|index| u32_at(index, 0));
     let single = single.map(|interface| NextHop { interface, via: router(body, ROUTE_HEADER) });
     let several = attr(body, ROUTE_HEADER, RTA_MULTIPATH).map(next_hops).unwrap_or_default();

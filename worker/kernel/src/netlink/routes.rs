@@ -92,11 +92,11 @@ impl NextHopObjects {
 }
 
 fn read_objects(route: &mut NetlinkSocket) -> Result<NextHopObjects, KernelError> {
-    let ask = |messages: &mut Messages| {
+    let request = |messages: &mut Messages| {
         messages.begin(GET_NEXT_HOP, 0, &[0; 8]);
     };
     let mut objects = NextHopObjects::default();
-    for answer in route.dump(ask, "read the next-hop objects")? {
+    for answer in route.dump(request, "read the next-hop objects")? {
         objects.add(&answer.body);
     }
     Ok(objects)

@@ -85,7 +85,7 @@ impl NetlinkSocket {
     }
 
     fn open(protocol: isize) -> Result<Self, KernelError> {
-        let socket = prepared(protocol).map_err(|e| KernelError::io("open a netlink socket", e))?;
+        let socket = open_socket(protocol).map_err(|e| KernelError::io("open a netlink socket", e))?;
         Ok(Self { socket, sequence: 1 })
     }
 
@@ -96,8 +96,8 @@ impl NetlinkSocket {
     }
 
     /// Like [`Self::run`], but in one piece, for batches that the kernel executes as one transaction. The messages must ask for their
-    /// acknowledgments themselves; `answers_to` is the index of the last one that does.
-    pub fn transact(&mut self, messages: Messages, answers_to: usize) -> Result<Vec<Failure>, KernelError> {
+    /// acknowledgments themselves; `ack_index` is the index of the last one that does.
+    pub fn transact(&mut self, messages: Messages, ack_index: usize) -> Result<Vec<Failure>, KernelError> {
         let first = self.advance(messages.len());
         let mut failures = Vec::new();
         for piece in messages.pieces(first, usize::MAX, REQUEST, 0) {
@@ -106,7 +106,7 @@ impl NetlinkSocket {
             }
             self.send(&piece.bytes)?;
             // If the kernel refuses the transaction as a whole, it answers only the first message, which begins it.
-            self.collect(first, answers_to, &mut failures, |failure| failure.index == 0)?;
+            self.collect(first, ack_index, &mut failures, |failure| failure.index == 0)?;
         }
         Ok(failures)
     }
@@ -118,10 +118,10 @@ impl NetlinkSocket {
         }
     }
 
-    fn send_all(&mut self, messages: Messages, most: usize) -> Result<Vec<Failure>, KernelError> {
+    fn send_all(&mut self, messages: Messages, max_bytes: usize) -> Result<Vec<Failure>, KernelError> {
         let first = self.advance(messages.len());
         let mut failures = Vec::new();
-        for piece in messages.pieces(first, most, REQUEST, ACK) {
+        for piece in messages.pieces(first, max_bytes, REQUEST, ACK) {
             self.send(&piece.bytes)?;
             self.collect(first, piece.last, &mut failures, |_| false)?;
         }
@@ -161,7 +161,7 @@ impl NetlinkSocket {
     /// Requests one object. `None` if it does not exist.
     pub fn get(&mut self, message: Messages, act: &str) -> Result<Option<Answer>, KernelError> {
         let mut answers = Vec::new();
-        match self.ask(message, 0, &mut |received| answers.push(Answer::of(received)))? {
+        match self.exchange(message, 0, &mut |received| answers.push(Answer::of(received)))? {
             End::Refused(f) if matches!(f.errno, Errno::ENODEV | Errno::ENOENT) => Ok(None),
             End::Refused(failure) => Err(failure.into_error(act)),
             End::Complete | End::CutOff(_) => Ok(answers.into_iter().next()),
@@ -174,7 +174,7 @@ impl NetlinkSocket {
         for _ in 0..DUMP_ATTEMPTS {
             let (mut messages, mut answers) = (Messages::default(), Vec::new());
             message(&mut messages);
-            match self.ask(messages, DUMP, &mut |received| answers.push(Answer::of(received)))? {
+            match self.exchange(messages, DUMP, &mut |received| answers.push(Answer::of(received)))? {
                 End::Complete | End::CutOff(_) => return Ok(answers),
                 End::Refused(f) if matches!(f.errno, Errno::EINTR | Errno::EAGAIN) => {}
                 End::Refused(failure) => return Err(failure.into_error(act)),
@@ -192,7 +192,7 @@ impl NetlinkSocket {
     ) -> Result<(), KernelError> {
         let mut messages = Messages::default();
         message(&mut messages);
-        match self.ask(messages, DUMP, &mut |received| take(received.body))? {
+        match self.exchange(messages, DUMP, &mut |received| take(received.body))? {
             End::Complete => Ok(()),
             End::Refused(failure) => Err(failure.into_error(act)),
             End::CutOff(errno) => {
@@ -202,14 +202,14 @@ impl NetlinkSocket {
     }
 
     /// Sends one request, and passes each answer to `take`. `flags` is `DUMP` for a list, or 0 for one object.
-    fn ask(
+    fn exchange(
         &mut self,
         messages: Messages,
         flags: u16,
         take: &mut dyn FnMut(&Received<'_>),
     ) -> Result<End, KernelError> {
         let first = self.advance(1);
-        // A list ends with `MESSAGE_DONE`. The answer about one object ends with the acknowledgment.
+        // A dump ends with `MESSAGE_DONE`. The answer about one object ends with the acknowledgment.
         let flags = if flags == 0 { REQUEST | ACK } else { REQUEST | flags };
         for piece in messages.pieces(first, usize::MAX, flags, 0) {
             self.send(&piece.bytes)?;
@@ -280,9 +280,9 @@ impl NetlinkSocket {
         let lost = |source| KernelError::io("read the kernel's response", source);
         loop {
             match recv(self.socket.as_raw_fd(), buffer, MsgFlags::MSG_TRUNC) {
-                Ok(got) => {
-                    let large = || lost(std::io::Error::other("a response was larger than the buffer"));
-                    return buffer.get(..got).ok_or_else(large);
+                Ok(length) => {
+                    let too_large = || lost(std::io::Error::other("a response was larger than the buffer"));
+                    return buffer.get(..length).ok_or_else(too_large);
                 }
                 Err(Errno::EINTR) => {}
                 Err(e) => return Err(lost(e.into())),
@@ -292,7 +292,7 @@ impl NetlinkSocket {
 }
 
 /// Opens a netlink socket with a large receive buffer, short error answers and extended error messages.
-fn prepared(protocol: isize) -> std::io::Result<Socket> {
+fn open_socket(protocol: isize) -> std::io::Result<Socket> {
     let mut socket = Socket::new(protocol)?;
     socket.bind_auto()?;
     socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;

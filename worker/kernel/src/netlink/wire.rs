@@ -118,20 +118,20 @@ impl Messages {
         }
     }
 
-    /// Numbers the messages from `sequence` and splits them into pieces of at most `most` bytes; a larger message is a piece of its own.
-    /// `flags` are added to each message, `last` to the last one of each piece.
-    pub fn pieces(mut self, sequence: u32, most: usize, flags: u16, last: u16) -> Vec<Piece> {
+    /// Numbers the messages from `sequence` and splits them into pieces of at most `max_bytes` bytes; a larger message is a piece of its own.
+    /// `flags` are added to each message, `last_flags` to the last one of each piece.
+    pub fn pieces(mut self, sequence: u32, max_bytes: usize, flags: u16, last_flags: u16) -> Vec<Piece> {
         self.number(sequence, flags);
         let mut pieces: Vec<Piece> = Vec::new();
         let ends = self.starts.iter().skip(1).copied().chain([self.bytes.len()]);
         for (index, (start, end)) in self.starts.iter().copied().zip(ends).enumerate() {
             let bytes = self.bytes.get(start..end).unwrap_or_default();
             match pieces.last_mut() {
-                Some(piece) if piece.bytes.len() + bytes.len() <= most => piece.add(index, bytes),
+                Some(piece) if piece.bytes.len() + bytes.len() <= max_bytes => piece.add(index, bytes),
                 _ => pieces.push(Piece { bytes: bytes.to_vec(), last: index, start: 0 }),
             }
         }
-        pieces.iter_mut().for_each(|piece| piece.flag_last(last));
+        pieces.iter_mut().for_each(|piece| piece.flag_last(last_flags));
         pieces
     }
 

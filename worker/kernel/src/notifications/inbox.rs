@@ -27,11 +27,19 @@ enum Subject {
     Rules,
     Link(u32),
     /// A link that went down. It is kept apart from [`Subject::Link`], because a link that is up again has still lost its routes.
-    Fallen(u32),
+    WentDown(u32),
     Address(u32, ipnet::IpNet),
     Route(u32, swarm_overlay::Route),
-    /// Family, interface, whether the entry is in the bridge's table, address, and MAC (of forwarding entries only).
-    Neighbour(u8, u32, bool, Option<IpAddr>, Option<MacAddr>),
+    Neighbour {
+        family: u8,
+        /// The interface; 0 for an entry in the bridge's table.
+        index: u32,
+        in_bridge: bool,
+        /// `None` for forwarding entries.
+        ip: Option<IpAddr>,
+        /// Only for forwarding entries.
+        mac: Option<MacAddr>,
+    },
     Element(swarm_overlay::Allowed),
     Admission(swarm_overlay::Admission),
     GuardElement(swarm_overlay::esp::GuardElement),
@@ -44,7 +52,7 @@ impl Subject {
         match notification {
             Notification::Lost => Self::Lost,
             Notification::Rules => Self::Rules,
-            Notification::Link { link, gone: false } if link.fell => Self::Fallen(link.index),
+            Notification::Link { link, gone: false } if link.fell => Self::WentDown(link.index),
             Notification::Link { link, .. } => Self::Link(link.index),
             Notification::Address { index, address, .. } => Self::Address(*index, *address),
             Notification::Route { index, route, .. } => Self::Route(*index, *route),
@@ -54,12 +62,14 @@ impl Subject {
             Notification::Forwarding { index, .. } => Self::Forwarding(*index),
             // Each table has one forwarding entry per MAC, whichever port it points to.
             Notification::Neighbour { entry: e, .. } if e.family == AF_BRIDGE && e.in_bridge => {
-                Self::Neighbour(e.family, 0, true, None, e.mac)
+                Self::Neighbour { family: e.family, index: 0, in_bridge: true, ip: None, mac: e.mac }
             }
             Notification::Neighbour { entry: e, .. } if e.family == AF_BRIDGE => {
-                Self::Neighbour(e.family, e.index, false, None, e.mac)
+                Self::Neighbour { family: e.family, index: e.index, in_bridge: false, ip: None, mac: e.mac }
             }
-            Notification::Neighbour { entry: e, .. } => Self::Neighbour(e.family, e.index, false, e.to, None),
+            Notification::Neighbour { entry: e, .. } => {
+                Self::Neighbour { family: e.family, index: e.index, in_bridge: false, ip: e.to, mac: None }
+            }
         }
     }
 }
@@ -67,15 +77,15 @@ impl Subject {
 impl Inbox {
     pub fn put(&self, source: &Source, notifications: Vec<Notification>) {
         let mut held = self.notifications.lock();
-        for one in notifications {
+        for notification in notifications {
             if held.len() >= MAX_KEPT {
                 held.clear();
                 held.insert((source.clone(), Subject::Lost), Notification::Lost);
             }
-            if let Notification::Link { link, gone: true } = &one {
-                held.remove(&(source.clone(), Subject::Fallen(link.index)));
+            if let Notification::Link { link, gone: true } = &notification {
+                held.remove(&(source.clone(), Subject::WentDown(link.index)));
             }
-            held.insert((source.clone(), Subject::of(&one)), one);
+            held.insert((source.clone(), Subject::of(&notification)), notification);
         }
         drop(held);
         self.woken.notify_one();

@@ -167,7 +167,7 @@ impl EventSocket {
     pub fn receive_foreign_change(&self, buffer: &mut [u8]) -> Result<bool, Errno> {
         match recv(self.0.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_TRUNC) {
             // Too long for the buffer: it may be about anything.
-            Ok(got) => Ok(buffer.get(..got).is_none_or(is_foreign_change)),
+            Ok(length) => Ok(buffer.get(..length).is_none_or(is_foreign_change)),
             Err(Errno::ENOBUFS) => Ok(true),
             Err(Errno::EINTR) => Ok(false),
             Err(e) => Err(e),
@@ -177,7 +177,7 @@ impl EventSocket {
     /// Takes one message about rules off the queue. Returns true if it may be about a table that is not ours.
     pub fn receive_foreign_table(&self, buffer: &mut [u8]) -> Result<bool, Errno> {
         match recv(self.0.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_TRUNC) {
-            Ok(got) => Ok(buffer.get(..got).is_none_or(is_foreign_table)),
+            Ok(length) => Ok(buffer.get(..length).is_none_or(is_foreign_table)),
             Err(Errno::ENOBUFS) => Ok(true),
             Err(Errno::EINTR) => Ok(false),
             Err(e) => Err(e),
@@ -187,9 +187,9 @@ impl EventSocket {
     /// Receives the notifications of one message. The result is empty if none of them is known here.
     pub fn receive(&self, buffer: &mut [u8]) -> Result<Vec<Notification>, Errno> {
         match recv(self.0.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_TRUNC) {
-            Ok(got) if got > buffer.len() => Ok(vec![Notification::Lost]),
-            Ok(got) => {
-                let bytes = buffer.get(..got).unwrap_or_default();
+            Ok(length) if length > buffer.len() => Ok(vec![Notification::Lost]),
+            Ok(length) => {
+                let bytes = buffer.get(..length).unwrap_or_default();
                 Ok(wire::split(bytes).filter_map(|m| parse_notification(m.kind, m.body)).collect())
             }
             Err(Errno::ENOBUFS) => Ok(vec![Notification::Lost]),

@@ -47,9 +47,9 @@ impl SandboxListeners {
         inbox: &Arc<Inbox>,
     ) -> Result<(Subscription, NetlinkSocket), KernelError> {
         let subscriber = Arc::new(Subscriber { inbox: inbox.clone(), source: Source::Sandbox(path.clone()) });
-        let held = listening(&self.0.lock(), ns.id());
+        let held = running_listener(&self.0.lock(), ns.id());
         let (listener, route) = match held {
-            Some(listener) => (listener.with(&subscriber), ns.run(NetlinkSocket::route)??),
+            Some(listener) => (listener.add_subscriber(&subscriber), ns.run(NetlinkSocket::route)??),
             None => {
                 let (socket, route) = ns.run(|| (EventSocket::for_interfaces(), NetlinkSocket::route()))?;
                 (self.existing_or_new(ns.id(), socket?, &subscriber), route?)
@@ -61,8 +61,8 @@ impl SandboxListeners {
     /// Another scope may have opened a socket in the meantime. Then that one is used.
     fn existing_or_new(&self, ns: NsId, socket: EventSocket, subscriber: &Arc<Subscriber>) -> Arc<Listener> {
         let mut listeners = self.0.lock();
-        if let Some(held) = listening(&listeners, ns) {
-            return held.with(subscriber);
+        if let Some(held) = running_listener(&listeners, ns) {
+            return held.add_subscriber(subscriber);
         }
         let new = Arc::new(Listener::start(socket, subscriber));
         listeners.retain(|_, listener| listener.strong_count() > 0);
@@ -72,7 +72,7 @@ impl SandboxListeners {
 }
 
 /// Leaves out a listener whose socket has failed.
-fn listening(all: &HashMap<NsId, Weak<Listener>>, ns: NsId) -> Option<Arc<Listener>> {
+fn running_listener(all: &HashMap<NsId, Weak<Listener>>, ns: NsId) -> Option<Arc<Listener>> {
     all.get(&ns).and_then(Weak::upgrade).filter(|listener| !listener.task.is_finished())
 }
 
@@ -80,18 +80,18 @@ impl Listener {
     fn start(socket: EventSocket, first: &Arc<Subscriber>) -> Self {
         let subscribers = Arc::new(Subscribers(Mutex::new(vec![first.clone()])));
         let all = subscribers.clone();
-        let task = tokio::spawn(listen(socket, move |notifications| all.tell(&notifications)));
+        let task = tokio::spawn(listen(socket, move |notifications| all.notify(&notifications)));
         Self { subscribers, task: task.abort_handle() }
     }
 
-    fn with(self: Arc<Self>, subscriber: &Arc<Subscriber>) -> Arc<Self> {
+    fn add_subscriber(self: Arc<Self>, subscriber: &Arc<Subscriber>) -> Arc<Self> {
         self.subscribers.0.lock().push(subscriber.clone());
         self
     }
 }
 
 impl Subscribers {
-    fn tell(&self, notifications: &[Notification]) {
+    fn notify(&self, notifications: &[Notification]) {
         for subscriber in &*self.0.lock() {
             subscriber.inbox.put(&subscriber.source, notifications.to_vec());
         }
@@ -107,7 +107,7 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.listener.subscribers.0.lock().retain(|one| !Arc::ptr_eq(one, &self.subscriber));
+        self.listener.subscribers.0.lock().retain(|other| !Arc::ptr_eq(other, &self.subscriber));
     }
 }
 

@@ -65,7 +65,9 @@ impl ProbeSocket {
         packet.extend_from_slice(nonce);
         let sum = checksum(&packet).to_be_bytes();
         // For ICMPv6 the kernel fills in the checksum.
-        if let (true, Some(field)) = (to.is_ipv4(), packet.get_mut(2..4)) {
+        if to.is_ipv4()
+            && let Some(field) = packet.get_mut(2..4)
+        {
             field.copy_from_slice(&sum);
         }
         let sent = match to {
@@ -90,8 +92,8 @@ impl ProbeSocket {
     /// Reads one packet. Returns the nonce if it is an echo reply. Fails if no packet is waiting.
     pub fn receive(&self) -> std::io::Result<Option<Nonce>> {
         let mut buffer = [0; RECEIVE_BYTES];
-        let got = recv(self.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)?;
-        Ok(nonce_of_reply(buffer.get(..got).unwrap_or_default(), self.from.is_ipv4()))
+        let length = recv(self.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)?;
+        Ok(nonce_of_reply(buffer.get(..length).unwrap_or_default(), self.from.is_ipv4()))
     }
 }
 

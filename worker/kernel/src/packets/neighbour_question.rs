@@ -31,9 +31,9 @@ pub(crate) fn ask(
     wanted: &[IpAddr],
 ) -> io::Result<Vec<(IpAddr, MacAddr)>> {
     let (from_ip, _) = from;
-    let socket = swarm_netns::packet_socket(interface, &answers_only(from_ip.is_ipv4()))?;
-    for question in wanted.iter().filter_map(|ip| question(from, *ip)) {
-        send(socket.as_raw_fd(), &question, MsgFlags::MSG_DONTWAIT)?;
+    let socket = swarm_netns::packet_socket(interface, &reply_filter(from_ip.is_ipv4()))?;
+    for request in wanted.iter().filter_map(|ip| request_frame(from, *ip)) {
+        send(socket.as_raw_fd(), &request, MsgFlags::MSG_DONTWAIT)?;
     }
     let (mut holders, mut buffer, until) = (Vec::new(), [0; FRAME_BYTES], Instant::now() + DEADLINE);
     loop {
@@ -43,9 +43,9 @@ pub(crate) fn ask(
             return Ok(holders);
         }
         match recv(socket.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT) {
-            Ok(got) => {
-                let frame = buffer.get(..got).unwrap_or(&buffer);
-                holders.extend(wanted.iter().filter_map(|ip| Some((*ip, answer(frame, *ip)?))));
+            Ok(length) => {
+                let frame = buffer.get(..length).unwrap_or(&buffer);
+                holders.extend(wanted.iter().filter_map(|ip| Some((*ip, mac_in_reply(frame, *ip)?))));
             }
             Err(Errno::EAGAIN | Errno::EINTR) => {}
             Err(error) => return Err(error.into()),
@@ -54,7 +54,7 @@ pub(crate) fn ask(
 }
 
 /// The ARP request or neighbor solicitation for an address. `None` if the addresses are of different IP versions.
-fn question((from, mac): (IpAddr, MacAddr), ip: IpAddr) -> Option<Vec<u8>> {
+fn request_frame((from, mac): (IpAddr, MacAddr), ip: IpAddr) -> Option<Vec<u8>> {
     match (from, ip) {
         (IpAddr::V4(from), IpAddr::V4(ip)) => Some(arp_request((from, mac), ip)),
         (IpAddr::V6(from), IpAddr::V6(ip)) => Some(solicitation((from, mac), ip)),
@@ -85,29 +85,30 @@ fn solicitation((from, mac): (Ipv6Addr, MacAddr), ip: Ipv6Addr) -> Vec<u8> {
 }
 
 /// The MAC in an answer for this address.
-fn answer(frame: &[u8], ip: IpAddr) -> Option<MacAddr> {
+fn mac_in_reply(frame: &[u8], ip: IpAddr) -> Option<MacAddr> {
     let mac_at = |at: usize| Some(MacAddr(*frame.get(at..)?.first_chunk()?));
     match ip {
         IpAddr::V4(ip) => {
             // An ARP frame has the operation at byte 20 (2 is a reply), the sender's MAC at 22, and its address at 28.
             let (kind, operation) = (frame.get(12..ETHERNET)?, frame.get(20..22)?);
-            let is_answer = kind == ARP && operation == [0, 2] && frame.get(28..32)? == ip.octets();
-            is_answer.then(|| mac_at(22))?
+            let is_reply = kind == ARP && operation == [0, 2] && frame.get(28..32)? == ip.octets();
+            if is_reply { mac_at(22) } else { None }
         }
         IpAddr::V6(ip) => {
             const ADVERTISEMENT: u8 = 136;
             let (kind, target) = (frame.get(MESSAGE)?, frame.get(MESSAGE + 8..MESSAGE + 24)?);
-            let is_answer =
+            let is_reply =
                 frame.get(12..ETHERNET)? == IPV6 && *kind == ADVERTISEMENT && target == ip.octets();
             let has_option = frame.get(MESSAGE + 24) == Some(&2);
             // Option 2 has the target's MAC. Without that option, the frame's source MAC (at byte 6) is taken.
-            is_answer.then(|| mac_at(if has_option { MESSAGE + 26 } else { 6 }))?
+            let mac_offset = if has_option { MESSAGE + 26 } else { 6 };
+            if is_reply { mac_at(mac_offset) } else { None }
         }
     }
 }
 
 /// Accepts ARP frames, or ICMPv6.
-fn answers_only(is_ipv4: bool) -> Vec<Instruction> {
+fn reply_filter(is_ipv4: bool) -> Vec<Instruction> {
     const LOAD_HALF: u16 = 0x28;
     const LOAD_BYTE: u16 = 0x30;
     const IF_EQUAL: u16 = 0x15;
@@ -131,7 +132,7 @@ mod tests {
         #[test]
         fn any_bytes_are_read_without_panic(frame: Vec<u8>, is_ipv4: bool) {
             let ip = if is_ipv4 { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
-            let _ = answer(&frame, ip);
+            let _ = mac_in_reply(&frame, ip);
         }
     }
 }

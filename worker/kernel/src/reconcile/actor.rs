@@ -23,7 +23,7 @@ const MANY_OPERATIONS: usize = 2048;
 /// After such a pass, its notifications are expected for at least this long.
 const OWN_EFFECTS: Duration = Duration::from_secs(1);
 /// Operations named in one log line.
-const NAMED: usize = 8;
+const MAX_NAMED: usize = 8;
 
 /// The result of a scope's last pass.
 #[derive(Debug, Clone, Default)]
@@ -57,13 +57,20 @@ struct Actor {
     inbox: Arc<Inbox>,
     /// One task for each event socket of the scope's own namespace.
     event_tasks: JoinSet<()>,
-    /// When to retry, and how long that is after the failed pass.
-    retry: Option<(Instant, Duration)>,
+    /// `None` unless the last pass failed.
+    retry: Option<Retry>,
     next_audit: Instant,
     debounce: Debounce,
     budget: AuditBudget,
     /// Until this time, lost notifications and changed rules count as effects of our own operations.
     own_effects_until: Instant,
+}
+
+#[derive(Clone, Copy)]
+struct Retry {
+    at: Instant,
+    /// The time between the failed pass and `at`.
+    pause: Duration,
 }
 
 /// The reason for a pass.
@@ -104,7 +111,7 @@ pub async fn run(config: ActorConfig) {
 impl Actor {
     /// Waits for the next reason for a pass; `None` when the actor must end.
     async fn next(&mut self) -> Option<Cause> {
-        let retry_at = self.retry.map_or(self.next_audit, |(at, _)| at.min(self.next_audit));
+        let wake_at = self.retry.map_or(self.next_audit, |retry| retry.at.min(self.next_audit));
         loop {
             if self.debounce.is_overdue(Instant::now()) {
                 return Some(Cause::Notification);
@@ -117,9 +124,9 @@ impl Actor {
                 changed = self.config.targets.changed() => return changed.ok().map(|()| Cause::Target),
                 () = self.inbox.wait() => self.debounce.notified(Instant::now()),
                 () = sleep_until_some(self.debounce.due()) => return Some(Cause::Notification),
-                () = sleep_until(retry_at) => {
-                    let retry = self.retry.is_some_and(|(at, _)| at <= Instant::now());
-                    return Some(if retry { Cause::Retry } else { Cause::Audit });
+                () = sleep_until(wake_at) => {
+                    let is_retry_due = self.retry.is_some_and(|retry| retry.at <= Instant::now());
+                    return Some(if is_retry_due { Cause::Retry } else { Cause::Audit });
                 }
                 // Removes event tasks that have ended.
                 Some(_) = self.event_tasks.join_next() => self.debounce.notified(Instant::now()),
@@ -180,9 +187,9 @@ impl Actor {
         if cause == Cause::Target && report.ops.len() >= MANY_OPERATIONS {
             self.own_effects_until = now + OWN_EFFECTS.max((now - started) / 2);
         }
-        // The kernel matched this target after the last pass. So every operation of this pass repairs a change by someone else.
-        let repair = same_target && cause != Cause::Retry && self.known.is_some();
-        self.record(&report, &target, repair);
+        // If the kernel matched this target after the last pass, every operation of this pass repairs a change by someone else.
+        let is_repair = same_target && cause != Cause::Retry && self.known.is_some();
+        self.record(&report, &target, is_repair);
         if report.failures.is_empty() {
             self.config.registry.note_reached(self.config.scope, &target.segment);
         }
@@ -209,11 +216,11 @@ impl Actor {
             Err(error) => {
                 // The pass panicked, and its open sockets are lost: start with new ones.
                 let shared = &self.config.registry.shared;
-                let (scope, folder) = (self.config.scope, &self.config.netns_dir);
-                self.netlink = Some(NetlinkScope::new(scope, folder, shared, self.inbox.clone()));
-                let sentence =
+                let (scope, netns_dir) = (self.config.scope, &self.config.netns_dir);
+                self.netlink = Some(NetlinkScope::new(scope, netns_dir, shared, self.inbox.clone()));
+                let message =
                     format!("the reconciler for {} exited unexpectedly: {error}", self.config.scope);
-                Report { failures: vec![Failure { port: None, sentence }], ..Report::default() }
+                Report { failures: vec![Failure { port: None, message }], ..Report::default() }
             }
         }
     }
@@ -232,16 +239,16 @@ impl Actor {
         }
     }
 
-    fn record(&self, report: &Report, target: &Target, repair: bool) {
+    fn record(&self, report: &Report, target: &Target, is_repair: bool) {
         let steps = report.ops.len() as u64;
         self.config.registry.count(|c| {
             c.steps += steps;
             c.audits += report.audits;
             c.failures += report.failures.len() as u64;
-            c.repairs += if repair { steps } else { 0 };
+            c.repairs += if is_repair { steps } else { 0 };
         });
         let place = &target.title;
-        if repair && !report.ops.is_empty() {
+        if is_repair && !report.ops.is_empty() {
             let repaired = describe(&report.ops);
             tracing::warn!(%place, steps, "repaired differences: {repaired}");
             self.config.registry.count(|c| c.last_repair = format!("{repaired} ({place})"));
@@ -249,16 +256,13 @@ impl Actor {
             tracing::debug!(%place, steps, "{}", describe(&report.ops));
         }
         for failure in &report.failures {
-            tracing::warn!(%place, "{}", failure.sentence);
+            tracing::warn!(%place, "{}", failure.message);
         }
     }
 
     fn plan_retry(&mut self, failed: bool) {
-        let next = |last: Duration| (last * 2).min(MAX_RETRY_PAUSE);
-        self.retry = failed.then(|| {
-            let wait = self.retry.map_or(RETRY_FIRST, |(_, last)| next(last));
-            (Instant::now() + wait, wait)
-        });
+        let pause = self.retry.map_or(RETRY_FIRST, |last| (last.pause * 2).min(MAX_RETRY_PAUSE));
+        self.retry = failed.then(|| Retry { at: Instant::now() + pause, pause });
     }
 
     /// Removes this actor from the registry if nothing is desired in its scope, nothing is left of it in the kernel, and there is no newer
@@ -278,7 +282,8 @@ async fn sleep_until_some(then: Option<Instant>) {
 }
 
 fn describe(ops: &[Op]) -> String {
-    let named: Vec<String> = ops.iter().take(NAMED).map(ToString::to_string).collect();
-    let more = if ops.len() > NAMED { format!("; and {} more", ops.len() - NAMED) } else { String::new() };
+    let named: Vec<String> = ops.iter().take(MAX_NAMED).map(ToString::to_string).collect();
+    let more =
+        if ops.len() > MAX_NAMED { format!("; and {} more", ops.len() - MAX_NAMED) } else { String::new() };
     format!("{}{more}", named.join("; "))
 }

@@ -16,29 +16,29 @@ impl ReconcilerHandle {
     /// Reads all scopes again, and writes each object as the command that would make it. Encryption is not included, because its objects
     /// contain keys.
     pub async fn describe(&self) -> String {
-        let (targets, shared, folder) = self.scopes();
+        let (targets, shared, netns_dir) = self.scopes();
         let read = move || {
-            let one = |(scope, target)| describe_scope(scope, &target, &folder, &shared);
-            targets.into_iter().map(one).collect()
+            let describe_target = |(scope, target)| describe_scope(scope, &target, &netns_dir, &shared);
+            targets.into_iter().map(describe_target).collect()
         };
         let read = tokio::task::spawn_blocking(read).await;
         read.unwrap_or_else(|error| format!("the kernel could not be read: {error}\n"))
     }
 }
 
-fn describe_scope(scope: Scope, target: &Target, folder: &Path, shared: &SharedByScopes) -> String {
+fn describe_scope(scope: Scope, target: &Target, netns_dir: &Path, shared: &SharedByScopes) -> String {
     let title = &target.title;
-    let mut netlink = NetlinkScope::new(scope, folder, shared, Arc::default());
+    let mut netlink = NetlinkScope::new(scope, netns_dir, shared, Arc::default());
     match netlink.observe(&target.segment) {
         Err(error) => format!("# {title}: cannot be read: {error}\n\n"),
         Ok(held) => {
-            let (holds, differences) = (
+            let (contents, differences) = (
                 diff_segment(scope, &Segment::default(), &held),
                 diff_segment(scope, &held, &target.segment),
             );
             format!(
                 "# {title}: the kernel holds\n{}# {title}: the kernel differs by\n{}\n",
-                list(&holds),
+                list(&contents),
                 list(&differences)
             )
         }

@@ -103,7 +103,7 @@ impl Registry {
     fn first_failure(&self) -> Option<String> {
         let state = self.state.lock();
         state.actors.values().find_map(|actor| {
-            let failure = actor.outcomes.borrow().failures.first()?.sentence.clone();
+            let failure = actor.outcomes.borrow().failures.first()?.message.clone();
             Some(format!("{}: {failure}", actor.targets.borrow().title))
         })
     }
@@ -283,8 +283,8 @@ impl ReconcilerHandle {
         desired: &Desired,
     ) -> Vec<(Scope, Vxlan)> {
         let device = |scope: &Scope| {
-            let (folder, shared) = (&self.config.netns_dir, &self.registry.shared);
-            let mut netlink = NetlinkScope::new(*scope, folder, shared, Arc::default());
+            let (netns_dir, shared) = (&self.config.netns_dir, &self.registry.shared);
+            let mut netlink = NetlinkScope::new(*scope, netns_dir, shared, Arc::default());
             Some((*scope, netlink.observe(&Segment::default()).ok()?.vxlan?))
         };
         let overlays = scopes.filter(|scope| matches!(scope, Scope::Overlay(_)));
@@ -297,10 +297,11 @@ fn set_target(actor: ActorHandle, target: Target) -> ActorHandle {
     let failed = !actor.outcomes.borrow().failures.is_empty();
     actor.targets.send_if_modified(|current| {
         let same = Arc::ptr_eq(&current.segment, &target.segment) || current.segment == target.segment;
-        if !same || failed {
+        let needs_pass = !same || failed;
+        if needs_pass {
             *current = Target { generation: current.generation + 1, ..target };
         }
-        !same || failed
+        needs_pass
     });
     actor
 }
@@ -314,10 +315,10 @@ impl Submitted {
     /// Waits until the kernel matches in all scopes where this sandbox has ports. Failures of other sandboxes' ports do not count.
     pub async fn wait_for(mut self, sandbox: SandboxId) -> Result<(), ReconcileError> {
         let desired = std::mem::take(&mut self.desired);
-        let of_it = desired.ports_of_sandboxes.iter().filter(|(of, _, _)| *of == sandbox);
-        let ports: BTreeSet<(Scope, PortName)> = of_it.map(|(_, scope, port)| (*scope, *port)).collect();
-        let here = |scope: Scope| ports.iter().any(|(s, _)| *s == scope);
-        self.until(here, |scope, port| ports.contains(&(scope, port))).await
+        let own_ports = desired.ports_of_sandboxes.iter().filter(|(owner, _, _)| *owner == sandbox);
+        let ports: BTreeSet<(Scope, PortName)> = own_ports.map(|(_, scope, port)| (*scope, *port)).collect();
+        let has_port_in = |scope: Scope| ports.iter().any(|(s, _)| *s == scope);
+        self.until(has_port_in, |scope, port| ports.contains(&(scope, port))).await
     }
 
     /// Waits for the scopes that the caller selects. Returns an error if a selected port has failed, or a
@@ -332,10 +333,10 @@ impl Submitted {
             let reached = wait.outcomes.wait_for(|outcome| outcome.generation >= wait.generation);
             match timeout(DEADLINE, reached).await {
                 Ok(Ok(outcome)) => {
-                    let counts =
+                    let is_selected =
                         |port: Option<PortName>| port.is_none_or(|port| is_port_selected(wait.scope, port));
-                    let counting = outcome.failures.iter().filter(|f| counts(f.port));
-                    reasons.extend(counting.map(|f| f.sentence.clone()));
+                    let selected = outcome.failures.iter().filter(|f| is_selected(f.port));
+                    reasons.extend(selected.map(|f| f.message.clone()));
                 }
                 Ok(Err(_)) => reasons.push(format!("{}: the daemon is stopping", wait.scope)),
                 Err(_) => reasons.push(format!(

@@ -27,20 +27,24 @@ impl LeavingNetworks {
     ) {
         let is_desired = |scope: Scope, vxlan: &Vxlan| has_vni(desired.segment(scope), vxlan);
         self.0.retain(|scope, leaving| !is_desired(*scope, &leaving.vxlan));
-        self.0.extend(devices.into_iter().filter(|(scope, vxlan)| !is_desired(*scope, vxlan)).map(
-            |(scope, vxlan)| {
-                let encrypted = GuardElement::Encrypted(vxlan.vni);
-                let is_encrypted = elements.contains(&encrypted);
-                let element = if is_encrypted { encrypted } else { GuardElement::Plain(vxlan.vni) };
-                (scope, Leaving { vxlan, element })
-            },
-        ));
+        for (scope, vxlan) in devices {
+            if is_desired(scope, &vxlan) {
+                continue;
+            }
+            let encrypted = GuardElement::Encrypted(vxlan.vni);
+            let element =
+                if elements.contains(&encrypted) { encrypted } else { GuardElement::Plain(vxlan.vni) };
+            self.0.insert(scope, Leaving { vxlan, element });
+        }
     }
 
     /// Call it when the kernel matches `segment`. Returns true if the guard has covered a network that no longer has a device.
     pub fn remove_if_gone(&mut self, scope: Scope, segment: &Arc<Segment>) -> bool {
         let is_gone = self.0.get(&scope).is_some_and(|leaving| !has_vni(Some(segment), &leaving.vxlan));
-        is_gone && self.0.remove(&scope).is_some()
+        if is_gone {
+            self.0.remove(&scope);
+        }
+        is_gone
     }
 
     /// Adds the networks to the guard of the gateway's desired segment.

@@ -8,7 +8,7 @@ use swarm_overlay::{Act, Op, PortName, Segment, diff_segment};
 
 /// The maximum number of attempts in one pass. After a failure the scope is read again, because it may differ from what
 /// was assumed.
-const ATTEMPTS: usize = 2;
+const MAX_ATTEMPTS: usize = 2;
 
 /// The result of a pass.
 #[derive(Debug, Default)]
@@ -28,25 +28,25 @@ pub struct Report {
 pub struct Failure {
     /// The port it concerns; `None` for the whole scope.
     pub port: Option<PortName>,
-    pub sentence: String,
+    pub message: String,
 }
 
 /// Makes the kernel's state equal to `want`. `known` is the kernel's state, if it is known. With `None` the pass reads it.
 pub fn pass(netlink: &mut NetlinkScope, known: Option<&Arc<Segment>>, want: &Segment) -> Report {
     let mut report = Report::default();
     let mut known = known;
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_ATTEMPTS {
         let ops = match known.take() {
             Some(have) => diff_segment(netlink.scope, have, want),
             None => {
                 report.audits += 1;
-                let begun = Instant::now();
+                let started = Instant::now();
                 let compared = netlink.observe(want).map(|have| diff_segment(netlink.scope, &have, want));
-                report.read_time += begun.elapsed();
+                report.read_time += started.elapsed();
                 match compared {
                     Ok(ops) => ops,
                     Err(error) => {
-                        report.failures = vec![Failure { port: None, sentence: error.to_string() }];
+                        report.failures = vec![Failure { port: None, message: error.to_string() }];
                         return report;
                     }
                 }
@@ -67,5 +67,5 @@ pub fn pass(netlink: &mut NetlinkScope, known: Option<&Arc<Segment>>, want: &Seg
 
 fn explain(failed: &FailedOp) -> Failure {
     tracing::debug!(op = %failed.op, error = %failed.error, "a step failed");
-    Failure { port: failed.op.act.port(), sentence: failed.error.to_string() }
+    Failure { port: failed.op.act.port(), message: failed.error.to_string() }
 }

@@ -62,9 +62,9 @@ fn try_entries(netlink: &mut NetlinkScope, ops: &[Op]) -> Result<Failures, Kerne
     if !device_deletions.is_empty() {
         here.route.run(device_deletions)?;
     }
-    let bad =
-        failures.into_iter().filter(|f| !op_of(f).is_some_and(|op| is_already_deleted(&op.act, f.errno)));
-    Ok(bad.map(|f| (f.index, f.clone().into_error("change a table entry"))).collect())
+    let is_harmless = |f: &Failure| op_of(f).is_some_and(|op| is_already_deleted(&op.act, f.errno));
+    let errors = failures.into_iter().filter(|f| !is_harmless(f));
+    Ok(errors.map(|f| (f.index, f.into_error("change a table entry"))).collect())
 }
 
 fn table_flags(entry: FdbEntry) -> u8 {
@@ -81,7 +81,7 @@ fn is_already_deleted(act: &Act, errno: Errno) -> bool {
 pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op], kind: u16) -> Failures {
     let element = |op: &Op| match &op.act {
         Act::Allow(allowed) | Act::Forbid(allowed) => Some(filter::change(kind, allowed)),
-        Act::Admit(one) | Act::Revoke(one) => Some(admissions::change(kind, *one)),
+        Act::Admit(admission) | Act::Revoke(admission) => Some(admissions::change(kind, *admission)),
         _ => None,
     };
     let all: Vec<ElementChange<'_>> = ops.iter().filter_map(element).collect();
@@ -89,12 +89,13 @@ pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op], kind: u16) -> Fai
         Ok(None) => Vec::new(),
         // Deleting an element that does not exist fails the whole transaction. So the elements are then deleted one at a time.
         Ok(Some(failure)) if kind == NFT_DEL_SETELEM && failure.errno == Errno::ENOENT => {
-            let each = all.chunks(1).enumerate().filter_map(|(index, one)| match transact(netlink, one) {
-                Ok(None) => None,
-                Ok(Some(failure)) if failure.errno == Errno::ENOENT => None,
-                Ok(Some(failure)) => Some((index, failure.into_error("change the port check"))),
-                Err(error) => Some((index, error)),
-            });
+            let each =
+                all.chunks(1).enumerate().filter_map(|(index, single)| match transact(netlink, single) {
+                    Ok(None) => None,
+                    Ok(Some(failure)) if failure.errno == Errno::ENOENT => None,
+                    Ok(Some(failure)) => Some((index, failure.into_error("change the port check"))),
+                    Err(error) => Some((index, error)),
+                });
             each.collect()
         }
         Ok(Some(failure)) => vec![(0, failure.into_error("change the port check"))],
@@ -103,7 +104,7 @@ pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op], kind: u16) -> Fai
 }
 
 fn transact(netlink: &mut NetlinkScope, all: &[ElementChange<'_>]) -> Result<Option<Failure>, KernelError> {
-    let (batch, answers_to) = filter::transaction(all);
-    let failures = netlink.here()?.filter.transact(batch, answers_to)?;
+    let (batch, ack_index) = filter::transaction(all);
+    let failures = netlink.here()?.filter.transact(batch, ack_index)?;
     Ok(failures.into_iter().next())
 }

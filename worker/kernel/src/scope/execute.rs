@@ -43,9 +43,10 @@ impl NetlinkScope {
                     fast_path::change(self, group);
                     Vec::new()
                 }
-                OpGroup::Alone => {
-                    self.execute_one(&first.act).map_err(|e| vec![(0, e)]).err().unwrap_or_default()
-                }
+                OpGroup::Alone => match self.execute_one(&first.act) {
+                    Ok(()) => Vec::new(),
+                    Err(error) => vec![(0, error)],
+                },
             };
             for (index, error) in failures {
                 failed.extend(group.get(index).map(|op| FailedOp { op: op.clone(), error }));
@@ -67,9 +68,9 @@ impl NetlinkScope {
             Act::LoadRules { gateway_settings, allowed, admitted } => {
                 let creation = rules::creation(self.scope, *gateway_settings, allowed, admitted.as_ref());
                 self.load_rules(|removal| nft::replace(removal, &creation))?;
-                gateway_settings.iter().for_each(|gateway_settings| {
-                    conntrack::delete_untranslated_flows(gateway_settings.gateway_cidr)
-                });
+                if let Some(gateway_settings) = gateway_settings {
+                    conntrack::delete_untranslated_flows(gateway_settings.gateway_cidr);
+                }
                 Ok(())
             }
             Act::DeleteRules => self.load_rules(nft::load),

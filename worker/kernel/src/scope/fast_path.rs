@@ -60,8 +60,8 @@ fn execute(netlink: &mut NetlinkScope, step: &FastPathStep) -> Result<(), Kernel
         // The first two are handled above, and `change` writes all `PutRemote` together.
         FastPathStep::Load { .. } | FastPathStep::Unload | FastPathStep::PutRemote(_) => {}
         FastPathStep::DeleteRemote(mac) => program.delete_destination(*mac)?,
-        FastPathStep::Admit(one) => program.admit(to_record(*one))?,
-        FastPathStep::Revoke(one) => program.revoke(to_record(*one))?,
+        FastPathStep::Admit(admission) => program.admit(to_record(*admission))?,
+        FastPathStep::Revoke(admission) => program.revoke(to_record(*admission))?,
         FastPathStep::PutPort(name, port) => {
             // A port that could not be created has been reported already.
             let Some(index) = index_of(route, name.as_str())? else { return Ok(()) };

@@ -19,10 +19,10 @@ use swarm_overlay::{
 
 /// Reads the settings of these interfaces.
 fn settings(route: &mut NetlinkSocket, links: &[Link]) -> Result<ForwardingSettings, KernelError> {
-    let ask = |messages: &mut Messages| {
+    let request = |messages: &mut Messages| {
         messages.begin(GET_SETTINGS, 0, &[AF_INET]);
     };
-    let answers = route.dump(ask, "read which interfaces forward packets")?;
+    let answers = route.dump(request, "read which interfaces forward packets")?;
     let values: BTreeMap<u32, u32> = answers.iter().filter_map(|a| read::forwarding(&a.body)).collect();
     let setting = |link: &Link| {
         let value = *values.get(&link.index)?;
@@ -49,8 +49,8 @@ pub fn observe(
 ) -> Result<Option<Forwarding>, KernelError> {
     let settings = settings(route, links)?;
     let wanted = want.forwarding.as_ref().map(|wanted| wanted.interfaces.clone());
-    let has_bridge = wanted.is_none() || settings.gateway.is_some();
-    let is_right = has_bridge
+    let has_bridge_if_needed = wanted.is_none() || settings.gateway.is_some();
+    let is_right = has_bridge_if_needed
         && settings.changes(wanted.as_deref(), former).is_empty()
         && tables::is_loaded(FORWARDING_TABLE, table(&settings, wanted.as_deref()).as_ref())?;
     let wrong = || Forwarding { interfaces: Arc::default(), works: false };
@@ -64,12 +64,15 @@ pub fn change(netlink: &mut NetlinkScope, wanted: Option<&BTreeSet<u32>>) -> Res
     let before = settings(&mut here.route, &links)?;
     let changes = before.changes(wanted, &here.former_forwarding);
     let after = before.clone().with(&changes);
-    let write_values = |is_due: fn(u32) -> bool| {
+    let write_values = |is_due: fn(u32) -> bool| -> Result<(), KernelError> {
         // The gateway bridge comes last, because its setting shows that packets can pass.
         let (gateway, others): (Vec<&Link>, _) = links.iter().partition(|link| link.name == GATEWAY_BRIDGE);
-        let changed = |link: &'_ &Link| changes.get(&link.index).copied().filter(|value| is_due(*value));
-        let mut all = others.into_iter().chain(gateway).filter_map(|link| Some((link, changed(&link)?)));
-        all.try_for_each(|(link, value)| sysctl::set_forwarding(&link.name, value))
+        for link in others.into_iter().chain(gateway) {
+            if let Some(value) = changes.get(&link.index).copied().filter(|value| is_due(*value)) {
+                sysctl::set_forwarding(&link.name, value)?;
+            }
+        }
+        Ok(())
     };
     // The table must cover an interface as long as it forwards. So forwarding is turned off before the table changes, and on after.
     write_values(|value| value == 0)?;

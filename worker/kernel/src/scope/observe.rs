@@ -78,7 +78,7 @@ impl NetlinkScope {
         let plugged = on_bridge
             && (!name.is_exposed() || exposed.is_some_and(|end| exposed::is_right(name, end, host_end)));
         // The port as its host end shows it. The fields about the inner end stay empty unless that end is found below.
-        let unknown = PortLink {
+        let host_end_only = PortLink {
             inside: Inside { sandbox: Arc::from(""), ifname: Arc::from("") },
             mac: MacAddr([0; 6]),
             mtu: 0,
@@ -97,7 +97,7 @@ impl NetlinkScope {
             return Port { link, addresses, routes, allowed };
         }
         let Some((path, observed, link)) = context.inner_end(name, exposed.unwrap_or(host_end)) else {
-            return Port { link: unknown, addresses, routes, allowed };
+            return Port { link: host_end_only, addresses, routes, allowed };
         };
         self.inner.insert(name, (path.clone(), link.index));
         addresses = observed.addresses.get(&link.index).cloned().unwrap_or_default();
@@ -109,10 +109,10 @@ impl NetlinkScope {
         let link = PortLink {
             tap: name.tap().and_then(|_| connected_tap(self)),
             inside: Inside { sandbox: path.clone(), ifname: Arc::from(link.name.as_str()) },
-            mac: link.mac.unwrap_or(unknown.mac),
+            mac: link.mac.unwrap_or(host_end_only.mac),
             mtu: link.mtu,
             up: link.up && observed.loopback_up,
-            ..unknown
+            ..host_end_only
         };
         Port { link, addresses, routes, allowed }
     }
@@ -162,8 +162,8 @@ impl OpenNamespace {
         }
         let mut allowed = BTreeSet::new();
         for set in [SET_V4, SET_V6] {
-            let ask = |m: &mut Messages| filter::get_elements(m, NFT_FAMILY_BRIDGE, TABLE, set);
-            let elements = self.filter.dump_or_nothing(ask, "read an nftables set")?;
+            let request = |m: &mut Messages| filter::get_elements(m, NFT_FAMILY_BRIDGE, TABLE, set);
+            let elements = self.filter.dump_or_nothing(request, "read an nftables set")?;
             allowed.extend(filter::read_elements(&elements));
         }
         Ok((filter::read_rules(&answers, want.rules, expected), allowed))
@@ -172,15 +172,16 @@ impl OpenNamespace {
     fn observe_admitted(&mut self) -> Result<BTreeSet<Admission>, KernelError> {
         let mut admitted = BTreeSet::new();
         for set in [SET_ROUTERS, SET_TARGETS] {
-            let ask = |m: &mut Messages| filter::get_elements(m, NFT_FAMILY_BRIDGE, TABLE, set);
-            let answers = self.filter.dump_or_nothing(ask, "read an nftables set")?;
+            let request = |m: &mut Messages| filter::get_elements(m, NFT_FAMILY_BRIDGE, TABLE, set);
+            let answers = self.filter.dump_or_nothing(request, "read an nftables set")?;
             admitted.extend(answers.iter().flat_map(|answer| admissions::read(&answer.body)));
         }
         Ok(admitted)
     }
 
     fn observe_bridge(&mut self, scope: Scope, link: &Link) -> Result<Bridge, KernelError> {
-        let quiet = link.bridge.is_some_and(|b| !b.stp && b.forward_delay == 0 && !b.snooping && !b.nf_call);
+        let has_our_options =
+            link.bridge.is_some_and(|b| !b.stp && b.forward_delay == 0 && !b.snooping && !b.nf_call);
         let address =
             if scope == Scope::Gateway { addresses(&mut self.route)?.remove(&link.index) } else { None };
         // The gateway bridge must have exactly one address. Otherwise `address` becomes `None`, which differs from the desired state, so
@@ -196,7 +197,13 @@ impl OpenNamespace {
             Scope::Overlay(_) => !self.ns.run(sysctl::has_bridge_netfilter)?,
         };
         let mac = link.mac.unwrap_or(MacAddr([0; 6]));
-        Ok(Bridge { mtu: link.mtu, up: link.up, address, mac, tuned: quiet && bypasses_ip_firewall })
+        Ok(Bridge {
+            mtu: link.mtu,
+            up: link.up,
+            address,
+            mac,
+            tuned: has_our_options && bypasses_ip_firewall,
+        })
     }
 
     fn observe_overlay(&mut self, links: &[Link], segment: &mut Segment) -> Result<(), KernelError> {

@@ -47,8 +47,8 @@ impl NetlinkScope {
 /// The routes that we made, by interface.
 fn own_routes(route: &mut NetlinkSocket) -> Result<BTreeMap<u32, BTreeSet<Route>>, KernelError> {
     let mut found: BTreeMap<u32, BTreeSet<Route>> = BTreeMap::new();
-    for (index, one) in dump_routes(route)?.iter().filter_map(|a| read::route(&a.body)) {
-        found.entry(index).or_default().insert(one);
+    for (index, own_route) in dump_routes(route)?.iter().filter_map(|a| read::route(&a.body)) {
+        found.entry(index).or_default().insert(own_route);
     }
     Ok(found)
 }

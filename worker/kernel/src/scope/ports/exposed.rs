@@ -34,8 +34,8 @@ pub fn host_ends(netlink: &mut NetlinkScope) -> Result<BTreeMap<PortName, Link>,
     Ok(all.into_iter().filter_map(|link| Some((port_of_host_end(&link)?, link))).collect())
 }
 
-/// The host end of one port. `inside` are the interfaces of its sandbox, which name the index of their other ends. A host end that leads
-/// elsewhere is found by its name.
+/// The host end of one port. `inside` are the interfaces of its sandbox; the inner end among them has the host end's
+/// index. If the inner end is not there, the host end is found by its name.
 fn host_end(
     netlink: &mut NetlinkScope,
     port: PortName,
@@ -43,16 +43,20 @@ fn host_end(
 ) -> Result<Option<Link>, KernelError> {
     let host = &mut netlink.refresh_sandbox(&host_netns())?.route;
     let index = inside.iter().find(|link| link.alias == port.ifalias()).and_then(|link| link.peer);
-    let is_it = |link: &Link| port_of_host_end(link) == Some(port);
-    let found = index.map(|index| link_at(host, index)).transpose()?.flatten().filter(is_it);
-    if found.is_some() { Ok(found) } else { Ok(link_of(host, port.as_str())?.filter(is_it)) }
+    let is_host_end = |link: &Link| port_of_host_end(link) == Some(port);
+    if let Some(index) = index
+        && let Some(end) = link_at(host, index)?.filter(is_host_end)
+    {
+        return Ok(Some(end));
+    }
+    Ok(link_of(host, port.as_str())?.filter(is_host_end))
 }
 
 /// True if the host end is as it should be. `plug` is the macvlan interface that connects it to the network's bridge.
 pub fn is_right(port: PortName, end: &Link, plug: &Link) -> bool {
-    let is_below = plug.macvlan == Some(MacvlanMode::Passthru) && plug.peer == Some(end.index);
-    let is_set = end.up && end.no_arp && end.mtu == plug.mtu && end.name == port.as_str();
-    is_below && is_set && sysctl::is_closed_to_ip(port.as_str())
+    let carries_plug = plug.macvlan == Some(MacvlanMode::Passthru) && plug.peer == Some(end.index);
+    let is_configured = end.up && end.no_arp && end.mtu == plug.mtu && end.name == port.as_str();
+    carries_plug && is_configured && sysctl::is_closed_to_ip(port.as_str())
 }
 
 /// Makes sure that an exposed port exists on its bridge. Interfaces that are correct are kept, so that other programs' settings on them are

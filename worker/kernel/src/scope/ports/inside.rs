@@ -99,10 +99,9 @@ fn try_inside(netlink: &mut NetlinkScope, ops: &[Op]) -> Result<Failures, Kernel
             announce::announce_interface(sandbox, index, ops);
         }
     }
-    let bad = failures.into_iter().filter(|f| !ops.get(f.index).is_some_and(|op| is_done(&op.act, f.errno)));
-    Ok(bad
-        .map(|f| (f.index, f.clone().into_error(format!("set up {} in a sandbox", inside.ifname))))
-        .collect())
+    let errors =
+        failures.into_iter().filter(|f| !ops.get(f.index).is_some_and(|op| is_done(&op.act, f.errno)));
+    Ok(errors.map(|f| (f.index, f.into_error(format!("set up {} in a sandbox", inside.ifname)))).collect())
 }
 
 fn is_done(act: &Act, errno: Errno) -> bool {

@@ -74,7 +74,7 @@ pub fn observe(netlink: &mut NetlinkScope, want: &Segment) -> Result<Segment, Ke
     let observed = netlink.observe_sandboxes(want);
     let mut segment = Segment { namespace: true, ..Segment::default() };
     for (path, observed) in &observed {
-        for (name, link) in ours(&observed.links) {
+        for (name, link) in own_interfaces(&observed.links) {
             netlink.inner.insert(name, (path.clone(), link.index));
             let wanted = want.ports.get(&name).map(|port| &port.link);
             segment.ports.insert(name, Arc::new(port(path, observed, link, &parents, wanted)));
@@ -83,7 +83,7 @@ pub fn observe(netlink: &mut NetlinkScope, want: &Segment) -> Result<Segment, Ke
     let others = netlink.sandbox_names().into_iter().filter(|path| !observed.contains_key(path));
     for path in others.collect::<Vec<NetnsPath>>() {
         let Ok(links) = read_links(&path) else { continue };
-        for (name, link) in ours(&links) {
+        for (name, link) in own_interfaces(&links) {
             netlink.inner.insert(name, (path.clone(), link.index));
             segment.ports.insert(name, Arc::new(unwanted_port(&path, link)));
         }
@@ -92,7 +92,7 @@ pub fn observe(netlink: &mut NetlinkScope, want: &Segment) -> Result<Segment, Ke
 }
 
 /// The macvlan interfaces that we made, with the names of their ports.
-fn ours(links: &[Link]) -> impl Iterator<Item = (PortName, &Link)> {
+fn own_interfaces(links: &[Link]) -> impl Iterator<Item = (PortName, &Link)> {
     let on_parent = links.iter().filter(|link| link.macvlan.is_some());
     on_parent.filter_map(|link| Some((PortName::from_kernel(link.alias.strip_prefix("swarmd ")?)?, link)))
 }
@@ -136,8 +136,11 @@ fn port(
     let parent = parent.zip(link.macvlan).map(|(p, mode)| Parent { ifname: p.name.clone(), mode });
     let found = link_without_host_end(inside, link);
     // `mtu` 0 means the parent's MTU, so any value is right. In mode passthru the interface has its parent's MAC.
-    let mtu = wanted.filter(|wanted| wanted.mtu == 0).map_or(link.mtu, |_| 0);
-    let mac = wanted.filter(|_| link.macvlan == Some(MacvlanMode::Passthru)).map_or(found.mac, |w| w.mac);
+    let mtu = if wanted.is_some_and(|wanted| wanted.mtu == 0) { 0 } else { link.mtu };
+    let mac = match wanted {
+        Some(wanted) if link.macvlan == Some(MacvlanMode::Passthru) => wanted.mac,
+        _ => found.mac,
+    };
     Port {
         addresses: observed.addresses.get(&link.index).cloned().unwrap_or_default(),
         routes: observed.routes.get(&link.index).cloned().unwrap_or_default(),

@@ -78,11 +78,11 @@ fn add_veth(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Resu
 fn add_lent(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Result<(), KernelError> {
     let scope = netlink.scope;
     let own = NetNs::current()?;
-    let mut outside = NetlinkSocket::route()?;
+    let mut host = NetlinkSocket::route()?;
     // An interface with this name is a leftover: no other endpoint has the name.
     let mut batch = Messages::default();
     messages::delete_link(&mut batch, &link.inside.ifname);
-    outside.run_ignoring(batch, &[Errno::ENODEV], "delete a conflicting interface")?;
+    host.run_ignoring(batch, &[Errno::ENODEV], "delete a conflicting interface")?;
     let here = netlink.here()?;
     let bridge = here.bridge_index(scope)?;
     let mut batch = Messages::default();
@@ -91,7 +91,7 @@ fn add_lent(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Resu
     check_added(here.route.run(batch)?, scope, format!("create the interface {}", link.inside.ifname))?;
     let mut batch = Messages::default();
     messages::set_alias(&mut batch, &link.inside.ifname, port);
-    outside.run_ignoring(batch, &WITHOUT_IPV6, &format!("mark the interface {}", link.inside.ifname))
+    host.run_ignoring(batch, &WITHOUT_IPV6, &format!("mark the interface {}", link.inside.ifname))
 }
 
 pub fn set(
@@ -126,7 +126,7 @@ pub fn delete(netlink: &mut NetlinkScope, ops: &[Op]) -> Failures {
         let delete = |(index, port): (usize, PortName)| Some((index, macvlan::delete(netlink, port).err()?));
         return ports.into_iter().filter_map(delete).collect();
     }
-    ports.chunks(MAX_DELETED_TOGETHER).flat_map(|some| delete_together(netlink, some)).collect()
+    ports.chunks(MAX_DELETED_TOGETHER).flat_map(|group| delete_together(netlink, group)).collect()
 }
 
 fn delete_together(netlink: &mut NetlinkScope, ports: &[(usize, PortName)]) -> Failures {
@@ -153,7 +153,9 @@ fn delete_host_ends(netlink: &mut NetlinkScope, ports: &[(usize, PortName)]) -> 
     }
     for (_, port) in ports {
         let index = index_of(route, port.as_str())?;
-        index.iter().for_each(|index| messages::set_group(&mut batch, *index, DELETED_GROUP));
+        if let Some(index) = index {
+            messages::set_group(&mut batch, index, DELETED_GROUP);
+        }
     }
     messages::delete_group(&mut batch, DELETED_GROUP);
     route.run_ignoring(batch, &[Errno::ENODEV], &format!("delete {} ports", ports.len()))

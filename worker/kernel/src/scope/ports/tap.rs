@@ -95,11 +95,11 @@ fn set(
     batch.close(list);
     messages::no_link_local(&mut batch, name);
     messages::set_up(&mut batch, name);
-    let is_fine = |index: usize, errno: Errno| match errno {
+    let is_harmless = |index: usize, errno: Errno| match errno {
         Errno::EEXIST => index == alt_name_message,
         errno => errno == Errno::EAFNOSUPPORT,
     };
-    match route.run(batch)?.into_iter().find(|f| !is_fine(f.index, f.errno)) {
+    match route.run(batch)?.into_iter().find(|f| !is_harmless(f.index, f.errno)) {
         None => Ok(()),
         Some(f) if f.index == name_message && f.errno == Errno::EEXIST => {
             Err(KernelError::TapTaken { name: name.to_owned() })
@@ -168,8 +168,8 @@ pub fn observe(route: &mut NetlinkSocket, port: PortName, links: &[Link], inner:
     let mut is_installed = |redirect: FrameRedirect| {
         installed_redirect(route, redirect.from).is_ok_and(|held| held == Some(redirect))
     };
-    let right = device.up && device.mtu == inner.mtu;
-    (right && redirects(device.index, inner.index).into_iter().all(&mut is_installed))
+    let is_configured = device.up && device.mtu == inner.mtu;
+    (is_configured && redirects(device.index, inner.index).into_iter().all(&mut is_installed))
         .then(|| Arc::from(device.name.as_str()))
 }
 

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use std::convert::Infallible;
 use swarm_overlay::{Act, Op};
 
-const LONGEST_WAIT_MS: usize = 200;
+const MAX_WAIT_MS: usize = 200;
 
 /// Waits until an interface can send.
 ///
@@ -32,7 +32,7 @@ pub fn wait_until_operational(route: &mut NetlinkSocket, name: &str) -> Result<(
 pub fn wait_until_local(route: &mut NetlinkSocket, ops: &[Op]) {
     for op in ops {
         let Act::AddAddress(_, inside, IpNet::V6(address)) = &op.act else { continue };
-        let local = |route: &mut NetlinkSocket| {
+        let is_local = |route: &mut NetlinkSocket| {
             let mut request = Messages::default();
             messages::get_route(&mut request, address.addr().into());
             // If there is no route to the address yet, the kernel returns an error. Then the address is not in use yet either.
@@ -40,7 +40,7 @@ pub fn wait_until_local(route: &mut NetlinkSocket, ops: &[Op]) {
             // `rtmsg` has the route's type at byte 7.
             answer.is_some_and(|a| a.body.get(7) == Some(&ROUTE_LOCAL))
         };
-        let Ok(in_use) = wait_until(|| Ok::<_, Infallible>(local(route)));
+        let Ok(in_use) = wait_until(|| Ok::<_, Infallible>(is_local(route)));
         // If a container engine set the interface up, the kernel has added this link-local address itself, with duplicate detection. So
         // there is no warning for it.
         if !in_use && !address.addr().is_unicast_link_local() {
@@ -50,9 +50,9 @@ pub fn wait_until_local(route: &mut NetlinkSocket, ops: &[Op]) {
     }
 }
 
-/// Asks once a millisecond. Returns false if the kernel is not done after [`LONGEST_WAIT_MS`].
+/// Asks once a millisecond. Returns false if the kernel is not done after [`MAX_WAIT_MS`].
 fn wait_until<E>(mut is_done: impl FnMut() -> Result<bool, E>) -> Result<bool, E> {
-    for _ in 0..LONGEST_WAIT_MS {
+    for _ in 0..MAX_WAIT_MS {
         if is_done()? {
             return Ok(true);
         }
