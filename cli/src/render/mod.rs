@@ -187,5 +187,5 @@ fn indented<V: View>(views: &[V]) -> Result<String, CliError> {
 }
 
 fn not_json(error: serde_json::Error) -> CliError {
-    CliError::Failed(format!("cannot write the answer as JSON: {error}"))
+    CliError::Failed(format!("cannot write the response as JSON: {error}"))
 }

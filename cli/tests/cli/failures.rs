@@ -98,7 +98,7 @@ async fn broken_connection_is_reported_as_unknown_outcome() {
     command.arg("-H").arg(format!("unix://{}", path.display())).arg("leave");
     let outcome = finish(command).await;
     assert_eq!(outcome.code, 4, "{outcome:?}");
-    assert!(one_sentence(&outcome).contains("unknown"), "{outcome:?}");
+    assert!(outcome.err.contains("help: the request may have been applied"), "{outcome:?}");
 }
 
 #[tokio::test]

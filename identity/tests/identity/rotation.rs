@@ -69,7 +69,7 @@ fn each_unusable_root_has_its_own_error() {
         (expired, expired_key, "expired"),
         (later, later_key, "not valid before"),
         (no_ca, no_ca_key, "lack CA:TRUE"),
-        (short, short_key, "expires in 0 h 29 min, but node certificates are valid for 1 h 0 min"),
+        (short, short_key, "expires in 29 min, but node certificates are valid for 1 h 0 min"),
         (names, names_key, "the cluster would reject"),
         (code, code_key, "its extended key usage does not allow both"),
         (usage, usage_key, "its key usage does not allow it"),

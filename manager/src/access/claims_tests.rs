@@ -54,7 +54,7 @@ fn unreachable_kinds_of_addresses_are_refused() {
 #[test]
 fn data_path_of_another_address_family_is_rejected() {
     let v6 = "fd00::3".parse().unwrap();
-    refused(Claim { data_path_addr: v6, ..honest() }, "the nodes of this cluster send over IPv4");
+    refused(Claim { data_path_addr: v6, ..honest() }, "the nodes of this cluster use IPv4");
     let first = Claim { data_path_addr: v6, ..honest() };
     first.check(None, [node(3, NodeState::Ready), node(4, NodeState::Disconnected)].iter()).unwrap();
 }

@@ -9,7 +9,7 @@ use swarm_raft::Member;
 /// Why this manager has no leader, as far as the other managers can tell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NoLeaderReason {
-    /// `2 of 3 managers do not answer this one: h2 (10.0.0.2:2377), h3 (10.0.0.3:2377)`. Empty if all respond.
+    /// `2 of 3 managers are not responding: h2 (10.0.0.2:2377), h3 (10.0.0.3:2377)`. Empty if all respond.
     NoAnswer(String),
     /// This manager was demoted, or soon will be, and the others continue. Names the managers to ask instead.
     Demoted(String),

@@ -36,7 +36,7 @@ fn lost_interface_that_cannot_be_restored_is_reported() {
         manager.forget_endpoints();
         until("the lost interface is reported", || !worker.status().lost.is_empty()).await;
         let said = worker.status().lost.concat();
-        for part in ["sandbox a ", "eth0", "the name a is taken", "reconnects a automatically"] {
+        for part in ["sandbox \"a\"", "eth0", "the name a is taken", "reconnects a automatically"] {
             assert!(said.contains(part), "{part} is missing in {said}");
         }
         let disconnect = v1::DisconnectRequest { target: "a".into(), network: "net".into(), force: false };

@@ -223,13 +223,12 @@ fn conflicts_with_the_cluster_are_reported_together() {
         .filter_map(|file| file.contents.as_mut())
         .for_each(|big| big.data.resize(1 << 20, 0));
     let conflicts = texts(&plan("shop", &stack, &deployed, false).unwrap_err());
-    let causes: BTreeSet<&str> =
-        conflicts.iter().filter_map(|text| text.rsplit_once(": ")).map(|(cause, _)| cause).collect();
+    let causes: BTreeSet<&str> = conflicts.iter().filter_map(|text| text.split(';').next()).collect();
     let expected = [
         "2: service \"shop_a_b\" belongs to stack \"shop_a\"",
         "4: external network \"n\" does not exist",
         "5: external secret \"s\" does not exist",
-        "5: secret shop_big is too large",
+        "5: secret shop_big is too large: it must be less than 512000 bytes",
     ];
     assert_eq!(causes, expected.into());
 }

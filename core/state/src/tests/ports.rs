@@ -55,8 +55,8 @@ fn reserved_ports_and_ports_outside_ingress_are_refused() {
         (publishing(1, 7946, &["a"]), "gossip"),
         (publishing(1, 2377, &["a"]), "managers"),
         (NewEndpoint { ports: vec![port(80), port(80)], ..publishing(1, 1, &["a"]) }, "twice"),
-        (NewEndpoint { ports: vec![port(80)], ..endpoint(1, 1, "a") }, "not on web"),
-        (NewEndpoint { is_router: true, ..endpoint(1, 1, "a") }, "not on web"),
+        (NewEndpoint { ports: vec![port(80)], ..endpoint(1, 1, "a") }, r#"not on "web""#),
+        (NewEndpoint { is_router: true, ..endpoint(1, 1, "a") }, r#"not on "web""#),
         (endpoint(1, INGRESS, "a"), "not manually attachable"),
     ] {
         let refusal = log.refused(attach(1, vec![new])).to_string();

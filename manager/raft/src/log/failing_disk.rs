@@ -113,7 +113,7 @@ async fn nothing_is_acknowledged_after_a_failed_flush() {
     append(&mut log, 0).await.unwrap().await.unwrap().unwrap();
     disk.broken.store(true, Ordering::SeqCst);
     let error = append(&mut log, 1).await.unwrap().await.unwrap().unwrap_err();
-    assert!(error.to_string().contains("takes nothing more: syncing the log file failed"), "{error}");
+    assert!(error.to_string().contains("accepts no more writes: syncing the log file failed"), "{error}");
     // A failed flush is final: the kernel may have dropped the pages, so a later successful fsync proves nothing.
     disk.broken.store(false, Ordering::SeqCst);
     let flushes = disk.flushes.load(Ordering::SeqCst);

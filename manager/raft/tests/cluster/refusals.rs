@@ -142,7 +142,7 @@ async fn invalid_raft_messages_are_refused() {
         (payload(Vec::new()), Code::InvalidArgument, "cannot be decoded"),
         (vote(2, 7, 2), Code::FailedPrecondition, "meant for Raft ID 7"),
         (vote(1, 1, 1), Code::PermissionDenied, "claims to come from this manager itself"),
-        (vote(2, 1, 3), Code::InvalidArgument, "comes from 2 and speaks for 3"),
+        (vote(2, 1, 3), Code::InvalidArgument, "comes from 2 but names 3"),
     ] {
         for answer in [client.vote(request.clone()).await, client.pre_vote(request.clone()).await] {
             let status = answer.unwrap_err();
