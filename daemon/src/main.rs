@@ -27,7 +27,7 @@ mod metrics;
 use clap::Parser;
 use daemon::Daemon;
 use local_api::socket;
-use process::{core_dumps, folder_locks, log, manual, privileges, systemd};
+use process::{core_dumps, directory_locks, log, manual, privileges, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
@@ -77,7 +77,7 @@ fn start(config: args::Config, filter: log::LogFilter) -> anyhow::Result<()> {
     if let Some(pid) = config.host_pid {
         swarm_worker::make_names_in_mounts_of(pid)?;
     }
-    let locks = folder_locks::DirectoryLocks::acquire(&config.state_dir, &config.run_dir)?;
+    let locks = directory_locks::DirectoryLocks::acquire(&config.state_dir, &config.run_dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("swarmd").build()?;
     let outcome = runtime.block_on(run(config));
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));

@@ -1,6 +1,6 @@
 //! The addresses of a task, with the whole networks that they belong to, as Docker's managers describe them.
 
-use crate::moment;
+use crate::timestamp;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -63,8 +63,8 @@ fn network_object(network: &pb::Network) -> Value {
     json!({
         "ID": network.id,
         "Version": {},
-        "CreatedAt": moment::show(network.created_ms),
-        "UpdatedAt": moment::show(network.created_ms),
+        "CreatedAt": timestamp::show(network.created_ms),
+        "UpdatedAt": timestamp::show(network.created_ms),
         "Spec": described,
         "DriverState": { "Name": "overlay", "Options": options },
         "IPAMOptions": { "Driver": driver, "Configs": network.subnets.iter().map(subnet).collect::<Vec<_>>() },

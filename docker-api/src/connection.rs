@@ -1,6 +1,5 @@
 //! Serves one connection: relays it to the engine, or handles its request.
 
-use crate::answer::raw_error;
 use crate::arrivals::{Arrival, Arrivals, MAX_CONNECTIONS};
 use crate::calls::{Calls, LocalCalls};
 use crate::engine::HostEngine;
@@ -8,6 +7,7 @@ use crate::error::ApiError;
 use crate::handlers::Api;
 use crate::head::{Head, Opening, read};
 use crate::relay::relay;
+use crate::response::raw_error;
 use crate::route::{Route, route};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;

@@ -1,7 +1,7 @@
 //! Sends a JSON array item by item, so that a long list is never in memory as a whole.
 
-use crate::answer::{self, ApiResponse};
 use crate::error::ApiError;
+use crate::response::{self, ApiResponse};
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use serde_json::Value;
@@ -62,7 +62,7 @@ where
     });
     let first = match received.recv().await {
         Some(Chunk::More(first)) => first,
-        Some(Chunk::Last(body)) => return Ok(answer::with_type(StatusCode::OK, "application/json", body)),
+        Some(Chunk::Last(body)) => return Ok(response::with_type(StatusCode::OK, "application/json", body)),
         Some(Chunk::Failed(error)) => return Err(error),
         None => return Err(ApiError::unavailable("swarmd is stopping")),
     };
@@ -74,7 +74,7 @@ where
         }
     });
     let frames = tokio_stream::once(first).chain(rest).map(|bytes| Ok(Frame::data(bytes)));
-    Ok(answer::stream("application/json", frames))
+    Ok(response::stream("application/json", frames))
 }
 
 #[cfg(test)]

@@ -4,9 +4,7 @@
 //! `route` decides which of the two handles a request. The modules beside it translate between Docker's objects and the cluster's, without any I/O.
 //! The modules in `handlers` call the cluster and the engine.
 
-mod answer;
 mod arrivals;
-mod asked;
 mod attachments;
 mod authority;
 mod body;
@@ -22,17 +20,19 @@ mod json_array;
 mod logs;
 #[cfg(test)]
 mod mock;
-mod moment;
 mod networks;
+mod node_role;
 mod nodes;
 mod relay;
+mod request;
+mod response;
 mod route;
 mod secrets_and_configs;
 mod service_networks;
 mod services;
-mod standing;
 mod swarm;
 mod tasks;
+mod timestamp;
 mod version;
 
 pub use calls::LocalCalls;

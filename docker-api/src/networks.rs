@@ -5,7 +5,7 @@
 use crate::body::{at, set};
 use crate::error::ApiError;
 use crate::filter::{Filters, resolve};
-use crate::moment;
+use crate::timestamp;
 use hyper::StatusCode;
 use ipnet::IpNet;
 use serde::Deserialize;
@@ -101,7 +101,7 @@ fn of_cluster(network: &pb::Network) -> Value {
     json!({
         "Name": spec.name,
         "Id": network.id,
-        "Created": moment::show(network.created_ms),
+        "Created": timestamp::show(network.created_ms),
         "Scope": SWARM,
         "Driver": "overlay",
         "EnableIPv6": spec.ipv6,

@@ -3,7 +3,7 @@
 use crate::body::{at, parse, set};
 use crate::error::ApiError;
 use crate::filter::Filters;
-use crate::moment;
+use crate::timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -26,8 +26,8 @@ pub fn node(node: &pb::Node, tls: &Value) -> Value {
     let mut shown = json!({
         "ID": node.id,
         "Version": { "Index": node.revision },
-        "CreatedAt": moment::show(node.joined_ms),
-        "UpdatedAt": moment::show(status.since_ms.max(node.joined_ms)),
+        "CreatedAt": timestamp::show(node.joined_ms),
+        "UpdatedAt": timestamp::show(status.since_ms.max(node.joined_ms)),
         "Spec": spec,
         "Description": {
             "Hostname": node.hostname,

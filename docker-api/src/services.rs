@@ -3,7 +3,7 @@
 use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
-use crate::moment;
+use crate::timestamp;
 use serde_json::{Value, json};
 use swarm_model::{ServiceMode, UpdateOrder};
 use swarm_proto::v1::{self as pb, Protocol, PublishMode};
@@ -25,13 +25,13 @@ pub fn service(service: &pb::Service, spec: &ServiceSpec) -> Value {
     let mut shown = json!({
         "ID": service.id,
         "Version": { "Index": service.revision },
-        "CreatedAt": moment::show(service.created_ms),
-        "UpdatedAt": moment::show(service.updated_ms),
+        "CreatedAt": timestamp::show(service.created_ms),
+        "UpdatedAt": timestamp::show(service.updated_ms),
         "Endpoint": endpoint(service, spec),
     });
     if spec.mode.is_job() {
         let job = json!({
-            "JobIteration": { "Index": service.version }, "LastExecution": moment::show(service.updated_ms)
+            "JobIteration": { "Index": service.version }, "LastExecution": timestamp::show(service.updated_ms)
         });
         set(&mut shown, "JobStatus", job);
     }
@@ -47,10 +47,10 @@ pub fn service(service: &pb::Service, spec: &ServiceSpec) -> Value {
 
 fn update_status(update: &pb::ServiceUpdate) -> Value {
     let mut status = json!({
-        "State": update.phase, "Message": update.message, "StartedAt": moment::show(update.started_ms)
+        "State": update.phase, "Message": update.message, "StartedAt": timestamp::show(update.started_ms)
     });
     if update.ended_ms > 0 {
-        set(&mut status, "CompletedAt", moment::show(update.ended_ms));
+        set(&mut status, "CompletedAt", timestamp::show(update.ended_ms));
     }
     status
 }

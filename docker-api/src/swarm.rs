@@ -6,8 +6,8 @@
 use crate::authority::authority_of;
 use crate::body::set;
 use crate::error::ApiError;
-use crate::moment;
 use crate::nodes::parse_availability;
+use crate::timestamp;
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -240,8 +240,8 @@ pub fn swarm(response: &pb::GetClusterResponse, tokens: &[String]) -> Value {
     let settings = cluster.settings.unwrap_or_default();
     let mut shown = json!({
         "ID": cluster.id,
-        "CreatedAt": moment::show(cluster.created_ms),
-        "UpdatedAt": moment::show(cluster.created_ms),
+        "CreatedAt": timestamp::show(cluster.created_ms),
+        "UpdatedAt": timestamp::show(cluster.created_ms),
         "Spec": {
             "Name": "default",
             "Labels": {},

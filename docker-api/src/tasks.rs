@@ -4,8 +4,8 @@ use crate::attachments::{NetworkObjects, attachments};
 use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
-use crate::moment;
 use crate::services::{document, published, spec_of};
+use crate::timestamp;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_proto::v1::{self as pb, PublishMode, RolloutPhase, TaskState};
@@ -77,8 +77,8 @@ impl<'a> TaskContext<'a> {
         let mut shown = json!({
             "ID": task.id,
             "Version": { "Index": task.revision },
-            "CreatedAt": moment::show(task.created_ms),
-            "UpdatedAt": moment::show(status.since_ms.max(task.created_ms)),
+            "CreatedAt": timestamp::show(task.created_ms),
+            "UpdatedAt": timestamp::show(status.since_ms.max(task.created_ms)),
             "Labels": {},
             "ServiceID": task.service,
             "DesiredState": desired_state(task, status.state(), is_job),
@@ -191,7 +191,7 @@ fn status_object(status: &pb::TaskStatus) -> Value {
     };
     let message = Some(status.message.as_str()).filter(|message| !is_error && !message.is_empty());
     let mut shown = json!({
-        "Timestamp": moment::show(status.since_ms),
+        "Timestamp": timestamp::show(status.since_ms),
         "State": state,
         "Message": message.unwrap_or(default_message),
         "PortStatus": {},

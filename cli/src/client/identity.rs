@@ -102,14 +102,14 @@ mod tests {
             DialError::BadCertificate { addr: addr(), why: "PathLenConstraintViolated".into() },
             DialError::Refused { addr: addr(), why: "it was not issued by that cluster's CA".into() },
         ] {
-            let said = failed("192.0.2.1:2377", &error);
+            let said = dial_error("192.0.2.1:2377", &error);
             assert_eq!(said.exit_code(), 5);
             let said = said.to_string();
             assert!(said.contains("replaced since") && said.contains("user create"), "{said}");
             assert!(!said.contains("PathLen"), "{said}");
         }
         let expired = DialError::ExpiredThere { addr: addr() };
-        let said = failed("192.0.2.1:2377", &expired);
+        let said = dial_error("192.0.2.1:2377", &expired);
         assert!(said.to_string().contains("expired") && said.exit_code() == 5, "{said}");
     }
 }

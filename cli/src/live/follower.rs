@@ -3,7 +3,7 @@
 //! Node state such as reachability also changes without an event, so nodes are polled as well.
 
 use super::model::{Link, Model};
-use super::questions::{Endpoints, Refetch};
+use super::refetch::{Endpoints, Refetch};
 use super::shared::SharedModel;
 use crate::client::{Client, DEADLINE, Target, allowing_stale};
 use crate::error::{CliError, exit};

@@ -2,8 +2,8 @@
 
 mod follower;
 mod model;
-mod questions;
 mod rates;
+mod refetch;
 mod shared;
 mod traffic;
 

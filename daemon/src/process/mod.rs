@@ -1,7 +1,7 @@
 //! Prepares the process, and writes its log and its manual page.
 
 pub mod core_dumps;
-pub mod folder_locks;
+pub mod directory_locks;
 pub mod log;
 pub mod manual;
 pub mod privileges;

@@ -2,11 +2,11 @@
 
 use super::Api;
 use super::networks::{all, engine_id, pass};
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::body::at;
 use crate::error::ApiError;
 use crate::networks::{find, named_by_container, rename_in_container, show_cluster_ids, use_engine_ids};
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use serde_json::Value;
@@ -35,7 +35,7 @@ pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, 
         return pass(api, api_request, &api_request.target).await;
     }
     let body = Bytes::from(body.to_string());
-    Ok(answer::passed(api.engine.pass(api_request.method.clone(), &api_request.target, body).await?))
+    Ok(response::passed(api.engine.pass(api_request.method.clone(), &api_request.target, body).await?))
 }
 
 /// Lists or inspects containers. In the engine's response, the cluster's networks get the cluster's IDs.
@@ -55,7 +55,7 @@ pub async fn read(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
         Ok(text) => Bytes::from(show_cluster_ids(text, &all)),
         Err(_) => body,
     };
-    Ok(answer::passed(response?.map(translate)))
+    Ok(response::passed(response?.map(translate)))
 }
 
 pub async fn create_volume(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {

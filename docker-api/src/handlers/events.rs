@@ -3,14 +3,14 @@
 
 use super::Api;
 use super::networks::all;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::error::ApiError;
 use crate::events::{EngineEvent, Period, classify, filters, of_cluster, take_earlier};
 use crate::filter::Filters;
-use crate::moment;
 use crate::networks::show_cluster_ids;
-use crate::standing::is_manager;
+use crate::node_role::is_manager;
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
+use crate::timestamp;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use std::collections::VecDeque;
@@ -32,7 +32,7 @@ const END_OF_PAST: Duration = Duration::from_millis(100);
 /// The stream ends at the time in the parameter `until`. Without an engine, a manager shows the cluster's events.
 pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let filters = filters(api_request.query.get("filters"));
-    let time = |key| moment::parse(api_request.query.get(key), moment::now_ms());
+    let time = |key| timestamp::parse(api_request.query.get(key), timestamp::now_ms());
     let period = Period { since: time("since"), until: time("until") };
     let mut cluster = None;
     let mut past = VecDeque::new();
@@ -53,7 +53,7 @@ pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiRespo
     let (events, stream) = mpsc::channel(QUEUED);
     let merging = Merging { api: api.clone(), filters, period, events };
     tokio::spawn(merging.run(engine, cluster, past));
-    Ok(answer::stream("application/json", ReceiverStream::new(stream)))
+    Ok(response::stream("application/json", ReceiverStream::new(stream)))
 }
 
 struct Merging {
@@ -130,7 +130,7 @@ impl Merging {
 async fn wait_until(end: Option<i64>) {
     match end {
         Some(end) => {
-            let rest = u64::try_from(end.saturating_sub(moment::now_ms())).unwrap_or_default();
+            let rest = u64::try_from(end.saturating_sub(timestamp::now_ms())).unwrap_or_default();
             tokio::time::sleep(Duration::from_millis(rest)).await;
         }
         None => std::future::pending().await,

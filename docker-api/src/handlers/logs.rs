@@ -3,12 +3,12 @@
 use super::Api;
 use super::node_logs::NodeLogs;
 use super::tasks::find;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::error::ApiError;
 use crate::logs::{LogOptions, LogSource, LoggedTask, Merge, start_reading};
+use crate::node_role::require_manager;
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::services::spec_of;
-use crate::standing::require_manager;
 use crate::tasks::container_name;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
@@ -92,7 +92,7 @@ async fn stream(
         true => "application/vnd.docker.raw-stream",
         false => "application/vnd.docker.multiplexed-stream",
     };
-    Ok(answer::stream(content_type, ReceiverStream::new(receiver)))
+    Ok(response::stream(content_type, ReceiverStream::new(receiver)))
 }
 
 /// The properties of a service that affect how its logs are read.

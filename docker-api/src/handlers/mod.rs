@@ -12,12 +12,12 @@ mod services;
 mod swarm;
 mod tasks;
 
-use crate::answer::{self, ApiResponse};
 use crate::arrivals::Arrival;
-use crate::asked::ApiRequest;
 use crate::calls::Calls;
 use crate::engine::HostEngine;
 use crate::error::ApiError;
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::route::{Call, Route, route};
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
@@ -54,8 +54,8 @@ impl Api {
                 .await
                 .and(Err(ApiError::unavailable("the Docker engine is starting; try again"))),
         };
-        let response = result.unwrap_or_else(|error| answer::error(&error));
-        answer::with_server(response, &facts)
+        let response = result.unwrap_or_else(|error| response::error(&error));
+        response::with_server(response, &facts)
     }
 
     async fn call(self: Arc<Self>, call: Call, api_request: ApiRequest) -> Result<ApiResponse, ApiError> {

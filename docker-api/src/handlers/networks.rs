@@ -1,15 +1,15 @@
 //! `/networks`: serves both cluster and engine networks.
 
 use super::Api;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::body::{at, parse, set};
 use crate::error::ApiError;
 use crate::filter::Filters;
-use crate::moment;
 use crate::networks::{CreateNetwork, FILTERS, Listed, find, is_listed, merge};
+use crate::node_role::{is_manager, require_manager, require_manager_for_network};
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::service_networks::is_engine_built_in;
-use crate::standing::{is_manager, require_manager, require_manager_for_network};
+use crate::timestamp;
 use hyper::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -48,7 +48,7 @@ pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
         .into_iter()
         .filter(|network| is_listed(network, &filters, &dangling))
         .map(|network| network.shown);
-    Ok(answer::ok(&shown.collect::<Vec<_>>().into()))
+    Ok(response::ok(&shown.collect::<Vec<_>>().into()))
 }
 
 /// Returns the engine's IDs of the networks that match the filter `dangling`. Only the engine knows which networks its containers use.
@@ -73,16 +73,16 @@ pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Re
     let is_usable = |network: &Listed| scope == "swarm" && is_engine_built_in(network);
     all.retain(|network| scope.is_empty() || at(&network.shown, "/Scope") == scope || is_usable(network));
     let found = find(&all, reference)?;
-    let Some(engine_id) = &found.engine_id else { return Ok(answer::ok(&found.shown)) };
+    let Some(engine_id) = &found.engine_id else { return Ok(response::ok(&found.shown)) };
     let in_engine =
         api.engine.read(&format!("{}/networks/{engine_id}", api_request.version_prefix())).await?;
     if !found.is_swarm_scoped() {
-        return Ok(answer::ok(&in_engine));
+        return Ok(response::ok(&in_engine));
     }
     // The engine adds the containers on this host.
     let mut shown = found.shown.clone();
     set(&mut shown, "Containers", at(&in_engine, "/Containers").clone());
-    Ok(answer::ok(&shown))
+    Ok(response::ok(&shown))
 }
 
 pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -115,7 +115,7 @@ pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, 
     if spec.attachable {
         wait_until_offered(api, &id).await?;
     }
-    Ok(answer::json(StatusCode::CREATED, &json!({ "Id": id, "Warning": created.warnings.join("; ") })))
+    Ok(response::json(StatusCode::CREATED, &json!({ "Id": id, "Warning": created.warnings.join("; ") })))
 }
 
 /// Creates a cluster network. Waits if a removed one is still in the way, because `docker stack deploy` does not try again.
@@ -157,7 +157,7 @@ pub async fn remove(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
         Ok(found) if found.is_swarm_scoped() => {
             require_manager(&api.calls.info().await?)?;
             remove_unused(api, found.id()).await?;
-            Ok(answer::empty(StatusCode::NO_CONTENT))
+            Ok(response::empty(StatusCode::NO_CONTENT))
         }
         _ => pass(api, api_request, &api_request.target).await,
     }
@@ -197,14 +197,14 @@ pub async fn prune(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, A
     let filters = Filters::parse(api_request.query.get("filters"), &["label", "label!", "until"])?;
     let until = match filters.values("until") {
         [] => None,
-        [value] => Some(moment::parse(value, moment::now_ms()).ok_or_else(|| {
+        [value] => Some(timestamp::parse(value, timestamp::now_ms()).ok_or_else(|| {
             ApiError::bad_request(format!(
                 "invalid until filter {value:?}: expected a timestamp or a duration, such as 24h"
             ))
         })?),
         _ => return Err(ApiError::bad_request("more than one until filter specified")),
     };
-    let created = |network: &Listed| at(&network.shown, "/Created").as_str().and_then(moment::rfc3339);
+    let created = |network: &Listed| at(&network.shown, "/Created").as_str().and_then(timestamp::rfc3339);
     let is_old =
         |network: &Listed| until.is_none_or(|until| created(network).is_some_and(|created| created < until));
     let is_manager = is_manager(&api.calls.info().await?);
@@ -232,7 +232,7 @@ pub async fn prune(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, A
             removed.push(Value::from(network.name()));
         }
     }
-    Ok(answer::ok(&json!({ "NetworksDeleted": removed })))
+    Ok(response::ok(&json!({ "NetworksDeleted": removed })))
 }
 
 /// Connects a container, or disconnects it.
@@ -277,5 +277,5 @@ pub async fn engine_id(api: &Api, network: &Listed) -> Result<String, ApiError> 
 }
 
 pub async fn pass(api: &Api, api_request: &ApiRequest, target: &str) -> Result<ApiResponse, ApiError> {
-    Ok(answer::passed(api.engine.pass(api_request.method.clone(), target, api_request.body.clone()).await?))
+    Ok(response::passed(api.engine.pass(api_request.method.clone(), target, api_request.body.clone()).await?))
 }

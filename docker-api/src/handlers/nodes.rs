@@ -1,12 +1,12 @@
 //! `/nodes`.
 
 use super::Api;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::error::ApiError;
 use crate::filter::{Filters, resolve};
+use crate::node_role::require_manager;
 use crate::nodes::{FILTERS, is_listed, node, update as difference};
-use crate::standing::require_manager;
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::swarm::tls_info;
 use hyper::StatusCode;
 use serde_json::Value;
@@ -27,19 +27,19 @@ pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
     let filters = Filters::parse(api_request.query.get("filters"), &FILTERS)?;
     let (nodes, tls) = read(api).await?;
     let shown = nodes.iter().map(|record| node(record, &tls)).filter(|shown| is_listed(shown, &filters));
-    Ok(answer::ok(&shown.collect::<Vec<_>>().into()))
+    Ok(response::ok(&shown.collect::<Vec<_>>().into()))
 }
 
 pub async fn inspect(api: &Api, reference: &str) -> Result<ApiResponse, ApiError> {
     let (nodes, tls) = read(api).await?;
-    Ok(answer::ok(&node(find(&nodes, reference)?, &tls)))
+    Ok(response::ok(&node(find(&nodes, reference)?, &tls)))
 }
 
 pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let (nodes, _) = read(api).await?;
     let request = difference(find(&nodes, reference)?, api_request.query.version()?, &api_request.body)?;
     api.calls.control().update_node(request).await.map_err(ApiError::of_change)?;
-    Ok(answer::empty(StatusCode::OK))
+    Ok(response::empty(StatusCode::OK))
 }
 
 pub async fn remove(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -51,5 +51,5 @@ pub async fn remove(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
         ..Default::default()
     };
     api.calls.control().remove_node(request).await.map_err(|status| ApiError::of_node_removal(id, status))?;
-    Ok(answer::empty(StatusCode::OK))
+    Ok(response::empty(StatusCode::OK))
 }

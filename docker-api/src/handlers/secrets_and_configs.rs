@@ -1,14 +1,14 @@
 //! `/secrets` and `/configs`.
 
 use super::Api;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::body::parse;
 use crate::error::ApiError;
 use crate::filter::Filters;
 use crate::json_array;
+use crate::node_role::require_manager;
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::secrets_and_configs::{FILTERS, file, is_listed, split};
-use crate::standing::require_manager;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use swarm_model::SecretOrConfigKind;
@@ -35,7 +35,7 @@ pub async fn list(
 
 pub async fn inspect(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
-    Ok(answer::ok(&file(kind, &api.calls.file(kind, reference).await?)))
+    Ok(response::ok(&file(kind, &api.calls.file(kind, reference).await?)))
 }
 
 pub async fn create(
@@ -48,7 +48,7 @@ pub async fn create(
     let kind = pb::SecretOrConfigKind::from(kind).into();
     let request = pb::CreateFileRequest { kind, document, data, ..Default::default() };
     let created = api.calls.control().create_file(request).await.map_err(ApiError::of_change)?.into_inner();
-    Ok(answer::json(StatusCode::CREATED, &json!({ "ID": created.id })))
+    Ok(response::json(StatusCode::CREATED, &json!({ "ID": created.id })))
 }
 
 pub async fn update(
@@ -65,7 +65,7 @@ pub async fn update(
     let request =
         pb::UpdateFileRequest { kind, reference, document, data, if_revision, ..Default::default() };
     api.calls.control().update_file(request).await.map_err(ApiError::of_change)?;
-    Ok(answer::empty(StatusCode::OK))
+    Ok(response::empty(StatusCode::OK))
 }
 
 pub async fn remove(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Result<ApiResponse, ApiError> {
@@ -74,5 +74,5 @@ pub async fn remove(api: &Api, kind: SecretOrConfigKind, reference: &str) -> Res
     let kind = pb::SecretOrConfigKind::from(kind).into();
     let request = pb::RemoveFileRequest { kind, reference, ..Default::default() };
     api.calls.control().remove_file(request).await.map_err(ApiError::of_change)?;
-    Ok(answer::empty(StatusCode::NO_CONTENT))
+    Ok(response::empty(StatusCode::NO_CONTENT))
 }

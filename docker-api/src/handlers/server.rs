@@ -1,11 +1,11 @@
 //! `/_ping`, `/version` and `/info`: the engine's responses, with the swarm fields filled in.
 
 use super::Api;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::body::{at, set};
 use crate::error::ApiError;
-use crate::standing::{info_object, is_manager, swarm_header};
+use crate::node_role::{info_object, is_manager, swarm_header};
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::swarm::swarm;
 use crate::version::text;
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue, PRAGMA};
@@ -16,7 +16,7 @@ use swarm_proto::v1::{self as pb, Role};
 const BUILDER: &str = "builder-version";
 
 pub async fn ping(api: &Api) -> Result<ApiResponse, ApiError> {
-    let mut response = answer::with_type(StatusCode::OK, "text/plain; charset=utf-8", "OK".into());
+    let mut response = response::with_type(StatusCode::OK, "text/plain; charset=utf-8", "OK".into());
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, no-store, must-revalidate"));
     headers.insert(PRAGMA, HeaderValue::from_static("no-cache"));
@@ -51,7 +51,7 @@ pub async fn version(api: &Api) -> ApiResponse {
         engine.filter_map(|engine| engine.get_mut("Details")).for_each(set_range);
         components.push(json!({ "Name": "swarmd", "Version": swarmd, "Details": {} }));
     }
-    answer::ok(&shown)
+    response::ok(&shown)
 }
 
 /// The CPU architecture as Go names it.
@@ -72,7 +72,7 @@ pub async fn info(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
     // A manager without a quorum leaves out the cluster's details, as a worker does.
     let cluster = if is_manager(&node_info) { cluster(api).await.ok() } else { None };
     set(&mut shown, "Swarm", info_object(&node_info, cluster));
-    Ok(answer::ok(&shown))
+    Ok(response::ok(&shown))
 }
 
 /// Returns the swarm object, the number of nodes and the number of managers.

@@ -2,15 +2,15 @@
 
 use super::Api;
 use super::networks::all;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
 use crate::json_array;
+use crate::node_role::require_manager;
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::service_networks::resolve_networks;
 use crate::services::{FILTERS, is_listed, is_rollback, service, spec_of, status, with_inserted_defaults};
-use crate::standing::require_manager;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use swarm_proto::v1 as pb;
@@ -53,7 +53,7 @@ pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Re
     if api_request.query.is_set("insertDefaults") {
         spec = with_inserted_defaults(spec);
     }
-    Ok(answer::ok(&service(&found, &spec)))
+    Ok(response::ok(&service(&found, &spec)))
 }
 
 pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -69,7 +69,7 @@ pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, 
     if !response.warnings.is_empty() {
         set(&mut shown, "Warnings", response.warnings);
     }
-    Ok(answer::json(StatusCode::CREATED, &shown))
+    Ok(response::json(StatusCode::CREATED, &shown))
 }
 
 pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -101,7 +101,7 @@ pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
         api.calls.control().update_service(request).await.map_err(ApiError::of_change)?.into_inner();
     let warnings: Vec<String> = response.warnings.into_iter().chain(restored).collect();
     let warnings = if warnings.is_empty() { Value::Null } else { warnings.into() };
-    Ok(answer::ok(&json!({ "Warnings": warnings })))
+    Ok(response::ok(&json!({ "Warnings": warnings })))
 }
 
 /// The spec in the request, with its network references resolved.
@@ -132,5 +132,5 @@ pub async fn remove(api: &Api, reference: &str) -> Result<ApiResponse, ApiError>
     let reference = api.calls.service(reference).await?.id;
     let request = pb::RemoveServiceRequest { reference, ..Default::default() };
     api.calls.control().remove_service(request).await.map_err(ApiError::of_change)?;
-    Ok(answer::empty(StatusCode::OK))
+    Ok(response::empty(StatusCode::OK))
 }

@@ -1,11 +1,11 @@
 //! `/swarm`: this host's membership, and the settings and secrets of the cluster.
 
 use super::Api;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::body::{at, parse, set};
 use crate::error::ApiError;
-use crate::standing::{may_leave, require_manager, require_non_member};
+use crate::node_role::{may_leave, require_manager, require_non_member};
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::swarm::{Changes, InitSwarm, JoinSwarm, Spec, swarm};
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -21,7 +21,7 @@ pub async fn init(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
         require_non_member(&api.calls.info().await?)?;
     }
     let response = api.calls.local().init(request).await?.into_inner();
-    Ok(answer::ok(&response.node.into()))
+    Ok(response::ok(&response.node.into()))
 }
 
 pub async fn join(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -31,14 +31,14 @@ pub async fn join(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
     if joined.pending {
         return Err(ApiError::unavailable(format!("{STILL_JOINING} Last error: {}", joined.message)));
     }
-    Ok(answer::empty(StatusCode::OK))
+    Ok(response::empty(StatusCode::OK))
 }
 
 pub async fn leave(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let force = api_request.query.is_set("force");
     may_leave(&api.calls.info().await?, force)?;
     api.calls.local().leave(pb::LeaveRequest { force }).await?;
-    Ok(answer::empty(StatusCode::OK))
+    Ok(response::empty(StatusCode::OK))
 }
 
 /// The swarm's object with its join tokens, and the settings that it shows.
@@ -54,7 +54,7 @@ async fn read(api: &Api) -> Result<(Value, pb::ClusterSettings), ApiError> {
 
 pub async fn inspect(api: &Api) -> Result<ApiResponse, ApiError> {
     let (shown, _) = read(api).await?;
-    Ok(answer::ok(&shown))
+    Ok(response::ok(&shown))
 }
 
 pub async fn update(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -75,7 +75,7 @@ pub async fn update(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, 
     if api_request.query.is_set("rotateManagerUnlockKey") {
         set_lock(api, Lock::Rotate).await?;
     }
-    Ok(answer::empty(StatusCode::OK))
+    Ok(response::empty(StatusCode::OK))
 }
 
 async fn apply(api: &Api, changes: Changes) -> Result<(), ApiError> {
@@ -101,7 +101,7 @@ async fn set_lock(api: &Api, lock: Lock) -> Result<(), ApiError> {
 pub async fn unlock_key(api: &Api) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let response = api.calls.control().get_unlock_key(pb::GetUnlockKeyRequest {}).await?.into_inner();
-    Ok(answer::ok(&json!({ "UnlockKey": response.key })))
+    Ok(response::ok(&json!({ "UnlockKey": response.key })))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -113,5 +113,5 @@ struct UnlockSwarm {
 pub async fn unlock(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let key = parse::<UnlockSwarm>(&api_request.body)?.unlock_key;
     api.calls.local().unlock(pb::UnlockRequest { key }).await?;
-    Ok(answer::empty(StatusCode::OK))
+    Ok(response::empty(StatusCode::OK))
 }

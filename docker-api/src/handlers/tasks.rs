@@ -1,13 +1,13 @@
 //! `/tasks`.
 
 use super::Api;
-use crate::answer::{self, ApiResponse};
-use crate::asked::ApiRequest;
 use crate::calls::Calls;
 use crate::error::ApiError;
 use crate::filter::{Filters, resolve};
 use crate::json_array::{self, ArrayWriter};
-use crate::standing::require_manager;
+use crate::node_role::require_manager;
+use crate::request::ApiRequest;
+use crate::response::{self, ApiResponse};
 use crate::tasks::{ServiceSummary, TaskContext, coming_tasks, read_filters};
 use swarm_proto::v1 as pb;
 
@@ -109,7 +109,7 @@ pub async fn inspect(api: &Api, reference: &str) -> Result<ApiResponse, ApiError
     let services: Vec<_> =
         service.iter().map(|service| ServiceSummary::new(service, &Filters::default())).collect();
     let (networks, _) = networks?;
-    Ok(answer::ok(&TaskContext::new(&services, &found.templates, &networks).show(&task)))
+    Ok(response::ok(&TaskContext::new(&services, &found.templates, &networks).show(&task)))
 }
 
 /// Returns the cluster's whole response, which has the templates, and the task that `reference` names.

@@ -1,6 +1,6 @@
 //! Writes the lines of a log as a client wants them.
 
-use crate::moment::now_ms;
+use crate::timestamp::now_ms;
 use swarm_engine::log::{Channel, split_word};
 use swarm_model::rfc3339;
 

@@ -43,7 +43,7 @@ fn time_after(entry: &[u8]) -> Option<String> {
     let time = entry.split(|byte| *byte == b' ').next()?;
     let time = std::str::from_utf8(time).ok()?;
     let (seconds, fraction) = time.trim_end_matches('Z').split_once('.').unwrap_or((time, "0"));
-    let epoch_seconds = crate::moment::rfc3339(&format!("{}Z", seconds.trim_end_matches('Z')))? / 1000;
+    let epoch_seconds = crate::timestamp::rfc3339(&format!("{}Z", seconds.trim_end_matches('Z')))? / 1000;
     let nanos: i64 = number(&format!("{fraction:0<9}"))?;
     let (epoch_seconds, nanos) =
         if nanos >= 999_999_999 { (epoch_seconds + 1, 0) } else { (epoch_seconds, nanos + 1) };

@@ -1,14 +1,14 @@
 //! Decides who may call what. May import no other module, so that the rules can be read and tested alone.
 
-mod authorise;
+mod authorize;
 #[cfg(test)]
-mod authorise_tests;
+mod authorize_tests;
 mod caller;
 mod claims;
 mod method;
 
-pub use authorise::{
-    Authorized, Denied, authorise, authorise_by_certificate, permits_details, permits_question, permits_role,
+pub use authorize::{
+    Authorized, Denied, authorise_by_certificate, authorize, permits_details, permits_question, permits_role,
 };
 pub use caller::{ApiListener, CallOrigin, Caller, CallingNode, FORWARDED};
 pub use claims::Claim;

@@ -29,7 +29,7 @@ use crate::rpc::ca::CaService;
 use crate::rpc::dispatcher::{DispatcherService, SessionServer};
 use crate::rpc::health::watch_cluster;
 use crate::rpc::membership::MembershipService;
-use crate::rpc::questions::AnswerQuestion;
+use crate::rpc::node_requests::AnswerQuestion;
 use crate::rpc::raft_access::RaftAccess;
 use crate::rpc::survey::RecoveryService;
 use figures::figures;

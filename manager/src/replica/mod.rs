@@ -6,14 +6,14 @@ mod event_feed;
 pub mod member_file;
 mod recent_events;
 mod service_changes;
-mod session_questions;
 mod session_queue;
 mod session_registry;
+mod session_requests;
 mod state_machine;
 mod state_replica;
 
 pub use event_feed::{FeedItem, Watcher, leader_event};
-pub use session_questions::NotSent;
 pub use session_registry::{EndReason, Outbox};
+pub use session_requests::NotSent;
 pub use state_machine::StateMachine;
 pub use state_replica::StateReplica;

@@ -1,8 +1,8 @@
 //! Keeps the sessions of this manager and a queue of changes for each.
 
 use super::recent_events::RecentEvents;
-use super::session_questions::{NotSent, SessionQuestions};
 use super::session_queue::{Next, Queue};
+use super::session_requests::{NotSent, SessionQuestions};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;

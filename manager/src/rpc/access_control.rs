@@ -1,7 +1,7 @@
 //! Checks whether the caller of a request may make it.
 
 use crate::access::{
-    ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorise, authorise_by_certificate,
+    ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorise_by_certificate, authorize,
 };
 use crate::consensus::Linearizer;
 use crate::replica::StateReplica;
@@ -108,7 +108,7 @@ impl AccessControl {
     }
 
     fn authorise_now(&self, caller: &Caller, method: Method) -> Result<Authorized<()>, Denied> {
-        self.replica.read(|state| authorise(caller.clone(), method, (), state))
+        self.replica.read(|state| authorize(caller.clone(), method, (), state))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::access::{ApiListener, Method};
 use crate::rpc::failure::{refusal, unexpected};
-use crate::rpc::{ManagerContext, calling_node, questions, request_id};
+use crate::rpc::{ManagerContext, calling_node, node_requests, request_id};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{
@@ -128,7 +128,7 @@ impl Attachments for AttachmentsService {
                 "endpoint {endpoint} is not on any network of the requesting node"
             ))
         })?;
-        let answer = questions::ask(&self.ctx, node, question).await?;
+        let answer = node_requests::ask(&self.ctx, node, question).await?;
         Ok(Response::new(v1::FollowPacketsResponse { answer: Some(v1::Answer::new(0, Ok(answer))) }))
     }
 

@@ -11,7 +11,7 @@ use crate::rpc::AccessControl;
 use crate::rpc::address_hold::AddressHold;
 use crate::rpc::api::LocalGossip;
 use crate::rpc::health::ClusterHealth;
-use crate::rpc::questions::OwnHost;
+use crate::rpc::node_requests::OwnHost;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;

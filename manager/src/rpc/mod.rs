@@ -12,7 +12,7 @@ pub mod dispatcher;
 pub mod failure;
 pub mod health;
 pub mod membership;
-pub mod questions;
+pub mod node_requests;
 pub mod raft_access;
 pub mod survey;
 mod unhealthy_services;

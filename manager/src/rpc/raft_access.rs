@@ -4,7 +4,7 @@
 //! alone is enough while this manager hears from no other leader. A node that was demoted or removed can therefore
 //! disturb only managers that have no leader.
 
-use crate::access::{CallOrigin, Caller, Denied, Method, authorise};
+use crate::access::{CallOrigin, Caller, Denied, Method, authorize};
 use crate::peers::leads_with_majority;
 use crate::replica::StateReplica;
 use parking_lot::Mutex;
@@ -60,7 +60,7 @@ impl RaftAccess {
 
     fn check_caller(&self, caller: &Caller) -> Result<(), Denied> {
         // All Raft methods have the same permissions, so only `Append` is checked.
-        let authorised = self.replica.read(|state| authorise(caller.clone(), Method::Append, (), state));
+        let authorised = self.replica.read(|state| authorize(caller.clone(), Method::Append, (), state));
         match authorised {
             Ok(_) => Ok(()),
             Err(denied) if self.may_records_be_old(caller, &denied) => Ok(()),

@@ -4,7 +4,7 @@ use crate::access::{CallOrigin, Denied, Method};
 use crate::peers::{addresses, epochs, stays_manager, survey};
 use crate::rpc::ManagerContext;
 use crate::rpc::acknowledgements::{self, ACKNOWLEDGE_WITHIN};
-use crate::rpc::questions::{self, AskFailed};
+use crate::rpc::node_requests::{self, AskFailed};
 use std::sync::Arc;
 use std::time::Instant;
 use swarm_proto::v1::recovery_server::Recovery;
@@ -65,12 +65,12 @@ impl Recovery for RecoveryService {
         let v1::PassQuestionRequest { node, question } = request.into_inner();
         let node = parse("node", &node, "an id: 25 characters of 0-9a-z")?;
         // The node's own error is part of the response. Other errors mean that there is no response.
-        let answer = match questions::ask_for_manager(&self.ctx, node, required("question", question)?).await
-        {
-            Err(AskFailed::Refused(status)) => Err(status),
-            Err(failed) => return Err(failed.into()),
-            Ok(answer) => Ok(answer),
-        };
+        let answer =
+            match node_requests::ask_for_manager(&self.ctx, node, required("question", question)?).await {
+                Err(AskFailed::Refused(status)) => Err(status),
+                Err(failed) => return Err(failed.into()),
+                Ok(answer) => Ok(answer),
+            };
         Ok(Response::new(v1::PassQuestionResponse { answer: Some(v1::Answer::new(0, answer)) }))
     }
 

@@ -59,7 +59,7 @@ enum CallerKind {
     Manager,
 }
 
-/// The expected permissions, written independently of the table in `authorise`.
+/// The expected permissions, written independently of the table in `authorize`.
 fn may(who: CallerKind, method: &str) -> bool {
     let starts_with_any = |services: &[&str]| services.iter().any(|service| method.starts_with(service));
     let is_for_joining = ["Ca/GetRootCa", "Ca/Issue", "Ca/RenewExpired"].contains(&method);

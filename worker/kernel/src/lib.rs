@@ -31,7 +31,7 @@ pub use inspect::lookup::{
     outgoing_vxlan, refusal_of,
 };
 pub use inspect::open_sockets::{OpenSocket, open_sockets};
-pub use inspect::wrong_neighbour::{WrongNeighbour, wrong_neighbour};
+pub use inspect::wrong_neighbor::{WrongNeighbour, wrong_neighbour};
 pub use netfilter::conntrack::{
     conntrack_setting, delete_flows_from, delete_outdated_flows, delete_unanswered,
 };

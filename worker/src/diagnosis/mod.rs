@@ -5,7 +5,7 @@ pub mod figures;
 pub mod health;
 pub mod membership;
 pub mod misconfigurations;
-pub mod questions;
+pub mod requests;
 pub mod status;
 pub mod trace;
 pub mod traffic;

@@ -8,7 +8,7 @@ use crate::config::data_path_source;
 use crate::context::WorkerContext;
 use crate::context::health_board::HealthBoard;
 use crate::diagnosis::figures::{NetworkFigures, network_figures};
-use crate::diagnosis::questions::Answerer;
+use crate::diagnosis::requests::Answerer;
 use crate::diagnosis::status::status_of;
 use crate::host::{local, other_firewalls};
 use crate::sandbox::{self, view, view_all};

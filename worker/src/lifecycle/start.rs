@@ -14,7 +14,7 @@ use crate::config::data_path_source;
 use crate::context::engine_status::EngineStatus;
 use crate::context::health_board::HealthBoard;
 use crate::context::{ClusterLink, HostKernel, Sandboxes, WorkerContext};
-use crate::diagnosis::questions::{Answerer, findings_of};
+use crate::diagnosis::requests::{Answerer, findings_of};
 use crate::diagnosis::{health, membership};
 use crate::dns::{EngineNames, Forwarder, NameService, Queries};
 use crate::host::{loops, other_firewalls, path_mtu};

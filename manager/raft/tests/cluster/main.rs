@@ -9,5 +9,5 @@ mod keys;
 mod membership;
 mod recovery;
 mod refusals;
+mod restored_disks;
 mod rig;
-mod set_back;

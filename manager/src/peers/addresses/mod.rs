@@ -12,13 +12,13 @@
 mod book;
 mod last_known;
 mod raft_addresses;
-mod receive_greeting;
-mod send_greetings;
+mod receive_hello;
+mod send_hellos;
 
 pub use book::{AddressBook, AdvertisedAddress};
 pub use last_known::last_known_address;
-pub use receive_greeting::receive_greeting;
-pub use send_greetings::{FoundManager, check_future_address, greet_others, identify_manager};
+pub use receive_hello::receive_greeting;
+pub use send_hellos::{FoundManager, check_future_address, greet_others, identify_manager};
 
 use crate::peers::{Peers, epochs};
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@ use crate::access::{Authorized, Denied, permits_details, permits_question};
 use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::api::node;
-use crate::rpc::questions::{AskFailed, ask};
+use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::unhealthy_services::details_of_failure;
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};

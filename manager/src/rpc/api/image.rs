@@ -1,7 +1,7 @@
 //! Resolves an image's tag for a client, through the engine of a node. So the result is the same wherever the client runs.
 
 use crate::rpc::ManagerContext;
-use crate::rpc::questions::{AskFailed, ask};
+use crate::rpc::node_requests::{AskFailed, ask};
 use swarm_model::{Node, NodeId, NodeState, RegistryLogin, ServiceId};
 use swarm_proto::v1::{self, answer, question};
 use swarm_services::{check_login, login_for};

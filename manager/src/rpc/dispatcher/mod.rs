@@ -2,6 +2,7 @@
 
 mod incarnation;
 mod leave;
+mod node_problem;
 mod pairs;
 mod registration;
 mod report;
@@ -9,7 +10,6 @@ mod server;
 mod session;
 mod session_limiter;
 mod takeover;
-mod trouble;
 
 use crate::access::{ApiListener, Authorized, Method};
 use crate::peers::epochs;

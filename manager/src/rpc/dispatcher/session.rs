@@ -1,10 +1,10 @@
 //! Runs one worker's session: receives messages, sends assignments and heartbeats, reports how it ended.
 
 use super::incarnation::IncarnationReport;
+use super::node_problem::ProblemReport;
 use super::pairs;
 use super::registration::{Registration, SessionValidity, session_validity};
 use super::report::{ReportedEngine, ReportedReadiness, ReportedTasks, Reports};
-use super::trouble::ProblemReport;
 use super::write_registration;
 use crate::access::Authorized;
 use crate::clock::now_ms;

@@ -4,7 +4,7 @@
 use crate::KernelError;
 use crate::netlink::query::{addresses, links};
 use crate::netlink::socket::NetlinkSocket;
-use crate::packets::neighbour_question::ask;
+use crate::packets::neighbor_request::ask;
 use std::net::{IpAddr, Ipv4Addr};
 use swarm_model::MacAddr;
 

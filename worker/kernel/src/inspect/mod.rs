@@ -7,4 +7,4 @@ pub mod interface_addresses;
 pub mod inventory;
 pub mod lookup;
 pub mod open_sockets;
-pub mod wrong_neighbour;
+pub mod wrong_neighbor;

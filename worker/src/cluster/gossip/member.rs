@@ -2,8 +2,8 @@
 //! `task` and `streams`.
 
 use super::assigned::GossipAssignment;
+use super::member_log::VerdictLog;
 use super::streams::{StreamReply, StreamRequest};
-use super::verdict_log::VerdictLog;
 use super::{GossipKey, KeyRing, Liveness};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -7,13 +7,13 @@ mod contacts;
 pub mod fuzz;
 mod liveness;
 mod member;
+mod member_log;
 mod ring;
 mod runs;
 mod streams;
 mod task;
 #[cfg(test)]
 mod tests;
-mod verdict_log;
 
 pub(crate) use liveness::Liveness;
 pub use liveness::NodeLiveness;

@@ -3,10 +3,10 @@
 //! `swarm_health::trace` turns what is seen here into steps. The host of the other endpoint is asked through a manager.
 //! `answer` handles these requests on that host.
 
-mod answer;
 mod capture;
 mod endpoint;
 mod entry;
+mod handler;
 mod name;
 mod observer;
 mod outside;
@@ -15,7 +15,7 @@ mod probe;
 mod rules;
 mod searches;
 
-pub(crate) use answer::{answer_trace, report_packets, trace_entry, watch_entry, watch_packets};
+pub(crate) use handler::{answer_trace, report_packets, trace_entry, watch_entry, watch_packets};
 pub(crate) use searches::TraceSearches;
 
 use crate::WorkerError;

@@ -1,7 +1,7 @@
 //! The other end of a trace: this host's own observer, or the other host, asked through a manager.
 
 use super::observer::{ObservedPair, Observer};
-use super::{answer, end};
+use super::{end, handler};
 use crate::context::WorkerContext;
 use std::net::IpAddr;
 use swarm_health::trace::{HostView, Listening, PacketPattern, Pair};
@@ -54,7 +54,7 @@ impl OtherEnd {
             endpoint: endpoint.to_string(),
             other: pair.own.id.to_string(),
             to: pattern.to.map(|ip| ip.to_string()).unwrap_or_default(),
-            flow: Some(answer::flow_to_wire(pattern.flow)),
+            flow: Some(handler::flow_to_wire(pattern.flow)),
             finds_rule,
         };
         match host.cluster.calls.ask_about_packets(endpoint, Kind::WatchPackets(watch)).await {
@@ -78,7 +78,7 @@ impl OtherEnd {
         let is_udp = port.is_some_and(|port| port.protocol == Protocol::Udp);
         let request = v1::ReportPackets { id, port: port.map_or(0, |port| port.port.into()), udp: is_udp };
         match host.cluster.calls.ask_about_packets(endpoint, Kind::ReportPackets(request)).await {
-            Ok(AnswerKind::PacketReport(report)) => Ok(answer::report_from_wire(report)),
+            Ok(AnswerKind::PacketReport(report)) => Ok(handler::report_from_wire(report)),
             Ok(_) => Err("its release is too old".into()),
             Err(error) => Err(error.to_string()),
         }

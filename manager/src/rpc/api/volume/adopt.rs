@@ -4,7 +4,7 @@ use super::holders::{Holder, holders, ids, matching};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::failure::{refusal, unexpected};
-use crate::rpc::questions::{AskFailed, ask};
+use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeSet;
 use swarm_identity::random;

@@ -1,7 +1,7 @@
 //! The table covers all methods on the wire, and callers are checked against the record.
 
-use super::authorise::{
-    CallerRecords, CallerRole, Denied, authorise, authorise_by_certificate, permits, permits_question,
+use super::authorize::{
+    CallerRecords, CallerRole, Denied, authorise_by_certificate, authorize, permits, permits_question,
     permits_role,
 };
 use super::caller::{Caller, CallingNode, CallingUser};
@@ -77,7 +77,7 @@ fn holder(node: u8, role: Role, cluster_number: u8) -> Caller {
 }
 
 fn ask(caller: Caller, method: Method, record: &Record) -> Result<(), Denied> {
-    authorise(caller, method, (), record).map(drop)
+    authorize(caller, method, (), record).map(drop)
 }
 
 #[test]

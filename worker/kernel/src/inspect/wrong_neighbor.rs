@@ -7,7 +7,7 @@ use super::lookup::{Outgoing, RouteTo, neighbour_mac, outgoing_vxlan};
 use crate::KernelError;
 use crate::netlink::query::link_of;
 use crate::netlink::socket::NetlinkSocket;
-use crate::packets::neighbour_question::ask;
+use crate::packets::neighbor_request::ask;
 use std::net::IpAddr;
 use swarm_model::MacAddr;
 use swarm_overlay::blocking_routes::VxlanFlow;

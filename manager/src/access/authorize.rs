@@ -276,7 +276,7 @@ impl CallerRecords for State {
 }
 
 /// Checks a call against this manager's records. `NotMember` can also mean that these records are out of date.
-pub fn authorise<R>(
+pub fn authorize<R>(
     caller: Caller,
     method: Method,
     request: R,

@@ -1,4 +1,4 @@
-//! Tests managers whose disk was set back to an earlier state, such as a snapshot of their virtual machine (F26).
+//! Tests managers whose disk was restored to an earlier state, such as a snapshot of their virtual machine.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};
