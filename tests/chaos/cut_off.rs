@@ -1,4 +1,4 @@
-//! Scenario B1: a host loses its network connection again and again, while sandboxes ping and resolve each other. Two
+//! A host loses its network connection again and again, while sandboxes ping and resolve each other. Two
 //! seconds after its return, everything must work again.
 
 use crate::{kernel, number};

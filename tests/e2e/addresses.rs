@@ -1,4 +1,4 @@
-//! Tests nodes whose addresses change, one at a time or all at once (S48, B4, F25).
+//! Tests nodes whose addresses change, one at a time or all at once.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

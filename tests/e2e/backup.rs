@@ -1,4 +1,4 @@
-//! Tests backup and restore (B5), and backups that are refused.
+//! Tests backup and restore, and backups that are refused.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

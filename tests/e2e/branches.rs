@@ -1,4 +1,4 @@
-//! Tests a cluster that became two branches, by `--force-new-cluster` while the managers were cut off from each other (S53, F27).
+//! Tests a cluster that became two branches, by `--force-new-cluster` while the managers were cut off from each other.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

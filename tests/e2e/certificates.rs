@@ -1,4 +1,4 @@
-//! Tests certificates that expire and a root CA that is replaced (S67, S68, S70, S71, B10, F24).
+//! Tests certificates that expire and a root CA that is replaced.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

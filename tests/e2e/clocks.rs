@@ -1,4 +1,4 @@
-//! Tests wall clocks that are wrong (S54, B9, F17). The library of `shim` shifts the clock of a single daemon.
+//! Tests wall clocks that are wrong. The library of `shim` shifts the clock of a single daemon.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

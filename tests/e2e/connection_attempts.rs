@@ -1,4 +1,4 @@
-//! Tests how often managers try to connect to managers that are dead (F02) or of an earlier release (F36).
+//! Tests how often managers try to connect to managers that are dead or of an earlier release.
 
 use crate::mixed_releases::start_at_first_level;
 use anyhow::{Context, Result, ensure};

@@ -1,4 +1,4 @@
-//! Tests state folders that were copied to another host, and one that lost its Raft log (F26).
+//! Tests state folders that were copied to another host, and one that lost its Raft log.
 
 use anyhow::{Context, Result, ensure};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Tests traffic between hosts, also while daemons or hosts restart (S79, B2, B11, B14, F33, F34).
+//! Tests traffic between hosts, also while daemons or hosts restart.
 
 use anyhow::{Context, Result, ensure};
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! Tests disks that fail (F06), fill up (F08) or are slow (F09).
+//! Tests disks that fail, fill up or are slow.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

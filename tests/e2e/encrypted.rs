@@ -1,4 +1,4 @@
-//! Tests encrypted networks on a kernel that cannot encrypt (S103, F50). Kernels with ESP are tested in virtual machines
+//! Tests encrypted networks on a kernel that cannot encrypt. Kernels with ESP are tested in virtual machines
 //! (`tests/vm`).
 
 use crate::code;

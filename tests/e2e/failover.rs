@@ -1,4 +1,4 @@
-//! Tests managers and workers that fail and come back (S39, S42, S52, S56, S58, S72, F01 to F03, F18).
+//! Tests managers and workers that fail and come back.
 
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;

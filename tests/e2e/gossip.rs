@@ -1,4 +1,4 @@
-//! Tests how nodes notice failures without a manager (S97, S98, F14, F43), and what gossip must not cause (I14, I15).
+//! Tests how nodes notice failures without a manager, and what gossip must not cause (I14, I15).
 
 use anyhow::{Context, Result, ensure};
 use std::io::{Read, Write};
@@ -58,7 +58,7 @@ fn nodes_notice_failures_without_a_manager() {
         }
         a.pings_name("b")?;
         b.pings_name("a")?;
-        // S98: a node restarts without a manager. The others accept its new run, and it answers names from its files.
+        // A node restarts without a manager. The others accept its new run, and it answers names from its files.
         w.host(2).restart()?;
         within(DETECTION_TIMEOUT, "the restarted node answers names without a manager", || {
             a.pings_name("b")

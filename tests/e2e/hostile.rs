@@ -1,4 +1,4 @@
-//! Tests a hostile client without a certificate (F16, F37 to F40): it sends noise and invented tokens to the control and
+//! Tests a hostile client without a certificate: it sends noise and invented tokens to the control and
 //! data-path ports of three managers, and noise to the name server of a sandbox. It must disturb neither an operator nor the
 //! sandbox.
 

@@ -1,4 +1,4 @@
-//! Tests `swarmctl init` (S1 to S4, S13, S14, S17, S18).
+//! Tests `swarmctl init`.
 
 use crate::code;
 use anyhow::{Context, Result, bail, ensure};

@@ -1,4 +1,4 @@
-//! Tests joining a cluster (S6 to S8, S10 to S12, S14, S82).
+//! Tests joining a cluster.
 
 use crate::code;
 use crate::init::join_line;

@@ -1,4 +1,4 @@
-//! Tests resources that run out (F10, F46) and requests that compete for the same thing (F28).
+//! Tests resources that run out and requests that compete for the same thing.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

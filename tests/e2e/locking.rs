@@ -1,4 +1,4 @@
-//! Tests autolock (S59, S60, S62, S64, S65), and that the disk of a locked manager holds no readable secret.
+//! Tests autolock, and that the disk of a locked manager holds no readable secret.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

@@ -1,4 +1,4 @@
-//! Tests clusters with several managers (S37, S40, S44, S92).
+//! Tests clusters with several managers.
 
 use crate::code;
 use anyhow::{Result, ensure};

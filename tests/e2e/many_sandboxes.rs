@@ -1,4 +1,4 @@
-//! Tests many sandboxes at once (B12) and many in a row (S86).
+//! Tests many sandboxes at once and many in a row.
 
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! Tests clusters whose managers and workers are of different releases (F36). The older nodes run today's program with a lower
+//! Tests clusters whose managers and workers are of different releases. The older nodes run today's program with a lower
 //! `--feature-level`, or the program that `SWARMD_PREVIOUS_BIN` names.
 
 use crate::code;

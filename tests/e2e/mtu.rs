@@ -1,4 +1,4 @@
-//! Tests that the MTU of a network follows from the MTU of its hosts (B3).
+//! Tests that the MTU of a network follows from the MTU of its hosts.
 
 use anyhow::{Result, ensure};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests name resolution in sandboxes by the name server at 127.0.0.11 (S106 to S108).
+//! Tests name resolution in sandboxes by the name server at 127.0.0.11.
 
 use anyhow::ensure;
 use swarm_tests::dns::{DnsAnswer, Upstream};

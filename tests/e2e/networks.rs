@@ -1,4 +1,4 @@
-//! Tests networks, references to them, and attaching to them (S78, S80 to S82, S94, B8).
+//! Tests networks, references to them, and attaching to them.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

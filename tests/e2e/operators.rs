@@ -1,4 +1,4 @@
-//! Tests users who manage the cluster from outside with certificates of their own, and the audit log (S75, F21).
+//! Tests users who manage the cluster from outside with certificates of their own, and the audit log.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

@@ -1,4 +1,4 @@
-//! Tests clusters whose packets between hosts are lost (F14) or corrupted (F16).
+//! Tests clusters whose packets between hosts are lost or corrupted.
 
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests managers that cannot all reach each other (S50, F11, F12).
+//! Tests managers that cannot all reach each other.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

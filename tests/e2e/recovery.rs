@@ -1,4 +1,4 @@
-//! Tests a lost quorum, one manager that continues alone, and managers that leave (S41, S53, S55).
+//! Tests a lost quorum, one manager that continues alone, and managers that leave.
 
 use crate::code;
 use anyhow::{Result, ensure};

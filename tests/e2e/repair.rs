@@ -1,4 +1,4 @@
-//! Tests that kernel objects changed by hand are repaired within two seconds, and that repairs are counted and logged (B7).
+//! Tests that kernel objects changed by hand are repaired within two seconds, and that repairs are counted and logged.
 
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests promotion, demotion, removal and availability of nodes (S23 to S26, S31 to S33, S35).
+//! Tests promotion, demotion, removal and availability of nodes.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

@@ -1,4 +1,4 @@
-//! Tests that a sandbox can send only from its own addresses (B13).
+//! Tests that a sandbox can send only from its own addresses.
 
 use anyhow::{Result, ensure};
 use swarm_tests::capture::{Counter, nft};

@@ -1,4 +1,4 @@
-//! Tests subnets, gateways and address pools (S85, S89, S90).
+//! Tests subnets, gateways and address pools.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

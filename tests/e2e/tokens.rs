@@ -1,4 +1,4 @@
-//! Tests join tokens: rotation, use, expiry and revocation (S9, B6, F22, F23).
+//! Tests join tokens: rotation, use, expiry and revocation.
 
 use crate::code;
 use anyhow::{Context, Result, ensure};

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests encrypted networks with real daemons in three virtual machines (S102, S104, F49, F51), also with a removed node, a
+# Tests encrypted networks with real daemons in three virtual machines, also with a removed node, a
 # killed daemon and a smaller MTU. This script is a stranger on the same wire: it captures packets and sends forged ones.
 # SWARM_BIN_DIR: where swarmd and swarmctl are (default: target/debug).
 . "$(dirname "$0")/lib.sh"
@@ -23,7 +23,7 @@ formed() {
   check "network inspect shows verified encryption with each peer" is "$(on 1 'swarmctl network inspect secret' | grep -c 'encrypted and verified')" 2
 }
 
-only_esp() { # S102
+only_esp() {
   capture
   for pair in '1 s1 s2' '1 s1 s3' '2 s2 s3' '3 s3 s1'; do check "ping by name, encrypted: $pair" pings $pair; done
   for pair in '1 p1 p2' '2 p2 p3' '3 p3 p1'; do check "ping by name, unencrypted: $pair" pings $pair; done
@@ -60,7 +60,7 @@ count_forged() { for name in s2 p2; do inside 2 $name 'nft "add table inet t; ad
 taken() { inside 2 "$1" 'nft list chain inet t in' | sed -n 's/.*counter packets \([0-9]*\).*/\1/p'; }
 throw() { dd if="$1" bs=1500 2>/dev/null >/dev/udp/10.99.0.2/4789; }
 
-forgeries() { # F49
+forgeries() {
   count_forged
   printf "$(forged "$SECRET" "$(mac 1 s1)" "$(mac 2 s2)" "$(address 1 s1)" "$(address 2 s2)")" >"$WORK/secret.frame"
   printf "$(forged "$OPEN" "$(mac 1 p1)" "$(mac 2 p2)" "$(address 1 p1)" "$(address 2 p2)")" >"$WORK/open.frame"
@@ -86,7 +86,7 @@ lost_none() { wait $LOAD; cat "$WORK/load"; grep -q ' 0% packet loss' "$WORK/loa
 renewed() { on 1 'grep -c "secrets were renewed" /run/swarmd.log'; }
 renewed_to() { [ "$(renewed)" -ge "$1" ]; }
 
-rotated() { # S104, F51
+rotated() {
   local before; before=$(renewed)
   on 1 'swarmctl update --key-rotation 10s >/dev/null'; load 600
   check "three rotations" within 60 renewed_to $((before + 3))
@@ -95,7 +95,7 @@ rotated() { # S104, F51
   check "the newest key is verified in the end" within 60 encrypts 1 2 3
 }
 
-disturbed() { # F51: keys change while packets are lost, and while a machine is cut off
+disturbed() { # Keys change while packets are lost, and while a machine is cut off
   local before; before=$(renewed)
   on 1 'swarmctl update --key-rotation 10s >/dev/null'
   on 2 'modprobe sch_netem; tc qdisc add dev eth0 root netem loss 10%'; load 500

@@ -1,4 +1,4 @@
-//! Root CAs of operators, and cross certificates between roots (scenarios S67 and S70).
+//! Root CAs of operators, and cross certificates between roots.
 
 use crate::support::now_ms;
 use rcgen::{

@@ -1,4 +1,4 @@
-//! Calls every method of every service as every kind of caller: F21, S75.
+//! Calls every method of every service as every kind of caller.
 
 use crate::harness::{Host, WorkerHost};
 use crate::poll::until;

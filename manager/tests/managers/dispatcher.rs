@@ -1,5 +1,4 @@
-//! Sessions of unauthenticated clients, of nodes that do not register first or register too often, and of nodes that pose as others:
-//! S73 to S77.
+//! Sessions of unauthenticated clients, of nodes that do not register first or register too often, and of nodes that pose as others.
 
 use crate::harness::{Host, WorkerHost, control_of};
 use crate::sessions::Session;

@@ -1,4 +1,4 @@
-//! Many parallel changes while the leader fails: S87, F46.
+//! Many parallel changes while the leader fails.
 
 use crate::harness::{Host, WorkerHost, spec};
 use crate::poll::until;

@@ -1,4 +1,4 @@
-//! Replacing the root CA of a running cluster, and renewing expired certificates: S20, S67, S68, S70, B10.
+//! Replacing the root CA of a running cluster, and renewing expired certificates.
 
 use crate::harness::{Host, WorkerHost, admit, now_ms};
 use crate::poll::until;

@@ -1,4 +1,4 @@
-//! F36: the current release reads what releases of earlier feature levels wrote.
+//! The current release reads what releases of earlier feature levels wrote.
 //!
 //! Before `FEATURE_LEVEL` is raised, run `cargo test -p swarm-manager --test managers write_this_level -- --ignored`,
 //! and commit the new directory in `tests/golden` with the change that raises it.

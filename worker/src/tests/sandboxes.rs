@@ -51,7 +51,6 @@ fn attached_namespaces_reach_each_other_until_detached() {
     });
 }
 
-/// Scenarios S103 and F50.
 #[test]
 fn encrypted_network_is_refused_without_esp_in_the_kernel() {
     on_a_host(|host| async move {

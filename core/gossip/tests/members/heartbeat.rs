@@ -61,7 +61,7 @@ fn member_is_suspected_as_fast_after_a_disconnection() {
     }
 }
 
-/// F14, F19: lost packets or a busy CPU can make a member suspected for a moment, but never declared dead.
+/// Lost packets or a busy CPU can make a member suspected for a moment, but never declared dead.
 #[test]
 fn lost_heartbeats_kill_nobody() {
     for seed in seeds() {

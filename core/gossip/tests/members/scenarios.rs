@@ -1,5 +1,4 @@
-//! Members that die, return or are cut off, on a network that loses and repeats packets: scenarios S95 to S100, and the
-//! faults F14 and F19.
+//! Members that die, return or are cut off, on a network that loses and repeats packets.
 
 use swarm_gossip::{Gossip, Settings, Verdict};
 
@@ -20,7 +19,7 @@ fn converges(world: &mut World, most_ms: u64, what: &str) {
     );
 }
 
-/// S95: members join, die and return under reordering, duplication and 10 % loss.
+/// Members join, die and return under reordering, duplication and 10 % loss.
 #[test]
 fn views_converge_on_a_bad_network() {
     for seed in seeds() {
@@ -41,7 +40,7 @@ fn views_converge_on_a_bad_network() {
     }
 }
 
-/// F14: no false deaths at 10 % loss.
+/// No false deaths at 10 % loss.
 #[test]
 fn ten_percent_loss_kills_nobody() {
     for seed in seeds() {
@@ -52,7 +51,7 @@ fn ten_percent_loss_kills_nobody() {
     }
 }
 
-/// S96: parts of the cluster that were cut off, also a single member, rejoin without a restart.
+/// Parts of the cluster that were cut off, also a single member, rejoin without a restart.
 #[test]
 fn partitions_heal_without_a_restart() {
     for seed in seeds() {
@@ -68,7 +67,7 @@ fn partitions_heal_without_a_restart() {
     }
 }
 
-/// S97, S98, S99: a member dies and returns in a new run. Messages of its earlier run that arrive late change
+/// A member dies and returns in a new run. Messages of its earlier run that arrive late change
 /// nothing.
 #[test]
 fn old_messages_do_not_affect_a_restarted_member() {
@@ -106,7 +105,7 @@ fn two_members_notice_a_death_by_their_own_probes() {
     }
 }
 
-/// S100: old packets arrive again and are accepted, as by a receiver that has restarted and forgotten them.
+/// Old packets arrive again and are accepted, as by a receiver that has restarted and forgotten them.
 #[test]
 fn replayed_packets_change_no_verdict() {
     for seed in seeds() {
@@ -129,7 +128,7 @@ fn replayed_packets_change_no_verdict() {
     }
 }
 
-/// F19: neither a member without CPU time nor a clock that jumps makes other members look dead.
+/// Neither a member without CPU time nor a clock that jumps makes other members look dead.
 #[test]
 fn pauses_and_clock_jumps_kill_nobody() {
     for seed in seeds() {
@@ -149,7 +148,7 @@ fn pauses_and_clock_jumps_kill_nobody() {
     }
 }
 
-/// F14: a member that receives no datagrams, as behind a firewall that lets only streams in, says on a stream that it
+/// A member that receives no datagrams, as behind a firewall that lets only streams in, says on a stream that it
 /// is alive.
 #[test]
 fn member_reached_only_by_streams_stays_alive() {

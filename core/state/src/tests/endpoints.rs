@@ -52,7 +52,7 @@ fn a_resting_address_is_only_given_out_on_request() {
     assert!(resting.to_string().contains("try again in 2000 ms"), "{resting}");
     assert!(!is_full(&log), "addresses will be free soon");
 
-    // Scenario B8: `run --ip X` ends, then `run --ip X` on another host.
+    // `run --ip X` ends, then `run --ip X` on another host.
     let moved = log.attach(2, asking(9, "moved", "172.30.0.3"));
     assert_eq!(ips(&moved), ["172.30.0.3/29"]);
     log.now_ms += REST_MS;
