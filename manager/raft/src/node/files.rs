@@ -76,7 +76,8 @@ impl RaftNode {
         let path = self.inner.outdated_file.clone();
         let stored = tokio::task::spawn_blocking(move || {
             fs::write(&path, &reason)?;
-            fs::File::open(&path)?.sync_all()
+            fs::File::open(&path)?.sync_all()?;
+            path.parent().map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
         });
         if let Ok(Err(error)) = stored.await {
             tracing::warn!(%error, "could not record that the files are outdated");
