@@ -35,7 +35,7 @@ done; done
 echo "TCP, Mbit/s, encrypted: $(sorted <"$WORK/mbit.e")"
 echo "TCP, Mbit/s, plain:     $(sorted <"$WORK/mbit.p")"
 
-renewed() { on 1 'grep -c "secrets were renewed" /run/swarmd.log'; }
+renewed() { on 1 'grep -c "rotated the cluster.s keys" /run/swarmd.log'; }
 begun=$(renewed); wanted=$((begun + ${ROTATIONS:-100})); sent=0 got=0
 on 1 'swarmctl update --key-rotation 10s >/dev/null'
 while [ "$(renewed)" -lt $wanted ]; do

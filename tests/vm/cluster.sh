@@ -83,7 +83,7 @@ test_taken() { is "$(taken "$1")" "$2"; }
 
 load() { (LONGEST=150 inside 1 s1 "ping -q -i 0.05 -c $1 -W 3 s2" >"$WORK/load" 2>&1 || true) & LOAD=$!; }
 lost_none() { wait $LOAD; cat "$WORK/load"; grep -q ' 0% packet loss' "$WORK/load"; }
-renewed() { on 1 'grep -c "secrets were renewed" /run/swarmd.log'; }
+renewed() { on 1 'grep -c "rotated the cluster.s keys" /run/swarmd.log'; }
 renewed_to() { [ "$(renewed)" -ge "$1" ]; }
 
 rotated() {
