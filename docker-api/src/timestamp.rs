@@ -30,14 +30,15 @@ fn seconds(given: &str) -> Option<i64> {
     i64::try_from(decimal(given, 1_000)?).ok()
 }
 
-/// `2026-12-22T04:14:17.044Z`. The seconds or the whole time may be missing, and the offset defaults to UTC.
+/// `2026-12-22T04:14:17.044Z`. The seconds or the whole time may be missing, and the offset defaults to UTC. `None` before
+/// 1970, so that Go's zero time counts as unknown.
 pub fn rfc3339(given: &str) -> Option<i64> {
     let time = OffsetDateTime::parse(given, &Rfc3339)
         .or_else(|_| OffsetDateTime::parse(&format!("{given}Z"), &Rfc3339))
         .or_else(|_| OffsetDateTime::parse(given, &Iso8601::PARSING))
         .or_else(|_| OffsetDateTime::parse(&format!("{given}Z"), &Iso8601::PARSING))
         .or_else(|_| OffsetDateTime::parse(&format!("{given}T00:00:00Z"), &Rfc3339));
-    i64::try_from(time.ok()?.unix_timestamp_nanos() / 1_000_000).ok()
+    i64::try_from(time.ok()?.unix_timestamp_nanos() / 1_000_000).ok().filter(|ms| *ms >= 0)
 }
 
 #[cfg(test)]
@@ -71,6 +72,7 @@ mod tests {
             "h",
             "1y",
             "2026-13-01",
+            "0001-01-01T00:00:00Z",
             "2026-02-30",
             "2026-12-22T",
             "2026-12-22T9999999999999999:00",

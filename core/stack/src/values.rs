@@ -26,7 +26,7 @@ pub fn bytes(text: &str) -> Option<u64> {
 
 /// A CPU count in nano-CPUs.
 pub fn cpus(text: &str) -> Option<u64> {
-    decimal(text, 1_000_000_000)
+    decimal(text.strip_prefix('+').unwrap_or(text), 1_000_000_000)
 }
 
 /// A command line, split into words.
