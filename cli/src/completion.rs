@@ -65,22 +65,23 @@ fn with_short_names(command: Command) -> Command {
 }
 
 fn with_name_completers(command: Command) -> Command {
-    let named = |arg: Arg| {
-        let value = arg.get_value_names().and_then(<[_]>::first).map(ToString::to_string);
-        let kind = match value.as_deref() {
-            Some("NODE") => Kind::Nodes,
-            Some("NETWORK") => Kind::Networks,
-            Some("SANDBOX" | "FROM") => Kind::Sandboxes,
-            Some("SERVICE") => Kind::Services("".into()),
-            Some("SERVICE=NUMBER") => Kind::Services("=".into()),
-            Some("STACK") => Kind::Stacks,
-            // The command that `run` and `exec` start.
-            _ if arg.is_trailing_var_arg_set() => return arg.value_hint(ValueHint::AnyPath),
-            _ => return arg,
-        };
-        arg.add(ArgValueCompleter::new(move |typed: &OsStr| candidates(&kind, &typed.to_string_lossy())))
+    command.mut_args(with_name_completer).mut_subcommands(with_name_completers)
+}
+
+fn with_name_completer(arg: Arg) -> Arg {
+    let value_name = arg.get_value_names().and_then(<[_]>::first).map(ToString::to_string);
+    let kind = match value_name.as_deref() {
+        Some("NODE") => Kind::Nodes,
+        Some("NETWORK") => Kind::Networks,
+        Some("SANDBOX" | "FROM") => Kind::Sandboxes,
+        Some("SERVICE") => Kind::Services { suffix: "" },
+        Some("SERVICE=NUMBER") => Kind::Services { suffix: "=" },
+        Some("STACK") => Kind::Stacks,
+        // The command that `run` and `exec` start.
+        _ if arg.is_trailing_var_arg_set() => return arg.value_hint(ValueHint::AnyPath),
+        _ => return arg,
     };
-    command.mut_args(named).mut_subcommands(with_name_completers)
+    arg.add(ArgValueCompleter::new(move |typed: &OsStr| candidates(&kind, &typed.to_string_lossy())))
 }
 
 #[derive(Clone)]
@@ -88,8 +89,10 @@ enum Kind {
     Nodes,
     Networks,
     Sandboxes,
-    /// Holds the text to append to each name, such as the `=` of `SERVICE=NUMBER`.
-    Services(String),
+    /// `suffix` is appended to each name, such as the `=` of `SERVICE=NUMBER`.
+    Services {
+        suffix: &'static str,
+    },
     Stacks,
 }
 
@@ -120,8 +123,8 @@ async fn names(kind: &Kind) -> Result<BTreeSet<String>, CliError> {
             let sandboxes = call(client.local()?.list_sandboxes(request)).await?.sandboxes;
             sandboxes.into_iter().map(|sandbox| sandbox.name).filter(|name| !name.is_empty()).collect()
         }
-        Kind::Services(end) => {
-            services().await?.into_iter().map(|service| format!("{}{end}", service.name)).collect()
+        Kind::Services { suffix } => {
+            services().await?.into_iter().map(|service| format!("{}{suffix}", service.name)).collect()
         }
         Kind::Stacks => {
             let stack = |service: v1::Service| labels(&service.document).remove(STACK_LABEL);
@@ -182,20 +185,10 @@ complete -F _{name} {program}"#
         current_dir: Option<&Path>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
-        let mut last = words.pop().unwrap_or_default().to_string_lossy().into_owned();
-        // Bash splits `--flag=value` into three words, and replaces only the last one.
-        let mut flag = String::new();
-        if last == "=" || words.last().is_some_and(|word| word == "=") {
-            if last == "=" {
-                last.clear();
-            } else {
-                words.pop();
-            }
-            flag = format!("{}=", words.pop().unwrap_or_default().to_string_lossy());
-        }
-        let quote = last.chars().next().filter(|first| matches!(first, '"' | '\''));
+        let LastWord { flag, typed } = pop_last_word(&mut words);
+        let quote = typed.chars().next().filter(|first| matches!(first, '"' | '\''));
         let at = words.len();
-        words.push(format!("{flag}{}", unquote(&last)).into());
+        words.push(format!("{flag}{}", unquote(&typed)).into());
         for candidate in complete(command, words, at, current_dir)? {
             let value = candidate.get_value().to_string_lossy();
             let value = value.strip_prefix(&flag).unwrap_or(&value);
@@ -209,6 +202,28 @@ complete -F _{name} {program}"#
         }
         Ok(())
     }
+}
+
+/// The word under the cursor.
+struct LastWord {
+    /// The `--flag=` of `--flag=value`; empty for any other word.
+    flag: String,
+    /// The part that bash replaces with a completion.
+    typed: String,
+}
+
+/// Bash splits `--flag=value` into three words and `--flag=` into two, so this may remove more than one.
+fn pop_last_word(words: &mut Vec<OsString>) -> LastWord {
+    let mut typed = words.pop().unwrap_or_default().to_string_lossy().into_owned();
+    if typed == "=" {
+        typed.clear();
+    } else if words.last().is_some_and(|word| word == "=") {
+        words.pop();
+    } else {
+        return LastWord { flag: String::new(), typed };
+    }
+    let flag = words.pop().unwrap_or_default();
+    LastWord { flag: format!("{}=", flag.to_string_lossy()), typed }
 }
 
 /// Removes quotes and backslashes as the shell does. The word is still being typed, so a quote may be left open.
@@ -227,11 +242,14 @@ fn unquote(typed: &str) -> String {
 
 /// Puts a backslash before each character that is special to the shell.
 fn escape_for_shell(word: &str) -> String {
-    let quoted = |character: char| {
-        let backslash = SPECIAL.contains(character).then_some('\\');
-        backslash.into_iter().chain([character])
-    };
-    word.chars().flat_map(quoted).collect()
+    let mut escaped = String::new();
+    for character in word.chars() {
+        if SPECIAL.contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
 }
 
 #[cfg(test)]

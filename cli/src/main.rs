@@ -45,7 +45,7 @@ fn main() -> ExitCode {
         return exit_with(&error);
     }
     let target = client::Target { host: cli.host, identity: cli.identity };
-    let done = tokio::runtime::Builder::new_current_thread()
+    let result = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|e| error::CliError::Failed(format!("cannot start: {e}")))
@@ -55,7 +55,7 @@ fn main() -> ExitCode {
             let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(verbs::dispatch(&target, cli.command));
             runtime.block_on(command)
         });
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => exit_with(&error),
     }

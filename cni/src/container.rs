@@ -57,17 +57,20 @@ impl Container {
     /// contains the pod's name and the namespace. The pod's name alone becomes an alias.
     pub fn new(owner_prefix: &str, id: &str, name: Option<&str>, namespace: Option<&str>) -> Self {
         let mut container = Self::with_dns_name(owner_prefix, id, name, namespace);
-        // The original name is an alias too, if DNS allows it.
-        let is_alias = |name: &str| name.parse::<Alias>().is_ok() && check_new_name(name).is_ok();
-        let dotted = name.filter(|name| name.contains('.') && is_alias(name));
-        container.aliases.extend(dotted.map(str::to_owned));
+        // A name with dots is not a DNS label, but may be a valid alias.
+        if let Some(name) = name
+            && name.contains('.')
+            && name.parse::<Alias>().is_ok()
+            && check_new_name(name).is_ok()
+        {
+            container.aliases.push(name.to_owned());
+        }
         container
     }
 
     fn with_dns_name(owner_prefix: &str, id: &str, name: Option<&str>, namespace: Option<&str>) -> Self {
         let owner = format!("{owner_prefix} {id}");
-        let named = name.and_then(|name| dns_label(name, id));
-        let Some(name) = named else {
+        let Some(name) = name.and_then(|name| dns_label(name, id)) else {
             let name = dns_label(id, id).unwrap_or_else(|| "container".into());
             return Self { owner, name: name.chars().take(SHORT_ID_CHARS).collect(), aliases: Vec::new() };
         };
@@ -99,7 +102,7 @@ fn dns_label(given: &str, id: &str) -> Option<String> {
         let kept: String = plain.chars().take(MAX_LABEL_CHARS - SHORT_ID_CHARS - 1).collect();
         format!("{}-{short}", kept.trim_end_matches(is_separator)).trim_end_matches(is_separator).to_owned()
     };
-    label.parse::<DnsName>().ok().map(|_| label)
+    label.parse::<DnsName>().is_ok().then_some(label)
 }
 
 #[cfg(test)]

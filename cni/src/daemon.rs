@@ -121,18 +121,14 @@ impl Daemon {
 
     /// Removes an interface of a container, if it exists. Removing the last interface removes the sandbox.
     pub async fn detach(&mut self, owner: &str, ifname: &str) -> Result<(), DaemonError> {
-        let Some(request) =
-            self.sandbox_of(owner).await?.and_then(|sandbox| detach_request(&sandbox, ifname))
-        else {
-            return Ok(());
-        };
+        let Some(sandbox) = self.sandbox_of(owner).await? else { return Ok(()) };
+        let Some(request) = detach_request(&sandbox, ifname) else { return Ok(()) };
         let Err(error) = call(self.0.detach(request)).await else { return Ok(()) };
         // The namespace and the sandbox may be gone by now. If the interface is gone, the error
         // does not matter.
-        match self.sandbox_of(owner).await?.and_then(|sandbox| detach_request(&sandbox, ifname)) {
-            None => Ok(()),
-            Some(_) => Err(error),
-        }
+        let endpoints = self.sandbox_of(owner).await?.map(|sandbox| sandbox.endpoints).unwrap_or_default();
+        let is_still_there = endpoints.iter().any(|endpoint| endpoint.ifname == ifname);
+        if is_still_there { Err(error) } else { Ok(()) }
     }
 
     pub async fn info(&mut self) -> Result<v1::InfoResponse, DaemonError> {

@@ -37,7 +37,7 @@ fn main() -> ExitCode {
     let result = match (invocation, runtime) {
         (Invocation::Cni(command), Ok(runtime)) => runtime.block_on(cni::answer(&command, input)),
         (Invocation::Netavark { verb, netns }, Ok(runtime)) => {
-            runtime.block_on(netavark::answer((&verb, &netns), input))
+            runtime.block_on(netavark::answer(&verb, &netns, input))
         }
         (Invocation::Cni(_), Err(e)) => Err(cni::cannot_start(&e)),
         (Invocation::Netavark { .. }, Err(e)) => Err(netavark::cannot_start(&e)),

@@ -26,24 +26,31 @@ pub struct Mapping {
 
 /// The ports are published on this host only, because runtimes expect that.
 pub fn publications(mappings: &[Mapping]) -> Result<Vec<Publication>, String> {
-    // At most one port more than the limit is sent. The daemon then rejects the request with its own error.
-    let all = mappings.iter().flat_map(Mapping::publish_texts).take(MAX_PORTS + 1);
-    all.map(|text| text.parse::<Publication>().map_err(|e| e.to_string())).collect()
+    let mut publications = Vec::new();
+    for mapping in mappings {
+        let protocols = if mapping.protocol.is_empty() { "tcp" } else { &mapping.protocol };
+        for protocol in protocols.split(',') {
+            for offset in 0..mapping.range.max(1) {
+                publications.push(mapping.publication(protocol, offset)?);
+                // One port above the limit is enough for the daemon to reject the request with its own error.
+                if publications.len() > MAX_PORTS {
+                    return Ok(publications);
+                }
+            }
+        }
+    }
+    Ok(publications)
 }
 
 impl Mapping {
-    /// Formats each port in the syntax of `swarmctl attach --publish`, so that errors are the same.
-    fn publish_texts(&self) -> impl Iterator<Item = String> {
-        let protocols = if self.protocol.is_empty() { "tcp" } else { &self.protocol };
+    /// One port of the range. It is parsed from the syntax of `swarmctl attach --publish`, so that errors are the same.
+    fn publication(&self, protocol: &str, offset: u32) -> Result<Publication, String> {
+        let host = self.host_port.saturating_add(offset);
+        let container = self.container_port.saturating_add(offset);
+        let protocol = protocol.to_ascii_lowercase();
         let ip_option = if self.host_ip.is_empty() { String::new() } else { format!(",ip={}", self.host_ip) };
-        protocols.split(',').flat_map(move |protocol| {
-            let (protocol, ip_option) = (protocol.to_ascii_lowercase(), ip_option.clone());
-            (0..self.range.max(1)).map(move |offset| {
-                let (host, container) =
-                    (self.host_port.saturating_add(offset), self.container_port.saturating_add(offset));
-                format!("published={host},target={container},protocol={protocol},mode=host{ip_option}")
-            })
-        })
+        let text = format!("published={host},target={container},protocol={protocol},mode=host{ip_option}");
+        text.parse::<Publication>().map_err(|e| e.to_string())
     }
 }
 

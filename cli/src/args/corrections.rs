@@ -15,12 +15,12 @@ pub fn parse(mut line: Vec<OsString>) -> Result<ArgMatches, Error> {
             Err(error) => error,
         };
         // Each correction makes the line shorter, so the loop ends.
-        correct(&mut line, &error).ok_or(error)?;
+        line = corrected(line, &error).ok_or(error)?;
     }
 }
 
-/// Rewrites the argument that caused the error. Returns `None` if there is no unambiguous correction.
-fn correct(line: &mut Vec<OsString>, error: &Error) -> Option<()> {
+/// The line with the argument that caused the error rewritten. `None` if there is no unambiguous correction.
+fn corrected(line: Vec<OsString>, error: &Error) -> Option<Vec<OsString>> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         _ => None,
@@ -29,28 +29,36 @@ fn correct(line: &mut Vec<OsString>, error: &Error) -> Option<()> {
     // clap names a flag with its value, as in `--subnet <CIDR>`.
     let flag = text(ContextKind::InvalidArg)?.split(' ').next()?;
     match error.kind() {
-        ErrorKind::TooManyValues => {
-            let is_on = yes_or_no(value)?;
-            let at = line.iter().position(|word| *word == *format!("{flag}={value}"))?;
-            if is_on {
-                *line.get_mut(at)? = flag.into();
-            } else {
-                line.remove(at);
-            }
-        }
-        ErrorKind::ValueValidation if value.is_empty() => {
-            let is_list_with_trailing_comma = |words: &[OsString]| {
-                let [before, word] = words else { return false };
-                let word = word.to_string_lossy();
-                word.ends_with(',') && (before == flag || word.starts_with(&format!("{flag}=")))
-            };
-            let at = line.windows(2).position(is_list_with_trailing_comma)? + 1;
-            let word = line.get_mut(at)?;
-            *word = word.to_str()?.strip_suffix(',')?.into();
-        }
-        _ => return None,
+        ErrorKind::TooManyValues => without_boolean_value(line, flag, value),
+        ErrorKind::ValueValidation if value.is_empty() => without_trailing_comma(line, flag),
+        _ => None,
     }
-    Some(())
+}
+
+/// Turns `--flag=true` into `--flag`, and removes `--flag=false`.
+fn without_boolean_value(mut line: Vec<OsString>, flag: &str, value: &str) -> Option<Vec<OsString>> {
+    let is_on = yes_or_no(value)?;
+    let argument = OsString::from(format!("{flag}={value}"));
+    let at = line.iter().position(|word| *word == argument)?;
+    if is_on {
+        *line.get_mut(at)? = flag.into();
+    } else {
+        line.remove(at);
+    }
+    Some(line)
+}
+
+/// Removes the last comma of `--flag a,b,` or `--flag=a,b,`.
+fn without_trailing_comma(mut line: Vec<OsString>, flag: &str) -> Option<Vec<OsString>> {
+    let is_list_with_trailing_comma = |words: &[OsString]| {
+        let [before, word] = words else { return false };
+        let word = word.to_string_lossy();
+        word.ends_with(',') && (before == flag || word.starts_with(&format!("{flag}=")))
+    };
+    let at = line.windows(2).position(is_list_with_trailing_comma)? + 1;
+    let word = line.get_mut(at)?;
+    *word = word.to_str()?.strip_suffix(',')?.into();
+    Some(line)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use clap::{CommandFactory, Error};
 /// The commands under which the tip applies, the unknown words that trigger it, and its text.
 type Hint = (&'static [&'static str], &'static [&'static str], &'static str);
 
-/// `swarmctl` without a subcommand.
+/// The empty command stands for `swarmctl` without a subcommand.
 const TOP: &[&str] = &[""];
 const TOP_OR_SERVICE: &[&str] = &["", "service", "stack"];
 const TOP_OR_NODE: &[&str] = &["", "node"];
@@ -100,15 +100,24 @@ pub fn with_docker_hint(mut error: Error, line: impl Iterator<Item = String>) ->
     };
     let Some(ContextValue::String(typed)) = error.get(kind) else { return error };
     let path = command_path(line.skip(1).take_while(|word| word != typed));
-    let (path, typed) = (path.as_str(), typed.as_str());
-    let exact = hints.iter().find(|(commands, words, _)| commands.contains(&path) && words.contains(&typed));
-    let has_suggestion = error.get(suggestion).is_some();
-    let fallback = FALLBACK_HINTS.iter().find(|(commands, _)| !has_suggestion && commands.contains(&path));
-    if let Some(hint) = exact.map(|(_, _, text)| *text).or(fallback.map(|(_, text)| *text)) {
+    let mut hint = hint_for_word(hints, &path, typed);
+    if hint.is_none() && error.get(suggestion).is_none() {
+        hint = fallback_hint(&path);
+    }
+    if let Some(hint) = hint {
         error.remove(suggestion);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
     }
     error
+}
+
+fn hint_for_word(hints: &[Hint], path: &str, word: &str) -> Option<&'static str> {
+    let hint = hints.iter().find(|(commands, words, _)| commands.contains(&path) && words.contains(&word));
+    hint.map(|(_, _, text)| *text)
+}
+
+fn fallback_hint(path: &str) -> Option<&'static str> {
+    FALLBACK_HINTS.iter().find(|(commands, _)| commands.contains(&path)).map(|(_, text)| *text)
 }
 
 /// The subcommands among `words`, such as `service update`, with aliases resolved.

@@ -44,28 +44,32 @@ fn destination(given: &str) -> Result<TracedTo, String> {
         }
         None => (text, None),
     };
-    let without_brackets = |text: &str| {
-        text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text).to_owned()
-    };
-    let (host, number) = match text.rsplit_once(':') {
-        // The last colon of an IPv6 address, with or without brackets, does not begin a port.
-        Some((host, number)) if text.parse::<IpAddr>().is_err() && !text.ends_with(']') => {
-            (without_brackets(host), Some(number))
-        }
-        _ => (without_brackets(text), None),
-    };
-    let port = match number {
-        Some(number) => {
+    let (host, number) = split_port(text);
+    let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    let is_name = !host.is_empty() && !host.contains(':');
+    if !is_name && host.parse::<IpAddr>().is_err() {
+        return Err(EXPECTED.into());
+    }
+    let port = match (number, protocol) {
+        (Some(number), protocol) => {
             let port = typed::number(number).filter(|port| *port > 0).ok_or(EXPECTED)?;
             Some(HostPort { protocol: protocol.unwrap_or(Protocol::Tcp), port })
         }
-        None => None,
+        (None, None) => None,
+        (None, Some(_)) => return Err(EXPECTED.into()),
     };
-    let is_host = !host.is_empty() && (!host.contains(':') || host.parse::<IpAddr>().is_ok());
-    let has_protocol_without_port = protocol.is_some() && port.is_none();
-    match is_host && !has_protocol_without_port {
-        true => Ok(TracedTo { host, port }),
-        false => Err(EXPECTED.into()),
+    Ok(TracedTo { host: host.to_owned(), port })
+}
+
+/// Splits `HOST[:PORT]`.
+fn split_port(text: &str) -> (&str, Option<&str>) {
+    // The last colon of an IPv6 address, with or without brackets, does not begin a port.
+    if text.parse::<IpAddr>().is_ok() || text.ends_with(']') {
+        return (text, None);
+    }
+    match text.rsplit_once(':') {
+        Some((host, port)) => (host, Some(port)),
+        None => (text, None),
     }
 }
 

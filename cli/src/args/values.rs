@@ -183,10 +183,11 @@ pub fn manager(given: &str) -> Result<String, String> {
     if port.is_some_and(|port| port.starts_with('+') || port.parse::<NonZeroU16>().is_err()) {
         return Err("expected HOST:PORT with a port from 1 to 65535".into());
     }
-    let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    let is_valid = match bracketed {
+    let in_brackets = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let lacks_brackets = host.contains(':') && port.is_some();
+    let is_valid = match in_brackets {
         Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
-        None => !host.is_empty() && (port.is_none() || !host.contains(':')),
+        None => !host.is_empty() && !lacks_brackets,
     };
     match is_valid {
         true => Ok(text),

@@ -28,13 +28,15 @@ pub async fn channel(addr: &str, file: &Path) -> Result<Channel, CliError> {
 /// A warning if the certificate is so old that a node would renew its own at that age. Users' certificates are not renewed automatically.
 fn expiry_warning(validity: Validity, now_ms: u64) -> Option<String> {
     // Nodes renew at a random time. `u32::MAX` in place of the random number gives the latest of these times.
-    (renew_at(validity, u32::MAX)..validity.until_ms).contains(&now_ms).then(|| {
-        format!(
-            "warning: this identity expires at {}; ask an admin for a new one before then (`swarmctl user rm` and \
-             `user create`)",
-            rfc3339(validity.until_ms)
-        )
-    })
+    let latest_renewal_ms = renew_at(validity, u32::MAX);
+    if !(latest_renewal_ms..validity.until_ms).contains(&now_ms) {
+        return None;
+    }
+    Some(format!(
+        "warning: this identity expires at {}; ask an admin for a new one before then (`swarmctl user rm` and \
+         `user create`)",
+        rfc3339(validity.until_ms)
+    ))
 }
 
 fn load(path: &Path) -> Result<UserIdentity, CliError> {
@@ -56,7 +58,7 @@ fn load(path: &Path) -> Result<UserIdentity, CliError> {
 
 fn dial_error(addr: &str, error: &DialError) -> CliError {
     let message = match error {
-        other if other.has_other_root() => format!(
+        _ if error.has_other_root() => format!(
             "the manager at {addr} and this identity have different root CAs: either the cluster's root CA was replaced since the \
              identity was issued, or the manager belongs to another cluster; ask an admin for a new identity \
              (`swarmctl user rm` and `user create`)"

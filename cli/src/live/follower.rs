@@ -49,15 +49,20 @@ impl Follower {
     /// Follows the cluster forever. Reconnects whenever the connection fails.
     pub async fn run(mut self, target: &Target) -> Infallible {
         loop {
-            let mut last_error = self.follow().await;
-            self = loop {
-                self.model.change(|model| model.set_link(Link::Lost(last_error.to_string())));
-                sleep(RETRY_INTERVAL).await;
-                match Self::start(target, &self.model).await {
-                    Ok(connected) => break connected,
-                    Err(error) => last_error = error,
-                }
-            };
+            let error = self.follow().await;
+            self = Self::reconnect(target, &self.model, error).await;
+        }
+    }
+
+    /// Retries until it is connected. In the meantime, the model shows the last error.
+    async fn reconnect(target: &Target, model: &Arc<SharedModel>, mut last_error: CliError) -> Self {
+        loop {
+            model.change(|model| model.set_link(Link::Lost(last_error.to_string())));
+            sleep(RETRY_INTERVAL).await;
+            match Self::start(target, model).await {
+                Ok(connected) => return connected,
+                Err(error) => last_error = error,
+            }
         }
     }
 
@@ -165,29 +170,37 @@ impl Follower {
     async fn fetch_services(&self) -> Result<bool, CliError> {
         let is_stale = AtomicBool::new(false);
         let services = all_pages(v1::ListServicesRequest::default(), async |page| {
-            let listed = with_deadline(async {
-                match self.client.control().list_services(allowing_stale(page)).await {
-                    // Managers of earlier releases have no services, or do not show them to viewers.
-                    Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-                        Ok(Response::new(v1::ListServicesResponse::default()))
-                    }
-                    listed => listed,
-                }
-            });
-            let listed = listed.await?;
-            is_stale.fetch_or(listed.metadata().contains_key(STALE), Ordering::Relaxed);
-            Ok::<_, CliError>(listed.into_inner())
+            let response = with_deadline(self.list_services(page)).await?;
+            is_stale.fetch_or(response.metadata().contains_key(STALE), Ordering::Relaxed);
+            Ok::<_, CliError>(response.into_inner())
         });
         let services = services.await?.services;
+        let tasks = if services.is_empty() { Vec::new() } else { self.list_tasks().await? };
+        self.model.change(|model| model.set_services(services, tasks));
+        Ok(is_stale.into_inner())
+    }
+
+    async fn list_services(
+        &self,
+        page: v1::ListServicesRequest,
+    ) -> Result<Response<v1::ListServicesResponse>, Status> {
+        match self.client.control().list_services(allowing_stale(page)).await {
+            // Managers of earlier releases have no services, or do not show them to viewers.
+            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+                Ok(Response::new(v1::ListServicesResponse::default()))
+            }
+            result => result,
+        }
+    }
+
+    async fn list_tasks(&self) -> Result<Vec<v1::Task>, CliError> {
         let request = v1::ListTasksRequest { without_templates: true, ..Default::default() };
-        let tasks = all_pages(request, async |page| {
+        let response = all_pages(request, async |page| {
             with_deadline(self.client.control().list_tasks(allowing_stale(page)))
                 .await
                 .map(Response::into_inner)
         });
-        let tasks = if services.is_empty() { Vec::new() } else { tasks.await?.tasks };
-        self.model.change(|model| model.set_services(services, tasks));
-        Ok(is_stale.into_inner())
+        Ok(response.await?.tasks)
     }
 
     async fn fetch_cluster(&self) -> Result<(), CliError> {
@@ -201,9 +214,9 @@ impl Follower {
     async fn fetch_endpoints(&self, node: &str) -> Result<bool, CliError> {
         let request = allowing_stale(v1::GetNodeRequest { reference: node.to_owned() });
         let (endpoints, is_stale) = match with_deadline(self.client.control().get_node(request)).await {
-            Ok(of_node) => {
-                let is_stale = of_node.metadata().contains_key(STALE);
-                (of_node.into_inner().endpoints, is_stale)
+            Ok(response) => {
+                let is_stale = response.metadata().contains_key(STALE);
+                (response.into_inner().endpoints, is_stale)
             }
             // The node was removed in the meantime.
             Err(error) if error.exit_code() == exit::NOT_FOUND => (Vec::new(), false),

@@ -8,7 +8,7 @@ mod shared;
 mod traffic;
 
 pub use follower::Follower;
-pub use model::{Link, Model};
+pub use model::{Link, Model, Traffic};
 pub use rates::Rates;
 pub use shared::SharedModel;
 pub use traffic::{INTERVAL, TrafficReader};

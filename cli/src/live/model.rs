@@ -170,8 +170,8 @@ impl Model {
     /// Replaces the endpoints of one node, or of all nodes.
     pub fn set_endpoints(&mut self, only_node: Option<&str>, endpoints: Vec<v1::Endpoint>) -> Option<Patch> {
         let fetched = endpoints.into_iter().map(|endpoint| (endpoint.id.clone(), endpoint)).collect();
-        let is_replaced = |endpoint: &v1::Endpoint| only_node.is_none_or(|node| endpoint.node == node);
-        let endpoints = replace(&mut self.endpoints, fetched, is_replaced, endpoint_object);
+        let was_requested = |endpoint: &v1::Endpoint| only_node.is_none_or(|node| endpoint.node == node);
+        let endpoints = replace(&mut self.endpoints, fetched, was_requested, endpoint_object);
         (!endpoints.is_empty()).then(|| Patch { endpoints, ..Patch::default() })
     }
 
@@ -180,7 +180,8 @@ impl Model {
         let tasks =
             tasks.into_iter().filter(is_placed_and_wanted).map(|task| (task.id.clone(), task)).collect();
         let changed = self.services != services || self.tasks != tasks;
-        (self.services, self.tasks) = (services, tasks);
+        self.services = services;
+        self.tasks = tasks;
         changed.then(|| Patch { services: Some(self.service_objects()), ..Patch::default() })
     }
 
@@ -226,16 +227,17 @@ impl Model {
     }
 }
 
-/// Replaces the known objects for which `is_replaced` is true with those in `fetched`. Returns what is new, different or gone.
+/// Updates `known` from `fetched`, and returns the changes for a [`Patch`]. A known object that `fetched` lacks is removed only if
+/// `was_requested` is true for it.
 fn replace<T: PartialEq, V>(
     known: &mut BTreeMap<String, T>,
     fetched: BTreeMap<String, T>,
-    is_replaced: impl Fn(&T) -> bool,
+    was_requested: impl Fn(&T) -> bool,
     object: fn(&T) -> V,
 ) -> BTreeMap<String, Option<V>> {
     let mut changes: BTreeMap<String, Option<V>> = BTreeMap::new();
     for (id, before) in known.iter() {
-        if is_replaced(before) && !fetched.contains_key(id) {
+        if was_requested(before) && !fetched.contains_key(id) {
             changes.insert(id.clone(), None);
         }
     }

@@ -57,13 +57,18 @@ impl Reading {
     fn rates_since(&self, before: &Self) -> HashMap<String, Rate> {
         let ms_on_node = self.clock_ms.saturating_sub(before.clock_ms);
         let elapsed_here = self.read_at.saturating_duration_since(before.read_at);
-        if ms_on_node == 0 || elapsed_here > Duration::from_millis(ms_on_node) + CLOCK_TOLERANCE {
+        let has_rebooted = elapsed_here > Duration::from_millis(ms_on_node) + CLOCK_TOLERANCE;
+        if ms_on_node == 0 || has_rebooted {
             return HashMap::new();
         }
-        let endpoint_rate = |(endpoint, now): (&String, &Counters)| {
-            Some((endpoint.clone(), rate(now, before.counters.get(endpoint)?, ms_on_node)?))
-        };
-        self.counters.iter().filter_map(endpoint_rate).collect()
+        let mut rates = HashMap::new();
+        for (endpoint, now) in &self.counters {
+            let Some(earlier) = before.counters.get(endpoint) else { continue };
+            if let Some(per_second) = rate(now, earlier, ms_on_node) {
+                rates.insert(endpoint.clone(), per_second);
+            }
+        }
+        rates
     }
 }
 

@@ -92,7 +92,8 @@ async fn read_counters(client: Client, node: String) -> (String, Option<v1::Traf
     let question = Some(v1::Question { number: 0, deadline_ms: NODE_DEADLINE_MS, kind });
     let request = v1::AskNodeRequest { reference: node.clone(), question };
     let result = timeout(DEADLINE, client.control().ask_node(request)).await;
-    match result.ok().and_then(|response| response.ok()?.into_inner().answer?.kind) {
+    let Ok(Ok(response)) = result else { return (node, None) };
+    match response.into_inner().answer.and_then(|answer| answer.kind) {
         Some(answer::Kind::Traffic(traffic)) => (node, Some(traffic)),
         _ => (node, None),
     }

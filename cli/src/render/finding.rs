@@ -63,21 +63,24 @@ impl FindingObject {
     pub fn all(findings: Vec<v1::Finding>) -> Vec<Self> {
         findings.into_iter().map(Self::new).collect()
     }
-}
 
-impl FindingObject {
     /// The fix, prefixed with the host to apply it on unless it already names one.
     fn fix_with_host(&self) -> String {
-        let is_name_character = |c: char| c.is_alphanumeric() || "-_.".contains(c);
-        let words = || self.fix.split(|c| !is_name_character(c)).map(|word| word.trim_matches('.'));
-        let is_named_in_fix = |host: &String| words().any(|word| word == host);
-        let hosts =
-            || [&self.node, &self.other].into_iter().chain(&self.also).filter(|host| !host.is_empty());
-        match hosts().any(is_named_in_fix) || self.node.is_empty() {
-            true => self.fix.clone(),
-            false if self.also.is_empty() => format!("On {}: {}", self.node, self.fix),
-            false => format!("On each of these hosts: {}", self.fix),
+        if self.node.is_empty() || self.fix_names_a_host() {
+            self.fix.clone()
+        } else if self.also.is_empty() {
+            format!("On {}: {}", self.node, self.fix)
+        } else {
+            format!("On each of these hosts: {}", self.fix)
         }
+    }
+
+    fn fix_names_a_host(&self) -> bool {
+        let is_name_character = |c: char| c.is_alphanumeric() || "-_.".contains(c);
+        let words: Vec<&str> =
+            self.fix.split(|c| !is_name_character(c)).map(|word| word.trim_matches('.')).collect();
+        let mut hosts = [&self.node, &self.other].into_iter().chain(&self.also);
+        hosts.any(|host| !host.is_empty() && words.contains(&host.as_str()))
     }
 }
 

@@ -191,7 +191,10 @@ impl NetworkObject {
 
     /// Adds the state of encryption with each peer.
     pub fn with_tunnels(mut self, tunnels: &[v1::Tunnel]) -> Self {
-        for peer in self.peers.iter_mut().filter(|_| self.encrypted) {
+        if !self.encrypted {
+            return self;
+        }
+        for peer in &mut self.peers {
             if let Some(tunnel) = tunnels.iter().find(|tunnel| tunnel.node == peer.node_id) {
                 peer.encryption = words::encryption(&tunnel.state, &tunnel.reason);
             }
@@ -227,11 +230,11 @@ fn subnet(subnet: v1::Subnet) -> IpamConfig {
 }
 
 fn container(endpoint: v1::Endpoint, node: String) -> Container {
-    let of_family =
-        |v6: bool| endpoint.addresses.iter().find(|a| a.contains(':') == v6).cloned().unwrap_or_default();
+    let ipv4 = endpoint.addresses.iter().find(|address| !address.contains(':'));
+    let ipv6 = endpoint.addresses.iter().find(|address| address.contains(':'));
     Container {
-        ipv4_address: of_family(false),
-        ipv6_address: of_family(true),
+        ipv4_address: ipv4.cloned().unwrap_or_default(),
+        ipv6_address: ipv6.cloned().unwrap_or_default(),
         ports: endpoint.ports.iter().map(words::port).collect(),
         name: endpoint.name,
         endpoint_id: endpoint.id,

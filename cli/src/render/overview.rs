@@ -171,11 +171,14 @@ impl Entry for NodeEntry {
             ("ready", "pause") => "paused",
             (state, _) => state,
         };
-        let words = [self.hostname.clone(), state.to_owned(), self.role.clone()];
-        with_traffic(
-            words.into_iter().chain([self.problems, self.endpoints].map(|n| n.to_string())),
-            self.per_second,
-        )
+        let cells = vec![
+            self.hostname.clone(),
+            state.to_owned(),
+            self.role.clone(),
+            self.problems.to_string(),
+            self.endpoints.to_string(),
+        ];
+        with_traffic(cells, self.per_second)
     }
 }
 
@@ -192,11 +195,13 @@ impl Entry for NetworkEntry {
     ];
 
     fn cells(&self) -> Vec<String> {
-        let names = [self.name.clone(), self.subnets.join(" ")];
-        with_traffic(
-            names.into_iter().chain([self.nodes, self.endpoints].map(|n| n.to_string())),
-            self.per_second,
-        )
+        let cells = vec![
+            self.name.clone(),
+            self.subnets.join(" "),
+            self.nodes.to_string(),
+            self.endpoints.to_string(),
+        ];
+        with_traffic(cells, self.per_second)
     }
 }
 
@@ -213,8 +218,9 @@ impl Entry for ServiceEntry {
     ];
 
     fn cells(&self) -> Vec<String> {
-        let cells = [self.name.clone(), self.containers.clone(), self.nodes.to_string(), self.image.clone()];
-        with_traffic(cells.into_iter(), self.per_second)
+        let cells =
+            vec![self.name.clone(), self.containers.clone(), self.nodes.to_string(), self.image.clone()];
+        with_traffic(cells, self.per_second)
     }
 }
 
@@ -234,15 +240,18 @@ impl Entry for EndpointEntry {
         let without_prefix = |address: &String| address.split('/').next().unwrap_or_default().to_owned();
         let address = self.addresses.first().map(without_prefix).unwrap_or_default();
         with_traffic(
-            [self.name.clone(), self.network.clone(), self.node.clone(), address].into_iter(),
+            vec![self.name.clone(), self.network.clone(), self.node.clone(), address],
             self.per_second,
         )
     }
 }
 
-fn with_traffic(cells: impl Iterator<Item = String>, rate: Option<Rate>) -> Vec<String> {
-    let numbers = rate.map(|rate| [rate.bytes_in, rate.bytes_out, rate.packets(), rate.dropped].map(short));
-    cells.chain(numbers.unwrap_or_else(|| ["-"; 4].map(str::to_owned))).collect()
+fn with_traffic(mut cells: Vec<String>, rate: Option<Rate>) -> Vec<String> {
+    match rate {
+        Some(rate) => cells.extend([rate.bytes_in, rate.bytes_out, rate.packets(), rate.dropped].map(short)),
+        None => cells.extend(["-", "-", "-", "-"].map(str::to_owned)),
+    }
+    cells
 }
 
 impl Rate {
@@ -271,20 +280,20 @@ impl Add for Rate {
 
 /// A number in at most five characters: `999`, `1.2k`, `340M`.
 pub fn short(number: u64) -> String {
-    let mut tenths = u128::from(number) * 10;
-    let mut unit = "";
-    for larger in ["k", "M", "G", "T", "P", "E"] {
-        // The number is counted in tenths of the unit, so this means less than 1000 units.
-        if tenths < 10_000 {
+    if number < 1000 {
+        return number.to_string();
+    }
+    let mut tenths = number / 100;
+    let mut unit = "k";
+    for larger in ["M", "G", "T", "P", "E"] {
+        if tenths / 10 < 1000 {
             break;
         }
-        (tenths, unit) = (tenths / 1000, larger);
+        tenths /= 1000;
+        unit = larger;
     }
-    match (unit, tenths) {
-        // Only numbers below 10 that have a unit get a decimal.
-        ("", _) | (_, 100..) => format!("{}{unit}", tenths / 10),
-        _ => format!("{}.{}{unit}", tenths / 10, tenths % 10),
-    }
+    let (whole, decimal) = (tenths / 10, tenths % 10);
+    if whole < 10 { format!("{whole}.{decimal}{unit}") } else { format!("{whole}{unit}") }
 }
 
 impl EndpointEntry {
@@ -355,10 +364,11 @@ impl Object for OverviewObject {
     }
 
     fn pretty(&self) -> String {
-        let problems = self.problems.iter().map(Object::pretty);
+        let mut parts = vec![self.summary() + "\n"];
+        parts.extend(self.problems.iter().map(Object::pretty));
         let lists = [grid(&self.nodes), grid(&self.services), grid(&self.networks), grid(&self.endpoints)];
-        let parts = [self.summary() + "\n"].into_iter().chain(problems).chain(lists.into_iter().flatten());
-        parts.collect::<Vec<_>>().join("\n")
+        parts.extend(lists.into_iter().flatten());
+        parts.join("\n")
     }
 }
 

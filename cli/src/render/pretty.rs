@@ -49,21 +49,21 @@ impl Lines {
 
     /// The text. Values of the same depth are aligned.
     pub fn finish(&self) -> String {
-        let width = |depth: usize| {
-            self.lines
-                .iter()
-                .filter(|line| line.depth == depth && !line.value.is_empty())
-                .map(|line| line.name.chars().count())
-                .max()
-                .unwrap_or(0)
-        };
-        let widths = [width(0), width(1)];
-        let line = |Line { depth, name, value }: &Line| {
-            let indent = depth * 2;
-            let width = widths.get(*depth).copied().unwrap_or(0) + 1;
-            let text = format!("{:indent$}{:<width$} {value}", "", format!("{name}:"));
-            text.trim_end().to_owned() + "\n"
-        };
-        self.lines.iter().map(line).collect()
+        let widths = [self.longest_name(0), self.longest_name(1)];
+        let mut text = String::new();
+        for Line { depth, name, value } in &self.lines {
+            let indent = "  ".repeat(*depth);
+            let label = format!("{name}:");
+            let label_width = widths.get(*depth).copied().unwrap_or(0) + ":".len();
+            text += format!("{indent}{label:<label_width$} {value}").trim_end();
+            text.push('\n');
+        }
+        text
+    }
+
+    /// In characters. Headings do not count.
+    fn longest_name(&self, depth: usize) -> usize {
+        let lines = self.lines.iter().filter(|line| line.depth == depth && !line.value.is_empty());
+        lines.map(|line| line.name.chars().count()).max().unwrap_or(0)
     }
 }

@@ -116,12 +116,14 @@ impl Row for SandboxRow {
             .iter()
             .map(|endpoint| endpoint.readiness)
             .find(|readiness| *readiness != words::READY);
-        let status = not_ready.map_or_else(|| self.status.clone(), |why| format!("{} ({why})", self.status));
-        let command = self.command.join(" ");
-        let command = match command.char_indices().nth(COMMAND_WIDTH) {
-            Some((end, _)) if !full => format!("{}…", command.get(..end).unwrap_or_default()),
-            _ => command,
+        let status = match not_ready {
+            Some(readiness) => format!("{} ({readiness})", self.status),
+            None => self.status.clone(),
         };
+        let mut command = self.command.join(" ");
+        if !full && command.chars().count() > COMMAND_WIDTH {
+            command = command.chars().take(COMMAND_WIDTH).chain(['…']).collect();
+        }
         vec![
             self.id(full).to_owned(),
             self.name.clone(),

@@ -68,13 +68,15 @@ impl ServiceRow {
 
 /// As in `127.0.0.1:5432->5432/tcp`, with `any` as the first number if the engine chooses it. `None` for a port on every node.
 fn host_port(port: &Port) -> Option<String> {
+    if port.mode != Some(PublishMode::Host) {
+        return None;
+    }
     let address = match port.bound_ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into()) {
         IpAddr::V4(ip) => ip.to_string(),
         IpAddr::V6(ip) => format!("[{ip}]"),
     };
     let published = if port.published == 0 { "any".to_owned() } else { port.published.to_string() };
-    (port.mode == Some(PublishMode::Host))
-        .then(|| format!("{address}:{published}->{}/{}", port.target, port.protocol.as_str()))
+    Some(format!("{address}:{published}->{}/{}", port.target, port.protocol.as_str()))
 }
 
 impl View for ServiceRow {

@@ -18,16 +18,18 @@ pub fn natural(first: &str, second: &str) -> Ordering {
             return order;
         }
         if left_part.is_empty() {
+            // Both names have ended without a difference.
             return first.cmp(second);
         }
-        (left, right) = (left_rest, right_rest);
+        left = left_rest;
+        right = right_rest;
     }
 }
 
 /// Splits off the leading run of digits or of non-digits.
 fn part(text: &str) -> (&str, &str) {
-    let digits = text.starts_with(|c: char| c.is_ascii_digit());
-    let end = text.find(|c: char| c.is_ascii_digit() != digits).unwrap_or(text.len());
+    let is_number = text.starts_with(|c: char| c.is_ascii_digit());
+    let end = text.find(|c: char| c.is_ascii_digit() != is_number).unwrap_or(text.len());
     text.split_at(end)
 }
 

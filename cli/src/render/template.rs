@@ -23,7 +23,7 @@ enum Part {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TemplateError {
     Unclosed,
-    NotKnown { action: String },
+    Unsupported { action: String },
     NoSuchField { field: String, known: Vec<String> },
     NoFieldsInside { field: String },
 }
@@ -32,7 +32,7 @@ impl fmt::Display for TemplateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unclosed => f.write_str("invalid template: `{{` has no matching `}}`"),
-            Self::NotKnown { action } => write!(
+            Self::Unsupported { action } => write!(
                 f,
                 "invalid template: unsupported action `{{{{{action}}}}}`; expected `{{{{.Field}}}}`, `{{{{json .Field}}}}` or \
                  `{{{{index .Field \"key\"}}}}`"
@@ -56,7 +56,11 @@ impl Template {
         while let Some((before, after)) = rest.split_once("{{") {
             let (action, next) = after.split_once("}}").ok_or(TemplateError::Unclosed)?;
             parts.push(Part::Text(unescape(before)));
-            parts.push(parse_action(action.trim())?);
+            let action = action.trim();
+            parts.push(
+                parse_action(action)
+                    .ok_or_else(|| TemplateError::Unsupported { action: action.to_owned() })?,
+            );
             rest = next;
         }
         parts.push(Part::Text(unescape(rest)));
@@ -92,31 +96,30 @@ impl Template {
     }
 }
 
-fn parse_action(action: &str) -> Result<Part, TemplateError> {
-    let unsupported = || TemplateError::NotKnown { action: action.to_owned() };
-    if let Some((path, key)) =
-        action.strip_prefix("index ").and_then(|rest| rest.trim().split_once(char::is_whitespace))
-    {
-        let key =
-            key.trim().strip_prefix('"').and_then(|key| key.strip_suffix('"')).ok_or_else(unsupported)?;
-        let mut path = parse_path(path).ok_or_else(unsupported)?;
+/// Reads the text between `{{` and `}}`. `None` if the action is not supported.
+fn parse_action(action: &str) -> Option<Part> {
+    if let Some(arguments) = action.strip_prefix("index ") {
+        let (path, quoted_key) = arguments.trim().split_once(char::is_whitespace)?;
+        let key = quoted_key.trim().strip_prefix('"')?.strip_suffix('"')?;
+        let mut path = parse_path(path)?;
         path.push(key.to_owned());
-        return Ok(Part::Field(path));
+        return Some(Part::Field(path));
     }
-    let mut words = action.split_whitespace();
-    match (words.next(), words.next(), words.next(), words.next()) {
-        (Some(path), None, ..) => parse_path(path).map(Part::Field).ok_or_else(unsupported),
-        (Some("json"), Some(path), None, _) => parse_path(path).map(Part::Json).ok_or_else(unsupported),
-        _ => Err(unsupported()),
+    let words: Vec<&str> = action.split_whitespace().collect();
+    match words.as_slice() {
+        [path] => parse_path(path).map(Part::Field),
+        ["json", path] => parse_path(path).map(Part::Json),
+        _ => None,
     }
 }
 
 /// Reads a path: `.` is the whole object, `.A.B` a field of a field.
 fn parse_path(text: &str) -> Option<Vec<String>> {
-    match text.strip_prefix('.')? {
-        "" => Some(Vec::new()),
-        names => names.split('.').map(|name| (!name.is_empty()).then(|| name.to_owned())).collect(),
+    if text == "." {
+        return Some(Vec::new());
     }
+    let names: Vec<String> = text.strip_prefix('.')?.split('.').map(str::to_owned).collect();
+    if names.iter().any(String::is_empty) { None } else { Some(names) }
 }
 
 fn check_path(path: &[String], example: &Value) -> Result<(), TemplateError> {

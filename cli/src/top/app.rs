@@ -84,32 +84,38 @@ impl App {
     }
 
     pub fn refresh(&mut self, overview: OverviewObject, link: Link) {
-        (self.overview, self.link) = (overview, link);
+        self.overview = overview;
+        self.link = link;
     }
 
     /// Finds the selected entry in the current list, and scrolls to it. The list may use `height` lines.
     pub fn settle(&mut self, height: usize) {
         self.height = height;
-        let (page, items) = (self.page(), self.items());
+        let items = self.items();
         let last = items.len().saturating_sub(1);
-        let position =
-            page.chosen.as_ref().and_then(|id| items.iter().position(|item| item.id() == id.as_str()));
-        let (at, chosen) = match position {
-            Some(at) => (at, page.chosen.clone()),
-            None if page.chosen.is_none() => (0, None),
-            // The details of a removed entry stay open, and say that it is gone.
-            None if self.mode == Mode::Details => (page.at.min(last), page.chosen.clone()),
-            // The selection moves to the entry that has taken the removed entry's row.
-            None => {
-                let at = page.at.min(last);
-                (at, items.get(at).map(|item| item.id().into_owned()))
-            }
-        };
-        // Scroll just far enough to show the selected entry, and never beyond the end of the list.
-        let first_showing_chosen = page.first.min(at).max((at + 1).saturating_sub(height));
-        let first = first_showing_chosen.min((last + 1).saturating_sub(height));
+        let (at, chosen) = self.locate_selection(&items);
         let page = self.page_mut();
-        (page.at, page.chosen, page.first) = (at, chosen, first);
+        page.at = at;
+        page.chosen = chosen;
+        // Scroll just far enough to show the selected entry, and never beyond the end of the list.
+        let first_if_at_bottom = |index: usize| (index + 1).saturating_sub(height);
+        page.first = page.first.min(at).max(first_if_at_bottom(at)).min(first_if_at_bottom(last));
+    }
+
+    /// The new values of `Page::at` and `Page::chosen`, after entries may have moved or been removed.
+    fn locate_selection(&self, items: &[Item<'_>]) -> (usize, Option<String>) {
+        let page = self.page();
+        let Some(id) = &page.chosen else { return (0, None) };
+        if let Some(at) = items.iter().position(|item| item.id() == id.as_str()) {
+            return (at, Some(id.clone()));
+        }
+        let at = page.at.min(items.len().saturating_sub(1));
+        if self.mode == Mode::Details {
+            // The details of a removed entry stay open, and say that it is gone.
+            return (at, Some(id.clone()));
+        }
+        // The selection moves to the entry that has taken the removed entry's row.
+        (at, items.get(at).map(|item| item.id().into_owned()))
     }
 
     pub fn press(&mut self, key: KeyEvent) -> Next {
@@ -160,7 +166,8 @@ impl App {
             KeyCode::PageDown => self.choose(at + height),
             KeyCode::Home => {
                 let page = self.page_mut();
-                (page.at, page.chosen) = (0, None);
+                page.at = 0;
+                page.chosen = None;
             }
             KeyCode::End => self.choose(usize::MAX),
             _ => {}
@@ -173,21 +180,22 @@ impl App {
         let at = at.min(items.len().saturating_sub(1));
         let chosen = items.get(at).map(|item| item.id().into_owned());
         let page = self.page_mut();
-        (page.at, page.chosen) = (at, chosen);
+        page.at = at;
+        page.chosen = chosen;
     }
 
     fn open(&mut self) {
-        let (name, id) = match self.chosen() {
-            Some(Item::Node(node)) => (node.hostname.clone(), node.id.clone()),
-            Some(Item::Service(service)) => (service.name.clone(), service.id.clone()),
-            Some(Item::Network(network)) => (network.name.clone(), network.id.clone()),
-            Some(chosen) => {
-                let chosen = chosen.id().into_owned();
-                self.page_mut().chosen = Some(chosen);
+        let Some(item) = self.chosen() else { return };
+        let id = item.id().into_owned();
+        let name = match item {
+            Item::Node(node) => node.hostname.clone(),
+            Item::Service(service) => service.name.clone(),
+            Item::Network(network) => network.name.clone(),
+            Item::Endpoint(_) | Item::Problem(_) | Item::Event(_) => {
+                self.page_mut().chosen = Some(id);
                 self.mode = Mode::Details;
                 return;
             }
-            None => return,
         };
         let query = Query { list: List::Endpoints, of: Some(id), ..Query::default() };
         self.opened = Some((name, Page { query, ..Page::default() }));
@@ -212,7 +220,9 @@ impl App {
         let at = List::ALL.iter().position(|list| *list == self.tab()).unwrap_or_default();
         let list = List::ALL.into_iter().cycle().nth(at + by).unwrap_or_default();
         let query = Query { list, order: self.list.query.order, ..Query::default() };
-        (self.list, self.opened, self.mode) = (Page { query, ..Page::default() }, None, Mode::List);
+        self.list = Page { query, ..Page::default() };
+        self.opened = None;
+        self.mode = Mode::List;
     }
 
     /// The nodes whose traffic is on the screen. Nodes that are down are skipped.
@@ -229,7 +239,7 @@ impl App {
                 Item::Network(network) => owners.insert(&network.id),
                 Item::Service(service) => owners.insert(&service.id),
                 Item::Endpoint(endpoint) => nodes.insert(&endpoint.node_id),
-                Item::Problem(_) | Item::Event(_) => false,
+                Item::Problem(_) | Item::Event(_) => continue,
             };
         }
         let owned = self.overview.endpoints.iter().filter(|endpoint| {

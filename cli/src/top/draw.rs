@@ -120,17 +120,18 @@ fn problem_line(app: &App) -> (String, Condition) {
 /// `Nodes [Networks > my_net] Endpoints …`, and how the list is sorted and filtered.
 fn tabs_line(app: &App) -> Line<'static> {
     let query = &app.page().query;
+    let opened = match app.opened() {
+        Some(name) => format!(" > {}", shortened(&plain::line(name), TITLE_WIDTH)),
+        None => String::new(),
+    };
     let mut spans: Vec<Span<'_>> = Vec::new();
     for list in List::ALL {
-        let opened = app.opened().map(|name| format!(" > {}", shortened(&plain::line(name), TITLE_WIDTH)));
-        let (name, is_chosen) = (list.name(), list == app.tab());
-        spans.push(match is_chosen {
-            true => Span::styled(
-                format!("[{name}{}]", opened.unwrap_or_default()),
-                Style::new().add_modifier(Modifier::BOLD),
-            ),
-            false => Span::raw(format!(" {name} ")),
-        });
+        let name = list.name();
+        if list == app.tab() {
+            spans.push(Span::styled(format!("[{name}{opened}]"), Style::new().add_modifier(Modifier::BOLD)));
+        } else {
+            spans.push(Span::raw(format!(" {name} ")));
+        }
     }
     if query.list.has_traffic() {
         spans.push(Span::raw(format!("  by {}", query.order.name())));
@@ -146,11 +147,11 @@ fn draw_list(frame: &mut Frame<'_>, app: &App, theme: Theme, area: Rect) {
     let columns = fitting(page.query.list.columns(), area.width);
     let widths = widths(columns, area.width);
     let cells = |texts: Vec<String>| {
-        let cell = |((column, width), text): ((&Column, &u16), String)| {
-            let text = Text::raw(shortened(&plain::line(&text), usize::from(*width)));
-            Cell::from(if column.kind == ColumnKind::Number { text.right_aligned() } else { text })
-        };
-        columns.iter().zip(&widths).zip(texts).map(cell).collect::<Vec<_>>()
+        let mut cells = Vec::new();
+        for ((column, width), text) in columns.iter().zip(&widths).zip(texts) {
+            cells.push(cell(&text, column.kind, *width));
+        }
+        cells
     };
     let on_screen = items.iter().enumerate().skip(page.first).take(usize::from(area.height));
     let rows = on_screen.map(|(at, item)| {
@@ -161,6 +162,11 @@ fn draw_list(frame: &mut Frame<'_>, app: &App, theme: Theme, area: Rect) {
     let titles = Row::new(cells(columns.iter().map(|column| column.title.to_owned()).collect()));
     let table = Table::new(rows, widths.iter().copied().map(Constraint::Length));
     frame.render_widget(table.header(titles.style(Style::new().add_modifier(Modifier::UNDERLINED))), area);
+}
+
+fn cell(text: &str, kind: ColumnKind, width: u16) -> Cell<'static> {
+    let text = Text::raw(shortened(&plain::line(text), usize::from(width)));
+    Cell::from(if kind == ColumnKind::Number { text.right_aligned() } else { text })
 }
 
 /// The first columns that fit into the width, and at least one. A `Text` column always counts as fitting, because its text is cut off.
@@ -182,8 +188,8 @@ fn fitting(columns: &[Column], total: u16) -> &[Column] {
 fn widths(columns: &[Column], total: u16) -> Vec<u16> {
     let fixed: u16 = columns.iter().map(|column| column.width + 1).sum();
     let free = (total + 1).saturating_sub(fixed);
-    let count = columns.iter().filter(|column| column.kind == ColumnKind::Name).count();
-    let share = free / u16::try_from(count).unwrap_or(u16::MAX).max(1);
+    let name_columns = columns.iter().filter(|column| column.kind == ColumnKind::Name).count();
+    let share = free / u16::try_from(name_columns).unwrap_or(u16::MAX).max(1);
     let width = |column: &Column| match column.kind {
         ColumnKind::Name => (column.width + share).min(WIDEST_NAME),
         ColumnKind::Text => column.width + free,

@@ -140,9 +140,10 @@ impl Query {
                 filter.split_whitespace().all(|word| text.contains(word))
             });
         }
-        let is_worst_first = self.list.has_traffic() && self.order != Order::Name;
-        let rank = |item: &Item<'_>| if is_worst_first { item.condition() } else { Condition::Well };
-        items.sort_by_key(|item| (rank(item), Reverse(self.order.key(item.per_second()))));
+        // The overview is already sorted by name, its problems by severity and its events by time.
+        if self.list.has_traffic() && self.order != Order::Name {
+            items.sort_by_key(|item| (item.condition(), Reverse(self.order.key(item.per_second()))));
+        }
         items
     }
 }
@@ -236,11 +237,19 @@ impl<'a> Item<'a> {
                 [network.name.as_str(), &network.id, encrypted, &network.subnets.join(" ")].join(" ")
             }
             Self::Endpoint(endpoint) => {
-                let words =
-                    [&endpoint.name, &endpoint.node, &endpoint.network, &endpoint.id, &endpoint.sandbox_id];
-                let lists = [&endpoint.addresses, &endpoint.aliases, &endpoint.ports];
-                let words =
-                    words.into_iter().chain([&endpoint.mac_address]).chain(lists.into_iter().flatten());
+                let fields = [
+                    &endpoint.name,
+                    &endpoint.node,
+                    &endpoint.network,
+                    &endpoint.id,
+                    &endpoint.sandbox_id,
+                    &endpoint.mac_address,
+                ];
+                let words = fields
+                    .into_iter()
+                    .chain(&endpoint.addresses)
+                    .chain(&endpoint.aliases)
+                    .chain(&endpoint.ports);
                 words.map(String::as_str).collect::<Vec<_>>().join(" ")
             }
             Self::Problem(problem) => problem.pretty(),

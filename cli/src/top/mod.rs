@@ -80,8 +80,8 @@ async fn show(model: &SharedModel) -> Result<(), CliError> {
     let (mut is_outdated, mut refreshed) = (false, Instant::now());
     loop {
         screen.draw(|frame| draw(frame, &mut app, theme))?;
-        // Waits for something that changes the screen.
-        loop {
+        let mut needs_redraw = false;
+        while !needs_redraw {
             tokio::select! {
                 event = events.recv() => {
                     let event = event.ok_or_else(|| CliError::Failed("the terminal was closed".into()))?;
@@ -89,9 +89,7 @@ async fn show(model: &SharedModel) -> Result<(), CliError> {
                         return Ok(());
                     }
                     // Draw only after all queued keys are handled.
-                    if events.is_empty() {
-                        break;
-                    }
+                    needs_redraw = events.is_empty();
                 }
                 _ = signals.next() => return Err(CliError::Ended(INTERRUPTED)),
                 _ = seconds.tick() => if let Some(client) = model.client() {
@@ -101,8 +99,9 @@ async fn show(model: &SharedModel) -> Result<(), CliError> {
                 Ok(()) = changes.changed() => is_outdated = true,
                 () = sleep_until(refreshed + SHORTEST_PAUSE), if is_outdated => {
                     refresh(&mut app, model, &mut traffic);
-                    (is_outdated, refreshed) = (false, Instant::now());
-                    break;
+                    is_outdated = false;
+                    refreshed = Instant::now();
+                    needs_redraw = true;
                 }
             }
         }

@@ -73,6 +73,14 @@ fn sums<'a>(
     sums
 }
 
+/// An object without endpoints has no sum, and its rate is zero. `None` means that no rate is known yet.
+fn total_rate(sum: Option<&Sum<'_>>) -> Option<Rate> {
+    match sum {
+        Some(sum) => sum.per_second,
+        None => Some(Rate::default()),
+    }
+}
+
 fn endpoint_entry(endpoint: &v1::Endpoint, model: &Model, rates: &Rates) -> EndpointEntry {
     let node = model.nodes.get(&endpoint.node).map(|node| &node.hostname);
     let network =
@@ -112,7 +120,7 @@ fn node_entry(node: &v1::Node, sums: &HashMap<&str, Sum<'_>>) -> NodeEntry {
         addr: node.addr.clone(),
         problems: node.findings.len(),
         endpoints: sum.map_or(0, |sum| sum.endpoints),
-        per_second: sum.map_or_else(|| Some(Rate::default()), |sum| sum.per_second),
+        per_second: total_rate(sum),
         labels: labels.collect::<Vec<_>>().join(" "),
     }
 }
@@ -127,7 +135,7 @@ fn service_entry(service: &v1::Service, nodes: usize, sums: &HashMap<&str, Sum<'
         containers: row.containers(),
         is_job: row.is_job(),
         nodes,
-        per_second: sum.map_or_else(|| Some(Rate::default()), |sum| sum.per_second),
+        per_second: total_rate(sum),
         name: row.name,
         image: row.image,
     }
@@ -142,6 +150,6 @@ fn network_entry(network: &v1::Network, sums: &HashMap<&str, Sum<'_>>) -> Networ
         encrypted: spec.encrypted,
         nodes: sum.map_or(0, |sum| sum.nodes.len()),
         endpoints: sum.map_or(0, |sum| sum.endpoints),
-        per_second: sum.map_or_else(|| Some(Rate::default()), |sum| sum.per_second),
+        per_second: total_rate(sum),
     }
 }

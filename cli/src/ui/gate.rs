@@ -61,23 +61,13 @@ impl Gate {
         let Some(rest) = uri.path().strip_prefix(&base) else {
             return Access::Refused(StatusCode::NOT_FOUND, "Open the URL that `swarmctl ui` printed.");
         };
-        let has_cookie = self.has_cookie(headers);
         if secrets_equal(rest, &self.key) {
-            // Another page may link to the address. An image or a frame there must not use it up.
-            let is_embedded = headers.get("sec-fetch-dest").is_some_and(|dest| dest != "document");
-            if is_from_another_page(headers) && is_embedded {
-                return Access::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
-            }
-            if has_cookie {
-                return Access::Known;
-            }
-            self.key = random::secret();
-            let cookie = format!("{COOKIE_NAME}={}; Path={base}; HttpOnly; SameSite=Strict", self.cookie);
-            return Access::Admitted { cookie };
+            return self.open_one_time_url(headers);
         }
-        // Browsers do not send the cookie if another site links to the page. So a request for the page itself (an empty `rest`) gets this
-        // refusal even without the cookie.
-        if is_from_another_page(headers) && (has_cookie || rest.is_empty()) {
+        let has_cookie = self.has_cookie(headers);
+        // Browsers do not send the cookie if another site links to the page, so that case is recognized by its path.
+        let is_page_itself = rest.is_empty();
+        if is_from_another_page(headers) && (has_cookie || is_page_itself) {
             return Access::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
         }
         if !has_cookie {
@@ -87,6 +77,21 @@ impl Gate {
             );
         }
         Access::Permitted(rest.to_owned())
+    }
+
+    fn open_one_time_url(&mut self, headers: &HeaderMap) -> Access {
+        // Another page may link to the address. An image or a frame there must not use it up.
+        let is_embedded = headers.get("sec-fetch-dest").is_some_and(|dest| dest != "document");
+        if is_from_another_page(headers) && is_embedded {
+            return Access::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
+        }
+        if self.has_cookie(headers) {
+            return Access::Known;
+        }
+        self.key = random::secret();
+        let base = self.base_path();
+        let cookie = format!("{COOKIE_NAME}={}; Path={base}; HttpOnly; SameSite=Strict", self.cookie);
+        Access::Admitted { cookie }
     }
 
     fn has_cookie(&self, headers: &HeaderMap) -> bool {

@@ -8,12 +8,13 @@ mod site;
 use crate::args::ui::UiArgs;
 use crate::client::Target;
 use crate::error::CliError;
-use crate::live::{Follower, INTERVAL, Model, SharedModel, TrafficReader};
+use crate::live::{Follower, INTERVAL, Model, Rates, SharedModel, Traffic, TrafficReader};
 use crate::stdio::print;
 use site::Site;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
-use swarm_proto::v1::{Endpoint, NodeState};
+use swarm_proto::v1::NodeState;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Serves the page until the command is interrupted.
@@ -39,27 +40,37 @@ async fn read_traffic(model: &SharedModel) -> Infallible {
     loop {
         tokio::select! {
             Some(()) = traffic.next() => {}
-            _ = seconds.tick() => {
+            _ = seconds.tick() => match model.client() {
+                Some(client) if model.has_subscribers() => {
+                    let (nodes, rates) =
+                        model.read(|model| (nodes_to_poll(model), active_rates(model, &traffic.rates)));
+                    model.change(|model| model.set_traffic(rates));
+                    traffic.poll(&client, nodes);
+                }
                 // While no page is open, nothing is polled, and earlier readings are dropped.
-                let Some(client) = model.client().filter(|_| model.has_subscribers()) else {
-                    traffic = TrafficReader::default();
-                    continue;
-                };
-                let active_rate = |(id, endpoint): (&String, &Endpoint)| {
-                    let rate = traffic.rates.of(&endpoint.node, id).filter(|rate| rate.bytes() > 0)?;
-                    Some((id.clone(), [rate.bytes_in, rate.bytes_out]))
-                };
-                let (nodes, rates) = model.read(|model| {
-                    let is_ready = |id: &&String| {
-                        let status = model.nodes.get(*id).and_then(|node| node.status.as_ref());
-                        status.is_some_and(|status| status.state() == NodeState::Ready)
-                    };
-                    let nodes = model.endpoints.values().map(|endpoint| &endpoint.node).filter(is_ready);
-                    (nodes.cloned().collect(), model.endpoints.iter().filter_map(active_rate).collect())
-                });
-                model.change(|model| model.set_traffic(rates));
-                traffic.poll(&client, nodes);
-            }
+                _ => traffic = TrafficReader::default(),
+            },
         }
     }
+}
+
+/// The nodes that are ready and have endpoints.
+fn nodes_to_poll(model: &Model) -> BTreeSet<String> {
+    let is_ready = |id: &&String| {
+        let status = model.nodes.get(*id).and_then(|node| node.status.as_ref());
+        status.is_some_and(|status| status.state() == NodeState::Ready)
+    };
+    model.endpoints.values().map(|endpoint| &endpoint.node).filter(is_ready).cloned().collect()
+}
+
+fn active_rates(model: &Model, rates: &Rates) -> Traffic {
+    let mut active = Traffic::new();
+    for (id, endpoint) in &model.endpoints {
+        if let Some(rate) = rates.of(&endpoint.node, id)
+            && rate.bytes() > 0
+        {
+            active.insert(id.clone(), [rate.bytes_in, rate.bytes_out]);
+        }
+    }
+    active
 }

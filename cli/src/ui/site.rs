@@ -139,9 +139,9 @@ impl Shared {
                 // The next one-time URL is only a convenience, so a failure to print it is ignored.
                 let _ = print(&format!("Opened. For another browser:\n    {}\n", self.url(&gate.path())));
                 let mut response = go_to_page(&gate, request.headers());
-                response
-                    .headers_mut()
-                    .extend(HeaderValue::try_from(cookie).map(|cookie| (SET_COOKIE, cookie)));
+                if let Ok(cookie) = HeaderValue::try_from(cookie) {
+                    response.headers_mut().insert(SET_COOKIE, cookie);
+                }
                 response
             }
             Access::Known => go_to_page(&gate, request.headers()),
@@ -180,7 +180,9 @@ fn go_to_page(gate: &Gate, headers: &HeaderMap) -> PageResponse {
         return new_response(StatusCode::OK, HTML, Full::<Bytes>::from(FORWARDING_PAGE));
     }
     let mut response = text(StatusCode::SEE_OTHER, "");
-    response.headers_mut().extend(HeaderValue::try_from(gate.base_path()).map(|path| (LOCATION, path)));
+    if let Ok(path) = HeaderValue::try_from(gate.base_path()) {
+        response.headers_mut().insert(LOCATION, path);
+    }
     response
 }
 

@@ -118,11 +118,11 @@ pub fn event(row: &EventObject, filters: &Filters) -> bool {
 /// Whether an object matches the filters: for each key, one of the given values must match. Labels are an exception: an object can have
 /// many labels, so it must have all that are given.
 fn all_keys(filters: &Filters, matches: impl Fn(&str, &str) -> bool) -> bool {
-    let any_value_matches =
-        |wanted_key: &str| filters.iter().any(|(key, value)| key == wanted_key && matches(key, value));
-    filters.iter().all(
-        |(key, value)| if key == "label" { matches(key, value) } else { any_value_matches(key.as_str()) },
-    )
+    let is_satisfied = |key: &str, value: &str| match key {
+        "label" => matches(key, value),
+        _ => filters.iter().any(|(other_key, alternative)| other_key == key && matches(key, alternative)),
+    };
+    filters.iter().all(|(key, value)| is_satisfied(key, value))
 }
 
 fn contains(name: &str, part: &str) -> bool {

@@ -20,7 +20,8 @@ pub fn read_file(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
 
 fn read_past(source: impl Read, limit: usize) -> io::Result<Vec<u8>> {
     let mut data = Vec::new();
-    source.take(limit as u64 + 1).read_to_end(&mut data).map(|_| data)
+    source.take(limit as u64 + 1).read_to_end(&mut data)?;
+    Ok(data)
 }
 
 #[cfg(test)]

@@ -13,14 +13,14 @@ pub enum Output {
 impl Output {
     /// Fails if the file cannot be written. `replace`: an existing file is replaced.
     pub fn open(path: &Path, replace: bool) -> Result<Self, CliError> {
-        match path.as_os_str() == "-" {
-            true if std::io::stdout().is_terminal() => {
-                Err(CliError::Usage("cannot write an archive to a terminal".into())
-                    .with_help("write it to a file or a pipe"))
-            }
-            true => Ok(Self::Stdout),
-            false => NewFile::create(path, replace).map(Self::File),
+        if path.as_os_str() != "-" {
+            return NewFile::create(path, replace).map(Self::File);
         }
+        if std::io::stdout().is_terminal() {
+            return Err(CliError::Usage("cannot write an archive to a terminal".into())
+                .with_help("write it to a file or a pipe"));
+        }
+        Ok(Self::Stdout)
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {

@@ -42,10 +42,11 @@ pub async fn new(secret: &Prompt, file: Option<&Path>) -> Result<String, CliErro
         return from_file(secret, path);
     }
     let first = ask(secret, secret.label).await?;
-    match ask(secret, "Repeat the passphrase: ").await? == first {
-        true => Ok(first),
-        false => Err(CliError::Failed(format!("the {}s do not match", secret.name))),
+    let repeated = ask(secret, "Repeat the passphrase: ").await?;
+    if repeated != first {
+        return Err(CliError::Failed(format!("the {}s do not match", secret.name)));
     }
+    Ok(first)
 }
 
 /// Reads an existing secret.
@@ -65,7 +66,8 @@ fn from_file(secret: &Prompt, path: &Path) -> Result<String, CliError> {
         false => GivenFile::open(path).and_then(GivenFile::read),
     };
     let bytes = read.map_err(|e| failed(&e))?;
-    (secret.find)(&text(&bytes).map_err(|e| failed(&e))?)
+    let text = text(&bytes).map_err(|e| failed(&e))?;
+    (secret.find)(&text)
 }
 
 /// Decodes a file. The byte-order mark of a UTF-8 file is kept, because earlier releases treated it as a part of the passphrase. The daemon

@@ -113,42 +113,46 @@ async fn locate(client: &Client, reference: &str) -> Result<(Tracer, String), Cl
     }
     let listed = call(client.control().list_endpoints(v1::ListEndpointsRequest {})).await;
     let endpoints = listed.as_ref().map(|response| response.endpoints.as_slice()).unwrap_or_default();
-    let mut found = sandboxes(endpoints, |endpoint| is_named(endpoint, reference));
-    if found.is_empty()
-        && let Some(container) = container_of_service(client, reference).await
-    {
-        return Ok(container);
+    let by_name = sandboxes(endpoints, |endpoint| is_named(endpoint, reference));
+    if let Some(found) = at_most_one(&by_name, reference)? {
+        return Ok(found);
     }
-    if found.is_empty() {
-        let is_not_found = |error: &CliError| error.exit_code() == exit::NOT_FOUND;
-        match (local_result, listed.as_ref().err()) {
-            (Some(Ok(sandbox)), _) => return Ok((Tracer::Local, sandbox.id)),
+    if let Some(found) = container_of_service(client, reference).await {
+        return Ok(found);
+    }
+    if let Some(result) = local_result {
+        match (result, &listed) {
+            (Ok(sandbox), _) => return Ok((Tracer::Local, sandbox.id)),
+            (Err(error), _) if error.exit_code() != exit::NOT_FOUND => return Err(error),
             // A worker knows its own sandboxes only.
-            (Some(Err(local)), Some(manager_error))
-                if is_not_found(&local) && manager_error.exit_code() == exit::UNAVAILABLE =>
-            {
+            (Err(_), Err(manager_error)) if manager_error.exit_code() == exit::UNAVAILABLE => {
                 return Err(CliError::NotFound(format!(
                     "sandbox \"{reference}\" is not on this host, and {manager_error}"
                 )));
             }
-            (Some(Err(error)), _) if !is_not_found(&error) => return Err(error),
-            (Some(Err(_)) | None, _) => {}
-        }
-        found =
-            sandboxes(endpoints, |endpoint| endpoint.sandbox.starts_with(&reference.to_ascii_lowercase()));
-    }
-    match found.into_iter().collect::<Vec<_>>().as_slice() {
-        [] => Err(listed.err().unwrap_or_else(|| {
-            CliError::NotFound(format!("sandbox {reference:?} not found on any node"))
-                .with_help("`swarmctl node ps NODE` lists the sandboxes of a node")
-        })),
-        [(node, sandbox)] => Ok((Tracer::Node((*node).to_owned()), (*sandbox).to_owned())),
-        several => {
-            let ids = several.iter().map(|(_, sandbox)| *sandbox).collect::<Vec<_>>().join(", ");
-            Err(CliError::Failed(format!("sandbox {reference:?} is ambiguous"))
-                .with_help(format!("use one of these IDs: {ids}")))
+            (Err(_), _) => {}
         }
     }
+    let endpoints = listed?.endpoints;
+    let prefix = reference.to_ascii_lowercase();
+    let by_prefix = sandboxes(&endpoints, |endpoint| endpoint.sandbox.starts_with(&prefix));
+    at_most_one(&by_prefix, reference)?.ok_or_else(|| {
+        CliError::NotFound(format!("sandbox {reference:?} not found on any node"))
+            .with_help("`swarmctl node ps NODE` lists the sandboxes of a node")
+    })
+}
+
+/// The only result of [`sandboxes`], if there is one. Several results are an error.
+fn at_most_one(
+    found: &BTreeSet<(&str, &str)>,
+    reference: &str,
+) -> Result<Option<(Tracer, String)>, CliError> {
+    if found.len() > 1 {
+        let ids = found.iter().map(|(_, sandbox)| *sandbox).collect::<Vec<_>>().join(", ");
+        return Err(CliError::Failed(format!("sandbox {reference:?} is ambiguous"))
+            .with_help(format!("use one of these IDs: {ids}")));
+    }
+    Ok(found.first().map(|&(node, sandbox)| (Tracer::Node(node.to_owned()), sandbox.to_owned())))
 }
 
 /// Finds a running task by its service's name, or by its own name as `service ps` shows it. `None` also if no manager can be asked.
@@ -219,11 +223,10 @@ fn unshared_network<'a>(endpoints: &'a [v1::Endpoint], sandbox: &str, to: &str) 
         None => endpoint.aliases.iter().chain([&endpoint.name]).any(|name| name.eq_ignore_ascii_case(to)),
     };
     // A published port gives no access to the network `ingress`.
-    let matching = || endpoints.iter().filter(is_match).filter(|endpoint| endpoint.ports.is_empty());
-    match matching().any(|endpoint| own_networks.contains(endpoint.network.as_str())) {
-        true => None,
-        false => matching().next().map(|endpoint| endpoint.network.as_str()),
-    }
+    let matching = endpoints.iter().filter(is_match).filter(|endpoint| endpoint.ports.is_empty());
+    let networks: Vec<&str> = matching.map(|endpoint| endpoint.network.as_str()).collect();
+    let is_any_shared = networks.iter().any(|network| own_networks.contains(network));
+    if is_any_shared { None } else { networks.first().copied() }
 }
 
 /// Asks the node to watch for packets to a published port, connects to that port from this host, and then asks the node what it saw.
@@ -239,9 +242,10 @@ async fn from_outside(client: &Client, to: TracedTo) -> Result<TraceObject, CliE
     else {
         return Err(unexpected());
     };
-    let address =
-        to.host.parse().ok().or_else(|| watched.addresses.iter().find_map(|address| address.parse().ok()));
-    let address: IpAddr = address.ok_or_else(unexpected)?;
+    let address: IpAddr = match to.host.parse() {
+        Ok(typed) => typed,
+        Err(_) => watched.addresses.iter().find_map(|address| address.parse().ok()).ok_or_else(unexpected)?,
+    };
     let reply = probe.connect(SocketAddr::new(address, port.port)).await;
     let trace = v1::TraceEntry { id, reply: reply.into() };
     let steps = steps(send_request(client, &tracer, question::Kind::TraceEntry(trace)).await?)?;
@@ -298,7 +302,7 @@ impl ProbeSocket {
     }
 
     async fn connect(self, to: SocketAddr) -> v1::Reply {
-        let called = async {
+        let attempt = async {
             match self {
                 Self::Tcp(socket) => socket.connect(to).await.map(drop),
                 Self::Udp(socket) => {
@@ -308,11 +312,12 @@ impl ProbeSocket {
                 }
             }
         };
-        match timeout(CONNECT_TIMEOUT, called).await.map(|called| called.map_err(|e| e.kind())) {
-            Ok(Ok(())) => v1::Reply::Open,
-            Ok(Err(ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset)) => v1::Reply::Refused,
-            Ok(Err(ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)) => v1::Reply::Unreachable,
-            Ok(Err(_)) | Err(_) => v1::Reply::Silent,
+        let Ok(result) = timeout(CONNECT_TIMEOUT, attempt).await else { return v1::Reply::Silent };
+        match result.map_err(|e| e.kind()) {
+            Ok(()) => v1::Reply::Open,
+            Err(ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) => v1::Reply::Refused,
+            Err(ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable) => v1::Reply::Unreachable,
+            Err(_) => v1::Reply::Silent,
         }
     }
 }

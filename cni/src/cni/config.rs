@@ -113,6 +113,15 @@ enum Aliases {
     ByNetwork(BTreeMap<String, Vec<String>>),
 }
 
+impl Aliases {
+    fn on(&self, network: &str) -> &[String] {
+        match self {
+            Self::OfThisNetwork(aliases) => aliases,
+            Self::ByNetwork(all) => all.get(network).map(Vec::as_slice).unwrap_or_default(),
+        }
+    }
+}
+
 impl Default for Aliases {
     fn default() -> Self {
         Self::OfThisNetwork(Vec::new())
@@ -133,60 +142,28 @@ impl Config {
                 "the configuration names no network; set \"network\"".into(),
             ));
         }
-        let for_this_network = |mut settings: Settings| {
-            if let Aliases::ByNetwork(mut all) = settings.aliases {
-                settings.aliases = Aliases::OfThisNetwork(all.remove(&file.name).unwrap_or_default());
-            }
-            settings
-        };
         Ok(Self {
             version,
-            name: file.name.clone(),
+            name: file.name,
             network,
             socket: file.socket.unwrap_or_else(|| SOCKET.into()),
             previous: file.prev_result,
             valid: file.valid,
             expose_interface: file.expose_interface,
-            settings: [for_this_network(file.runtime_config), for_this_network(file.args.cni)],
+            settings: [file.runtime_config, file.args.cni],
         })
     }
 
     /// Combines the settings. `CNI_ARGS` has priority over `runtimeConfig`, and `runtimeConfig` over
     /// `args.cni`. The aliases of all three are used.
     pub fn attachment_request(&self, args: &Args) -> Result<AttachmentRequest, CniError> {
-        let arg = |key: &str| args.get(key).cloned().filter(|value| !value.is_empty());
-        let ips: Vec<String> = match arg("IP") {
-            Some(ip) => vec![ip],
-            None => self
-                .settings
-                .iter()
-                .map(|settings| settings.ips.clone())
-                .find(|ips| !ips.is_empty())
-                .unwrap_or_default(),
-        };
-        let mac = arg("MAC").or_else(|| {
-            self.settings.iter().map(|settings| settings.mac.clone()).find(|mac| !mac.is_empty())
-        });
-        let mut aliases: Vec<String> = Vec::new();
-        let from_args =
-            arg("ALIASES").into_iter().flat_map(|all| all.split(',').map(str::to_owned).collect::<Vec<_>>());
-        let from_settings = self.settings.iter().flat_map(|settings| match &settings.aliases {
-            Aliases::OfThisNetwork(all) => all.clone(),
-            Aliases::ByNetwork(_) => Vec::new(),
-        });
-        for alias in from_args.chain(from_settings) {
-            if !aliases.contains(&alias) {
-                aliases.push(alias);
-            }
-        }
+        let arg = |key: &str| args.get(key).map(String::as_str).filter(|value| !value.is_empty());
         Ok(AttachmentRequest {
             network: self.network.clone(),
             ifname: String::new(),
-            ips: addresses(&ips)?,
-            mac: mac
-                .map(|mac| mac.parse::<MacAddr>().map_err(|e| config_error(e.to_string())))
-                .transpose()?,
-            aliases,
+            ips: self.ips(arg("IP"))?,
+            mac: self.mac(arg("MAC"))?,
+            aliases: self.aliases(arg("ALIASES")),
             ports: self.ports()?,
             configuration: self.name.clone(),
             is_exposed: self.expose_interface
@@ -194,9 +171,41 @@ impl Config {
         })
     }
 
+    fn ips(&self, from_args: Option<&str>) -> Result<Vec<IpAddr>, CniError> {
+        if let Some(ip) = from_args {
+            return addresses(&[ip.to_owned()]);
+        }
+        match self.settings.iter().find(|settings| !settings.ips.is_empty()) {
+            Some(settings) => addresses(&settings.ips),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    fn mac(&self, from_args: Option<&str>) -> Result<Option<MacAddr>, CniError> {
+        let configured =
+            self.settings.iter().map(|settings| settings.mac.as_str()).find(|mac| !mac.is_empty());
+        let Some(mac) = from_args.or(configured) else { return Ok(None) };
+        mac.parse::<MacAddr>().map(Some).map_err(|e| config_error(e.to_string()))
+    }
+
+    /// Without duplicates.
+    fn aliases(&self, from_args: Option<&str>) -> Vec<String> {
+        let from_args = from_args.into_iter().flat_map(|list| list.split(',')).map(str::to_owned);
+        let configured = self.settings.iter().flat_map(|settings| settings.aliases.on(&self.name)).cloned();
+        let mut aliases = Vec::new();
+        for alias in from_args.chain(configured) {
+            if !aliases.contains(&alias) {
+                aliases.push(alias);
+            }
+        }
+        aliases
+    }
+
     fn ports(&self) -> Result<Vec<Publication>, CniError> {
-        let named = self.settings.iter().map(|settings| &settings.port_mappings).find(|all| !all.is_empty());
-        named.map_or(Ok(Vec::new()), |all| ports::publications(all).map_err(config_error))
+        match self.settings.iter().find(|settings| !settings.port_mappings.is_empty()) {
+            Some(settings) => ports::publications(&settings.port_mappings).map_err(config_error),
+            None => Ok(Vec::new()),
+        }
     }
 }
 
@@ -205,11 +214,12 @@ fn config_error(message: String) -> CniError {
 }
 
 fn addresses(given: &[String]) -> Result<Vec<IpAddr>, CniError> {
-    let bare = |given: &String| given.split('/').next().unwrap_or_default().parse::<IpAddr>();
-    let read = |given| {
-        bare(given).map_err(|_| config_error(format!("{given:?} is not an IP address such as 10.0.1.5")))
-    };
-    let ips: Vec<IpAddr> = given.iter().map(read).collect::<Result<_, _>>()?;
+    let mut ips = Vec::new();
+    for text in given {
+        let without_prefix = text.split('/').next().unwrap_or_default();
+        let invalid = |_| config_error(format!("{text:?} is not an IP address such as 10.0.1.5"));
+        ips.push(without_prefix.parse::<IpAddr>().map_err(invalid)?);
+    }
     check_one_per_family(&ips).map_err(config_error)?;
     Ok(ips)
 }

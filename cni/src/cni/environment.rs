@@ -42,15 +42,16 @@ impl Environment {
         let is_id_character = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
         let is_id =
             |id: &str| id.starts_with(|c: char| c.is_ascii_alphanumeric()) && id.chars().all(is_id_character);
-        let invalid: Vec<&str> = [
-            ("CNI_CONTAINERID", is_id(&environment.container_id)),
-            ("CNI_IFNAME", !environment.ifname.is_empty()),
-            ("CNI_NETNS", !needs_netns || !environment.netns.is_empty()),
-        ]
-        .iter()
-        .filter(|(_, is_valid)| !is_valid)
-        .map(|(name, _)| *name)
-        .collect();
+        let mut invalid = Vec::new();
+        if !is_id(&environment.container_id) {
+            invalid.push("CNI_CONTAINERID");
+        }
+        if environment.ifname.is_empty() {
+            invalid.push("CNI_IFNAME");
+        }
+        if needs_netns && environment.netns.is_empty() {
+            invalid.push("CNI_NETNS");
+        }
         match invalid.as_slice() {
             [] => Ok(environment),
             names => Err(CniError::new(

@@ -28,11 +28,15 @@ pub async fn answer(command: &str, input: impl FnOnce() -> io::Result<Vec<u8>>) 
     if command == "VERSION" {
         return Ok(Some(version::supported()));
     }
-    let read = input().map_err(|e| CniError::new(Code::Io, format!("cannot read the configuration: {e}")));
-    let config = read.and_then(|bytes| Config::read(&bytes));
-    let version = config.as_ref().map(|config| config.version).unwrap_or_default();
-    let done = async { run_command(command, config?).await };
-    done.await.map_err(|error: CniError| error.to_json(version))
+    let config = read_config(input).map_err(|error| error.to_json(Version::default()))?;
+    let version = config.version;
+    run_command(command, config).await.map_err(|error| error.to_json(version))
+}
+
+fn read_config(input: impl FnOnce() -> io::Result<Vec<u8>>) -> Result<Config, CniError> {
+    let bytes =
+        input().map_err(|e| CniError::new(Code::Io, format!("cannot read the configuration: {e}")))?;
+    Config::read(&bytes)
 }
 
 pub fn cannot_start(error: &io::Error) -> serde_json::Value {

@@ -16,7 +16,7 @@ use types::{NetworkRequest, Options, Subnet};
 /// Marks sandboxes in the daemon's list that were attached through netavark.
 const OWNER_PREFIX: &str = "netavark";
 
-pub async fn answer((verb, netns): (&str, &str), input: impl FnOnce() -> io::Result<Vec<u8>>) -> Answer {
+pub async fn answer(verb: &str, netns: &str, input: impl FnOnce() -> io::Result<Vec<u8>>) -> Answer {
     let done = async {
         match verb {
             "info" => Ok(Some(json!({ "version": env!("CARGO_PKG_VERSION"), "api_version": "1.0.0" }))),
@@ -58,30 +58,7 @@ async fn create(mut network: Map<String, Value>) -> Result<Value, String> {
     options.check()?;
     let wanted = options.network.as_deref().unwrap_or(&name);
     let socket = options.socket.as_deref().unwrap_or(Path::new(SOCKET));
-    let lookup = async {
-        let mut daemon = Daemon::connect(socket).await?;
-        Ok((daemon.networks().await?, daemon.info().await?.role()))
-    };
-    let (known, role) = lookup.await.map_err(|error: DaemonError| error.to_string())?;
-    let found = known.into_iter().find(|local| local.id == wanted || local.name.eq_ignore_ascii_case(wanted));
-    match &found {
-        Some(local) if local.network.is_none() => {
-            return Err(format!(
-                "network \"{wanted}\" is local to this host, so containers cannot use it; use an overlay network"
-            ));
-        }
-        Some(_) => {}
-        None if role == v1::Role::Manager => {
-            return Err(format!(
-                "network \"{wanted}\" not found in the cluster; create it with `swarmctl network create --attachable {wanted}`"
-            ));
-        }
-        // Workers only know the networks of their own endpoints.
-        None => crate::output::warn(&format!(
-            "network \"{wanted}\" is unknown on this host; containers will fail to start if it does not exist in the cluster"
-        )),
-    }
-    let cluster_network = found.and_then(|local| local.network).unwrap_or_default();
+    let cluster_network = find_network(socket, wanted).await?.unwrap_or_default();
     let subnets: Vec<Value> =
         cluster_network.subnets.iter().map(|subnet| json!({ "subnet": subnet.cidr })).collect();
     let is_v6 = cluster_network.subnets.iter().any(|subnet| subnet.cidr.contains(':'));
@@ -91,6 +68,32 @@ async fn create(mut network: Map<String, Value>) -> Result<Value, String> {
     network.insert("ipam_options".into(), json!({ "driver": "none" }));
     network.insert("subnets".into(), subnets.into());
     Ok(Value::Object(network))
+}
+
+/// Finds an overlay network by name or ID. `None` if this host is a worker that does not know it yet.
+async fn find_network(socket: &Path, wanted: &str) -> Result<Option<v1::Network>, String> {
+    let lookup = async {
+        let mut daemon = Daemon::connect(socket).await?;
+        Ok((daemon.networks().await?, daemon.info().await?.role()))
+    };
+    let (known, role) = lookup.await.map_err(|error: DaemonError| error.to_string())?;
+    let found = known.into_iter().find(|local| local.id == wanted || local.name.eq_ignore_ascii_case(wanted));
+    match found {
+        Some(local) if local.network.is_some() => Ok(local.network),
+        Some(_) => Err(format!(
+            "network \"{wanted}\" is local to this host, so containers cannot use it; use an overlay network"
+        )),
+        None if role == v1::Role::Manager => Err(format!(
+            "network \"{wanted}\" not found in the cluster; create it with `swarmctl network create --attachable {wanted}`"
+        )),
+        // Workers only know the networks of their own endpoints.
+        None => {
+            crate::output::warn(&format!(
+                "network \"{wanted}\" is unknown on this host; containers will fail to start if it does not exist in the cluster"
+            ));
+            Ok(None)
+        }
+    }
 }
 
 fn parse_field<T: serde::de::DeserializeOwned + Default>(
@@ -114,9 +117,10 @@ async fn setup(request: &NetworkRequest, netns: &Path) -> Result<Value, String> 
 
 /// With netavark, some releases of Podman leave out the host's search list if a network has one. So it is repeated here.
 fn search_domains(host_resolv_conf: &str) -> Vec<&str> {
-    let lines = host_resolv_conf.lines().rev().filter_map(|line| line.split_once([' ', '\t']));
-    let of_host = lines.filter(|(keyword, _)| *keyword == "search").take(1);
-    let of_host = of_host.flat_map(|(_, domains)| domains.split_whitespace()).filter(|domain| *domain != ".");
+    // Only the last `search` line counts.
+    let mut lines = host_resolv_conf.lines().filter_map(|line| line.split_once([' ', '\t']));
+    let (_, domains) = lines.rfind(|(keyword, _)| *keyword == "search").unwrap_or_default();
+    let of_host = domains.split_whitespace().filter(|domain| *domain != ".");
     std::iter::once(SEARCH_DOMAIN).chain(of_host).collect()
 }
 
@@ -164,9 +168,9 @@ mod tests {
     async fn errors_are_json_as_netavark_expects() {
         let nothing = || Ok(b"{".to_vec());
         for verb in ["create", "setup", "teardown", "remove"] {
-            let message = answer((verb, "/x"), nothing).await.unwrap_err();
+            let message = answer(verb, "/x", nothing).await.unwrap_err();
             assert!(message["error"].as_str().is_some_and(|message| !message.is_empty()), "{verb}");
         }
-        assert_eq!(answer(("info", ""), nothing).await.unwrap().unwrap()["api_version"], "1.0.0");
+        assert_eq!(answer("info", "", nothing).await.unwrap().unwrap()["api_version"], "1.0.0");
     }
 }

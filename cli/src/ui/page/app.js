@@ -9,7 +9,8 @@ const find = selector => document.querySelector(selector);
 const cluster = new Cluster();
 const view = { search: '', group: '', names: null, toggled: new Set() };
 const map = new HostMap(find('#map'), title => {
-  if (!view.toggled.delete(title)) view.toggled.add(title);
+  if (view.toggled.has(title)) view.toggled.delete(title);
+  else view.toggled.add(title);
   drawMap();
 });
 

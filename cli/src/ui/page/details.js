@@ -175,6 +175,13 @@ function cellDetails(cluster, host, network) {
   ];
 }
 
+function managerLink(id, node) {
+  const { Leader, Reachability, Member, Trouble } = node.ManagerStatus;
+  const notes = [Leader ? 'leader' : Reachability || 'unknown', Member !== 'voter' && Member, Trouble].filter(Boolean);
+  return h('a', { href: `#host/${id}` }, h('b', {}, hostname(node)),
+    h('small', { class: Reachability === 'unreachable' ? 'broken' : null }, notes.join(', ')));
+}
+
 function overview(cluster) {
   const { Cluster: info, RootExpiresAt } = cluster.info;
   if (!info) return [];
@@ -186,11 +193,7 @@ function overview(cluster) {
     h('h2', {}, 'Quorum'),
     h('p', {}, quorum(info)),
     info.Warnings.map(warning => h('p', { class: 'warning' }, warning)),
-    h('ul', { class: 'links' }, managers.map(([id, { ManagerStatus: status, ...node }]) => h('li', {},
-      h('a', { href: `#host/${id}` }, h('b', {}, hostname(node)),
-        h('small', { class: status.Reachability === 'unreachable' ? 'broken' : null },
-          [status.Leader ? 'leader' : status.Reachability || 'unknown', status.Member !== 'voter' && status.Member, status.Trouble]
-            .filter(Boolean).join(', ')))))),
+    h('ul', { class: 'links' }, managers.map(([id, node]) => h('li', {}, managerLink(id, node)))),
     h('h2', {}, 'Certificates'),
     facts([
       ['Root CA', RootExpiresAt && h('span', {}, 'valid until ', day(RootExpiresAt))],

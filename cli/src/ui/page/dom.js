@@ -12,9 +12,14 @@ export const count = (number, noun) => `${number} ${noun}${number === 1 ? '' : '
 
 // `1.2 MB/s`
 export function perSecond(bytes) {
-  let [value, unit] = [bytes, 0];
-  while (value >= 1000 && unit < UNITS.length - 1) [value, unit] = [value / 1000, unit + 1];
-  return `${unit && value < 10 ? value.toFixed(1) : Math.round(value)} ${UNITS[unit]}/s`;
+  let value = bytes;
+  let unit = 0;
+  while (value >= 1000 && unit < UNITS.length - 1) {
+    value /= 1000;
+    unit += 1;
+  }
+  const hasDecimal = unit > 0 && value < 10;
+  return `${hasDecimal ? value.toFixed(1) : Math.round(value)} ${UNITS[unit]}/s`;
 }
 
 // An element with attributes and children. `null`, `undefined`, `false` and '' are left out.
@@ -56,5 +61,7 @@ export function replace(old, now) {
   old.replaceWith(now);
   if (!focused) return;
   const all = [now, ...now.querySelectorAll('[data-key], a[href]')];
-  all.find(one => key ? one.dataset.key === key : href && one.getAttribute('href') === href)?.focus({ preventScroll: true });
+  const hasKey = element => element.dataset.key === key;
+  const hasLink = element => href && element.getAttribute('href') === href;
+  all.find(key ? hasKey : hasLink)?.focus({ preventScroll: true });
 }

@@ -47,25 +47,27 @@ function select(cluster, words) {
   const nameOf = node => hostname(node).toLowerCase();
   const names = new Set([...cluster.nodes.values()].map(nameOf));
   const isIn = (word, node) => names.has(word) ? nameOf(node) === word : searchText(node).includes(word);
-  const missing = (object, open) => open.length ? open.filter(word => !searchText(object).includes(word)) : open;
+  const lackedBy = (object, wanted) => wanted.filter(word => !searchText(object).includes(word));
   const hosts = new Map();
   for (const [id, node] of cluster.nodes) {
-    hosts.set(id, { id, node, cells: new Map(), open: words.filter(word => !isIn(word, node)) });
+    hosts.set(id, { id, node, cells: new Map(), unmatched: words.filter(word => !isIn(word, node)) });
   }
   let endpoints = 0;
   const used = new Set();
   for (const [id, endpoint] of cluster.endpoints) {
     const host = hosts.get(endpoint.NodeID);
     const network = cluster.networks.get(endpoint.NetworkID);
-    if (!host || !network || missing(endpoint, missing(network, host.open)).length) continue;
+    if (!host || !network) continue;
+    const unmatched = lackedBy(endpoint, lackedBy(network, host.unmatched));
+    if (unmatched.length > 0) continue;
     if (!host.cells.has(endpoint.NetworkID)) host.cells.set(endpoint.NetworkID, []);
     host.cells.get(endpoint.NetworkID).push({ id, endpoint });
     used.add(endpoint.NetworkID);
     endpoints += 1;
   }
   return {
-    hosts: [...hosts.values()].filter(host => host.cells.size || !host.open.length),
-    networks: [...cluster.networks].filter(([id, network]) => used.has(id) || !missing(network, words).length),
+    hosts: [...hosts.values()].filter(host => host.cells.size > 0 || host.unmatched.length === 0),
+    networks: [...cluster.networks].filter(([id, network]) => used.has(id) || lackedBy(network, words).length === 0),
     endpoints,
   };
 }
@@ -108,9 +110,10 @@ function stack(groups, size, letters) {
     if (title) put({ kind: 'group', key: title, title, open, hosts: hosts.length, cells: sums(hosts) }, GROUP_HEIGHT);
     if (!open) continue;
     for (const { id, node, cells } of hosts) {
-      const most = Math.max(0, ...[...cells.values()].map(cell => Math.min(cell.length, MAX_NAMED_IN_CELL + 1)));
-      const more = Math.max(0, Math.ceil((node.Status.Addr ?? '').length / letters) - 1);
-      put({ kind: 'host', key: id, node, cells }, Math.max(size.row + more * size.line, most * size.line + size.margin));
+      const endpointLines = Math.max(0, ...[...cells.values()].map(cell => Math.min(cell.length, MAX_NAMED_IN_CELL + 1)));
+      const extraAddressLines = Math.max(0, Math.ceil((node.Status.Addr ?? '').length / letters) - 1);
+      const height = Math.max(size.row + extraAddressLines * size.line, endpointLines * size.line + size.margin);
+      put({ kind: 'host', key: id, node, cells }, height);
     }
   }
   return rows;

@@ -98,11 +98,11 @@ export class HostMap {
     // From the last to the first, so that each new row is inserted before the next one.
     let next = null;
     for (const key of keys.toReversed()) {
-      const there = this.rows.get(key);
-      const now = there && isSame ? there : this.row(this.byKey.get(key), columns);
-      if (!there) this.canvas.insertBefore(now, next);
-      else if (!there.isEqualNode(now)) replace(there, now);
-      next = there?.isConnected ? there : now;
+      const old = this.rows.get(key);
+      const fresh = old && isSame ? old : this.row(this.byKey.get(key), columns);
+      if (!old) this.canvas.insertBefore(fresh, next);
+      else if (!old.isEqualNode(fresh)) replace(old, fresh);
+      next = old?.isConnected ? old : fresh;
       this.rows.set(key, next);
     }
   }

@@ -33,17 +33,30 @@ impl Archive {
     }
 }
 
-/// The header of one file: the fields `before` the checksum, the checksum, and the fields `after` it. The numbers are widths in bytes.
+/// The header of one file. The numbers are widths in bytes.
 fn header(directory: &str, name: &str, size: usize, time_s: u64) -> Vec<u8> {
-    let (root, mode) = (octal(0, 8), octal(0o600, 8));
-    let size = octal(u64::try_from(size).unwrap_or(u64::MAX), 12);
-    // Name, mode, UID, GID, size and modification time.
-    let before = [text(name, 100), mode, root.clone(), root, size, octal(time_s, 12)].concat();
-    // Type flag (regular file) and empty link name; magic and version; empty owner, group and device fields; path prefix.
-    let after = [text("0", 101), b"ustar\x0000".to_vec(), text("", 80), text(directory, 167)].concat();
+    let before_checksum = [
+        text(name, 100),
+        octal(0o600, 8), // mode
+        octal(0, 8),     // UID
+        octal(0, 8),     // GID
+        octal(u64::try_from(size).unwrap_or(u64::MAX), 12),
+        octal(time_s, 12),
+    ]
+    .concat();
+    let after_checksum = [
+        b"0".to_vec(),        // type: regular file
+        text("", 100),        // link name
+        text("ustar", 6),     // magic
+        b"00".to_vec(),       // version
+        text("", 80),         // owner, group and device numbers
+        text(directory, 167), // path prefix and padding
+    ]
+    .concat();
     // The checksum field itself counts as eight spaces.
-    let sum = before.iter().chain(&after).map(|byte| u32::from(*byte)).sum::<u32>() + 8 * u32::from(b' ');
-    [before, format!("{sum:06o}\0 ").into_bytes(), after].concat()
+    let bytes = before_checksum.iter().chain(b"        ").chain(&after_checksum);
+    let sum: u32 = bytes.map(|byte| u32::from(*byte)).sum();
+    [before_checksum, format!("{sum:06o}\0 ").into_bytes(), after_checksum].concat()
 }
 
 /// A NUL-terminated, NUL-padded field.

@@ -70,7 +70,9 @@ impl Bundle {
             }
             let Some(done) = in_flight.join_next().await else { return Ok(responded) };
             let (hostname, id, response) = done.map_err(|e| CliError::Failed(e.to_string()))?;
-            responded += usize::from(self.add_node(&hostname, &id, response)?);
+            if self.add_node(&hostname, &id, response)? {
+                responded += 1;
+            }
         }
     }
 

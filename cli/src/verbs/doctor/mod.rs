@@ -61,12 +61,13 @@ async fn write_bundle(target: &Target, path: &Path, force: bool) -> Result<(), C
         None => Some(call(client.local()?.info(v1::InfoRequest {})).await?),
     };
     // A host that is not a manager can describe only itself.
-    let count = match local_info.filter(|info| !is_manager(info.state, info.role)) {
-        None => bundle.add_cluster(&client).await?,
-        Some(info) => {
+    let count = match local_info {
+        Some(info) if !is_manager(info.state, info.role) => {
             let response = ask_host(&client, describe()).await;
-            usize::from(bundle.add_node(&info.hostname, &info.node, response)?)
+            let has_responded = bundle.add_node(&info.hostname, &info.node, response)?;
+            usize::from(has_responded)
         }
+        _ => bundle.add_cluster(&client).await?,
     };
     let nodes = if count == 1 { "node" } else { "nodes" };
     match bundle.finish()? {

@@ -50,11 +50,11 @@ fn spec(args: NetworkCreateArgs) -> Result<NetworkSpec, CliError> {
         labels: args.labels.into_iter().collect(),
         ..NetworkSpec::new(args.name, args.driver)
     };
-    for (nth, (option, value)) in args.options.iter().enumerate() {
+    for (option, value) in &args.options {
+        let count_before = spec.options.len();
         spec.set_option(option, value).map_err(rejected)?;
-        // Each earlier option has added one entry. If this option has added none, it has replaced an earlier value.
-        let is_duplicate = spec.options.len() == nth;
-        if is_duplicate {
+        let has_replaced_a_value = spec.options.len() == count_before;
+        if has_replaced_a_value {
             return Err(CliError::Usage(format!("option `{option}` is given twice")));
         }
     }
@@ -84,20 +84,22 @@ impl Ipam {
 
     fn gateways(mut self, gateways: &[IpAddr]) -> Result<Self, CliError> {
         for gateway in gateways {
-            // With a single subnet the error can name it.
-            let single_subnet = match self.0.as_slice() {
-                [IpamConfig { subnet: Some(subnet), .. }] => Some(*subnet),
-                _ => None,
+            let Some(config) = self.subnet_containing(*gateway) else {
+                return Err(rejected(self.gateway_error(*gateway)));
             };
-            let config = self.subnet_containing(*gateway).ok_or_else(|| {
-                rejected(match single_subnet {
-                    Some(subnet) => SpecError::GatewayOutside { gateway: *gateway, subnet },
-                    None => SpecError::GatewayWithoutSubnet { gateway: *gateway },
-                })
-            })?;
             reject_duplicate(config.gateway.replace(*gateway), "`--gateway`")?;
         }
         Ok(self)
+    }
+
+    /// The error for a gateway that no subnet contains. It names the subnet if there is only one.
+    fn gateway_error(&self, gateway: IpAddr) -> SpecError {
+        match self.0.as_slice() {
+            [IpamConfig { subnet: Some(subnet), .. }] => {
+                SpecError::GatewayOutside { gateway, subnet: *subnet }
+            }
+            _ => SpecError::GatewayWithoutSubnet { gateway },
+        }
     }
 
     fn ranges(mut self, ranges: &[IpNet]) -> Result<Self, CliError> {

@@ -40,26 +40,31 @@ async fn get(client: &Client, reference: String, verbose: bool) -> Result<Networ
         call(local.info(v1::InfoRequest {}))
     );
     if may_be_host_network(&network, &reference) {
+        let is_unavailable = network.as_ref().is_err_and(|error| error.exit_code() == exit::UNAVAILABLE);
         let all = v1::ListLocalNetworksRequest { own: false };
         match match_network(known_networks(client, all).await, &reference) {
             Match::Host(own) => return host_network(client, *own).await,
-            // No manager is reachable, so show what this host knows: the network from its last assignment, and its own endpoints.
-            Match::Cluster(known) if network.as_ref().is_err_and(|e| e.exit_code() == exit::UNAVAILABLE) => {
-                let info = info?;
-                let endpoints = endpoints_on_host(client, &known.id, &info.node).await?;
-                let response =
-                    v1::GetNetworkResponse { network: known.network, endpoints, ..Default::default() };
-                return Ok(NetworkObject::of_cluster(response, None).with_hostname(&info.hostname));
+            Match::Cluster(known) if is_unavailable => {
+                return last_known_network(client, *known, &info?).await;
             }
-            Match::Cluster(_) => {}
             Match::Ambiguous(matches) => return Err(ambiguous(&reference, matches)),
-            Match::None => {}
+            Match::Cluster(_) | Match::None => {}
         }
     }
     let tunnels = info.as_ref().map(|info| info.tunnels.clone()).unwrap_or_default();
     let only_on_node = if verbose { None } else { Some(info?.node) };
-    network
-        .map(|response| NetworkObject::of_cluster(response, only_on_node.as_deref()).with_tunnels(&tunnels))
+    Ok(NetworkObject::of_cluster(network?, only_on_node.as_deref()).with_tunnels(&tunnels))
+}
+
+/// What this host knows while no manager is reachable: the network from its last assignment, and its own endpoints.
+async fn last_known_network(
+    client: &Client,
+    known: v1::LocalNetwork,
+    info: &v1::InfoResponse,
+) -> Result<NetworkObject, CliError> {
+    let endpoints = endpoints_on_host(client, &known.id, &info.node).await?;
+    let response = v1::GetNetworkResponse { network: known.network, endpoints, ..Default::default() };
+    Ok(NetworkObject::of_cluster(response, None).with_hostname(&info.hostname))
 }
 
 /// Whether the reference may mean a network of this host, which managers do not know. False if the cluster has a network with exactly
@@ -102,24 +107,23 @@ async fn endpoints_on_host(
     node: &str,
 ) -> Result<Vec<v1::Endpoint>, CliError> {
     let listed = call(client.local()?.list_sandboxes(v1::ListSandboxesRequest::default())).await?;
-    let of_sandbox = |sandbox: v1::Sandbox| {
-        let v1::Sandbox { id, name, endpoints, .. } = sandbox;
-        let on_network = endpoints.into_iter().filter(|endpoint| endpoint.network == network);
-        on_network
-            .map(|local| v1::Endpoint {
+    let mut endpoints = Vec::new();
+    for sandbox in listed.sandboxes {
+        for local in sandbox.endpoints.into_iter().filter(|endpoint| endpoint.network == network) {
+            endpoints.push(v1::Endpoint {
                 id: local.id,
                 network: local.network,
                 node: node.to_owned(),
-                sandbox: id.clone(),
-                name: name.clone(),
+                sandbox: sandbox.id.clone(),
+                name: sandbox.name.clone(),
                 aliases: local.aliases,
                 addresses: local.addresses,
                 mac: local.mac,
                 ..v1::Endpoint::default()
-            })
-            .collect::<Vec<_>>()
-    };
-    Ok(listed.sandboxes.into_iter().flat_map(of_sandbox).collect())
+            });
+        }
+    }
+    Ok(endpoints)
 }
 
 /// The network that a reference means on this host.
@@ -139,13 +143,13 @@ pub(super) fn match_network(networks: Vec<v1::LocalNetwork>, reference: &str) ->
     let has_id_prefix = |n: &v1::LocalNetwork| n.id.starts_with(reference);
     let (exact, others): (Vec<_>, Vec<_>) = networks.into_iter().partition(is_exact);
     let matching = if exact.is_empty() { others.into_iter().filter(has_id_prefix).collect() } else { exact };
-    match matching.len() {
-        0 | 1 => match matching.into_iter().next() {
-            None => Match::None,
-            Some(own) if own.scope == "local" => Match::Host(Box::new(own)),
-            Some(known) => Match::Cluster(Box::new(known)),
-        },
-        several => Match::Ambiguous(several),
+    if matching.len() > 1 {
+        return Match::Ambiguous(matching.len());
+    }
+    match matching.into_iter().next() {
+        None => Match::None,
+        Some(own) if own.scope == "local" => Match::Host(Box::new(own)),
+        Some(known) => Match::Cluster(Box::new(known)),
     }
 }
 

@@ -12,7 +12,14 @@ pub async fn run(target: &Target, args: NetworkPruneArgs) -> Result<(), CliError
             .with_help("answer `y` to confirm, or use `--force`"));
     }
     let client = Client::connect(target).await?;
-    let (mut names, is_worker) = prune_host(&client).await?;
+    let mut names = Vec::new();
+    // A worker cannot remove networks of the cluster.
+    let mut is_worker = false;
+    if client.manager().is_none() {
+        let mut local = client.local()?;
+        is_worker = call(local.info(v1::InfoRequest {})).await?.role() == v1::Role::Worker;
+        names = call(local.prune_local_networks(v1::PruneLocalNetworksRequest {})).await?.names;
+    }
     let request = v1::PruneNetworksRequest { request_id: request_id()? };
     let from_cluster = if is_worker { Ok(Vec::new()) } else { prune_cluster(&client, request).await };
     // This host's networks are gone even if the request to the cluster failed, so they are printed before the error is returned.
@@ -23,18 +30,6 @@ pub async fn run(target: &Target, args: NetworkPruneArgs) -> Result<(), CliError
         print(&format!("Deleted Networks:\n{}\n", names.join("\n")))?;
     }
     from_cluster.map(drop)
-}
-
-/// Removes unused networks of this host. Returns their names, and whether the host is a worker, which cannot remove networks of the
-/// cluster.
-async fn prune_host(client: &Client) -> Result<(Vec<String>, bool), CliError> {
-    if client.manager().is_some() {
-        return Ok((Vec::new(), false));
-    }
-    let mut local = client.local()?;
-    let info = call(local.info(v1::InfoRequest {})).await?;
-    let response = call(local.prune_local_networks(v1::PruneLocalNetworksRequest {})).await?;
-    Ok((response.names, info.role() == v1::Role::Worker))
 }
 
 async fn prune_cluster(client: &Client, request: v1::PruneNetworksRequest) -> Result<Vec<String>, CliError> {

@@ -16,13 +16,13 @@ pub async fn run(target: &Target, args: NetworkRmArgs) -> Result<(), CliError> {
         if errors.should_stop() {
             break;
         }
-        match remove(&client, reference).await {
-            Err(error) if args.force && error.exit_code() == exit::NOT_FOUND => {}
-            result => {
-                if let Some((name, id)) = errors.ok(result) {
-                    print(&format!("{}\n", changed(&name, &id, reference)))?;
-                }
-            }
+        let result = remove(&client, reference).await;
+        let is_missing = result.as_ref().is_err_and(|error| error.exit_code() == exit::NOT_FOUND);
+        if is_missing && args.force {
+            continue;
+        }
+        if let Some((name, id)) = errors.ok(result) {
+            print(&format!("{}\n", changed(&name, &id, reference)))?;
         }
     }
     errors.finish()
@@ -33,8 +33,9 @@ async fn remove(client: &Client, reference: &str) -> Result<(String, String), Cl
     if client.manager().is_none() {
         let request = v1::RemoveLocalNetworkRequest { reference: reference.to_owned() };
         match call(client.local()?.remove_local_network(request)).await {
+            Ok(removed) => return Ok((removed.name, removed.id)),
             Err(error) if error.exit_code() == exit::NOT_FOUND => {}
-            result => return result.map(|removed| (removed.name, removed.id)),
+            Err(error) => return Err(error),
         }
     }
     let request = v1::RemoveNetworkRequest {
@@ -50,7 +51,10 @@ async fn remove(client: &Client, reference: &str) -> Result<(String, String), Cl
 
 /// Returns an error if the reference is an ID prefix of a local network, but too short to be accepted for a removal.
 async fn short_id_of_host_network(client: &Client, reference: &str) -> Option<CliError> {
-    let too_short = Purpose::Change.check_prefix(reference).err().filter(|_| !reference.is_empty())?;
+    if reference.is_empty() {
+        return None;
+    }
+    let too_short = Purpose::Change.check_prefix(reference).err()?;
     let own = known_networks(client, v1::ListLocalNetworksRequest { own: true }).await;
     let is_prefix = own.iter().any(|network| network.id.starts_with(reference));
     is_prefix.then(|| CliError::Failed(too_short.to_string()))

@@ -43,8 +43,11 @@ pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> 
 
 /// The sandbox's name. On `ingress` this is the first alias of its endpoint.
 fn sandbox_name(endpoint: &v1::Endpoint) -> &str {
-    let alias = endpoint.aliases.first().filter(|_| !endpoint.ports.is_empty());
-    alias.unwrap_or(&endpoint.name)
+    let is_on_ingress = !endpoint.ports.is_empty();
+    match endpoint.aliases.first() {
+        Some(alias) if is_on_ingress => alias,
+        _ => &endpoint.name,
+    }
 }
 
 /// Lists the endpoints that are still on a drained or paused node, because nothing moves them to another one.

@@ -26,6 +26,7 @@ pub async fn run(target: &Target, args: ExecArgs) -> Result<(), CliError> {
 /// also gets the sandbox's `resolv.conf` and `hosts`.
 fn enter(args: ExecArgs, sandbox: &v1::Sandbox) -> Result<Spawned, CliError> {
     let kind = v1::SandboxKind::try_from(sandbox.kind);
+    let name = &sandbox.name;
     let (command, env) = (args.command, environment(args.env));
     if kind == Ok(v1::SandboxKind::Attached) && !sandbox.netns.is_empty() {
         let spec = SpawnSpec {
@@ -40,16 +41,13 @@ fn enter(args: ExecArgs, sandbox: &v1::Sandbox) -> Result<Spawned, CliError> {
         return spawn_in(&spec).map_err(spawn_failed);
     }
     if kind == Ok(v1::SandboxKind::Container) {
-        let name = &sandbox.name;
         return Err(CliError::Failed(format!("\"{name}\" is a Docker container"))
             .with_help(format!("use `docker exec {name} CMD`")));
     }
     if kind == Ok(v1::SandboxKind::Tap) {
-        let name = &sandbox.name;
         return Err(CliError::Failed(format!("cannot run a command in \"{name}\": it is a virtual machine")));
     }
     if sandbox.pid == 0 {
-        let name = &sandbox.name;
         return Err(CliError::Failed(format!("sandbox \"{name}\" is not running"))
             .with_help("`swarmctl ps -a` shows its status"));
     }

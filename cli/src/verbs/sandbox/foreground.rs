@@ -13,7 +13,7 @@ pub async fn wait_in_foreground(mut child: Child, signals: &mut Signals) -> Resu
     if let Ok(process) = Process::open(child.id().cast_signed()) {
         loop {
             tokio::select! {
-                ended = process.exited() => break ended.unwrap_or(()),
+                _ = process.exited() => break,
                 signal = signals.next() => pass_on(&process, signal),
             }
         }

@@ -24,13 +24,13 @@ const SYS_ADMIN: u64 = 1 << 21;
 /// would create an endpoint for a command that cannot start.
 fn check_may_enter_namespaces() -> Result<(), CliError> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    match lacks_sys_admin(&status) {
-        true => Err(CliError::RunFailed {
+    if lacks_sys_admin(&status) {
+        return Err(CliError::RunFailed {
             code: crate::error::exit::RUN_FAILED,
             message: "`run` and `exec` need root to enter namespaces; use `sudo`".into(),
-        }),
-        false => Ok(()),
+        });
     }
+    Ok(())
 }
 
 /// Reads `/proc/PID/status`. Returns false if the text has no line about effective capabilities. If this program lacks the capability after

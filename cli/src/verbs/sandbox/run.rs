@@ -51,15 +51,15 @@ async fn start(target: &Target, args: RunArgs) -> Result<(), CliError> {
         );
     }
     let spawned = prepared.spawn(spec).map_err(spawn_failed)?;
-    call.started(spawned.pid).await.inspect_err(|_| kill(spawned.pid))?;
-    match spawned {
-        Spawned { child: Some(child), .. } => {
-            let ended = wait_in_foreground(child, &mut signals).await;
-            call.wait_for_release().await;
-            ended
-        }
-        Spawned { child: None, .. } => print(&format!("{id}\n")),
+    if let Err(error) = call.started(spawned.pid).await {
+        kill(spawned.pid);
+        return Err(error);
     }
+    // A detached command is not a child of this process.
+    let Spawned { child: Some(child), .. } = spawned else { return print(&format!("{id}\n")) };
+    let result = wait_in_foreground(child, &mut signals).await;
+    call.wait_for_release().await;
+    result
 }
 
 /// The `run` call to the daemon for one sandbox.

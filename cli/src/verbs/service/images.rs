@@ -53,7 +53,9 @@ impl Images {
             });
         }
         let mut resolved = BTreeMap::new();
-        for (image, (lookup, resolution)) in BTreeMap::from_iter(lookups.join_all().await) {
+        // Sorted by image, so that the messages do not depend on which lookup finishes first.
+        let results: BTreeMap<_, _> = lookups.join_all().await.into_iter().collect();
+        for (image, (lookup, resolution)) in results {
             let resolution = resolution?;
             if !resolution.digest.is_empty() {
                 resolved.insert(image, resolution);
@@ -85,8 +87,10 @@ impl Images {
     }
 }
 
-/// Whether a failed lookup is an error. It is if continuing could report success without deploying the intended image: a pinned service
-/// would keep its old digest, and a remote client's image that names a registry or an account is expected to come from the registry.
+/// Whether a failed lookup is an error, because continuing could report success without deploying the intended image:
+/// - A pinned service would keep its old digest.
+/// - From a remote client, an image that names a registry or an account is expected to come from the registry.
+///
 /// Any other image may have been built or loaded on the nodes.
 fn must_resolve(image: &str, lookup: &Lookup, is_remote: bool) -> bool {
     lookup.is_pinned || (is_remote && image.contains('/'))

@@ -33,10 +33,13 @@ impl Logins {
 
     /// The login for an image as in `X-Registry-Auth`; empty if there is none.
     pub fn of(&self, image: &str) -> Result<String, CliError> {
-        let registry = Registry::named_in(image).filter(|_| !Registry::of_image(image).is_docker_hub());
-        let registry = registry.unwrap_or(DOCKER_HUB);
-        let helpers = self.0.get("credHelpers").and_then(|helpers| helpers.get(registry));
-        match helpers.or_else(|| self.0.get("credsStore")).and_then(Value::as_str) {
+        let registry = match Registry::named_in(image) {
+            Some(named) if !Registry::of_image(image).is_docker_hub() => named,
+            _ => DOCKER_HUB,
+        };
+        let own_helper = self.0.get("credHelpers").and_then(|helpers| helpers.get(registry));
+        let default_helper = self.0.get("credsStore");
+        match own_helper.or(default_helper).and_then(Value::as_str) {
             Some(store) if !store.is_empty() => login_from_helper(store, registry),
             _ => Ok(self.login_from_file(registry)),
         }
@@ -50,15 +53,14 @@ impl Logins {
             return String::new();
         };
         let mut login = login.clone();
-        // `auth` is `USER:PASSWORD` in Base64, which nodes expect in two fields.
-        let pair = login.get("auth").and_then(Value::as_str).and_then(decoded);
-        if let (Value::Object(fields), Some(pair)) = (&mut login, pair) {
-            let (user, password) = pair.split_once(':').unwrap_or((&pair, ""));
-            fields.remove("auth");
-            fields.insert("username".into(), json!(user));
-            fields.insert("password".into(), json!(password));
-        }
         if let Value::Object(fields) = &mut login {
+            // `auth` is `USER:PASSWORD` in Base64, which nodes expect in two fields.
+            if let Some(pair) = fields.get("auth").and_then(Value::as_str).and_then(decoded) {
+                let (user, password) = pair.split_once(':').unwrap_or((&pair, ""));
+                fields.remove("auth");
+                fields.insert("username".into(), json!(user));
+                fields.insert("password".into(), json!(password));
+            }
             fields.insert("serveraddress".into(), json!(server));
         }
         encoded(login.to_string().as_bytes())

@@ -40,17 +40,18 @@ pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
     while let Some(chunk) = chunks.next().await.map_err(failed)? {
         lines.add(&chunk);
         while let Some((channel, line)) = lines.next_entry() {
-            if !print_line(channel, &names.with_name(&line, args.timestamps).await?, args.raw)? {
+            let line = names.with_name(&line, args.timestamps).await?;
+            let is_pipe_open = print_line(channel, &line, args.raw)?;
+            if !is_pipe_open {
                 return Ok(());
             }
         }
     }
-    match lines.rest() {
-        Some((channel, line)) => {
-            print_line(channel, &names.with_name(&line, args.timestamps).await?, args.raw).map(drop)
-        }
-        None => Ok(()),
+    if let Some((channel, line)) = lines.rest() {
+        let line = names.with_name(&line, args.timestamps).await?;
+        print_line(channel, &line, args.raw)?;
     }
+    Ok(())
 }
 
 fn failed(error: DockerError) -> CliError {

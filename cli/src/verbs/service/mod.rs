@@ -41,6 +41,8 @@ pub fn spec_of(service: &v1::Service) -> Result<ServiceSpec, CliError> {
 pub async fn docker_socket(client: &Client) -> Result<Option<Transport>, CliError> {
     let Ok(mut local) = client.local() else { return Ok(None) };
     let socket = call(local.info(v1::InfoRequest {})).await?.docker_api_socket;
-    let target = || transport::Target::Socket(Path::new(&socket).into());
-    Ok((!socket.is_empty()).then(|| Transport { target: target(), deadline: DEADLINE }))
+    if socket.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Transport { target: transport::Target::Socket(Path::new(&socket).into()), deadline: DEADLINE }))
 }

@@ -31,6 +31,7 @@ pub async fn print_tasks(
     let mut rows = Vec::new();
     for service in services {
         let tasks = client.tasks(service).await?;
+        // The service is fetched only if a paused rollout would add a task to the list.
         let has_hidden_failure =
             !all && tasks.iter().any(|task| !task.wanted && state(task) == v1::TaskState::Failed);
         let paused = if has_hidden_failure { paused_version(&find(client, service).await?) } else { None };

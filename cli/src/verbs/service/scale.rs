@@ -1,7 +1,7 @@
 //! `service scale` and `service rollback`.
 
 use super::spec_of;
-use super::wait::{Outcome, Watch};
+use super::wait::{Goal, Watch};
 use crate::args::service::{ScaleArgs, ServiceArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit};
@@ -10,12 +10,10 @@ use swarm_proto::v1;
 use swarm_spec::Mode;
 
 pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
-    let numbers = args.services.iter().map(|(name, number)| match number.trim().parse::<u32>() {
-        Ok(number) => Ok((name, number)),
-        Err(_) => Err(CliError::Usage(format!("invalid replica count \"{number}\" for service \"{name}\""))
-            .with_help(format!("use a whole number, as in `{name}=3`"))),
-    });
-    let numbers = numbers.collect::<Result<Vec<_>, _>>()?;
+    let mut numbers = Vec::new();
+    for (name, number) in &args.services {
+        numbers.push((name, replica_count(name, number)?));
+    }
     let client = Client::connect(target).await?;
     // All services are checked before the first one is changed.
     let (mut services, mut updates) = (Vec::new(), Vec::new());
@@ -37,6 +35,13 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
         print_warnings(&call(client.control().update_service(update)).await?.warnings);
     }
     wait(watch, &services, args.detach).await
+}
+
+fn replica_count(service: &str, text: &str) -> Result<u32, CliError> {
+    text.trim().parse().map_err(|_| {
+        CliError::Usage(format!("invalid replica count \"{text}\" for service \"{service}\""))
+            .with_help(format!("use a whole number, as in `{service}=3`"))
+    })
 }
 
 /// Sets the number of replicas, or of a job's completions. The error text is printed after "service NAME".
@@ -77,9 +82,9 @@ pub async fn wait(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) 
     if detach {
         return Ok(());
     }
-    let mut all_converged = true;
     for service in services {
-        all_converged &= matches!(watch.until(&service.name, false).await?, Outcome::Converged);
+        watch.until(&service.name, Goal::Converged).await?;
     }
-    if all_converged { Ok(()) } else { Err(CliError::Reported(exit::FAILED)) }
+    // Each failure was printed when it happened.
+    if watch.has_failed() { Err(CliError::Reported(exit::FAILED)) } else { Ok(()) }
 }

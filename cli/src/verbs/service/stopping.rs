@@ -94,6 +94,7 @@ pub async fn wait_until_removed(
     // A task keeps its service's name, but not its labels.
     let prefix = format!("{stack}_");
     let removed_ids: BTreeSet<&str> = services.iter().map(|service| service.id.as_str()).collect();
+    let is_removed_now = |task: &v1::Task| removed_ids.contains(task.service.as_str());
     let timeout =
         STOP_TIMEOUT + services.iter().map(|service| grace_period(service)).max().unwrap_or_default();
     let (begun, mut next_report) = (Instant::now(), Duration::ZERO);
@@ -105,12 +106,9 @@ pub async fn wait_until_removed(
         let is_leftover = |task: &v1::Task| {
             !task.wanted && !existing.contains(&task.service) && task.service_name.starts_with(&prefix)
         };
-        tasks.retain(|task| {
-            removed_ids.contains(task.service.as_str()) || (is_active(task) && is_leftover(task))
-        });
+        tasks.retain(|task| is_removed_now(task) || (is_active(task) && is_leftover(task)));
         let is_awaited = |task: &&v1::Task| {
-            nodes.can_report(&task.node)
-                || (down == DownNodes::Wait && removed_ids.contains(task.service.as_str()))
+            nodes.can_report(&task.node) || (down == DownNodes::Wait && is_removed_now(task))
         };
         let (awaited, unconfirmable): (Vec<_>, Vec<_>) = tasks.iter().partition(is_awaited);
         if awaited.is_empty() {

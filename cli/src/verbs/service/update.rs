@@ -33,13 +33,16 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
         .map_err(|reason| CliError::Failed(format!("service \"{}\" {reason}", service.name)))?;
     let mut login = None;
     if let Some(image) = &args.image {
-        login = args.with_registry_auth.then(|| Logins::read()?.of(image)).transpose()?;
+        if args.with_registry_auth {
+            login = Some(Logins::read()?.of(image)?);
+        }
+        let had_digest = image::digest(&old_image).is_some();
         // The platforms were resolved together with the old image's digest.
-        if image::digest(&old_image).is_some() {
+        if had_digest {
             spec.task.placement.platforms.clear();
         }
         if !args.no_resolve_image {
-            let is_pinned = image::digest(&old_image).is_some() && image::has_same_tag(&old_image, image);
+            let is_pinned = had_digest && image::has_same_tag(&old_image, image);
             let lookup = Lookup { login: login.clone(), service: service.id.clone(), is_pinned };
             let wanted = BTreeMap::from([(image.clone(), lookup)]);
             Images::look_up(&client, wanted, "--no-resolve-image").await?.pin(&mut spec.task);
@@ -72,8 +75,9 @@ fn change_environment(env: &mut Vec<String>, args: &UpdateArgs) {
     if args.env.is_empty() && args.env_rm.is_empty() {
         return;
     }
-    let changed: Vec<&String> = args.env.iter().map(|(name, _)| name).chain(&args.env_rm).collect();
-    env.retain(|line| !changed.iter().any(|name| line.split('=').next() == Some(name)));
+    for name in args.env.iter().map(|(name, _)| name).chain(&args.env_rm) {
+        env.retain(|line| line.split('=').next() != Some(name.as_str()));
+    }
     env.extend(args.env.iter().map(|(name, value)| format!("{name}={value}")));
     // Stack files give them sorted too, so that `stack deploy` shows no difference for the same variables.
     env.sort();

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf, absolute};
 use swarm_model::escape_json;
 use swarm_model::typed::yes_or_no;
 use swarm_stack::{
-    EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Source, Stack, decode, read_env,
+    EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Problem, Source, Stack, decode, read_env,
     read_stack_with,
 };
 
@@ -46,16 +46,21 @@ pub fn read(args: &FileArgs, stack: &str, is_remote: bool) -> Result<Stack, CliE
             absolute(&path).unwrap_or(path).display().to_string()
         },
     };
-    let stack = read_stack_with(&inputs, &options).map_err(|(sources, problems)| {
-        let shown: Vec<String> = problems.iter().map(|problem| Stack::show(&sources, problem)).collect();
-        if let Some((last, others)) = shown.split_last() {
-            others.iter().for_each(|problem| say(&format!("error: {problem}")));
-            return CliError::Failed(last.clone());
-        }
-        CliError::Failed("invalid stack files".into())
-    })?;
+    let stack =
+        read_stack_with(&inputs, &options).map_err(|(sources, problems)| report(&sources, &problems))?;
     stack.notes.iter().for_each(|note| say(&format!("note: {}", Stack::show(&stack.sources, note))));
     Ok(stack)
+}
+
+/// Prints all problems but the last, which becomes the command's error.
+fn report(sources: &[String], problems: &[Problem]) -> CliError {
+    let Some((last, others)) = problems.split_last() else {
+        return CliError::Failed("invalid stack files".into());
+    };
+    for problem in others {
+        say(&format!("error: {}", Stack::show(sources, problem)));
+    }
+    CliError::Failed(Stack::show(sources, last))
 }
 
 fn options(args: &FileArgs) -> Options {
@@ -78,20 +83,27 @@ fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, EnvVariables), 
     let is_disabled =
         values.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|value| yes_or_no(value) == Some(true));
     let uses_default = named.is_empty() && !is_disabled;
-    // A directory named `.env` is usually a Python virtual environment.
-    let default_env_file = |directory: &Path| {
-        Some(directory.join(".env")).filter(|path| uses_default && path.exists() && !path.is_dir())
-    };
     let mut variables = EnvVariables { values, ..EnvVariables::default() };
     add_env_files(&named, &mut variables)?;
     let first_directory = directory_of(&args.files);
-    add_env_files(default_env_file(first_directory).as_slice(), &mut variables)?;
+    if uses_default {
+        add_default_env_file(first_directory, &mut variables)?;
+    }
     let paths = if args.files.is_empty() { default_paths(&variables.values)? } else { args.files.clone() };
     // `COMPOSE_FILE` may name a file in another directory, which can have its own `.env`.
-    if directory_of(&paths) != first_directory {
-        add_env_files(default_env_file(directory_of(&paths)).as_slice(), &mut variables)?;
+    if uses_default && directory_of(&paths) != first_directory {
+        add_default_env_file(directory_of(&paths), &mut variables)?;
     }
     Ok((paths, variables))
+}
+
+fn add_default_env_file(directory: &Path, variables: &mut EnvVariables) -> Result<(), CliError> {
+    let path = directory.join(".env");
+    // A directory named `.env` is usually a Python virtual environment.
+    if path.exists() && !path.is_dir() {
+        add_env_files(&[path], variables)?;
+    }
+    Ok(())
 }
 
 /// Adds the variables that are not set yet. Among the files, a later one takes precedence.
@@ -107,6 +119,7 @@ fn add_env_files(paths: &[PathBuf], variables: &mut EnvVariables) -> Result<(), 
             say(&format!("note: {}", show(note)));
         }
     }
+    // `append` overwrites, so the variables that were already set win.
     all.values.append(&mut variables.values);
     all.incomplete.append(&mut variables.incomplete);
     *variables = all;

@@ -32,7 +32,11 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
             continue;
         };
         let event = EventObject::new(event);
-        if filter::event(&event, &filters) && !print_unless_closed(&printer.object(event)?)? {
+        if !filter::event(&event, &filters) {
+            continue;
+        }
+        let is_pipe_open = print_unless_closed(&printer.object(event)?)?;
+        if !is_pipe_open {
             return Ok(());
         }
     }

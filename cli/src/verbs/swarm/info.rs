@@ -20,14 +20,10 @@ pub async fn run(target: &Target, args: InfoArgs) -> Result<(), CliError> {
         return print(&printer.object(InfoObject::of_cluster(cluster))?);
     }
     let info = call(client.local()?.info(v1::InfoRequest {})).await?;
-    let cluster = match is_manager(info.state, info.role) {
-        true => {
-            let mut control = client.control();
-            let request = control.get_cluster(v1::GetClusterRequest {});
-            let response = within(CLUSTER_DEADLINE, request).await;
-            Some(response.map(tonic::Response::into_inner).map_err(|e| e.to_string()))
-        }
-        false => None,
-    };
-    print(&printer.object(InfoObject::new(info, cluster))?)
+    if !is_manager(info.state, info.role) {
+        return print(&printer.object(InfoObject::new(info, None))?);
+    }
+    let response = within(CLUSTER_DEADLINE, client.control().get_cluster(v1::GetClusterRequest {})).await;
+    let cluster = response.map(tonic::Response::into_inner).map_err(|e| e.to_string());
+    print(&printer.object(InfoObject::new(info, Some(cluster)))?)
 }

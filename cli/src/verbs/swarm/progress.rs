@@ -32,7 +32,8 @@ impl Progress {
     /// There is no terminal, and there was no progress for too long. The message names the missing nodes.
     pub fn show(&mut self, rotation: &RootRotation) -> Result<(), CliError> {
         if self.renewed != Some(rotation.renewed) {
-            (self.renewed, self.changed_at) = (Some(rotation.renewed), Instant::now());
+            self.renewed = Some(rotation.renewed);
+            self.changed_at = Instant::now();
         }
         self.write(format!("Root rotation {}", rotation_progress(rotation)));
         if self.terminal || self.changed_at.elapsed() < max_stall(rotation) {
@@ -76,11 +77,11 @@ fn max_stall(rotation: &RootRotation) -> Duration {
 
 fn stall_message(rotation: &RootRotation) -> String {
     let mut reasons = Vec::new();
-    let (them, away) = (if rotation.away.len() == 1 { "it" } else { "them" }, &rotation.away);
-    if !away.is_empty() {
+    if !rotation.away.is_empty() {
+        let them = if rotation.away.len() == 1 { "it" } else { "them" };
         reasons.push(format!(
             "not connected: {} (start {them} again, or remove {them} with `swarmctl node rm`)",
-            some_of(away)
+            some_of(&rotation.away)
         ));
     }
     if !rotation.waiting.is_empty() {

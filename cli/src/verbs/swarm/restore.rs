@@ -82,13 +82,7 @@ fn open(args: &RestoreArgs) -> Result<Box<dyn Read + Send>, CliError> {
     }
     if stdin {
         // Standard input is read completely first. It may be slow, and the daemon waits only 30 s for each chunk.
-        let mut bytes = Vec::new();
-        let mut read = std::io::stdin().take(MAGIC.len() as u64).read_to_end(&mut bytes);
-        // The daemon rejects any other input by its first bytes, so the rest is not read.
-        if bytes == MAGIC {
-            read = std::io::stdin().take(MAX_BYTES).read_to_end(&mut bytes);
-        }
-        read.map_err(|e| CliError::Failed(format!("cannot read standard input: {e}")))?;
+        let bytes = read_stdin().map_err(|e| CliError::Failed(format!("cannot read standard input: {e}")))?;
         return Ok(Box::new(std::io::Cursor::new(bytes)));
     }
     match File::open(&args.file) {
@@ -98,6 +92,16 @@ fn open(args: &RestoreArgs) -> Result<Box<dyn Read + Send>, CliError> {
         }
         Err(e) => Err(CliError::Failed(format!("cannot read {}: {e}", args.file.display()))),
     }
+}
+
+fn read_stdin() -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::io::stdin().take(MAGIC.len() as u64).read_to_end(&mut bytes)?;
+    // The daemon rejects any other input by its first bytes, so the rest is not read.
+    if bytes == MAGIC {
+        std::io::stdin().take(MAX_BYTES).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
 }
 
 /// Sends the file in chunks while it is read, so that the daemon can reject it after the first chunk. If reading fails, the returned

@@ -17,20 +17,12 @@ pub async fn run(target: &Target, args: UnlockKeyArgs) -> Result<(), CliError> {
              autolock was turned off still needs the old key",
         ));
     }
-    match (args.rotate, args.quiet) {
-        (false, true) => print(&format!("{key}\n")),
-        (false, false) => print(&instructions(&key)),
-        (true, quiet) => rotate(&client, quiet).await,
+    let format_key = |key: &str| if args.quiet { format!("{key}\n") } else { instructions(key) };
+    if !args.rotate {
+        return print(&format_key(&key));
     }
-}
-
-async fn rotate(client: &Client, quiet: bool) -> Result<(), CliError> {
-    let format_key = |key: &str| match quiet {
-        true => format!("{key}\n"),
-        false => instructions(key),
-    };
-    lock_with(client, v1::Lock::Rotate, format_key).await?;
-    if quiet { Ok(()) } else { print("\nSuccessfully rotated manager unlock key.\n") }
+    lock_with(&client, v1::Lock::Rotate, format_key).await?;
+    if args.quiet { Ok(()) } else { print("\nSuccessfully rotated manager unlock key.\n") }
 }
 
 /// The current key; empty if the managers are not locked.

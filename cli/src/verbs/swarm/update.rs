@@ -78,9 +78,9 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
     let is_paused =
         cluster.and_then(|cluster| cluster.settings).is_some_and(|settings| settings.is_scheduling_paused);
     // An older manager ignores the field.
-    match wanted.is_scheduling_paused == Some(true) && !is_paused {
-        true => Err(CliError::Failed("cannot pause scheduling: the manager runs an older release".into())
-            .with_help("upgrade all managers")),
-        false => Ok(()),
+    if wanted.is_scheduling_paused == Some(true) && !is_paused {
+        return Err(CliError::Failed("cannot pause scheduling: the manager runs an older release".into())
+            .with_help("upgrade all managers"));
     }
+    Ok(())
 }

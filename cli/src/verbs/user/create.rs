@@ -46,13 +46,13 @@ impl Output {
         if path.as_os_str() != "-" {
             return NewFile::create(path, replace).map(Self::File);
         }
-        match std::io::stdout().is_terminal() {
-            true => Err(CliError::Usage(
+        if std::io::stdout().is_terminal() {
+            return Err(CliError::Usage(
                 "cannot print an identity to a terminal: it contains a private key".into(),
             )
-            .with_help("write it to a file or a pipe")),
-            false => Ok(Self::Stdout),
+            .with_help("write it to a file or a pipe"));
         }
+        Ok(Self::Stdout)
     }
 
     fn put(self, pem: &str, user: &str) -> Result<(), CliError> {

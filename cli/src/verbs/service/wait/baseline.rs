@@ -16,9 +16,13 @@ pub struct Baseline {
 
 impl Baseline {
     pub fn new(service: &v1::Service, tasks: Vec<v1::Task>) -> Self {
-        let state = |task: v1::Task| task.status.map(|status| (task.id, (status.state(), status.failures)));
-        let tasks = tasks.into_iter().filter_map(state).collect();
-        Self { update: service.update.clone(), must_confirm_stop: service.wanted > 0, tasks }
+        let mut states = BTreeMap::new();
+        for task in tasks {
+            if let Some(status) = task.status {
+                states.insert(task.id, (status.state(), status.failures));
+            }
+        }
+        Self { update: service.update.clone(), must_confirm_stop: service.wanted > 0, tasks: states }
     }
 
     /// True if the task has not failed since the command began.
@@ -30,7 +34,9 @@ impl Baseline {
 
     /// Ignores the result of an earlier rollout, and the failures of a task that is waiting for its next attempt.
     pub fn forget(&self, service: &mut v1::Service, tasks: &mut [v1::Task]) {
-        service.update.take_if(|update| Some(&*update) == self.update.as_ref());
+        if service.update == self.update {
+            service.update = None;
+        }
         for task in tasks.iter_mut().filter(|task| is_active(task) && self.is_unchanged(task)) {
             if let Some(status) = &mut task.status {
                 status.failures = 0;
@@ -44,7 +50,7 @@ impl Baseline {
         let failed = tasks
             .iter()
             .filter(|task| task.version == service.version && task.status.as_ref().is_some_and(has_failed));
-        service.update.is_none()
-            && failed.max_by_key(|task| task.revision).is_some_and(|task| self.is_unchanged(task))
+        let latest = failed.max_by_key(|task| task.revision);
+        service.update.is_none() && latest.is_some_and(|task| self.is_unchanged(task))
     }
 }

@@ -18,6 +18,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// The wait fails after this long without progress. The cluster gives updates the same time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// What a wait is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Goal {
+    /// One container of the current version runs.
+    Started,
+    Converged,
+}
+
 pub enum Outcome {
     Converged,
     Failed,
@@ -74,8 +82,8 @@ impl<'c> Watch<'c> {
         !self.failed.is_empty()
     }
 
-    /// Waits until the service has converged or failed. With `only_until_started`, one running container is enough.
-    pub async fn until(&mut self, name: &str, only_until_started: bool) -> Result<Outcome, CliError> {
+    /// Waits until the service has reached the goal or has failed.
+    pub async fn until(&mut self, name: &str, goal: Goal) -> Result<Outcome, CliError> {
         if self.failed.contains(name) {
             return Ok(Outcome::Failed);
         }
@@ -92,15 +100,15 @@ impl<'c> Watch<'c> {
             let before = self.before.entry(service.name.clone()).or_default();
             before.forget(&mut service, &mut tasks);
             assume_cause(&mut service, self.rollback_cause);
-            let failure = match status(&service, &tasks, &self.nodes, before) {
+            match status(&service, &tasks, &self.nodes, before) {
                 Status::Converged(text) => {
                     if self.print_if_changed(name, text)? {
                         warn_unconfirmed(&self.nodes, &on_down_nodes(&tasks, &self.nodes));
                     }
                     return Ok(Outcome::Converged);
                 }
-                Status::Failed(reason) => Some(reason),
-                Status::Waiting(_) if only_until_started && has_started(&service, &tasks) => {
+                Status::Failed(reason) => return Ok(self.fail(name, &reason)),
+                Status::Waiting(_) if goal == Goal::Started && has_started(&service, &tasks) => {
                     return Ok(Outcome::Converged);
                 }
                 Status::Waiting(text) => {
@@ -108,17 +116,20 @@ impl<'c> Watch<'c> {
                         last_progress = Instant::now();
                     }
                     let timeout = STALL_TIMEOUT + grace_period(&service);
-                    (last_progress.elapsed() > timeout)
-                        .then(|| format!("no progress for {} min: {text}", timeout.as_secs() / 60))
+                    if last_progress.elapsed() > timeout {
+                        let reason = format!("no progress for {} min: {text}", timeout.as_secs() / 60);
+                        return Ok(self.fail(name, &reason));
+                    }
                 }
-            };
-            if let Some(reason) = failure {
-                say(&format!("error: {name}: {reason}"));
-                self.failed.insert(name.to_owned());
-                return Ok(Outcome::Failed);
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    fn fail(&mut self, name: &str, reason: &str) -> Outcome {
+        say(&format!("error: {name}: {reason}"));
+        self.failed.insert(name.to_owned());
+        Outcome::Failed
     }
 
     /// Prints the text if it differs from the last one for this service. Returns true if it was printed.

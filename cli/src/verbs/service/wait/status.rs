@@ -89,36 +89,17 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
         .collect();
     let running = current.iter().filter(|(_, status)| status.state() == TaskState::Running).count();
     let between_runs = current.iter().filter(|(_, status)| is_between_runs(status)).count();
-    let is_delayed =
-        |status: &&v1::TaskStatus| !status.message.is_empty() && status.state() != TaskState::Running;
-    let delay = current
-        .iter()
-        .map(|(_, status)| *status)
-        .find(is_delayed)
-        .map(|status| format!(": {}", failure_reason(status)));
-    let progress =
-        |verb| format!("{running} of {} {verb}{}", service.wanted, delay.as_deref().unwrap_or_default());
-    // The manager decides the result of a rollout.
-    if let Some(update) = &service.update {
-        let has_failed = !matches!(update.cause(), RolloutCause::Requested | RolloutCause::Unspecified);
-        return match update.rollout_phase() {
-            RolloutPhase::Paused | RolloutPhase::RollbackPaused => Status::Failed(update.message.clone()),
-            RolloutPhase::RolledBack if has_failed => {
-                Status::Failed(format!("rolled back: {}", update.message))
-            }
-            RolloutPhase::Completed if has_failed => {
-                Status::Failed(format!("{}: {}", update.message, progress("updated")))
-            }
-            RolloutPhase::Completed | RolloutPhase::RolledBack => Status::Converged(progress("updated")),
-            RolloutPhase::RollingBack => Status::Waiting(format!("rolling back: {}", update.message)),
-            RolloutPhase::Updating | RolloutPhase::Unspecified => Status::Waiting(progress("updated")),
-        };
-    }
-    let will_not_run = |(_, status): &&(&v1::Task, &v1::TaskStatus)| match status.state() {
-        TaskState::Starting => status.failures >= MAX_FAILURES && !service.is_good,
-        state => state == TaskState::Failed,
+    let delayed =
+        current.iter().find(|(_, status)| !status.message.is_empty() && status.state() != TaskState::Running);
+    let delay = match delayed {
+        Some((_, status)) => format!(": {}", failure_reason(status)),
+        None => String::new(),
     };
-    if let Some((task, status)) = current.iter().filter(will_not_run).max_by_key(|(task, _)| task.revision) {
+    if let Some(update) = &service.update {
+        return rollout_status(update, format!("{running} of {} updated{delay}", service.wanted));
+    }
+    let failed = current.iter().filter(|(_, status)| will_not_run(service, status));
+    if let Some((task, status)) = failed.max_by_key(|(task, _)| task.revision) {
         return Status::Failed(format!(
             "task failed on {}: {}",
             nodes.hostname(&task.node),
@@ -136,16 +117,38 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
         let text = format!("{} of {} completed", service.completed, service.wanted);
         return match is_done {
             true => Status::Converged(text),
-            false => Status::Waiting(format!("{text}{}", delay.as_deref().unwrap_or_default())),
+            false => Status::Waiting(format!("{text}{delay}")),
         };
     }
     let is_stable = service.is_good || service.wanted == 0;
     let has_all_tasks = running + between_runs + service.completed as usize >= service.wanted as usize;
-    if is_stable && has_all_tasks {
-        let completed = (service.completed > 0).then(|| format!(", {} completed", service.completed));
-        Status::Converged(format!("{running} of {} running{}", service.wanted, completed.unwrap_or_default()))
-    } else {
-        Status::Waiting(progress("running"))
+    let text = format!("{running} of {} running", service.wanted);
+    match (is_stable && has_all_tasks, service.completed) {
+        (true, 0) => Status::Converged(text),
+        (true, completed) => Status::Converged(format!("{text}, {completed} completed")),
+        (false, _) => Status::Waiting(format!("{text}{delay}")),
+    }
+}
+
+/// The manager decides the result of a rollout. `progress` is as in `2 of 3 updated`.
+fn rollout_status(update: &v1::ServiceUpdate, progress: String) -> Status {
+    let has_failed = !matches!(update.cause(), RolloutCause::Requested | RolloutCause::Unspecified);
+    let message = &update.message;
+    match update.rollout_phase() {
+        RolloutPhase::Paused | RolloutPhase::RollbackPaused => Status::Failed(message.clone()),
+        RolloutPhase::RolledBack if has_failed => Status::Failed(format!("rolled back: {message}")),
+        RolloutPhase::Completed if has_failed => Status::Failed(format!("{message}: {progress}")),
+        RolloutPhase::Completed | RolloutPhase::RolledBack => Status::Converged(progress),
+        RolloutPhase::RollingBack => Status::Waiting(format!("rolling back: {message}")),
+        RolloutPhase::Updating | RolloutPhase::Unspecified => Status::Waiting(progress),
+    }
+}
+
+fn will_not_run(service: &v1::Service, status: &v1::TaskStatus) -> bool {
+    match status.state() {
+        TaskState::Failed => true,
+        TaskState::Starting => status.failures >= MAX_FAILURES && !service.is_good,
+        _ => false,
     }
 }
 

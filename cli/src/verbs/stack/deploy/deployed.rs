@@ -42,10 +42,9 @@ pub async fn read(
     compare_logins(client, cluster, logins, &mut deployed).await?;
     for service in stack.services.iter().filter_map(|service| cluster.services.get(&service.name)) {
         let is_backing_off = is_backing_off(client, service).await?;
-        deployed
-            .services
-            .entry(service.name.clone())
-            .and_modify(|known| known.is_backing_off = is_backing_off);
+        if let Some(known) = deployed.services.get_mut(&service.name) {
+            known.is_backing_off = is_backing_off;
+        }
     }
     Ok(deployed)
 }
@@ -107,13 +106,11 @@ async fn is_backing_off(client: &Client, service: &v1::Service) -> Result<bool, 
         return Ok(false);
     }
     let is_waiting = |status: &v1::TaskStatus| status.state() == TaskState::Starting && status.failures > 0;
-    Ok(client
-        .tasks(&service.id)
-        .await?
-        .iter()
-        .any(|task| task.wanted && task.status.as_ref().is_some_and(is_waiting)))
+    let tasks = client.tasks(&service.id).await?;
+    Ok(tasks.iter().any(|task| task.wanted && task.status.as_ref().is_some_and(is_waiting)))
 }
 
+/// Compares configs here. Managers do not reveal the data of secrets, so a manager compares those.
 async fn compare_secrets_and_configs(
     client: &Client,
     cluster: &Cluster,
@@ -143,8 +140,9 @@ async fn compare_logins(
     logins: &ServiceLogins,
     deployed: &mut Deployed,
 ) -> Result<(), CliError> {
-    let with_login = |(name, login): (&String, &String)| {
-        let service = cluster.services.get(name).filter(|_| !login.is_empty())?;
+    let mut requests = Vec::new();
+    for (name, login) in logins.iter().filter(|(_, login)| !login.is_empty()) {
+        let Some(service) = cluster.services.get(name) else { continue };
         let request = v1::UpdateServiceRequest {
             reference: service.id.clone(),
             document: service.document.clone(),
@@ -152,12 +150,13 @@ async fn compare_logins(
             knows_host_ip: true,
             ..Default::default()
         };
-        Some((name.clone(), Request::UpdateService(request)))
-    };
-    for (name, comparison) in compare(client, logins.iter().filter_map(with_login).collect()).await? {
-        deployed.services.entry(name).and_modify(|known| {
-            (known.registry_login, known.has_irreplaceable_login) = (comparison, false);
-        });
+        requests.push((name.clone(), Request::UpdateService(request)));
+    }
+    for (name, comparison) in compare(client, requests).await? {
+        if let Some(known) = deployed.services.get_mut(&name) {
+            known.registry_login = comparison;
+            known.has_irreplaceable_login = false;
+        }
     }
     Ok(())
 }

@@ -5,12 +5,12 @@ use crate::client::{Client, call};
 use crate::error::{CliError, exit};
 use crate::stdio::{print_error, say};
 use crate::verbs::service::stopping::{DownNodes, wait_until_removed};
-use crate::verbs::service::wait::{Outcome, Watch};
+use crate::verbs::service::wait::{Goal, Outcome, Watch};
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use swarm_proto::v1::{self, planned_change::Request};
-use swarm_stack::plan::{Action, Plan, Step, Until};
+use swarm_stack::plan::{Action, Plan, Step, Until, Wait};
 
 pub struct Execution<'e> {
     client: &'e Client,
@@ -77,14 +77,15 @@ impl<'e> Execution<'e> {
         }
         if !detach {
             for name in services(self.plan).into_iter().filter(|name| !self.skipped.contains_key(name)) {
-                self.watch.until(name, false).await?;
+                self.watch.until(name, Goal::Converged).await?;
             }
         }
         for step in &self.plan.cleanup {
-            match self.watch.has_failed() {
-                true => say(&format!("service \"{}\" was not removed, because the deploy failed", step.name)),
-                false => self.execute(step).await?,
+            if self.watch.has_failed() {
+                say(&format!("service \"{}\" was not removed, because the deploy failed", step.name));
+                continue;
             }
+            self.execute(step).await?;
         }
         if !detach {
             self.wait_for_removals().await?;
@@ -99,22 +100,32 @@ impl<'e> Execution<'e> {
             return Ok(Some(failed));
         }
         for wait in &step.after {
-            let failed = match self.skipped.get(wait.service.as_str()) {
-                Some(failed) => *failed,
-                None if wait.until == Until::Removed => continue,
-                None => match self.watch.until(&wait.service, wait.until == Until::Started).await? {
-                    Outcome::Converged => {
-                        self.check_not_overtaken(&wait.service).await?;
-                        continue;
-                    }
-                    Outcome::Failed => &wait.service,
-                },
-            };
-            if wait.is_required {
-                return Ok(Some(failed));
+            let failed = self.wait_for(wait).await?;
+            if failed.is_some() && wait.is_required {
+                return Ok(failed);
             }
         }
         Ok(None)
+    }
+
+    /// Waits for one dependency. Returns the service that has failed: the dependency itself, or the one that caused it to be skipped.
+    async fn wait_for(&mut self, wait: &'e Wait) -> Result<Option<&'e str>, CliError> {
+        if let Some(failed) = self.skipped.get(wait.service.as_str()) {
+            return Ok(Some(*failed));
+        }
+        let goal = match wait.until {
+            Until::Started => Goal::Started,
+            Until::Converged => Goal::Converged,
+            // `execute` waits for removed services.
+            Until::Removed => return Ok(None),
+        };
+        match self.watch.until(&wait.service, goal).await? {
+            Outcome::Converged => {
+                self.check_not_overtaken(&wait.service).await?;
+                Ok(None)
+            }
+            Outcome::Failed => Ok(Some(wait.service.as_str())),
+        }
     }
 
     async fn note_done(&mut self, step: &'e Step) -> Result<(), CliError> {
@@ -134,12 +145,13 @@ impl<'e> Execution<'e> {
 
     /// Fails if a concurrent deploy has changed this dependency. Continuing could roll out older code after the other deploy's migration.
     async fn check_not_overtaken(&self, name: &str) -> Result<(), CliError> {
-        match self.versions.get(name) == Some(&self.version(name).await?) {
-            true => Ok(()),
-            false => Err(CliError::Failed(format!(
-                "another command changed service \"{name}\" during the deploy, so this deploy stops"
-            ))),
+        let current = self.version(name).await?;
+        if self.versions.get(name) == Some(&current) {
+            return Ok(());
         }
+        Err(CliError::Failed(format!(
+            "another command changed service \"{name}\" during the deploy, so this deploy stops"
+        )))
     }
 
     async fn version(&self, name: &str) -> Result<Option<u64>, CliError> {
@@ -177,25 +189,24 @@ impl<'e> Execution<'e> {
     async fn send(&mut self, step: &Step, request: Request) -> Result<Vec<String>, CliError> {
         let mut control = self.client.control();
         match request {
-            Request::CreateNetwork(request) => {
-                return Ok(call(control.create_network(request)).await?.warnings);
-            }
-            Request::CreateService(request) => {
-                return Ok(call(control.create_service(request)).await?.warnings);
-            }
-            Request::UpdateService(request) => {
-                return Ok(call(control.update_service(request)).await?.warnings);
-            }
+            Request::CreateNetwork(request) => Ok(call(control.create_network(request)).await?.warnings),
+            Request::CreateService(request) => Ok(call(control.create_service(request)).await?.warnings),
+            Request::UpdateService(request) => Ok(call(control.update_service(request)).await?.warnings),
             Request::CreateFile(request) => {
-                self.requests.note_created(step, &call(control.create_file(request)).await?.id)
+                let created = call(control.create_file(request)).await?;
+                self.requests.note_created(step, &created.id);
+                Ok(Vec::new())
             }
-            Request::UpdateFile(request) => drop(call(control.update_file(request)).await?),
+            Request::UpdateFile(request) => {
+                call(control.update_file(request)).await?;
+                Ok(Vec::new())
+            }
             Request::RemoveService(request) => {
                 call(control.remove_service(request)).await?;
                 self.stopping.extend(self.cluster.services.get(&step.name));
+                Ok(Vec::new())
             }
         }
-        Ok(Vec::new())
     }
 
     async fn wait_for_removals(&mut self) -> Result<(), CliError> {

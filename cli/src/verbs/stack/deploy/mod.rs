@@ -35,16 +35,16 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
 
     let deployed = deployed::read(&client, &cluster, &stack, &logins).await?;
     let plan = plan(&args.stack, &stack, &deployed, args.prune).map_err(|conflicts| {
-        conflicts
-            .iter()
-            .for_each(|conflict| say(&format!("error: {}", Stack::show(&stack.sources, conflict))));
+        for conflict in &conflicts {
+            say(&format!("error: {}", Stack::show(&stack.sources, conflict)));
+        }
         CliError::Reported(exit::FAILED)
     })?;
     let requests = || Requests::new(&deployed, &logins);
     let warnings = check::validate(&client, &plan, requests(), &stack.sources).await?;
-    plan.warnings
-        .iter()
-        .for_each(|warning| say(&format!("warning: {}", Stack::show(&stack.sources, warning))));
+    for warning in &plan.warnings {
+        say(&format!("warning: {}", Stack::show(&stack.sources, warning)));
+    }
     if plan.has_updates() && !deployed.can_redeploy() {
         say(&format!(
             "warning: the cluster is at feature level {}, so any update may replace containers and rerun jobs; a changed secret or config first \
@@ -93,13 +93,18 @@ fn image_lookups(
     for service in &stack.services {
         let known = cluster.services.get(&service.name);
         let running = known.and_then(|known| spec_of(known).ok()).map(|spec| spec.task.container.image);
-        let same_tag = running.filter(|running| image::has_same_tag(running, &service.image));
-        if when == ResolveImage::Never || (when == ResolveImage::Changed && same_tag.is_some()) {
+        let running_with_same_tag = running.filter(|running| image::has_same_tag(running, &service.image));
+        let should_resolve = match when {
+            ResolveImage::Always => true,
+            ResolveImage::Changed => running_with_same_tag.is_none(),
+            ResolveImage::Never => false,
+        };
+        if !should_resolve {
             continue;
         }
         let lookup = lookups.entry(service.image.clone()).or_default();
         lookup.login = logins.get(&service.name).cloned();
-        lookup.is_pinned |= same_tag.is_some_and(|running| image::digest(&running).is_some());
+        lookup.is_pinned |= running_with_same_tag.is_some_and(|running| image::digest(&running).is_some());
         if lookup.service.is_empty()
             && let Some(known) = known
         {
