@@ -16,6 +16,9 @@ pub(crate) struct MemberId {
     pub run: u32,
 }
 
+/// The run of a member that is known only from the roster. Every real run is later.
+pub(crate) const UNKNOWN_RUN: u32 = 0;
+
 impl Identity for MemberId {
     type Addr = Slot;
 

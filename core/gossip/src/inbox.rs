@@ -115,8 +115,10 @@ impl Inbox {
 
     /// All checks that need no cipher.
     fn check_header<'f>(&self, aead: &impl Aead, frame: &'f [u8]) -> Result<(Header, &'f [u8]), Dropped> {
-        let (header, sealed) =
-            Header::decode(frame).filter(|_| frame.len() <= MAX_STREAM_FRAME).ok_or(Dropped::BadFormat)?;
+        let (header, sealed) = Header::decode(frame).ok_or(Dropped::BadFormat)?;
+        if frame.len() > MAX_STREAM_FRAME {
+            return Err(Dropped::BadFormat);
+        }
         let by_key = self.senders.get(&header.sender).ok_or(Dropped::UnknownSender)?;
         let frames = by_key.get(&header.key).copied().unwrap_or_default();
         // Counters begin at 1.

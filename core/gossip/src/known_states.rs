@@ -4,12 +4,12 @@
 //! look-up in this copy shows at once whether there is anything new. The copy must order updates exactly as foca does; a
 //! debug build compares the two at every tick.
 
-use crate::foca_codec::MemberId;
+use crate::foca_codec::{MemberId, UNKNOWN_RUN};
 use crate::roster::Slot;
 use alloc::vec::Vec;
 use foca::{Member, State};
 
-/// foca's knowledge of one member. `run` is 0 while the member is known only from the roster.
+/// foca's knowledge of one member. The default is a member that is known only from the roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct KnownState {
     pub run: u32,
@@ -26,6 +26,11 @@ impl KnownState {
             suspect: member.state() == State::Suspect,
             down: member.state() == State::Down,
         }
+    }
+
+    /// True while the member is known only from the roster.
+    pub(crate) fn is_unheard(&self) -> bool {
+        self.run == UNKNOWN_RUN
     }
 
     /// True if foca's state of the member is the same. The incarnation of a dead member does not count: see
@@ -61,10 +66,12 @@ impl KnownState {
     /// A number for comparing what two members know. It leaves out a dead member's incarnation, because two members
     /// may have learned of the death with different incarnations.
     pub(crate) fn fingerprint(&self) -> u64 {
-        let incarnation = if self.down { 0 } else { self.incarnation };
-        (u64::from(self.run) << 32)
-            | (u64::from(incarnation) << 8)
-            | u64::from(u8::from(self.down) << 1 | u8::from(self.suspect && !self.down))
+        let (incarnation, state): (u16, u64) = match self.state() {
+            State::Alive => (self.incarnation, 0),
+            State::Suspect => (self.incarnation, 1),
+            State::Down => (0, 2),
+        };
+        (u64::from(self.run) << 32) | (u64::from(incarnation) << 8) | state
     }
 }
 

@@ -19,22 +19,22 @@ impl ReplayWindow {
 
     /// False also for a counter that is too old to be remembered.
     pub(crate) fn is_new(&self, counter: u64) -> bool {
-        match self.newest.checked_sub(counter) {
-            None => true,
-            Some(_) if counter == 0 => false,
-            Some(behind) => behind < WIDTH && self.accepted & (1 << behind) == 0,
+        if counter > self.newest {
+            return true;
         }
+        let behind = self.newest - counter;
+        counter > 0 && behind < WIDTH && self.accepted & (1 << behind) == 0
     }
 
     pub(crate) fn accept(&mut self, counter: u64) {
-        match self.newest.checked_sub(counter) {
-            None => {
-                let ahead = counter - self.newest;
-                self.accepted = if ahead < WIDTH { (self.accepted << ahead) | 1 } else { 1 };
-                self.newest = counter;
-            }
-            Some(behind) if behind < WIDTH => self.accepted |= 1 << behind,
-            Some(_) => {}
+        if counter > self.newest {
+            let ahead = counter - self.newest;
+            self.accepted = if ahead < WIDTH { self.accepted << ahead } else { 0 };
+            self.newest = counter;
+        }
+        let behind = self.newest - counter;
+        if behind < WIDTH {
+            self.accepted |= 1 << behind;
         }
     }
 }

@@ -61,18 +61,22 @@ impl Roster {
     }
 
     fn put(&mut self, member: RosterEntry) {
-        let known = self.slot(&member.number);
-        let Some(slot) = known.or_else(|| Slot::try_from(self.slots.len()).ok()) else { return };
-        match usize::try_from(slot).ok().and_then(|slot| self.slots.get_mut(slot)) {
-            Some(entry) => *entry = Some(member),
-            None => self.slots.push(Some(member)),
+        if let Some(slot) = self.slot(&member.number) {
+            if let Some(entry) = self.entry_mut(slot) {
+                *entry = Some(member);
+            }
+        } else if let Ok(new_slot) = Slot::try_from(self.slots.len()) {
+            self.slots.push(Some(member));
+            self.by_number.insert(member.number, new_slot);
         }
-        self.by_number.insert(member.number, slot);
+    }
+
+    fn entry_mut(&mut self, slot: Slot) -> Option<&mut Option<RosterEntry>> {
+        self.slots.get_mut(usize::try_from(slot).ok()?)
     }
 
     fn remove(&mut self, slot: Slot) {
-        let entry = usize::try_from(slot).ok().and_then(|slot| self.slots.get_mut(slot));
-        if let Some(member) = entry.and_then(Option::take) {
+        if let Some(member) = self.entry_mut(slot).and_then(Option::take) {
             self.by_number.remove(&member.number);
         }
     }

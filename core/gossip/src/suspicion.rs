@@ -1,6 +1,7 @@
 //! The suspected members, who accuses them, and the accusations waiting to be sent.
 
 use crate::frame::Number;
+use crate::gossip::TimerKey;
 use crate::message::Accusation;
 use crate::roster::Slot;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ pub(crate) struct Suspect {
     /// When this member's own probe of the suspect failed.
     pub since: Option<u64>,
     /// The timer after which this member declares the suspect dead. It starts at `since`.
-    pub timer: Option<(u64, u64)>,
+    pub timer: Option<TimerKey>,
 }
 
 #[derive(Debug, Default)]
@@ -31,13 +32,14 @@ pub(crate) struct Suspicions {
 }
 
 impl Suspicions {
-    /// Returns the record of this suspect. A record of another run or incarnation is replaced by an empty one.
-    pub(crate) fn entry(&mut self, slot: Slot, run: u32, incarnation: u16) -> &mut Suspect {
-        let suspect = self.by_slot.entry(slot).or_default();
-        if (suspect.run, suspect.incarnation) != (run, incarnation) {
-            *suspect = Suspect { run, incarnation, ..Suspect::default() };
+    /// Records a suspect, unless it is recorded already. Returns the record of another run or incarnation that this
+    /// replaces.
+    pub(crate) fn record(&mut self, slot: Slot, run: u32, incarnation: u16) -> Option<Suspect> {
+        let is_same = |suspect: &Suspect| suspect.run == run && suspect.incarnation == incarnation;
+        if self.by_slot.get(&slot).is_some_and(is_same) {
+            return None;
         }
-        suspect
+        self.by_slot.insert(slot, Suspect { run, incarnation, ..Suspect::default() })
     }
 
     /// Queues an accusation to be sent `times` times. If the queue is full, the accusation that was sent most often

@@ -25,20 +25,19 @@ impl UsedRuns {
         &self.0
     }
 
-    /// Begins a run with the number `least` or a higher one. `latest`: the highest number that others accept, if that is known. Runs
-    /// above it do not count, because others have ignored them.
+    /// Chooses and records the number of a new run: at least `min_run`, and later than every run that others have
+    /// accepted. `None` if there is no such number.
     ///
-    /// `None` if there is no higher number.
-    pub fn begin(&mut self, least: u32, latest: Option<u32>) -> Option<u32> {
-        let last = self.0.last().copied().unwrap_or_default();
-        // If the limit is not known, assume a day after the last run, or after `least` if that is higher.
-        let latest = latest.unwrap_or_else(|| last.max(least).saturating_add(MAX_AHEAD_S));
-        let highest = self.0.iter().filter(|used| **used <= latest).max();
-        let next = match highest {
-            Some(used) => used.checked_add(1)?,
-            None => 0,
+    /// `max_accepted` is the highest number that others accept, if that is known. They have ignored runs above it.
+    pub fn begin(&mut self, min_run: u32, max_accepted: Option<u32>) -> Option<u32> {
+        let last_run = self.0.last().copied().unwrap_or_default();
+        let assumed_limit = last_run.max(min_run).saturating_add(MAX_AHEAD_S);
+        let max_accepted = max_accepted.unwrap_or(assumed_limit);
+        let mut run = match self.0.iter().filter(|used| **used <= max_accepted).max() {
+            Some(highest_accepted) => highest_accepted.checked_add(1)?.max(min_run),
+            None => min_run,
         };
-        let mut run = next.max(least);
+        // The numbers of ignored runs must not be used again either.
         while self.0.contains(&run) {
             run = run.checked_add(1)?;
         }

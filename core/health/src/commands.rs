@@ -127,21 +127,34 @@ pub fn firewalld_accept(traffic: Traffic, addresses: &[IpNet]) -> String {
         }
         Traffic::Esp => Vec::from(["protocol value=esp".to_string()]),
     };
-    let mut rules = Vec::new();
-    for (family, is_ipv4) in [("ipv4", true), ("ipv6", false)] {
-        let of_family: Vec<IpNet> =
-            addresses.iter().filter(|address| address.addr().is_ipv4() == is_ipv4).copied().collect();
-        if of_family.is_empty() {
-            continue;
-        }
-        rules.push(for_each(&of_family, |address| {
-                let rule = |matches: &String| {
-                    format!(" --add-rich-rule=\"rule priority=-1 family={family} source address={address} {matches} accept\"")
-                };
-                format!("firewall-cmd $o{}", matches.iter().map(rule).collect::<String>())
-}));
+    let mut commands = Vec::new();
+    for of_family in by_family(addresses) {
+        let family = if is_ipv6(&of_family) { "ipv6" } else { "ipv4" };
+        commands.push(for_each(&of_family, |address| firewalld_command(family, address, &matches)));
     }
-    format!("for o in '' --permanent; do {}; done", rules.join("; "))
+    format!("for o in '' --permanent; do {}; done", commands.join("; "))
+}
+
+/// Adds one rule for each of `matches`. `$o` is the loop variable of [`firewalld_accept`].
+fn firewalld_command(family: &str, address: &str, matches: &[String]) -> String {
+    let mut command = String::from("firewall-cmd $o");
+    for packets in matches {
+        command += &format!(
+            " --add-rich-rule=\"rule priority=-1 family={family} source address={address} {packets} accept\""
+        );
+    }
+    command
+}
+
+/// The IPv4 addresses, then the IPv6 addresses. A family without addresses is left out.
+pub(crate) fn by_family(addresses: &[IpNet]) -> Vec<Vec<IpNet>> {
+    let (ipv4, ipv6): (Vec<IpNet>, Vec<IpNet>) =
+        addresses.iter().copied().partition(|address| address.addr().is_ipv4());
+    [ipv4, ipv6].into_iter().filter(|family| !family.is_empty()).collect()
+}
+
+fn is_ipv6(addresses: &[IpNet]) -> bool {
+    addresses.iter().any(|address| address.addr().is_ipv6())
 }
 
 /// A rule for addresses of one IP version.
@@ -159,7 +172,7 @@ pub fn nft_accept(rule: &FirewallRule<'_>) -> String {
         Direction::In => ("input", "saddr"),
         Direction::Out => ("output", "daddr"),
     };
-    let ip = if addresses.iter().any(|address| address.addr().is_ipv6()) { "ip6" } else { "ip" };
+    let ip = if is_ipv6(addresses) { "ip6" } else { "ip" };
     let hosts = match addresses {
         [_] => list(addresses, ""),
         several => format!("{{ {} }}", list(several, ", ")),
@@ -181,8 +194,7 @@ pub fn iptables_accept(rule: &FirewallRule<'_>) -> String {
         Direction::In => ("INPUT", "-s"),
         Direction::Out => ("OUTPUT", "-d"),
     };
-    let program =
-        if addresses.iter().any(|address| address.addr().is_ipv6()) { "ip6tables" } else { "iptables" };
+    let program = if is_ipv6(addresses) { "ip6tables" } else { "iptables" };
     let accept =
         |traffic: &str| format!("{program} -I {chain} {end} {} -p {traffic} -j ACCEPT", list(addresses, ","));
     match traffic {
@@ -359,13 +371,20 @@ impl Traffic {
         if let Some(rest) = text.strip_prefix(Self::ESP) {
             return Some((Self::Esp, rest));
         }
-        type Make = fn(u16) -> Traffic;
-        let kinds: [(&str, Make); 3] =
-            [("UDP and TCP ", Self::UdpAndTcp), ("UDP ", Self::Udp), ("TCP ", Self::Tcp)];
-        let (make, rest) = kinds.iter().find_map(|(name, make)| Some((make, text.strip_prefix(name)?)))?;
-        let end = rest.find(' ')?;
-        Some((make(rest.get(..end)?.parse().ok()?), rest.get(end..)?))
+        if let Some(rest) = text.strip_prefix("UDP and TCP ") {
+            parse_port(rest).map(|(port, rest)| (Self::UdpAndTcp(port), rest))
+        } else if let Some(rest) = text.strip_prefix("UDP ") {
+            parse_port(rest).map(|(port, rest)| (Self::Udp(port), rest))
+        } else {
+            parse_port(text.strip_prefix("TCP ")?).map(|(port, rest)| (Self::Tcp(port), rest))
+        }
     }
+}
+
+/// Parses the port before the first space, and returns it with the rest of the text, which begins with that space.
+fn parse_port(text: &str) -> Option<(u16, &str)> {
+    let (port, rest) = text.split_at(text.find(' ')?);
+    Some((port.parse().ok()?, rest))
 }
 
 impl fmt::Display for Traffic {

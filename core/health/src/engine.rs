@@ -69,13 +69,7 @@ impl EngineTrouble {
                     "The Docker engine on {host} is in its own swarm mode, which uses the same ports as swarmd."
                 ),
                 breaks: format!("Docker containers on {host} cannot join cluster networks."),
-                fix: match (leave_docker_swarm(*is_manager), is_manager) {
-                    (command, false) => command,
-                    (command, true) => format!(
-                        "The services, secrets and configs of Docker's own swarm are lost when its last manager leaves. If you no longer need \
-                         them, run `{command}`"
-                    ),
-                },
+                fix: leave_swarm_fix(*is_manager),
                 ..finding("docker-swarm-mode", "")
             },
             Self::NoPlugin { reason } => Finding {
@@ -119,6 +113,17 @@ impl EngineTrouble {
             },
         }
     }
+}
+
+fn leave_swarm_fix(is_manager: bool) -> String {
+    let command = leave_docker_swarm(is_manager);
+    if !is_manager {
+        return command;
+    }
+    format!(
+        "The services, secrets and configs of Docker's own swarm are lost when its last manager leaves. If you no longer need \
+         them, run `{command}`"
+    )
 }
 
 /// The sentence that `info` shows.

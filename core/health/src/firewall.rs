@@ -5,7 +5,7 @@
 //! join the findings of several nodes, and replace commands of older releases, which open the port to everybody.
 
 use crate::commands::{
-    Direction, FirewallRule, Traffic, firewalld_accept, iptables_accept, nft_accept, ufw_allow,
+    Direction, FirewallRule, Traffic, by_family, firewalld_accept, iptables_accept, nft_accept, ufw_allow,
 };
 use crate::listing::name_some;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -71,29 +71,42 @@ fn fix(openings: &[Opening]) -> String {
     for Opening { direction, traffic, on, peer } in openings {
         peers.entry((*direction, *traffic, on)).or_default().insert(peer);
     }
-    let mut hosts: BTreeMap<(Direction, Traffic, BTreeSet<&Peer>), Vec<&str>> = BTreeMap::new();
+    let mut hosts: BTreeMap<Rule<'_>, Vec<&str>> = BTreeMap::new();
     for ((direction, traffic, on), peers) in peers {
-        hosts.entry((direction, traffic, peers)).or_default().push(on);
+        hosts.entry(Rule { direction, traffic, peers }).or_default().push(on);
     }
-    let sentence =
-        |((direction, traffic, peers), on): (&(Direction, Traffic, BTreeSet<&Peer>), &Vec<&str>)| {
-            let on = name_some(on.iter().copied(), MAX_NAMED);
-            let names: Vec<String> = peers.iter().map(|peer| name(peer)).collect();
-            let names = name_some(names.iter().map(String::as_str), MAX_NAMED);
-            let addresses = exact_subnets(peers.iter().map(|(_, addr)| *addr));
-            let commands =
-                commands(*direction, *traffic, addresses.get(..MAX_ADDRESSES).unwrap_or(&addresses));
-            match direction {
-                Direction::In => format!("Accept {traffic} on {on} from {names}: {commands}"),
-                Direction::Out => format!("Let {traffic} out on {on} to {names}: {commands}"),
-            }
-        };
-    let mut sentences: Vec<String> = hosts.iter().take(MAX_NAMED).map(sentence).collect();
+    let mut sentences: Vec<String> =
+        hosts.iter().take(MAX_NAMED).map(|(rule, on)| rule.sentence(on)).collect();
     if openings.iter().any(|opening| opening.direction == Direction::In) {
         sentences
             .push("If that does not help, the sending host or something between the hosts drops them".into());
     }
     sentences.join(". ")
+}
+
+/// Lets one kind of packets from or to several peers through.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rule<'a> {
+    direction: Direction,
+    traffic: Traffic,
+    peers: BTreeSet<&'a Peer>,
+}
+
+impl Rule<'_> {
+    /// Tells the operator to add this rule on `hosts`.
+    fn sentence(&self, hosts: &[&str]) -> String {
+        let traffic = self.traffic;
+        let on = name_some(hosts.iter().copied(), MAX_NAMED);
+        let names: Vec<String> = self.peers.iter().map(|peer| name(peer)).collect();
+        let names = name_some(names.iter().map(String::as_str), MAX_NAMED);
+        let mut addresses = exact_subnets(self.peers.iter().map(|(_, addr)| *addr));
+        addresses.truncate(MAX_ADDRESSES);
+        let commands = commands(self.direction, traffic, &addresses);
+        match self.direction {
+            Direction::In => format!("Accept {traffic} on {on} from {names}: {commands}"),
+            Direction::Out => format!("Let {traffic} out on {on} to {names}: {commands}"),
+        }
+    }
 }
 
 /// A host whose name is not known is named by its address.
@@ -103,13 +116,10 @@ fn name((name, addr): &Peer) -> String {
 
 fn commands(direction: Direction, traffic: Traffic, addresses: &[IpNet]) -> String {
     let ufw = ufw_allow(direction, traffic, addresses);
-    let families = [true, false].map(|is_ipv4| {
-        let of_family = addresses.iter().filter(|address| address.addr().is_ipv4() == is_ipv4);
-        of_family.copied().collect::<Vec<_>>()
-    });
+    let families = by_family(addresses);
     let rules = |command: fn(&FirewallRule<'_>) -> String| {
-        let families = families.iter().filter(|addresses| !addresses.is_empty());
         let rules = families
+            .iter()
             .map(|addresses| format!("`{}`", command(&FirewallRule { direction, traffic, addresses })));
         rules.collect::<Vec<_>>().join(" and ")
     };

@@ -33,13 +33,14 @@ pub fn check_membership(
     no_session: Option<&NoSession<'_>>,
     renewal_error: &str,
 ) -> Vec<Finding> {
-    let is_certain = |missing: &&NoSession<'_>| missing.is_confirmed || missing.lasts_ms >= SESSION_MS;
-    let lasting = no_session.filter(is_certain);
-    lasting
-        .map(|missing| without_session(node, missing))
-        .into_iter()
-        .chain(renewal_failure(node, renewal_error))
-        .collect()
+    let mut found = Vec::new();
+    if let Some(missing) = no_session
+        && (missing.is_confirmed || missing.lasts_ms >= SESSION_MS)
+    {
+        found.push(without_session(node, missing));
+    }
+    found.extend(renewal_failure(node, renewal_error));
+    found
 }
 
 fn without_session(node: &NodeRef, missing: &NoSession<'_>) -> Finding {

@@ -45,7 +45,8 @@ impl Cluster {
     }
 
     pub fn set_lineage(&mut self, lineage: Lineage) {
-        Lineage { epoch: self.epoch, past: self.past } = lineage;
+        self.epoch = lineage.epoch;
+        self.past = lineage.past;
     }
 }
 

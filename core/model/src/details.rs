@@ -29,21 +29,15 @@ impl TaskStatus {
 
     pub fn without_details(&self) -> Self {
         let mut status = Self { output: String::new(), ..self.clone() };
-        match &mut status.last_attempt {
-            Some(attempt) => {
-                if attempt.has_details() && status.message.contains(&attempt.message) {
-                    status.message = CANNOT_START.into();
-                }
-                attempt.remove_details();
+        let has_failed = self.failures > 0 || self.state == TaskState::Failed;
+        if let Some(attempt) = &mut status.last_attempt {
+            if attempt.has_details() && self.message.contains(&attempt.message) {
+                status.message = CANNOT_START.into();
             }
+            attempt.remove_details();
+        } else if has_failed && !self.message.is_empty() {
             // Older releases do not say what kind of failure a message is about.
-            None if !status.message.is_empty()
-                && (status.failures > 0 || status.state == TaskState::Failed) =>
-            {
-                status.message =
-                    status.exit_code.map_or(CANNOT_START.into(), |code| format!("exit code {code}"));
-            }
-            None => {}
+            status.message = self.exit_code.map_or(CANNOT_START.into(), |code| format!("exit code {code}"));
         }
         status
     }

@@ -18,15 +18,24 @@ pub fn parse_typed(text: &str) -> Option<Duration> {
 }
 
 fn sum_of_parts(text: &str, unit_ns: fn(&str) -> Option<u64>) -> Option<Duration> {
+    if text.is_empty() {
+        return None;
+    }
     let (mut total_ns, mut rest) = (0_u64, text);
     while !rest.is_empty() {
-        let (number, after) = rest.split_at_checked(rest.find(|c: char| c.is_ascii_alphabetic())?)?;
-        let (unit, next) =
-            after.split_at_checked(after.bytes().take_while(u8::is_ascii_alphabetic).count())?;
-        total_ns = total_ns.checked_add(decimal(number, unit_ns(unit)?)?)?;
-        rest = next;
+        let (number, after_number) = split_while(rest, |c| !c.is_ascii_alphabetic());
+        let (unit, after_unit) = split_while(after_number, |c| c.is_ascii_alphabetic());
+        let part_ns = decimal(number, unit_ns(unit)?)?;
+        total_ns = total_ns.checked_add(part_ns)?;
+        rest = after_unit;
     }
-    (!text.is_empty()).then(|| Duration::from_nanos(total_ns))
+    Some(Duration::from_nanos(total_ns))
+}
+
+/// Splits a text after the leading characters that match.
+fn split_while(text: &str, matches: fn(char) -> bool) -> (&str, &str) {
+    let rest = text.trim_start_matches(matches);
+    text.split_at(text.len() - rest.len())
 }
 
 fn unit_ns(unit: &str) -> Option<u64> {
@@ -79,8 +88,10 @@ pub fn age_ms(ms: u64) -> String {
 
 /// Formats a duration for a sentence, rounded down: `45 s`, `1 min 30 s`, `47 min`, `2 h 5 min`, `3 d 4 h`.
 pub fn approximate_ms(ms: u64) -> String {
-    let (minutes, seconds) = (ms / 60_000, ms / 1_000 % 60);
-    match (minutes / 1_440, minutes / 60 % 24, minutes % 60) {
+    let total_minutes = ms / 60_000;
+    let (days, hours, minutes) = (total_minutes / 1_440, total_minutes / 60 % 24, total_minutes % 60);
+    let seconds = ms / 1_000 % 60;
+    match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds} s"),
         (0, 0, minutes @ ..10) if seconds > 0 => format!("{minutes} min {seconds} s"),
         (0, 0, minutes) => format!("{minutes} min"),

@@ -50,10 +50,11 @@ impl Epoch {
 
     /// See [`Lineage::after_recovery`].
     fn next(self, random: u32) -> Self {
-        match random {
-            0 if self.has_no_random_number() => Self(self.0 + 1),
-            random => Self((self.number() + 1) << RANDOM_BITS | u64::from(random)),
+        let counts_like_earlier_release = random == 0 && self.has_no_random_number();
+        if counts_like_earlier_release {
+            return Self(self.0 + 1);
         }
+        Self(((self.number() + 1) << RANDOM_BITS) | u64::from(random))
     }
 }
 
@@ -111,8 +112,8 @@ impl Lineage {
 
     /// Epochs older than the list of past epochs are compared by the number of recoveries.
     fn descends_from(&self, epoch: Epoch) -> bool {
-        let is_covered = self.past.iter().any(|past| past.number() <= epoch.number());
-        match is_covered {
+        let is_within_list = self.past.iter().any(|past| past.number() <= epoch.number());
+        match is_within_list {
             true => self.past.contains(&epoch),
             false => self.epoch.number() > epoch.number(),
         }

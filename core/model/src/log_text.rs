@@ -19,22 +19,24 @@ pub fn log_line_for_terminal(line: &[u8]) -> String {
     for chunk in line.utf8_chunks() {
         let mut rest = chunk.valid().chars();
         while let Some(character) = rest.next() {
-            let sgr = if character == '\u{1b}' { split_sgr(rest.as_str()) } else { None };
-            match sgr {
-                Some((parameters, after)) => {
-                    shown.extend(["\u{1b}[", parameters, "m"]);
-                    rest = after.chars();
-                    has_style = true;
-                }
-                None if character != '\t' && is_control_character(character) => {
-                    shown.extend(character.escape_default());
-                }
-                None => shown.push(character),
+            if character == '\u{1b}'
+                && let Some((parameters, after)) = split_sgr(rest.as_str())
+            {
+                shown.extend(["\u{1b}[", parameters, "m"]);
+                rest = after.chars();
+                has_style = true;
+            } else if character != '\t' && is_control_character(character) {
+                shown.extend(character.escape_default());
+            } else {
+                shown.push(character);
             }
         }
         shown.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
     }
-    shown.extend([if has_style { RESET } else { "" }, "\n"]);
+    if has_style {
+        shown.push_str(RESET);
+    }
+    shown.push('\n');
     shown
 }
 

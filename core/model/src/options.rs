@@ -9,36 +9,41 @@ impl NetworkSpec {
     /// Sets one option. Overlay networks know `encrypted`, `mtu`, `vni` and `vip` and reject others. Other drivers may have more
     /// options; those are stored unchecked.
     pub fn set_option(&mut self, option: &str, value: &str) -> Result<(), SpecError> {
-        let (option, mut value) = (short_name(option), value.trim());
-        match option.as_str() {
-            "encrypted" => (self.encrypted, value) = parse_flag(&option, value)?,
-            "mtu" => self.mtu = Some(parse_number(&option, value, MTU)?),
+        let (option, value) = (short_name(option), value.trim());
+        let is_overlay = self.driver == Driver::Overlay;
+        let stored = match option.as_str() {
+            "encrypted" => {
+                let flag = normalize_flag(&option, value)?;
+                self.encrypted = is_on(flag);
+                flag
+            }
+            "mtu" => {
+                self.mtu = Some(parse_number(&option, value, EXPECTED_MTU)?);
+                value
+            }
             "vni" => {
-                let vni = Vni::new(parse_number(&option, value, VNI)?);
-                self.vni = Some(vni.ok_or_else(|| bad_option(&option, value, VNI))?);
+                let vni = Vni::new(parse_number(&option, value, EXPECTED_VNI)?);
+                self.vni = Some(vni.ok_or_else(|| bad_option(&option, value, EXPECTED_VNI))?);
+                value
             }
             // This option has no field of its own: see `gives_virtual_addresses`.
-            VIP if self.driver == Driver::Overlay => (_, value) = parse_flag(&option, value)?,
-            _ if self.driver == Driver::Overlay => {
-                return Err(SpecError::UnknownOption { option: shorten(&option) });
-            }
-            _ => {}
-        }
-        self.options.insert(option, value.to_string());
+            "vip" if is_overlay => normalize_flag(&option, value)?,
+            _ if is_overlay => return Err(SpecError::UnknownOption { option: shorten(&option) }),
+            _ => value,
+        };
+        self.options.insert(option, stored.to_string());
         Ok(())
     }
 
     /// True with `--opt vip`: each alias has a virtual IP.
     pub fn gives_virtual_addresses(&self) -> bool {
-        self.driver == Driver::Overlay
-            && self.options.get(VIP).is_some_and(|kept| kept.is_empty() || kept == "true")
+        self.driver == Driver::Overlay && self.options.get("vip").is_some_and(|flag| is_on(flag))
     }
 }
 
-const VIP: &str = "vip";
-const FLAG: &str = "true, false or no value";
-const MTU: &str = "a number from 576 to 65535";
-const VNI: &str = "a number from 1 to 16777215";
+const EXPECTED_FLAG: &str = "true, false or no value";
+const EXPECTED_MTU: &str = "a number from 576 to 65535";
+const EXPECTED_VNI: &str = "a number from 1 to 16777215";
 
 /// The short name of an option. Docker's long names are accepted too.
 fn short_name(typed: &str) -> String {
@@ -50,14 +55,19 @@ fn short_name(typed: &str) -> String {
     .to_string()
 }
 
-/// Reads a flag. Also returns the text to store: empty, `true` or `false`, because earlier releases read only these.
-fn parse_flag<'a>(option: &str, value: &'a str) -> Result<(bool, &'a str), SpecError> {
-    match (value, yes_or_no(value)) {
-        ("", _) => Ok((true, "")),
-        (_, Some(true)) => Ok((true, "true")),
-        (_, Some(false)) => Ok((false, "false")),
-        (_, None) => Err(bad_option(option, value, FLAG)),
+/// The text to store for a flag: empty, `true` or `false`, because earlier releases read only these.
+fn normalize_flag(option: &str, value: &str) -> Result<&'static str, SpecError> {
+    match yes_or_no(value) {
+        Some(true) => Ok("true"),
+        Some(false) => Ok("false"),
+        None if value.is_empty() => Ok(""),
+        None => Err(bad_option(option, value, EXPECTED_FLAG)),
     }
+}
+
+/// A flag that is given without a value is on.
+fn is_on(stored_flag: &str) -> bool {
+    matches!(stored_flag, "" | "true")
 }
 
 fn parse_number<T: FromStr>(option: &str, value: &str, expected: &'static str) -> Result<T, SpecError> {

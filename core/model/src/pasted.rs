@@ -48,11 +48,10 @@ impl SecretForm {
     /// The one secret of this kind in a text. If nothing in the text has its prefix, the text itself is returned without spaces
     /// and quotes, so that the check of the secret can say what is wrong with it.
     pub fn find(&self, text: &str) -> Result<String, PasteError> {
-        let mut found = self.find_all(text);
-        match (found.len(), found.pop()) {
-            (1, Some(secret)) => Ok(secret),
-            (0, _) => self.find_without_prefix(text),
-            (several, _) => Err(PasteError::Several { wanted: self.name, found: several }),
+        match self.find_all(text).as_mut_slice() {
+            [] => self.find_without_prefix(text),
+            [secret] => Ok(core::mem::take(secret)),
+            several => Err(PasteError::Several { wanted: self.name, found: several.len() }),
         }
     }
 
@@ -92,7 +91,9 @@ impl SecretForm {
                 rest.strip_suffix(next_line).is_some_and(|blanks| blanks.contains(['\n', '\r']));
             let (next, after) = self.split_secret(next_line);
             let is_word = after.chars().next().is_none_or(|c| c.is_whitespace() || is_quote(c));
-            if !is_on_new_line || !is_word || next.is_empty() || secret.len() + next.len() > self.length {
+            let fits = !next.is_empty() && secret.len() + next.len() <= self.length;
+            let continues_secret = is_on_new_line && is_word && fits;
+            if !continues_secret {
                 return first.to_string();
             }
             secret.push_str(next);

@@ -34,13 +34,7 @@ pub fn blocks(pem: &str) -> impl Iterator<Item = Result<Block<'_>, UnterminatedB
     core::iter::from_fn(move || {
         let (_, begun) = rest.split_once("-----BEGIN ")?;
         let (label, after) = begun.split_once("-----").unwrap_or((begun, ""));
-        // Neither base64 nor the headers of an encrypted key contain five dashes.
-        let body = after.find("-----").and_then(|at| after.split_at_checked(at));
-        let terminated = body.and_then(|(body, tail)| {
-            let tail = tail.strip_prefix("-----END ")?.strip_prefix(label)?.strip_prefix("-----")?;
-            Some((body, tail))
-        });
-        match terminated {
+        match split_body(after, label) {
             Some((body, tail)) => {
                 rest = tail;
                 Some(Ok(Block { label, body }))
@@ -52,6 +46,15 @@ pub fn blocks(pem: &str) -> impl Iterator<Item = Result<Block<'_>, UnterminatedB
             }
         }
     })
+}
+
+/// Splits the text after a `BEGIN` line into the block's body and the text after its `END` line. `None` if the next
+/// boundary is not the `END` line with this label.
+fn split_body<'a>(text: &'a str, label: &str) -> Option<(&'a str, &'a str)> {
+    // Neither base64 nor the headers of an encrypted key contain five dashes.
+    let (body, boundary) = text.split_once("-----")?;
+    let tail = boundary.strip_prefix("END ")?.strip_prefix(label)?.strip_prefix("-----")?;
+    Some((body, tail))
 }
 
 /// Only the certificates of a PEM text.

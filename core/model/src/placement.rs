@@ -71,22 +71,17 @@ impl fmt::Display for ConstraintError {
 
 impl core::error::Error for ConstraintError {}
 
-const FORM: &str = "PROPERTY==VALUE or PROPERTY!=VALUE, as in node.labels.disk==ssd";
-const PROPERTIES: &str = "node.id, node.hostname, node.ip, node.role, node.platform.os, node.platform.arch, \
+const EXPECTED_FORM: &str = "PROPERTY==VALUE or PROPERTY!=VALUE, as in node.labels.disk==ssd";
+const EXPECTED_PROPERTIES: &str = "node.id, node.hostname, node.ip, node.role, node.platform.os, node.platform.arch, \
                           node.labels.NAME or engine.labels.NAME";
-const ROLE: &str = "manager or worker as the value of node.role";
-const ADDRESS: &str = "an address or a subnet as the value of node.ip";
+const EXPECTED_ROLE: &str = "manager or worker as the value of node.role";
+const EXPECTED_ADDRESS: &str = "an address or a subnet as the value of node.ip";
 
 impl FromStr for NodeProperty {
     type Err = ConstraintError;
 
     fn from_str(given: &str) -> Result<Self, ConstraintError> {
         let typed = given.trim();
-        // The names of labels are case-sensitive, the words before them are not.
-        let label = |prefix: &str| {
-            let begins = typed.get(..prefix.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(prefix));
-            typed.get(prefix.len()..).filter(|label| begins && !label.is_empty()).map(ToString::to_string)
-        };
         let property = match typed.to_ascii_lowercase().as_str() {
             "node.id" => Some(Self::Id),
             "node.hostname" => Some(Self::Hostname),
@@ -94,12 +89,18 @@ impl FromStr for NodeProperty {
             "node.role" => Some(Self::Role),
             "node.platform.os" => Some(Self::Os),
             "node.platform.arch" => Some(Self::Architecture),
-            _ => label("node.labels.")
+            _ => label_after("node.labels.", typed)
                 .map(Self::Label)
-                .or_else(|| label("engine.labels.").map(Self::EngineLabel)),
+                .or_else(|| label_after("engine.labels.", typed).map(Self::EngineLabel)),
         };
-        property.ok_or_else(|| ConstraintError { given: shorten(given), expected: PROPERTIES })
+        property.ok_or_else(|| ConstraintError { given: shorten(given), expected: EXPECTED_PROPERTIES })
     }
+}
+
+/// The name of the label after `prefix`. The name is case-sensitive, the prefix is not.
+fn label_after(prefix: &str, text: &str) -> Option<String> {
+    let (head, label) = text.split_at_checked(prefix.len())?;
+    (head.eq_ignore_ascii_case(prefix) && !label.is_empty()).then(|| label.to_string())
 }
 
 impl fmt::Display for NodeProperty {
@@ -145,21 +146,19 @@ impl FromStr for Constraint {
 
     fn from_str(given: &str) -> Result<Self, ConstraintError> {
         let error = |expected| ConstraintError { given: shorten(given), expected };
-        let find = |sign: &str| given.find(sign).map(|at| (at, sign.len()));
-        // If the text contains both operators, the first one is the comparison.
-        let (comparison, (at, length)) = match (find("=="), find("!=")) {
-            (Some(equal), Some(not_equal)) if not_equal.0 < equal.0 => (Comparison::NotEqual, not_equal),
-            (Some(equal), _) => (Comparison::Equal, equal),
-            (None, Some(not_equal)) => (Comparison::NotEqual, not_equal),
-            (None, None) => return Err(error(FORM)),
+        let split_at = |comparison: Comparison| {
+            let (property, value) = given.split_once(comparison.as_str())?;
+            Some((property, comparison, value.trim()))
         };
-        let property = given.get(..at).unwrap_or_default();
-        let value = given.get(at + length..).unwrap_or_default().trim();
-        let property: NodeProperty = property.parse().map_err(|_| error(PROPERTIES))?;
+        // If the text contains both operators, the first one is the comparison.
+        let splits = [Comparison::Equal, Comparison::NotEqual].into_iter().filter_map(split_at);
+        let (property, comparison, value) =
+            splits.min_by_key(|(property, ..)| property.len()).ok_or_else(|| error(EXPECTED_FORM))?;
+        let property: NodeProperty = property.parse().map_err(|_| error(EXPECTED_PROPERTIES))?;
         match property {
-            _ if value.is_empty() => Err(error(FORM)),
-            NodeProperty::Role if value.parse::<crate::Role>().is_err() => Err(error(ROLE)),
-            NodeProperty::Address if subnet(value).is_none() => Err(error(ADDRESS)),
+            _ if value.is_empty() => Err(error(EXPECTED_FORM)),
+            NodeProperty::Role if value.parse::<crate::Role>().is_err() => Err(error(EXPECTED_ROLE)),
+            NodeProperty::Address if subnet(value).is_none() => Err(error(EXPECTED_ADDRESS)),
             property => Ok(Self { property, comparison, value: value.to_string() }),
         }
     }
@@ -180,7 +179,10 @@ impl Constraint {
             }
             _ => self.property.of(node).to_lowercase() == self.value.to_lowercase(),
         };
-        is_equal == (self.comparison == Comparison::Equal)
+        match self.comparison {
+            Comparison::Equal => is_equal,
+            Comparison::NotEqual => !is_equal,
+        }
     }
 }
 

@@ -87,9 +87,13 @@ impl HostBinding {
 
     /// True if one host cannot have both.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let covers = |one: IpAddr, other: IpAddr| one.is_unspecified() && one.is_ipv6() == other.is_ipv6();
-        let shares_address = |(one, other)| one == other || covers(one, other) || covers(other, one);
-        self.host_port() == other.host_port() && self.ip.zip(other.ip).is_none_or(shares_address)
+        let covers =
+            |wildcard: IpAddr, ip: IpAddr| wildcard.is_unspecified() && wildcard.is_ipv6() == ip.is_ipv6();
+        let shares_address = match (self.ip, other.ip) {
+            (Some(own), Some(other)) => own == other || covers(own, other) || covers(other, own),
+            (None, _) | (_, None) => true,
+        };
+        self.host_port() == other.host_port() && shares_address
     }
 }
 
@@ -128,6 +132,7 @@ impl fmt::Display for PublishError {
 
 impl core::error::Error for PublishError {}
 
+// The values of `PublishError::expected`.
 const BOTH_FORMS: &str =
     "[IP:]HOST:CONTAINER[/tcp|udp] as in 8080:80, or published=8080,target=80[,protocol=udp][,mode=host]";
 const PORT_RANGE: &str = "ports from 1 to 65535, one on each side";
@@ -182,21 +187,26 @@ fn parse_long(given: &str) -> Result<Publication, &'static str> {
     let (mut published, mut target, mut protocol, mut mode, mut ip) = (None, None, None, None, None);
     for part in given.split(',') {
         let (key, value) = pair(part).ok_or(KEYS)?;
-        let is_repeated_or_unknown = match key.to_ascii_lowercase().as_str() {
-            "published" => published.replace(parse_port(value)?).is_some(),
-            "target" => target.replace(parse_port(value)?).is_some(),
-            "protocol" => protocol.replace(value.parse().map_err(|_| PROTOCOL)?).is_some(),
-            "mode" => mode.replace(value.parse().map_err(|_| MODE)?).is_some(),
-            "ip" => ip.replace(value.trim().parse().map_err(|_| IPV4_ADDRESS)?).is_some(),
-            _ => true,
-        };
-        if is_repeated_or_unknown {
-            return Err(KEYS);
+        match key.to_ascii_lowercase().as_str() {
+            "published" => set_once(&mut published, parse_port(value)?)?,
+            "target" => set_once(&mut target, parse_port(value)?)?,
+            "protocol" => set_once(&mut protocol, value.parse::<Protocol>().map_err(|_| PROTOCOL)?)?,
+            "mode" => set_once(&mut mode, value.parse::<PublishMode>().map_err(|_| MODE)?)?,
+            "ip" => set_once(&mut ip, value.trim().parse::<Ipv4Addr>().map_err(|_| IPV4_ADDRESS)?)?,
+            _ => return Err(KEYS),
         }
     }
     let (Some(published), Some(target)) = (published, target) else { return Err(BOTH_FORMS) };
     let port = PublishedPort { protocol: protocol.unwrap_or(Protocol::Tcp), published, target };
     Ok(Publication { port, mode: mode.unwrap_or(PublishMode::Ingress), ip })
+}
+
+fn set_once<T>(field: &mut Option<T>, value: T) -> Result<(), &'static str> {
+    if field.is_some() {
+        return Err(KEYS);
+    }
+    *field = Some(value);
+    Ok(())
 }
 
 fn parse_port(given: &str) -> Result<u16, &'static str> {

@@ -47,20 +47,25 @@ pub fn destinations_in_use<I: Ord>(routes: impl Iterator<Item = (I, IpNet)>) -> 
         interfaces.entry((interface, to.addr().is_ipv4())).or_default().insert(to.trunc());
     }
     let mut found: BTreeSet<IpNet> = BTreeSet::new();
-    for mut routes in interfaces.into_values() {
-        loop {
-            let outermost = outermost(&routes);
-            if outermost.iter().map(share).sum::<u128>() < DEFAULT_ROUTE_SHARE {
-                break;
-            }
-            // Inside a split default route there may be another split default route, and routes to specific networks.
-            for route in &outermost {
-                routes.remove(route);
-            }
-        }
-        found.extend(routes);
+    for routes in interfaces.into_values() {
+        found.extend(without_default_routes(routes));
     }
     found.into_iter().collect()
+}
+
+/// `routes` are those of one interface and IP version. Inside a split default route there may be another one, so they
+/// are removed layer by layer.
+fn without_default_routes(mut routes: BTreeSet<IpNet>) -> BTreeSet<IpNet> {
+    loop {
+        let layer = outermost(&routes);
+        let is_default_route = layer.iter().map(share).sum::<u128>() >= DEFAULT_ROUTE_SHARE;
+        if !is_default_route {
+            return routes;
+        }
+        for route in &layer {
+            routes.remove(route);
+        }
+    }
 }
 
 /// The routes that no other route contains.
@@ -68,7 +73,8 @@ fn outermost(routes: &BTreeSet<IpNet>) -> Vec<IpNet> {
     let mut found: Vec<IpNet> = Vec::new();
     // The set is sorted, so a network comes before the networks in it.
     for route in routes {
-        if found.last().is_none_or(|last| !last.contains(route)) {
+        let is_contained = found.last().is_some_and(|last| last.contains(route));
+        if !is_contained {
             found.push(*route);
         }
     }

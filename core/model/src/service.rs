@@ -313,7 +313,8 @@ impl Service {
         let update = self.update.as_ref()?;
         // Only a requested rollback leaves a version to return to.
         let has_failed = update.phase.is_paused() || (update.phase.is_rollback() && self.previous.is_none());
-        update.cause.or(Some(if has_failed { RolloutCause::TaskFailed } else { RolloutCause::Requested }))
+        let inferred = if has_failed { RolloutCause::TaskFailed } else { RolloutCause::Requested };
+        Some(update.cause.unwrap_or(inferred))
     }
 
     /// True if the last rollout has stopped, so that slots keep the version that they have.

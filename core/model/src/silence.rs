@@ -30,11 +30,12 @@ impl Silence {
     /// Whether the session is lost. If not, `due` has changed.
     pub fn is_loss(&mut self, now: Duration) -> bool {
         let is_late = now.saturating_sub(self.due) > self.heartbeat / 10;
-        if self.has_been_late || !is_late {
-            return true;
+        if is_late && !self.has_been_late {
+            self.due = now.saturating_add(self.heartbeat);
+            self.has_been_late = true;
+            return false;
         }
-        (self.due, self.has_been_late) = (now.saturating_add(self.heartbeat), true);
-        false
+        true
     }
 }
 

@@ -28,7 +28,10 @@ pub fn is_reserved(subnet: &Subnet, ip: IpAddr) -> bool {
 pub fn first_free(subnet: &Subnet, last: Option<IpAddr>, free: &dyn Fn(IpAddr) -> bool) -> Option<IpAddr> {
     let (first, end) = bounds(&subnet.ip_range.unwrap_or(subnet.cidr));
     let ipv4 = subnet.cidr.addr().is_ipv4();
-    let start = last.map(number_of).filter(|last| (first..end).contains(last)).map_or(first, |last| last + 1);
+    let start = match last.map(number_of) {
+        Some(previous) if (first..end).contains(&previous) => previous + 1,
+        Some(_) | None => first,
+    };
     let candidates = (start..=end).chain(first..start);
     candidates.filter_map(|number| address(number, ipv4)).find(|ip| free(*ip))
 }

@@ -9,10 +9,12 @@ use ipnet::{IpNet, ipv4_mask_to_prefix};
 /// Reads `true`, `yes`, `on` or `1`, and their opposites, in upper or lower case.
 pub fn yes_or_no(given: &str) -> Option<bool> {
     let is_one_of = |words: [&str; 4]| words.iter().any(|word| given.trim().eq_ignore_ascii_case(word));
-    match (is_one_of(["true", "yes", "on", "1"]), is_one_of(["false", "no", "off", "0"])) {
-        (true, _) => Some(true),
-        (_, true) => Some(false),
-        (false, false) => None,
+    if is_one_of(["true", "yes", "on", "1"]) {
+        Some(true)
+    } else if is_one_of(["false", "no", "off", "0"]) {
+        Some(false)
+    } else {
+        None
     }
 }
 
@@ -20,10 +22,8 @@ pub fn yes_or_no(given: &str) -> Option<bool> {
 /// blank.
 pub fn pair(given: &str) -> Option<(&str, &str)> {
     let (key, value) = given.split_once('=')?;
-    match key.trim_end() == key {
-        true => Some((key.trim_start(), value)),
-        false => Some((key.trim(), value.trim())),
-    }
+    let has_spaced_sign = key.ends_with(char::is_whitespace);
+    Some((key.trim(), if has_spaced_sign { value.trim() } else { value }))
 }
 
 /// Returns the `HOST:PORT` part of a URL, or of a list with one entry.
@@ -72,18 +72,23 @@ pub fn prefix_length(given: &str) -> Option<u8> {
 /// Reads a number of digits only, without a sign. Spaces around it are ignored.
 pub fn number<N: FromStr>(given: &str) -> Option<N> {
     let digits = given.trim();
-    digits.bytes().all(|c| c.is_ascii_digit()).then(|| digits.parse().ok()).flatten()
+    if is_digits(digits) { digits.parse().ok() } else { None }
 }
 
 /// Reads a decimal number such as `1.5` and multiplies it by `unit`, without floating point. Digits after the ninth decimal are dropped.
 pub fn decimal(given: &str, unit: u64) -> Option<u64> {
-    let (whole, fraction) = given.split_once('.').unwrap_or((given, ""));
-    let mut digits = whole.bytes().chain(fraction.bytes()).peekable();
-    if digits.peek().is_none() || !digits.all(|byte| byte.is_ascii_digit()) {
+    let (integer, fraction) = given.split_once('.').unwrap_or((given, ""));
+    let is_empty = integer.is_empty() && fraction.is_empty();
+    if is_empty || !is_digits(integer) || !is_digits(fraction) {
         return None;
     }
-    let billionths: u128 = format!("{whole}{fraction:0<9.9}").parse().ok()?;
+    // The format pads or cuts the fraction to exactly nine digits.
+    let billionths: u128 = format!("{integer}{fraction:0<9.9}").parse().ok()?;
     u64::try_from(billionths.checked_mul(unit.into())? / 1_000_000_000).ok()
+}
+
+fn is_digits(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 #[cfg(test)]

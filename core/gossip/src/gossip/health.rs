@@ -21,18 +21,18 @@ impl Gossip {
     /// Moves this member's clock forward, never back. Time in which this member did not run is left out, because it
     /// could not receive messages then.
     pub(super) fn advance_clock(&mut self, now: u64) {
-        let mut now = now.saturating_sub(self.paused_ms).max(self.now);
-        if let Some(((due, _), _)) = self.timers.first_key_value()
-            && !self.settings.is_plain_swim()
-            && now.saturating_sub(*due) > PAUSED_MS
-        {
-            // Set the clock back to `CATCH_UP_MS` before the overdue timer.
-            let behind = now - due + CATCH_UP_MS;
-            self.paused_ms += behind;
-            now = now.saturating_sub(behind).max(self.now);
-            self.change_awareness(1);
+        let own_time = now.saturating_sub(self.paused_ms).max(self.now);
+        let first_due = self.timers.keys().next().map(|key| key.due);
+        let late_ms = first_due.map_or(0, |due| own_time.saturating_sub(due));
+        if late_ms <= PAUSED_MS || self.settings.is_plain_swim() {
+            self.now = own_time;
+            return;
         }
-        self.now = now;
+        // Advance only to `CATCH_UP_MS` before the overdue timer.
+        let left_out_ms = late_ms + CATCH_UP_MS;
+        self.paused_ms += left_out_ms;
+        self.now = own_time.saturating_sub(left_out_ms).max(self.now);
+        self.change_awareness(1);
     }
 
     /// The higher `awareness` is, the slower this member considers itself.

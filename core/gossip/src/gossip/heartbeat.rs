@@ -75,15 +75,20 @@ impl Gossip {
         receivers.iter().for_each(|to| self.send_message(to, Kind::Heartbeat, Vec::new()));
     }
 
-    /// Notes that a message came from a member. A member that responds but sends no more heartbeats has chosen other
-    /// receivers.
-    pub(super) fn watch_heartbeat(&mut self, slot: Slot, is_heartbeat: bool) {
-        let watched = self.heartbeats.watched.get(&slot);
-        let answers = match watched {
-            _ if is_heartbeat => 0,
-            Some(watched) if watched.is_probed => watched.answers + 1,
-            Some(_) | None => return,
-        };
+    /// Expects the member's next heartbeat, if its message is a heartbeat or the response to a probe.
+    pub(super) fn watch_heartbeat(&mut self, slot: Slot, kind: &Kind) {
+        if *kind == Kind::Heartbeat {
+            self.expect_heartbeat(slot, 0);
+        } else if let Some(watched) = self.heartbeats.watched.get(&slot)
+            && watched.is_probed
+        {
+            let answers = watched.answers + 1;
+            self.expect_heartbeat(slot, answers);
+        }
+    }
+
+    /// `answers`: how many probes the member has answered since its last heartbeat.
+    fn expect_heartbeat(&mut self, slot: Slot, answers: u8) {
         self.stop_watching(slot);
         if answers < MAX_ANSWERS && !self.settings.is_plain_swim() {
             let timer = self.start_timer(PERIOD_MS + LATE_MS, TimerEvent::HeartbeatOverdue(slot));

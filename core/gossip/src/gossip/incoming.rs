@@ -24,33 +24,31 @@ impl Gossip {
     /// If it is not a valid message, or not one that is sent as a datagram. An error changes nothing.
     pub fn receive(&mut self, now: u64, from: Number, bytes: &[u8]) -> Result<Vec<Effect>, Malformed> {
         let message = Message::decode(bytes)?;
-        let slot =
-            self.roster.other_slot(&from).filter(|_| self.is_plausible_run(message.run)).ok_or(Malformed)?;
+        let src = self.sender_id(&from, &message)?;
         let foca_message = self.roster.foca_message(&message.kind).ok_or(Malformed)?;
         self.advance_clock(now);
         self.report_contact(from, &message.kind);
-        let src = MemberId { slot, run: message.run };
         self.record_answer(&foca_message, src.slot);
-        self.watch_heartbeat(src.slot, message.kind == Kind::Heartbeat);
+        self.watch_heartbeat(src.slot, &message.kind);
         self.report_later_run(&message);
         let mut output = FocaOutput::default();
         self.record_sender_alive(src, message.incarnation, &mut output);
-        let run_declared_dead = match message.kind {
-            Kind::TurnUndead(run) => Some(run),
-            _ => None,
-        };
-        let is_for_current_run = run_declared_dead.is_none_or(|run| run == self.foca.identity().run);
-        let members = match is_for_current_run {
-            true => self.accepted_updates(&message.updates, src),
-            false => Vec::new(),
+
+        let members = match message.kind {
+            Kind::TurnUndead(dead_run) if dead_run != self.foca.identity().run => Vec::new(),
+            _ => self.accepted_updates(&message.updates, src),
         };
         members.iter().for_each(|member| self.apply_update(member.clone(), &mut output));
-        // A message for an earlier run of this member is answered as if it were for the current run. An update about this
-        // member's death applies only to the run that it names.
-        let dst = run_declared_dead.map_or(*self.foca.identity(), |run| MemberId { slot: ME, run });
+
+        // A death notice applies only to the run that it names. Any other message counts for the current run.
+        let dst = match message.kind {
+            Kind::TurnUndead(dead_run) => MemberId { slot: ME, run: dead_run },
+            _ => *self.foca.identity(),
+        };
         let header = Header { src, src_incarnation: message.incarnation, dst, message: foca_message };
         // An error needs no action: foca is unchanged, or the packet was for another run of this member.
         let _ = self.foca.handle_data(&foca_codec::encode_packet(&header, &[])?, &mut output);
+
         let suspected =
             members.iter().filter(|member| member.state() == State::Suspect).map(|member| member.id().slot);
         let mentioned = members.iter().map(|member| member.id().slot).chain([src.slot]);
@@ -59,11 +57,20 @@ impl Gossip {
         Ok(self.apply_foca_output(output))
     }
 
+    /// Identifies the sender of a message. It must be another member on the roster, in a plausible run.
+    pub(super) fn sender_id(&self, from: &Number, message: &Message) -> Result<MemberId, Malformed> {
+        let slot = self.roster.other_slot(from).ok_or(Malformed)?;
+        if !self.is_plausible_run(message.run) {
+            return Err(Malformed);
+        }
+        Ok(MemberId { slot, run: message.run })
+    }
+
     /// The updates in a message that this member takes into account. Updates from a member that it considers dead, or from an
     /// earlier run of a member, are ignored. An update saying that this member itself is suspected raises its `awareness`.
     pub(super) fn accepted_updates(&mut self, updates: &[Update], src: MemberId) -> Vec<Member<MemberId>> {
-        let is_current = |known: &KnownState| known.run == src.run && known.state() != State::Down;
-        if !self.known.get(src.slot).is_some_and(|known| is_current(&known)) {
+        let is_current = |known: KnownState| known.run == src.run && known.state() != State::Down;
+        if !self.known.get(src.slot).is_some_and(is_current) {
             return Vec::new();
         }
         let plausible = updates.iter().filter(|update| self.is_plausible_run(update.member.run));
@@ -75,10 +82,10 @@ impl Gossip {
     /// Notes that the sender of a message is alive, in the run it names.
     pub(super) fn record_sender_alive(&mut self, src: MemberId, incarnation: u16, output: &mut FocaOutput) {
         let update = Member::new(src, incarnation, State::Alive);
-        // Run 0 means that the member is known only from the roster.
-        match self.known.get(src.slot).is_some_and(|known| known.run == 0) {
-            true => self.apply_first_update(update, output),
-            false => self.apply_update(update, output),
+        if self.known.get(src.slot).is_some_and(|known| known.is_unheard()) {
+            self.apply_first_update(update, output);
+        } else {
+            self.apply_update(update, output);
         }
     }
 

@@ -34,7 +34,13 @@ impl Gossip {
         let _ = self.foca.change_identity(MemberId { slot: ME, run }, &mut output);
         // foca now considers itself disconnected. Without this call it would probe nobody until a message arrives.
         let _ = self.foca.apply_many(core::iter::empty(), false, &mut output);
-        (self.first_uncounted_incarnation, self.incarnation) = (0, 0);
+        self.reset_incarnation();
         self.apply_foca_output(output)
+    }
+
+    /// Each run counts its incarnations from 0.
+    pub(super) fn reset_incarnation(&mut self) {
+        self.incarnation = 0;
+        self.first_uncounted_incarnation = 0;
     }
 }

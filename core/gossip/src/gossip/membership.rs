@@ -2,7 +2,7 @@
 
 use super::{Gossip, TimerEvent};
 use crate::effect::Effect;
-use crate::foca_codec::MemberId;
+use crate::foca_codec::{MemberId, UNKNOWN_RUN};
 use crate::foca_output::FocaOutput;
 use crate::message::Kind;
 use crate::roster::{Roster, Slot};
@@ -15,9 +15,9 @@ use rand::RngExt;
 /// How many dead members are contacted at a time.
 const DEAD_CONTACTED: usize = 2;
 
-/// A run is numbered by the time at which it began, in seconds. If a member's number rises by at least this much, its
-/// daemon has restarted. A member that learns that it was declared dead only adds one.
-const MIN_RESTART_S: u32 = 5;
+/// Tells a restart from a refuted death, by how far a member's run rises. A daemon that starts takes its run from the
+/// clock, in seconds, so the run jumps. A member that learns that it was declared dead only adds one.
+const MIN_RUN_JUMP_OF_RESTART: u32 = 5;
 
 impl Gossip {
     /// Sets the members of the cluster. `roster` must be derived from the previous one with [`Roster::with_members`],
@@ -25,15 +25,19 @@ impl Gossip {
     pub fn set_roster(&mut self, now: u64, roster: &Arc<Roster>) -> Vec<Effect> {
         self.advance_clock(now);
         let before = core::mem::replace(&mut self.roster.shared, roster.clone());
-        let gone: Vec<_> = before.numbers().filter(|(number, _)| roster.slot(number).is_none()).collect();
         let mut output = FocaOutput::default();
-        gone.into_iter().for_each(|(_, slot)| self.remove_member(slot, &before, &mut output));
+        for (number, slot) in before.numbers() {
+            if roster.slot(&number).is_none() {
+                self.remove_member(slot, &before, &mut output);
+            }
+        }
         self.known.grow(roster.slot_count());
         let is_new = |slot: &Slot| before.member(*slot).is_none();
         let new_slots: Vec<Slot> = self.roster.others().map(|(_, slot)| slot).filter(is_new).collect();
         self.unheard_members += new_slots.len();
         let _ = self.foca.set_config(self.settings.foca_config(roster.member_count().max(1)));
-        let new_members = new_slots.into_iter().map(|slot| Member::alive(MemberId { slot, run: 0 }));
+        let new_members =
+            new_slots.into_iter().map(|slot| Member::alive(MemberId { slot, run: UNKNOWN_RUN }));
         let _ = self.foca.apply_many(new_members, false, &mut output);
         if !self.knows_most_members() {
             self.exchange_soon();
@@ -59,7 +63,7 @@ impl Gossip {
         if let Some(key) = self.reported_dead.remove(&slot) {
             self.timers.remove(&key);
         }
-        if known.run == 0 {
+        if known.is_unheard() {
             self.unheard_members = self.unheard_members.saturating_sub(1);
         }
     }
@@ -85,10 +89,11 @@ impl Gossip {
     /// Reports a member that has begun a new run, or of which this member hears for the first time.
     pub(super) fn report_new_run(&mut self, before: &MemberId, id: &MemberId) {
         let Some(member) = self.roster.member(id.slot) else { return };
-        if id.run.saturating_sub(before.run) >= MIN_RESTART_S {
+        let has_restarted = id.run.saturating_sub(before.run) >= MIN_RUN_JUMP_OF_RESTART;
+        if has_restarted {
             self.effects.push(Effect::Started { of: member.number });
         }
-        if before.run == 0 {
+        if before.run == UNKNOWN_RUN {
             self.unheard_members = self.unheard_members.saturating_sub(1);
             self.effects.push(Effect::FirstNews { of: member.number });
         }
@@ -109,8 +114,7 @@ impl Gossip {
     /// gossiped in a later run, the responses of the original are ignored. This message tells the original why.
     fn send_death_notice(&mut self, slot: Slot, run: u32) {
         if let Some(to) = self.roster.member(slot).copied() {
-            let message = self.encode_message(Kind::TurnUndead(run), Vec::new());
-            self.effects.push(Effect::Send { to: to.number, addr: to.addr, message });
+            self.send_message(&to, Kind::TurnUndead(run), Vec::new());
         }
     }
 

@@ -41,8 +41,13 @@ use heartbeat::Heartbeats;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-/// When a timer is due, and a number that distinguishes timers due at the same time.
-type TimerKey = (u64, u64);
+/// Identifies a timer. Timers fire in the order of their keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TimerKey {
+    due: u64,
+    /// Distinguishes timers that are due at the same time.
+    sequence: u64,
+}
 
 enum TimerEvent {
     Foca(Timer<MemberId>),
@@ -151,7 +156,7 @@ impl Gossip {
     pub fn tick(&mut self, now: u64) -> Vec<Effect> {
         self.advance_clock(now);
         let mut out = Vec::new();
-        while let Some(entry) = self.timers.first_entry().filter(|entry| entry.key().0 <= self.now) {
+        while let Some(entry) = self.timers.first_entry().filter(|entry| entry.key().due <= self.now) {
             let mut output = FocaOutput::default();
             match entry.remove() {
                 TimerEvent::ContactDead => self.contact_dead(&mut output),
@@ -174,14 +179,12 @@ impl Gossip {
     }
 
     fn known_matches_foca(&self) -> bool {
-        let others = self.foca.iter_membership_state().filter(|member| member.id().slot != ME);
-        others
-            .into_iter()
-            .all(|member| self.known.get(member.id().slot).is_some_and(|known| known.matches(member)))
+        let mut others = self.foca.iter_membership_state().filter(|member| member.id().slot != ME);
+        others.all(|member| self.known.get(member.id().slot).is_some_and(|known| known.matches(member)))
     }
 
     pub fn next_timer(&self) -> Option<u64> {
-        self.timers.first_key_value().map(|((due, _), _)| due.saturating_add(self.paused_ms))
+        self.timers.keys().next().map(|key| key.due.saturating_add(self.paused_ms))
     }
 
     /// This member's opinion of every other member on the roster.
@@ -209,7 +212,7 @@ impl Gossip {
 
     fn start_timer(&mut self, after: u64, event: TimerEvent) -> TimerKey {
         self.timers_started += 1;
-        let key = (self.now.saturating_add(after), self.timers_started);
+        let key = TimerKey { due: self.now.saturating_add(after), sequence: self.timers_started };
         self.timers.insert(key, event);
         key
     }
@@ -217,12 +220,16 @@ impl Gossip {
     /// Carries out what foca asked for, and returns the effects.
     fn apply_foca_output(&mut self, output: FocaOutput) -> Vec<Effect> {
         output.notifications.into_iter().for_each(|note| self.handle_notification(note));
-        let mut new_suspects = Vec::new();
+        let mut has_new_suspect = false;
         for (timer, after) in output.timers {
-            new_suspects.extend(self.start_foca_timer(timer, after));
+            if let Timer::ChangeSuspectToDown { member_id, incarnation, .. } = timer {
+                has_new_suspect |= self.start_suspicion(member_id, incarnation, timer).is_some();
+            } else {
+                self.start_foca_timer(timer, after);
+            }
         }
         output.sent.iter().for_each(|packet| self.send_foca_packet(packet));
-        if !new_suspects.is_empty() {
+        if has_new_suspect {
             // The accusation of a new suspect travels with the next messages, so send some now.
             let mut extra_output = FocaOutput::default();
             let _ = self.foca.gossip(&mut extra_output);
@@ -245,30 +252,25 @@ impl Gossip {
                 self.report_new_run(&before, &id);
                 self.update_suspicion(id.slot);
             }
-            OwnedNotification::Rejoin(_) => (self.first_uncounted_incarnation, self.incarnation) = (0, 0),
+            OwnedNotification::Rejoin(_) => self.reset_incarnation(),
             OwnedNotification::Active | OwnedNotification::Idle | OwnedNotification::Defunct => {}
         }
     }
 
-    /// Starts a timer that foca asked for. If the timer begins a suspicion because this member's own probe failed,
-    /// returns the suspect.
-    fn start_foca_timer(&mut self, timer: Timer<MemberId>, after: Duration) -> Option<Slot> {
+    fn start_foca_timer(&mut self, timer: Timer<MemberId>, after: Duration) {
         let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         match timer {
             Timer::ProbeRandomMember(_) | Timer::SendIndirectProbe { .. } => {
                 // A slow member probes less often, and waits longer for responses.
                 let after = after.saturating_mul(u64::from(self.awareness) + 1);
                 self.start_timer(after, TimerEvent::Foca(timer));
-                None
             }
-            Timer::ChangeSuspectToDown { member_id, incarnation, .. } => {
-                self.start_suspicion(member_id, incarnation, timer)
-            }
+            // `start_suspicion` starts this timer, with a timeout of its own.
+            Timer::ChangeSuspectToDown { .. } => {}
             // A dead member stays known as long as it is on the roster.
-            Timer::RemoveDown(_) => None,
+            Timer::RemoveDown(_) => {}
             Timer::PeriodicAnnounce(_) | Timer::PeriodicAnnounceDown(_) | Timer::PeriodicGossip(_) => {
                 self.start_timer(after, TimerEvent::Foca(timer));
-                None
             }
         }
     }

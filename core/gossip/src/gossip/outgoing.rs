@@ -8,7 +8,7 @@ use crate::frame::MAX_MESSAGE;
 use crate::message::{
     ACCUSATION_BYTES, Kind, MAX_FIXED_BYTES, MemberRun, Message, SwimState, UPDATE_BYTES, Update,
 };
-use crate::roster::RosterEntry;
+use crate::roster::{RosterEntry, Slot};
 use alloc::vec::Vec;
 use foca::Message as FocaMessage;
 
@@ -44,8 +44,11 @@ impl Gossip {
     }
 
     /// The update that tells a probed member that it is suspected, so that it can refute that. `None` if it is not suspected.
-    fn suspicion_notice(&self, slot: u32, to: &RosterEntry) -> Option<Update> {
-        let suspect = self.suspicions.by_slot.get(&slot).filter(|_| !self.settings.is_plain_swim())?;
+    fn suspicion_notice(&self, slot: Slot, to: &RosterEntry) -> Option<Update> {
+        if self.settings.is_plain_swim() {
+            return None;
+        }
+        let suspect = self.suspicions.by_slot.get(&slot)?;
         let member = MemberRun { number: to.number, run: suspect.run };
         Some(Update { member, incarnation: suspect.incarnation, state: SwimState::Suspect })
     }

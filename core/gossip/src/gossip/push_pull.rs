@@ -13,14 +13,14 @@
 use super::{Gossip, TimerEvent};
 use crate::effect::Effect;
 use crate::exchange::{Exchange, MAX_UPDATES, StreamReply, ToSend};
-use crate::foca_codec::MemberId;
+use crate::foca_codec::{MemberId, UNKNOWN_RUN};
 use crate::foca_output::FocaOutput;
 use crate::frame::Number;
 use crate::message::{Digest, Kind, Malformed, Message, Update};
 use crate::roster::{RosterEntry, Slot};
 use crate::roster_view::ME;
 use alloc::vec::Vec;
-use foca::{Member, State};
+use foca::{Member, OwnedNotification, State};
 use rand::RngExt;
 
 /// The pause after an exchange that brought the first update about a member. While members are unknown, the pause doubles
@@ -51,23 +51,21 @@ impl Gossip {
         (from, bytes): (Number, &[u8]),
     ) -> Result<StreamReply, Malformed> {
         let message = Message::decode(bytes)?;
-        let src =
-            self.roster.other_slot(&from).filter(|_| self.is_plausible_run(message.run)).ok_or(Malformed)?;
+        let src = self.sender_id(&from, &message)?;
         let is_first = exchange.is_none();
         let mut exchange = exchange.unwrap_or_else(|| Exchange::responder(from, self.digest()));
         let to_send = exchange.accept(from, &message)?;
         self.advance_clock(now);
         let mut output = FocaOutput::default();
-        let id = MemberId { slot: src, run: message.run };
-        self.record_sender_alive(id, message.incarnation, &mut output);
+        self.record_sender_alive(src, message.incarnation, &mut output);
         let mut messages = Vec::new();
         if is_first {
             messages.push(self.encode_message(Kind::Digest(exchange.own_digest()), Vec::new()));
         }
         if !message.updates.is_empty() {
-            self.merge_updates(&message.updates, id, &mut output);
+            self.merge_updates(&message.updates, src, &mut output);
         }
-        self.update_suspicions(core::iter::empty(), core::iter::once(src));
+        self.update_suspicions(core::iter::empty(), core::iter::once(src.slot));
         let effects = self.apply_foca_output(output);
         if to_send == ToSend::AllKnown {
             messages.extend(self.encode_all_known());
@@ -105,7 +103,7 @@ impl Gossip {
     /// of which nothing is known are left out.
     fn encode_all_known(&self) -> Vec<Vec<u8>> {
         let update = |(_, slot)| {
-            let known = self.known.get(slot).filter(|known| known.run > 0)?;
+            let known = self.known.get(slot).filter(|known| !known.is_unheard())?;
             let id = MemberId { slot, run: known.run };
             self.roster.wire_update(&Member::new(id, known.incarnation, known.state()))
         };
@@ -122,31 +120,36 @@ impl Gossip {
 
     fn merge_updates(&mut self, updates: &[Update], src: MemberId, output: &mut FocaOutput) {
         for update in self.accepted_updates(updates, src) {
-            let (id, incarnation) = (*update.id(), update.incarnation());
-            let known = self.known.get(id.slot).unwrap_or_default();
-            match update.state() {
-                _ if known.run == 0 => self.apply_first_update(update, output),
-                // A suspect whose timeout runs already gets no more time.
-                State::Down if known.run == id.run => {
-                    let has_timeout = self.reported_dead.contains_key(&id.slot);
-                    if known.state() == State::Alive || (known.state() == State::Suspect && !has_timeout) {
-                        self.suspect_reported_dead(id, incarnation.max(known.incarnation), output);
-                    }
-                }
-                State::Alive | State::Suspect | State::Down => self.apply_update(update, output),
-            }
-            if id.slot != ME {
-                self.update_suspicion(id.slot);
+            let slot = update.id().slot;
+            self.merge_update(update, output);
+            if slot != ME {
+                self.update_suspicion(slot);
             }
         }
-        // foca's notifications are handled later, in `apply_foca_output`. Here they only show whether this member has heard of
-        // another one for the first time.
-        let has_first_update = output.notifications.iter().any(|note| match note {
-            foca::OwnedNotification::Rename(old, _) => old.run == 0,
-            _ => false,
-        });
+        let has_first_update = output.notifications.iter().any(is_first_update);
         if has_first_update && self.quick_exchange_ms.is_some() {
             self.quick_exchange_ms = Some(QUICK_EXCHANGE_MS);
+        }
+    }
+
+    fn merge_update(&mut self, update: Member<MemberId>, output: &mut FocaOutput) {
+        let id = *update.id();
+        let known = self.known.get(id.slot).unwrap_or_default();
+        let reports_known_run_dead = update.state() == State::Down && id.run == known.run;
+        if known.is_unheard() {
+            self.apply_first_update(update, output);
+        } else if reports_known_run_dead {
+            let needs_timeout = match known.state() {
+                State::Alive => true,
+                // A suspect whose timeout runs already gets no more time.
+                State::Suspect => !self.reported_dead.contains_key(&id.slot),
+                State::Down => false,
+            };
+            if needs_timeout {
+                self.suspect_reported_dead(id, update.incarnation().max(known.incarnation), output);
+            }
+        } else {
+            self.apply_update(update, output);
         }
     }
 
@@ -160,10 +163,17 @@ impl Gossip {
             self.request_exchange(&member);
         }
         self.exchange_timer = None;
-        let longest = self.settings.exchange_period_ms;
-        let quick = self.quick_exchange_ms.filter(|pause| self.unheard_members > 0 && *pause < longest);
-        self.quick_exchange_ms = quick.map(|pause| pause.saturating_mul(2));
-        self.schedule_exchange(quick.unwrap_or(longest));
+        let period = self.settings.exchange_period_ms;
+        match self.quick_exchange_ms {
+            Some(pause) if self.unheard_members > 0 && pause < period => {
+                self.quick_exchange_ms = Some(pause.saturating_mul(2));
+                self.schedule_exchange(pause);
+            }
+            _ => {
+                self.quick_exchange_ms = None;
+                self.schedule_exchange(period);
+            }
+        }
     }
 
     /// Schedules an exchange soon, because many members may be unknown.
@@ -208,8 +218,14 @@ impl Gossip {
     fn living_peer(&self, index: usize) -> Option<RosterEntry> {
         let slot = Slot::try_from(index).ok().filter(|slot| !self.down.contains(slot))?;
         let member = self.roster.shared.member(slot)?;
-        self.roster.other_slot(&member.number).map(|_| *member)
+        let is_other = self.roster.other_slot(&member.number).is_some();
+        is_other.then_some(*member)
     }
+}
+
+/// foca reports the first update about a member as a change of its identity, from the unknown run to a real one.
+fn is_first_update(note: &OwnedNotification<MemberId>) -> bool {
+    matches!(note, OwnedNotification::Rename(before, _) if before.run == UNKNOWN_RUN)
 }
 
 /// A hash like FNV-1a, over words instead of bytes. It does not protect against forged digests, because a member can

@@ -1,6 +1,6 @@
 //! Suspicions: who accuses whom, and when a suspect is declared dead.
 
-use super::{Gossip, TimerEvent};
+use super::{Gossip, TimerEvent, TimerKey};
 use crate::effect::Effect;
 use crate::foca_codec::MemberId;
 use crate::foca_output::FocaOutput;
@@ -41,18 +41,15 @@ impl Gossip {
 
     /// Synchronizes the suspicion of a member with foca's state.
     pub(super) fn update_suspicion(&mut self, slot: Slot) {
-        match self.known.get(slot).filter(|known| known.state() == State::Suspect) {
-            Some(known) => {
-                let old_timer = self.suspicions.by_slot.get(&slot).and_then(|suspect| suspect.timer);
-                let suspect = self.suspicions.entry(slot, known.run, known.incarnation);
-                // If `entry` has replaced the record of another run or incarnation, that record's timer must not fire.
-                if let (Some(key), None) = (old_timer, suspect.timer) {
-                    self.timers.remove(&key);
-                }
-                self.changed.insert(slot);
-            }
-            None => self.clear_suspicion(slot),
+        let Some(known) = self.known.get(slot).filter(|known| known.state() == State::Suspect) else {
+            self.clear_suspicion(slot);
+            return;
+        };
+        let replaced = self.suspicions.record(slot, known.run, known.incarnation);
+        if let Some(key) = replaced.and_then(|outdated| outdated.timer) {
+            self.timers.remove(&key);
         }
+        self.changed.insert(slot);
     }
 
     pub(super) fn clear_suspicion(&mut self, slot: Slot) {
@@ -118,9 +115,9 @@ impl Gossip {
         let others = suspect.accusers.iter().filter(|slot| **slot != ME).count();
         let due = since.saturating_add(self.settings.suspect_timeout_ms(members, others));
         if let Some(timer) = self.timers.remove(&key) {
-            let (_, timer_number) = key;
-            suspect.timer = Some((due, timer_number));
-            self.timers.insert((due, timer_number), timer);
+            let new_key = TimerKey { due, ..key };
+            suspect.timer = Some(new_key);
+            self.timers.insert(new_key, timer);
         }
     }
 

@@ -19,6 +19,7 @@ use swarm_model::{NodeId, NodeState};
 
 /// The maximum number of nodes that a sentence names.
 const MAX_NAMED: usize = 5;
+const DAY_MS: u64 = 24 * 3_600_000;
 
 const FREE_SPACE: &str = "Free up space on these disks.";
 const KERNEL_LOG: &str = "Check the kernel log on these hosts for disk errors.";
@@ -36,39 +37,41 @@ fn start_managers() -> String {
 
 impl ClusterFacts {
     pub(super) fn dead_node(&self, node: &NodeFacts) -> Finding {
-        let (host, reference) = (self.name(&node.node), self.reference(&node.node));
+        let host = self.name(&node.node);
         let mut breaks = match node.endpoints {
             0 => "No containers on this node can use cluster networks.".to_string(),
             1 => "Its endpoint is reachable only if the host itself is still up.".to_string(),
             many => format!("Its {many} endpoints are reachable only if the host itself is still up."),
         };
-        let (rejoin_hint, remove) = match node.is_manager {
-            true => {
-                breaks = format!("{breaks} {}", self.tolerated_losses());
-                // Nodes do not find a manager at a new address if an operator gave the old one explicitly.
-                let rejoin = rejoin_with_address();
-                let rejoin_hint = format!(
-                    " If its address has changed, run there, with its new address and the address of another manager: `{rejoin}`."
-                );
-                (rejoin_hint, remove_manager(&reference))
-            }
-            false => (String::new(), remove_node(&reference)),
-        };
+        if node.is_manager {
+            breaks = format!("{breaks} {}", self.tolerated_losses());
+        }
         if node.has_old_certificate {
             breaks += " The root CA rotation is waiting for this node.";
         }
         Finding {
             what: format!("{host} is not responding."),
             breaks,
-            fix: format!(
-                "Start the host, or run `{}` there.{rejoin_hint} If it is permanently lost, run on a manager: `{remove}`",
-                restart_daemon()
-            ),
+            fix: self.dead_node_fix(node),
             // A record that still says Ready does not show when the node went down. `ClusterCheck::check` replaces 0 with the time at which
             // it first had this finding.
             since_ms: if node.state == NodeState::Ready { 0 } else { node.since_ms },
             ..Finding::on(&node.node, NODE_DOWN, Severity::Broken)
         }
+    }
+
+    fn dead_node_fix(&self, node: &NodeFacts) -> String {
+        let reference = self.reference(&node.node);
+        let remove = if node.is_manager { remove_manager(&reference) } else { remove_node(&reference) };
+        let mut fix = format!("Start the host, or run `{}` there.", restart_daemon());
+        if node.is_manager {
+            // Nodes do not find a manager at a new address if an operator gave the old one explicitly.
+            fix += &format!(
+                " If its address has changed, run there, with its new address and the address of another manager: `{}`.",
+                rejoin_with_address()
+            );
+        }
+        format!("{fix} If it is permanently lost, run on a manager: `{remove}`")
     }
 
     /// The node's worker has a session, but its manager does not answer.
@@ -208,15 +211,17 @@ impl ClusterFacts {
         let until_ms = self.root_until_ms?;
         let left_ms = until_ms.saturating_sub(self.now_ms);
         // During a rotation, a new root CA is replacing this one already.
-        (left_ms < ROOT_EXPIRY_WARNING_MS && self.rotation_since_ms.is_none()).then(|| Finding {
-            what: match left_ms {
-                0 => "The cluster's root CA has expired.".to_string(),
-                left => match left / (24 * 3_600_000) {
-                    0 => "The cluster's root CA expires in less than a day.".to_string(),
-                    1 => "The cluster's root CA expires in 1 day.".to_string(),
-                    days => format!("The cluster's root CA expires in {days} days."),
-                },
-            },
+        if left_ms >= ROOT_EXPIRY_WARNING_MS || self.rotation_since_ms.is_some() {
+            return None;
+        }
+        let what = match left_ms / DAY_MS {
+            0 if left_ms == 0 => "The cluster's root CA has expired.".to_string(),
+            0 => "The cluster's root CA expires in less than a day.".to_string(),
+            1 => "The cluster's root CA expires in 1 day.".to_string(),
+            days => format!("The cluster's root CA expires in {days} days."),
+        };
+        Some(Finding {
+            what,
             breaks: "All certificates expire with it, and nodes without a valid certificate cannot connect."
                 .into(),
             fix: replace_root_ca(),
@@ -258,7 +263,10 @@ pub(super) fn without_session(node: &NodeFacts) -> Finding {
 
 /// A node of an older release reports a sentence instead of findings.
 pub(super) fn legacy_finding(node: &NodeFacts) -> Option<Finding> {
-    renewal_failure(&node.node, &node.trouble).filter(|_| node.state == NodeState::Ready)
+    if node.state != NodeState::Ready {
+        return None;
+    }
+    renewal_failure(&node.node, &node.trouble)
 }
 
 pub(super) fn full_network((name, subnets): &(String, String)) -> Finding {
@@ -274,7 +282,7 @@ pub(super) fn full_network((name, subnets): &(String, String)) -> Finding {
 /// `None` if at most one of the nodes with this name is running: the record of a lost host may have the name of its successor.
 pub(super) fn shared_name(shared: &SharedName) -> Option<Finding> {
     let SharedName { hostname, running } = shared;
-    let first = running.first().filter(|_| running.len() > 1)?;
+    let [first, _, ..] = running.as_slice() else { return None };
     let ids: Vec<String> = running.iter().map(ToString::to_string).collect();
     Some(Finding {
         object: hostname.clone(),

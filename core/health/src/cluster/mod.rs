@@ -117,7 +117,8 @@ impl ManagerFacts {
         let unable: BTreeSet<&NodeId> =
             [&self.away, &self.full, &self.hanging, &self.outdated].into_iter().flatten().collect();
         let able = self.voters.saturating_sub(unable.len());
-        able.checked_sub(self.voters / 2 + 1).filter(|_| self.voters > 0)
+        let majority = self.voters / 2 + 1;
+        able.checked_sub(majority)
     }
 
     fn has_quorum(&self) -> bool {
@@ -143,26 +144,18 @@ pub struct ClusterReport {
 
 impl ClusterCheck {
     pub fn check(&mut self, facts: &ClusterFacts, answers: &Answers) -> ClusterReport {
-        let silent = &answers.silent;
-        let is_missing = |node: &&NodeFacts| facts.is_missing(node, answers);
-        let missing: BTreeSet<NodeId> =
-            facts.nodes.iter().filter(is_missing).map(|node| node.node.id).collect();
-        self.missing_since_ms.retain(|node, _| missing.contains(node));
-        for node in &missing {
-            self.missing_since_ms.entry(*node).or_insert(facts.now_ms);
-        }
-        let is_lost = |node: &NodeId| {
-            let since = self.missing_since_ms.get(node);
-            silent.contains(node)
-                || since.is_some_and(|since| facts.now_ms.saturating_sub(*since) >= LASTS_MS)
+        self.record_absences(facts, answers);
+        let has_lasted = |since_ms: u64| facts.now_ms.saturating_sub(since_ms) >= LASTS_MS;
+        let is_lost = |id: &NodeId| {
+            answers.silent.contains(id) || self.missing_since_ms.get(id).copied().is_some_and(has_lasted)
         };
         let lost: Vec<&NodeFacts> = facts.nodes.iter().filter(|node| is_lost(&node.node.id)).collect();
-        self.leaderless_since_ms =
-            facts.managers.is_leaderless.then(|| self.leaderless_since_ms.unwrap_or(facts.now_ms));
         // While all managers answer, they may just be electing a leader.
         // So a missing leader counts at once only if a node is silent.
-        let is_lasting = |since| !silent.is_empty() || facts.now_ms.saturating_sub(since) >= LASTS_MS;
-        let is_leaderless = self.leaderless_since_ms.is_some_and(is_lasting);
+        let has_silent_node = !answers.silent.is_empty();
+        let is_leaderless =
+            self.leaderless_since_ms.is_some_and(|since| has_silent_node || has_lasted(since));
+
         let mut report = ClusterReport::default();
         report.add_missing(facts, &lost, answers);
         if is_leaderless && !report.findings.iter().any(|finding| finding.code == QUORUM_LOST) {
@@ -184,6 +177,22 @@ impl ClusterCheck {
         self.last.clone_from(&report.findings);
         report
     }
+
+    /// Notes since when each node, and the leader, has been missing. Forgets those that are back.
+    fn record_absences(&mut self, facts: &ClusterFacts, answers: &Answers) {
+        let is_missing = |node: &&NodeFacts| facts.is_missing(node, answers);
+        let missing: BTreeSet<NodeId> =
+            facts.nodes.iter().filter(is_missing).map(|node| node.node.id).collect();
+        self.missing_since_ms.retain(|node, _| missing.contains(node));
+        for node in &missing {
+            self.missing_since_ms.entry(*node).or_insert(facts.now_ms);
+        }
+        if !facts.managers.is_leaderless {
+            self.leaderless_since_ms = None;
+        } else if self.leaderless_since_ms.is_none() {
+            self.leaderless_since_ms = Some(facts.now_ms);
+        }
+    }
 }
 
 impl ClusterReport {
@@ -202,19 +211,17 @@ impl ClusterReport {
         self.findings.extend(facts.nodes.iter().filter_map(|node| facts.unable_manager(node)));
         for node in lost {
             let id = &node.node.id;
-            let is_ready = node.state == NodeState::Ready || answers.answered.contains(id);
-            if node.is_alive && !is_ready && !is_away(node) {
-                self.findings.push(without_session(node));
-                continue;
-            }
+            let has_session = node.state == NodeState::Ready || answers.answered.contains(id);
             // The records say that a node is ready for a few seconds after it goes down.
-            let is_just_dead = answers.silent.contains(id) && !node.is_alive;
-            let is_down = !is_ready || !node.is_manager || is_just_dead;
-            if is_down {
+            let has_just_died = answers.silent.contains(id) && !node.is_alive;
+            let is_running = node.is_alive && !is_away(node);
+            if is_running && !has_session {
+                self.findings.push(without_session(node));
+            } else if node.is_manager && has_session && !has_just_died {
+                self.findings.push(facts.silent_manager(node));
+            } else {
                 self.findings.push(facts.dead_node(node));
                 self.dead.insert(*id);
-            } else {
-                self.findings.push(facts.silent_manager(node));
             }
         }
     }

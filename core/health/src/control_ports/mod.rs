@@ -155,10 +155,11 @@ impl ControlPorts {
 
     /// When `tick` has to be called next; `None` if there are no other nodes.
     pub fn next_ms(&self) -> Option<u64> {
+        if self.nodes.is_empty() {
+            return None;
+        }
         let running_series = self.nodes.values().filter_map(|node| node.gossip.series.as_ref());
-        let next =
-            running_series.map(|series| series.sent_ms + PROBE_INTERVAL_MS).chain([self.next_check_ms]).min();
-        next.filter(|_| !self.nodes.is_empty())
+        running_series.map(|series| series.sent_ms + PROBE_INTERVAL_MS).chain([self.next_check_ms]).min()
     }
 
     /// Does what is due. `signs` returns what is known of a node.
@@ -197,18 +198,15 @@ impl ControlPorts {
             self.members.iter().filter_map(|(id, member)| Some((*id, member.manager?))).collect();
         let last_tried_ms = |id: &NodeId| self.nodes.get(id).map_or(0, |node| node.manager.tried_ms);
         // The regular attempt goes to the manager that was tried longest ago.
-        let next = managers
-            .iter()
-            .map(|(id, _)| *id)
-            .min_by_key(last_tried_ms)
-            .filter(|_| now >= self.next_connect_ms);
-        if next.is_some() {
+        let longest_untried = managers.iter().map(|(id, _)| *id).min_by_key(last_tried_ms);
+        let regular_target = if now >= self.next_connect_ms { longest_untried } else { None };
+        if regular_target.is_some() {
             self.next_connect_ms = now + CONNECT_MS;
         }
         let mut effects = Vec::new();
         for (id, addr) in managers {
             let Some(path) = self.nodes.get_mut(&id).map(|node| &mut node.manager) else { continue };
-            if path.began_ms.is_none() && (path.is_due || next == Some(id)) {
+            if path.began_ms.is_none() && (path.is_due || regular_target == Some(id)) {
                 path.began_ms = Some(now);
                 path.tried_ms = now;
                 path.is_due = false;
@@ -231,7 +229,8 @@ impl ControlPorts {
     pub fn examine(&mut self, now: u64) {
         for node in self.nodes.values_mut().take(MAX_EXAMINED) {
             node.gossip.series = Some(ProbeSeries { is_examination: true, ..ProbeSeries::new(now) });
-            (node.manager.is_due, node.manager.is_examined) = (true, true);
+            node.manager.is_due = true;
+            node.manager.is_examined = true;
         }
         self.next_check_ms = now;
     }
@@ -251,18 +250,22 @@ impl ControlPorts {
         let mut findings = Vec::new();
         for (id, node) in &self.nodes {
             let Some(member) = self.members.get(id) else { continue };
-            let (other, here) =
-                (NodeRef { id: *id, hostname: member.hostname.clone() }, (&self.node, self.addr));
-            findings.extend(node.gossip.lost.map(|lost| gossip_lost(here, &other, member, lost)));
-            let blocked = member.manager.filter(|_| node.manager.is_blocked);
-            let severity = if self.has_session { Severity::Risk } else { Severity::Broken };
-            findings.extend(blocked.map(|manager| manager_blocked(here, &other, manager, severity)));
-            let others =
-                self.nodes.iter().filter(|(other, _)| *other != id).map(|(_, node)| &node.round_trips);
-            let long = node.round_trips.too_long(others);
-            findings.extend(
-                long.map(|(recent_ms, usual_ms)| slow_round_trip(&self.node, &other, recent_ms, usual_ms)),
-            );
+            let here = (&self.node, self.addr);
+            let other = NodeRef { id: *id, hostname: member.hostname.clone() };
+            if let Some(lost) = node.gossip.lost {
+                findings.push(gossip_lost(here, &other, member, lost));
+            }
+            if node.manager.is_blocked
+                && let Some(manager) = member.manager
+            {
+                let severity = if self.has_session { Severity::Risk } else { Severity::Broken };
+                findings.push(manager_blocked(here, &other, manager, severity));
+            }
+            let to_the_rest =
+                self.nodes.iter().filter(|(third, _)| *third != id).map(|(_, node)| &node.round_trips);
+            if let Some((recent_ms, usual_ms)) = node.round_trips.too_long(to_the_rest) {
+                findings.push(slow_round_trip(&self.node, &other, recent_ms, usual_ms));
+            }
         }
         findings
     }
@@ -303,6 +306,37 @@ impl ProbeSeries {
     fn new(now: u64) -> Self {
         Self { began_ms: now, sent_ms: now, probes: 0, misses: 0, is_examination: false }
     }
+
+    /// A probe counts as missed only if something other than gossip has arrived since it was sent.
+    fn is_last_probe_missed(&self, now: u64, signs: &Signs) -> bool {
+        let is_past_grace = now >= signs.since_ms + GRACE_MS;
+        is_past_grace && signs.other_ms.is_some_and(|at| at >= self.sent_ms)
+    }
+
+    /// `None` while the series continues.
+    fn result(&self, signs: &Signs) -> Option<SeriesResult> {
+        let ends_early = self.is_examination && signs.is_doubted;
+        let max_silent = if ends_early { MAX_SILENT_IF_DOUBTED } else { MAX_SILENT };
+        let max_probes = if self.misses == 0 { max_silent } else { u8::MAX };
+        if signs.answered_ms.is_some_and(|at| at >= self.began_ms) {
+            Some(SeriesResult::Answered)
+        } else if self.misses >= MISSES {
+            Some(SeriesResult::Missed)
+        } else if self.probes >= max_probes {
+            Some(SeriesResult::SeemsDead)
+        } else {
+            None
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+enum SeriesResult {
+    Answered,
+    /// The node is alive, but has not answered.
+    Missed,
+    /// The node has given too few signs of life to blame the path.
+    SeemsDead,
 }
 
 impl GossipPath {
@@ -314,28 +348,19 @@ impl GossipPath {
         if self.lost == Some(Lost::Inbound) && signs.gossip_ms.is_some_and(|at| at > self.tried_ms) {
             self.next_ms = now;
         }
-        let series = match &mut self.series {
-            Some(series) => series,
-            None if seems_wrong && may_begin && now >= self.next_ms => {
-                self.series.insert(ProbeSeries::new(now))
-            }
-            None => return false,
-        };
+        if self.series.is_none() && seems_wrong && may_begin && now >= self.next_ms {
+            self.series = Some(ProbeSeries::new(now));
+        }
+        let Some(series) = &mut self.series else { return false };
         if series.probes > 0 {
             if now < series.sent_ms + PROBE_INTERVAL_MS {
                 return false;
             }
-            let is_past_grace = now >= signs.since_ms + GRACE_MS;
-            // A probe counts as missed only if something other than gossip has arrived since it was sent.
-            if is_past_grace && signs.other_ms.is_some_and(|at| at >= series.sent_ms) {
+            if series.is_last_probe_missed(now, signs) {
                 series.misses += 1;
             }
-            let is_answered = signs.answered_ms.is_some_and(|at| at >= series.began_ms);
-            let ends_early = series.is_examination && signs.is_doubted;
-            let max_silent = if ends_early { MAX_SILENT_IF_DOUBTED } else { MAX_SILENT };
-            let is_silent = series.misses == 0 && series.probes >= max_silent;
-            if is_answered || is_silent || series.misses >= MISSES || series.probes == u8::MAX {
-                self.conclude(now, signs, is_answered);
+            if let Some(result) = series.result(signs) {
+                self.conclude(now, signs, result);
                 return false;
             }
         }
@@ -344,23 +369,34 @@ impl GossipPath {
         true
     }
 
-    fn conclude(&mut self, now: u64, signs: &Signs, is_answered: bool) {
+    fn conclude(&mut self, now: u64, signs: &Signs, result: SeriesResult) {
         let Some(series) = self.series.take() else { return };
-        let is_lost = !is_answered && series.misses >= MISSES;
-        // A node that gets no gossip from this one sends little besides its own probe series, and those take place at
-        // other times. So while a loss is known, messages from shortly before this series count too.
-        let heard_from_ms = match self.lost {
-            Some(_) => self.lost_ms.max(series.began_ms.saturating_sub(2 * RETRY_MS)).min(series.began_ms),
-            None => series.began_ms,
-        };
-        let is_heard = signs.gossip_ms.is_some_and(|at| at >= heard_from_ms);
         if self.lost.is_none() {
             self.lost_ms = now;
         }
-        self.lost = is_lost.then_some(if is_heard { Lost::Outbound } else { Lost::Inbound });
-        let is_dead = !is_answered && !is_lost;
-        self.pause_ms = if is_dead { (2 * self.pause_ms).clamp(RETRY_MS, MAX_RETRY_MS) } else { RETRY_MS };
-        (self.tried_ms, self.next_ms) = (now, now + self.pause_ms);
+        self.lost = match result {
+            SeriesResult::Missed => Some(self.lost_direction(series.began_ms, signs)),
+            SeriesResult::Answered | SeriesResult::SeemsDead => None,
+        };
+        self.pause_ms = match result {
+            SeriesResult::SeemsDead => (2 * self.pause_ms).clamp(RETRY_MS, MAX_RETRY_MS),
+            SeriesResult::Answered | SeriesResult::Missed => RETRY_MS,
+        };
+        self.tried_ms = now;
+        self.next_ms = now + self.pause_ms;
+    }
+
+    /// Says which direction is broken, after a series that began at `began_ms` got no answer.
+    fn lost_direction(&self, began_ms: u64, signs: &Signs) -> Lost {
+        // A node that gets no gossip from this one sends little besides its own probe series, and those take place at
+        // other times. So while a loss is known, messages from shortly before this series count too.
+        let shortly_before_ms = began_ms.saturating_sub(2 * RETRY_MS);
+        let counts_from_ms = match self.lost {
+            Some(_) => self.lost_ms.clamp(shortly_before_ms, began_ms),
+            None => began_ms,
+        };
+        let is_heard = signs.gossip_ms.is_some_and(|at| at >= counts_from_ms);
+        if is_heard { Lost::Outbound } else { Lost::Inbound }
     }
 }
 
@@ -421,8 +457,8 @@ impl RoundTrips {
 
     /// If the last round trips were far too long, returns the shortest of them and the usual one to other nodes.
     fn too_long<'a>(&self, others: impl Iterator<Item = &'a Self>) -> Option<(u64, u64)> {
-        let recent = self.last.iter().min().copied().filter(|_| self.last.len() == ROUND_TRIPS)?;
-        if recent < LONG_MS {
+        let recent = self.last.iter().min().copied()?;
+        if self.last.len() < ROUND_TRIPS || recent < LONG_MS {
             return None;
         }
         let mut others: Vec<u64> = others.filter_map(|other| other.last.iter().min().copied()).collect();

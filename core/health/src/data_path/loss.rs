@@ -50,8 +50,34 @@ impl Count {
         6 * self.lost >= 88 + self.sent
     }
 
+    /// False while nothing was sent.
     fn is_low(self) -> bool {
         100 * self.lost < FEW_PERCENT * self.sent
+    }
+}
+
+/// The loss in one direction.
+#[derive(Debug, Default)]
+struct OneWay {
+    /// The packets of the current test.
+    count: Count,
+    /// The loss that an earlier test has found.
+    known_percent: Option<u32>,
+}
+
+impl OneWay {
+    fn needs_more_hellos(&self) -> bool {
+        let is_decided = self.known_percent.is_some() || self.count.is_certain() || self.count.is_low();
+        !is_decided && self.count.sent < MAX_HELLOS
+    }
+
+    /// A known loss stays until a test has lost few of its packets.
+    fn conclude(&mut self) {
+        match self.known_percent {
+            Some(_) if self.count.is_low() => self.known_percent = None,
+            None if self.count.is_certain() => self.known_percent = Some(self.count.percent()),
+            Some(_) | None => {}
+        }
     }
 }
 
@@ -60,10 +86,10 @@ pub(super) struct LossTest {
     /// The evidence of loss from the probes so far. A test begins at [`SUSPICIOUS`].
     suspicion: u32,
     series: Option<Series>,
-    /// The packets of the current test: on the way to the node, and on the way back.
-    counts: [Count; 2],
-    /// The known loss in percent, in the same order.
-    known: [Option<u32>; 2],
+    /// The hellos, on their way to the node.
+    outbound: OneWay,
+    /// The answers, on their way back.
+    inbound: OneWay,
     /// When a path with known loss is tested again.
     retest_ms: u64,
     /// An examination waits for the result.
@@ -81,7 +107,7 @@ struct Series {
     /// How many hellos the other node has counted.
     arrived: u8,
     /// How many hellos were sent up to and including the last one that was answered.
-    answered: u8,
+    sent_until_last_answer: u8,
 }
 
 impl LossTest {
@@ -98,7 +124,7 @@ impl LossTest {
     }
 
     pub fn is_known(&self) -> bool {
-        self.known.iter().any(Option::is_some)
+        self.outbound.known_percent.is_some() || self.inbound.known_percent.is_some()
     }
 
     /// Records an answered probe. `lost`: its hellos that were lost before the answer. Returns true if a test should
@@ -110,7 +136,10 @@ impl LossTest {
     }
 
     pub fn begin(&mut self, now: u64, number: u32, is_examination: bool) {
-        (self.suspicion, self.counts, self.is_examination) = (0, Default::default(), is_examination);
+        self.suspicion = 0;
+        self.outbound.count = Count::default();
+        self.inbound.count = Count::default();
+        self.is_examination = is_examination;
         self.series = Some(Series { number, length: FIRST_SERIES_HELLOS, next_ms: now, ..Series::default() });
     }
 
@@ -145,46 +174,37 @@ impl LossTest {
         }
         series.answers = series.answers.saturating_add(1);
         series.arrived = series.arrived.max(arrived);
-        series.answered = series.answered.max(turn.saturating_add(1));
-        if series.answered == series.length {
+        series.sent_until_last_answer = series.sent_until_last_answer.max(turn.saturating_add(1));
+        if series.sent_until_last_answer == series.length {
             series.next_ms = now;
         }
     }
 
     fn conclude(&mut self, now: u64) {
         let Some(series) = self.series.take() else { return };
-        let [there, back] = &mut self.counts;
-        there.add(series.answered, series.arrived);
-        back.add(series.arrived, series.answers);
-        let is_unclear = |(count, known): (&Count, &Option<u32>)| {
-            known.is_none() && !count.is_certain() && !count.is_low() && count.sent < MAX_HELLOS
-        };
-        if series.answers > 0 && self.counts.iter().zip(&self.known).any(is_unclear) {
+        self.outbound.count.add(series.sent_until_last_answer, series.arrived);
+        self.inbound.count.add(series.arrived, series.answers);
+        let is_unclear = self.outbound.needs_more_hellos() || self.inbound.needs_more_hellos();
+        if series.answers > 0 && is_unclear {
             let number = series.number.wrapping_add(1);
             self.series =
                 Some(Series { number, length: FURTHER_SERIES_HELLOS, next_ms: now, ..Series::default() });
             return;
         }
-        for (count, known) in self.counts.iter().zip(&mut self.known) {
-            // A known loss stays until a test has sent packets and lost few of them.
-            *known = match *known {
-                Some(_) if count.sent > 0 && count.is_low() => None,
-                Some(percent) => Some(percent),
-                None => count.is_certain().then(|| count.percent()),
-            };
-        }
+        self.outbound.conclude();
+        self.inbound.conclude();
         self.retest_ms = now + RETEST_MS;
     }
 
     pub fn finding(&self, here: &Here, other: NodeRef, peer: &Peer) -> Option<Finding> {
         let (node, there, port) = (&here.node.hostname, &peer.hostname, here.port);
-        let (direction, percent, receiver) = match self.known {
-            [Some(outbound), Some(inbound)] => {
+        let (direction, percent, receiver) = match (self.outbound.known_percent, self.inbound.known_percent) {
+            (Some(outbound), Some(inbound)) => {
                 (format!("between {node} and {there}"), outbound.max(inbound), there)
             }
-            [Some(percent), None] => (format!("from {node} to {there}"), percent, there),
-            [None, Some(percent)] => (format!("from {there} to {node}"), percent, node),
-            [None, None] => return None,
+            (Some(percent), None) => (format!("from {node} to {there}"), percent, there),
+            (None, Some(percent)) => (format!("from {there} to {node}"), percent, node),
+            (None, None) => return None,
         };
         Some(Finding {
             other: Some(other),
@@ -249,7 +269,7 @@ mod tests {
             now += 1;
         }
         assert!(now <= 4_000, "{now} ms");
-        test.known
+        [test.outbound.known_percent, test.inbound.known_percent]
     }
 
     #[test]

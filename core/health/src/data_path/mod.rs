@@ -100,6 +100,15 @@ pub struct Received {
     pub answer: Option<Vec<u8>>,
 }
 
+/// What another node reports about a hello of this one.
+struct Answer {
+    probe: u32,
+    turn: u8,
+    arrived_size: u16,
+    /// How many hellos of this probe the node has counted; 0 if unknown.
+    arrived_hellos: u8,
+}
+
 struct KnownPeer {
     peer: Peer,
     /// Since when the node is checked with these values.
@@ -164,10 +173,10 @@ impl DataPath {
 
     /// When `tick` has to be called next; `None` if there is nothing to do.
     pub fn next_ms(&self) -> Option<u64> {
-        let is_idle = self.paths.values().any(Path::is_idle);
-        let size = is_idle.then_some(self.rounds.due_ms);
-        let rotation = (self.nodes.len() > MAX_PROBED).then_some(self.next_rotation_ms);
-        self.paths.values().map(Path::next_ms).chain(size).chain(rotation).min()
+        let has_idle_path = self.paths.values().any(Path::is_idle);
+        let round_ms = has_idle_path.then_some(self.rounds.due_ms);
+        let rotation_ms = (self.nodes.len() > MAX_PROBED).then_some(self.next_rotation_ms);
+        self.paths.values().map(Path::next_ms).chain(round_ms).chain(rotation_ms).min()
     }
 
     /// Does what is due. `life` returns what gossip knows about a node.
@@ -215,11 +224,12 @@ impl DataPath {
         let hello = |size: &u16| Effect::Send(Frame { to, from, message, size: *size }.encode());
         let mut effects: Vec<Effect> = turn.sizes.iter().map(hello).collect();
         // Tests that an operator has asked for do not delay the regular ones.
-        let is_regular = !path.is_examined();
-        for size in turn.sizes.iter().filter(|size| **size > SMALL && is_regular) {
+        if !path.is_examined() {
             // A repeated hello counts twice, to cover the gossip probe that is sent with it.
             let times = if turn.number == 0 { 1 } else { 2 };
-            self.rounds.record_sent(now, times * self.here.bytes_on_wire(*size));
+            for size in turn.sizes.iter().filter(|size| **size > SMALL) {
+                self.rounds.record_sent(now, times * self.here.bytes_on_wire(*size));
+            }
         }
         let is_separate = self.nodes.get(&id).is_some_and(|known| known.peer.is_separate);
         if turn.ask {
@@ -244,9 +254,10 @@ impl DataPath {
         {
             let is_full_size_target = full_size_target == Some(*id);
             if is_full_size_target || now >= path.due_ms {
-                let full_size = self.nodes.get(id).map(|known| known.peer.full_size);
                 // If large packets are lost, every probe tests whether they still are.
-                let full = full_size.filter(|_| is_full_size_target || path.largest.is_some());
+                let tests_full_size = is_full_size_target || path.largest.is_some();
+                let full =
+                    if tests_full_size { self.nodes.get(id).map(|known| known.peer.full_size) } else { None };
                 path.begin_probe(now, self.random.next(), full);
             }
         }
@@ -272,43 +283,65 @@ impl DataPath {
         let frame = Frame::decode(bytes).filter(|frame| frame.to == self.mac)?;
         let id = *self.by_mac.get(&frame.from)?;
         let pause = self.pause() + self.random.below(JITTER_MS);
-        let Message { kind, probe, turn, unanswered } = frame.message;
         if let Some(path) = self.paths.get_mut(&id) {
             path.heard_ms = Some(now);
-            match kind {
-                Kind::Answer { arrived } => {
-                    // In an answer, the field `unanswered` counts the hellos that have arrived: see `Message`.
-                    path.loss.answered(now, (probe, turn), unanswered);
-                    let is_examined = path.is_examined();
-                    if path.answered(probe, turn, arrived) {
-                        path.postpone(now, pause);
-                        let is_suspicious = path.largest.is_none() && path.loss.record_probe(now, turn);
-                        if is_suspicious || (is_examined && path.is_loss_examined) {
-                            path.loss.begin(now, self.random.next(), is_examined);
-                        }
-                    }
-                }
-                // This contact counts for both nodes, unless this one still has to find out whether large packets get through.
-                Kind::Hello if unanswered == 0 && path.is_idle() && path.largest.is_none() => {
-                    path.postpone(now, pause);
-                }
-                Kind::Hello => {}
+        }
+        let answer = match frame.message.kind {
+            Kind::Hello => {
+                self.receive_hello(now, id, &frame.message, pause);
+                self.answer_hello(now, id, &frame)
             }
+            Kind::Answer { arrived: arrived_size } => {
+                // In an answer, the field `unanswered` counts the hellos that have arrived: see `Message`.
+                let Message { probe, turn, unanswered: arrived_hellos, .. } = frame.message;
+                self.receive_answer(now, id, Answer { probe, turn, arrived_size, arrived_hellos }, pause);
+                None
+            }
+        };
+        Some(Received { from: id, answer })
+    }
+
+    /// `pause`: the time until the next probe, if this answer ends the current one.
+    fn receive_answer(&mut self, now: u64, from: NodeId, answer: Answer, pause: u64) {
+        let Answer { probe, turn, arrived_size, arrived_hellos } = answer;
+        let Some(path) = self.paths.get_mut(&from) else { return };
+        path.loss.answered(now, (probe, turn), arrived_hellos);
+        let is_examined = path.is_examined();
+        let is_probe_over = path.answered(probe, turn, arrived_size);
+        if !is_probe_over {
+            return;
         }
-        if kind != Kind::Hello {
-            return Some(Received { from: id, answer: None });
+        path.postpone(now, pause);
+        let is_suspicious = path.largest.is_none() && path.loss.record_probe(now, turn);
+        if is_suspicious || (is_examined && path.is_loss_examined) {
+            path.loss.begin(now, self.random.next(), is_examined);
         }
-        // The sender has repeated its hello without getting an answer, so this node tests the path too.
-        if unanswered > 1 {
-            self.hurry(now, id);
+    }
+
+    /// `pause`: the time until the next probe, if this hello makes a probe unnecessary.
+    fn receive_hello(&mut self, now: u64, from: NodeId, hello: &Message, pause: u64) {
+        if hello.unanswered > 1 {
+            // The sender has repeated its hello without getting an answer, so this node tests the path too.
+            self.hurry(now, from);
+        } else if hello.unanswered == 0
+            && let Some(path) = self.paths.get_mut(&from)
+            && path.is_idle()
+            && path.largest.is_none()
+        {
+            // This contact counts for both nodes. It does not while large packets are lost: only a probe tests those.
+            path.postpone(now, pause);
         }
+    }
+
+    /// Counts a hello, and returns the frame that answers it. `None` if the rate limit forbids an answer.
+    fn answer_hello(&mut self, now: u64, from: NodeId, hello: &Frame) -> Option<Vec<u8>> {
+        let Message { probe, turn, .. } = hello.message;
         let may_answer = self.answers.take(now);
-        let known = self.nodes.get_mut(&id)?;
-        let arrivals = known.arrivals.add(probe, may_answer);
+        let arrived_hellos = self.nodes.get_mut(&from)?.arrivals.add(probe, may_answer);
         let message =
-            Message { kind: Kind::Answer { arrived: frame.size }, probe, turn, unanswered: arrivals };
-        let answer = Frame { to: frame.from, from: self.mac, message, size: SMALL };
-        Some(Received { from: id, answer: may_answer.then(|| answer.encode()) })
+            Message { kind: Kind::Answer { arrived: hello.size }, probe, turn, unanswered: arrived_hellos };
+        let answer = Frame { to: hello.from, from: self.mac, message, size: SMALL };
+        may_answer.then(|| answer.encode())
     }
 
     /// Probes a node soon. If the node seems to miss this node's messages, the probe shows which direction is
@@ -469,7 +502,8 @@ impl AnswerLimit {
     fn take(&mut self, now: u64) -> bool {
         let more = now.saturating_sub(self.at_ms) * MAX_ANSWERS / 1000;
         if more > 0 {
-            (self.left, self.at_ms) = ((self.left + more).min(MAX_ANSWERS), now);
+            self.left = (self.left + more).min(MAX_ANSWERS);
+            self.at_ms = now;
         }
         let may_answer = self.left > 0;
         self.left = self.left.saturating_sub(1);

@@ -123,13 +123,13 @@ pub(super) struct Path {
     idle_since_ms: u64,
 }
 
-/// The hellos of a probe that were not answered.
-enum Missing {
-    All,
-    /// The full-sized ones.
-    Large,
+/// How a probe ends if the answer that it waits for does not come.
+enum ProbeResult {
+    AllLost,
+    /// Only smaller hellos were answered.
+    LargeLost,
     /// The node gave no sign of life, so nothing is known about the path to it.
-    Unknown,
+    NoSignOfLife,
     /// An examination cannot wait any longer. The earlier result still holds.
     Undecided,
 }
@@ -205,7 +205,8 @@ impl Path {
 
     /// Postpones the next probe.
     pub fn postpone(&mut self, now: u64, pause: u64) {
-        (self.idle_since_ms, self.due_ms) = (now, now + pause);
+        self.idle_since_ms = now;
+        self.due_ms = now + pause;
     }
 
     /// Makes the next probe due, unless there was a contact just now.
@@ -235,16 +236,15 @@ impl Path {
                 return None;
             }
         }
-        let is_suspicious =
-            probe.misses == SUSPICIOUS_MISSES && misses_before < SUSPICIOUS_MISSES && self.fault.is_none();
+        let has_just_reached = |misses: u8| probe.misses == misses && misses_before < misses;
         let turn = Turn {
             sizes: probe.next_sizes(overhead),
             number: probe.turns as u8,
             unanswered: if probe.is_answered { 0 } else { u8::try_from(probe.turns).unwrap_or(u8::MAX) },
             // One lost packet does not justify a gossip probe.
             ask: probe.turns > 1 && !probe.is_answered,
-            test: probe.misses == MISSES_OF_TESTS && misses_before < MISSES_OF_TESTS,
-            is_suspicious,
+            test: has_just_reached(MISSES_OF_TESTS),
+            is_suspicious: has_just_reached(SUSPICIOUS_MISSES) && self.fault.is_none(),
         };
         if probe.full.is_some_and(|full| turn.sizes.contains(&full)) {
             self.full_ms = now;
@@ -261,43 +261,54 @@ impl Path {
     }
 
     /// `None` while the probe continues.
-    fn result(&self, probe: &Probe, life: &Life) -> Option<Missing> {
+    fn result(&self, probe: &Probe, life: &Life) -> Option<ProbeResult> {
         let max_misses = if self.fault.is_some() { MISSES_OF_KNOWN } else { MISSES };
         let max_partial_turns = if self.largest.is_some() { MISSES_OF_KNOWN } else { MISSES_OF_LARGE };
         let max_quiet = if probe.is_examination { MAX_QUIET_EXAMINED } else { MAX_QUIET };
         let seems_dead = life.is_doubted && probe.misses == 0 && !probe.is_answered;
         if probe.misses >= max_misses {
-            Some(Missing::All)
+            Some(ProbeResult::AllLost)
         } else if probe.partial_turns >= max_partial_turns {
-            Some(Missing::Large)
+            Some(ProbeResult::LargeLost)
         } else if probe.is_examination && probe.turns >= MAX_TURNS_EXAMINED && probe.misses > 0 {
-            Some(Missing::Undecided)
+            Some(ProbeResult::Undecided)
         } else if probe.quiet >= max_quiet || seems_dead {
-            Some(Missing::Unknown)
+            Some(ProbeResult::NoSignOfLife)
         } else {
             None
         }
     }
 
-    fn conclude(&mut self, now: u64, probe: &Probe, missing: Missing) {
-        match missing {
-            Missing::Unknown => self.fault = None,
-            Missing::Undecided => {}
-            Missing::Large => self.largest = Some(probe.largest.max(self.largest.unwrap_or_default())),
-            Missing::All => {
+    fn conclude(&mut self, now: u64, probe: &Probe, result: ProbeResult) {
+        match result {
+            ProbeResult::NoSignOfLife => self.fault = None,
+            ProbeResult::Undecided => {}
+            ProbeResult::LargeLost => {
+                self.largest = Some(probe.largest.max(self.largest.unwrap_or_default()))
+            }
+            ProbeResult::AllLost => {
                 if self.fault.is_none() {
                     self.fault_ms = probe.began_ms;
                 }
-                let since = self.fault_ms.max(now.saturating_sub(HEARD_MS));
-                let is_heard = self.heard_ms.is_some_and(|at| at >= since);
-                self.fault = Some(match self.address {
-                    Some(AddressTest::NoRoute) => Fault::NoRoute,
-                    _ if self.is_dropped_here => Fault::DroppedHere,
-                    Some(AddressTest::Silent) => Fault::Address,
-                    Some(AddressTest::Answers) | None if is_heard => Fault::AnswersLost,
-                    Some(AddressTest::Answers) | None => Fault::Silent,
-                });
+                self.fault = Some(self.diagnose(now));
             }
+        }
+    }
+
+    /// The most specific cause that is known for the loss of all hellos.
+    fn diagnose(&self, now: u64) -> Fault {
+        let since = self.fault_ms.max(now.saturating_sub(HEARD_MS));
+        let is_heard = self.heard_ms.is_some_and(|at| at >= since);
+        if self.address == Some(AddressTest::NoRoute) {
+            Fault::NoRoute
+        } else if self.is_dropped_here {
+            Fault::DroppedHere
+        } else if self.address == Some(AddressTest::Silent) {
+            Fault::Address
+        } else if is_heard {
+            Fault::AnswersLost
+        } else {
+            Fault::Silent
         }
     }
 
@@ -340,11 +351,14 @@ impl Probe {
     /// The sizes of the hellos of the next turn. If the full size is tested, the first two turns contain a full-sized
     /// hello. After that, large hellos are repeated only once a small one was answered.
     fn next_sizes(&self, overhead: u16) -> Vec<u16> {
-        let Some(full) = self.full.filter(|_| self.turns < 2 || self.is_answered) else {
-            return Vec::from([SMALL]);
+        let full = match self.full {
+            Some(full) if self.turns < 2 || self.is_answered => full,
+            Some(_) | None => return Vec::from([SMALL]),
         };
         let mut sizes = Vec::from([full]);
-        sizes.extend((self.turns > 0).then_some(SMALL));
+        if self.turns > 0 {
+            sizes.push(SMALL);
+        }
         // Once the full size has been lost several times, each turn also tries the next few common sizes.
         if let Some(turn) = self.partial_turns.checked_sub(SUSPICIOUS_MISSES) {
             let smaller =

@@ -33,9 +33,10 @@ impl Rounds {
 
     /// `unix_ms`: the current Unix time. `bytes`: the size of the largest hello between the nodes.
     pub fn follow(&mut self, now: u64, unix_ms: u64, bytes: u64) {
-        let (epoch_ms, period_ms) = (unix_ms.saturating_sub(now), pause(bytes).max(1));
+        let period_ms = pause(bytes).max(1);
         let has_new_schedule = self.epoch_ms == 0 || period_ms != self.period_ms;
-        (self.epoch_ms, self.period_ms) = (epoch_ms, period_ms);
+        self.epoch_ms = unix_ms.saturating_sub(now);
+        self.period_ms = period_ms;
         if has_new_schedule {
             self.choose_next(now);
         }

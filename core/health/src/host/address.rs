@@ -72,11 +72,12 @@ impl AddressCheck {
             self.seen.retain(|ip, _| [control, data_path].contains(ip));
         }
         let mut found = Vec::new();
-        if control != data_path {
-            found.extend(self.check_one(node, (control, Use::Control), interfaces));
+        if control == data_path {
+            found.extend(self.check_one(node, data_path, Use::Both, interfaces));
+        } else {
+            found.extend(self.check_one(node, control, Use::Control, interfaces));
+            found.extend(self.check_one(node, data_path, Use::DataPath, interfaces));
         }
-        let used_for = if control == data_path { Use::Both } else { Use::DataPath };
-        found.extend(self.check_one(node, (data_path, used_for), interfaces));
         found
     }
 
@@ -121,51 +122,53 @@ impl AddressCheck {
     fn check_one(
         &mut self,
         node: &NodeRef,
-        (ip, used_for): (IpAddr, Use),
+        ip: IpAddr,
+        used_for: Use,
         interfaces: &[Interface],
     ) -> Option<Finding> {
         let holder = interfaces.iter().find_map(|interface| Some((interface, interface.address(ip)?)));
-        let breaks = used_for.breaks(&node.hostname);
-        if let Some((interface, address)) = holder {
+        let finding = if let Some((interface, address)) = holder {
             let seen = LastSeen::new(interface, address, self.seen.get(&ip));
             let found = unusable(node, interface, ip, &seen);
             self.seen.insert(ip, seen);
-            return found.map(|finding| Finding { breaks, ..finding });
-        }
-        let (host, rejoin) = (&node.hostname, rejoin_with_address());
-        let rejoin_hint = format!("If the address of {host} has changed permanently, run `{rejoin}`");
-        let (what, fix) = match self.seen.get(&ip) {
-            None if used_for == Use::Control => return None,
-            None => (
-                format!("{host} does not have its address {ip}."),
-                format!("Add this address to an interface of {host}. {rejoin_hint}"),
-            ),
-            Some(seen) => match interfaces.iter().find(|interface| interface.name == seen.interface) {
-                None => (
-                    format!("{host} has lost its interface {}, which had the address {ip}.", seen.interface),
-                    format!("Restore interface {}. {rejoin_hint}", seen.interface),
-                ),
-                Some(interface) => {
-                    // An interface that is set down loses its IPv6 addresses.
-                    if let Some(down) = unusable(node, interface, ip, seen) {
-                        return Some(Finding { breaks, ..down });
-                    }
-                    let gateway = seen.gateway.filter(|_| static_gateway(interface, ip).is_none());
-                    (
-                        format!("{host} has lost its address {ip}, which was on {}.", seen.interface),
-                        add_address(seen.address, &seen.interface, gateway),
-                    )
-                }
-            },
+            found?
+        } else if let Some(seen) = self.seen.get(&ip) {
+            lost_address(node, ip, seen, interfaces)
+        } else if used_for == Use::Control {
+            // The host never had this address, so it may be that of a NAT gateway.
+            return None;
+        } else {
+            let host = &node.hostname;
+            let what = format!("{host} does not have its address {ip}.");
+            let fix = format!("Add this address to an interface of {host}. {}", rejoin_hint(host));
+            address_gone(node, ip, what, fix)
         };
-        Some(Finding {
-            object: ip.to_string(),
-            what,
-            breaks,
-            fix,
-            ..Finding::on(node, "address-gone", Severity::Broken)
-        })
+        Some(Finding { breaks: used_for.breaks(&node.hostname), ..finding })
     }
+}
+
+/// The finding about an address that the host had earlier, and that no interface has now.
+fn lost_address(node: &NodeRef, ip: IpAddr, seen: &LastSeen, interfaces: &[Interface]) -> Finding {
+    let (host, name) = (&node.hostname, &seen.interface);
+    let Some(interface) = interfaces.iter().find(|interface| interface.name == *name) else {
+        let what = format!("{host} has lost its interface {name}, which had the address {ip}.");
+        return address_gone(node, ip, what, format!("Restore interface {name}. {}", rejoin_hint(host)));
+    };
+    // An interface that is set down loses its IPv6 addresses.
+    if let Some(down) = unusable(node, interface, ip, seen) {
+        return down;
+    }
+    let lost_gateway = if static_gateway(interface, ip).is_some() { None } else { seen.gateway };
+    let what = format!("{host} has lost its address {ip}, which was on {name}.");
+    address_gone(node, ip, what, add_address(seen.address, name, lost_gateway))
+}
+
+fn address_gone(node: &NodeRef, ip: IpAddr, what: String, fix: String) -> Finding {
+    Finding { object: ip.to_string(), what, fix, ..Finding::on(node, "address-gone", Severity::Broken) }
+}
+
+fn rejoin_hint(host: &str) -> String {
+    format!("If the address of {host} has changed permanently, run `{}`", rejoin_with_address())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -190,32 +193,38 @@ impl Use {
 /// `None` if the interface can be used.
 fn unusable(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) -> Option<Finding> {
     let (host, name) = (&node.hostname, &interface.name);
-    let (code, what, fix) = match (interface.is_up, interface.has_carrier) {
-        (true, true) => {
-            let address = interface.address(ip).filter(|_| interface.refused.contains(&ip))?;
-            (
-                DUPLICATE_ADDRESS,
-                format!(
-                    "Another machine had the address {ip} first, so the kernel of {host} does not use it on {name}."
-                ),
-                format!(
-                    "Assign a different address to the other machine. Then run on {host}: `{}`",
-                    add_address_again(address, name)
-                ),
-            )
-        }
-        (true, false) => (
+    let finding = |code: &str, what: String, fix: String| Finding {
+        object: ip.to_string(),
+        what,
+        fix,
+        ..Finding::on(node, code, Severity::Broken)
+    };
+    if !interface.is_up {
+        let missing_address = interface.address(ip).is_none().then_some(seen.address);
+        return Some(finding(
+            "interface-down",
+            format!("The interface {name} of {host}, which has the address {ip}, is down."),
+            set_up(name, missing_address, seen.gateway),
+        ));
+    }
+    if !interface.has_carrier {
+        return Some(finding(
             "no-carrier",
             format!("The interface {name} of {host}, which has the address {ip}, has no carrier."),
             format!("Check the cable, the switch port or the virtual network that {name} is connected to."),
-        ),
-        (false, _) => (
-            "interface-down",
-            format!("The interface {name} of {host}, which has the address {ip}, is down."),
-            set_up(name, Some(seen.address).filter(|_| interface.address(ip).is_none()), seen.gateway),
-        ),
-    };
-    Some(Finding { object: ip.to_string(), what, fix, ..Finding::on(node, code, Severity::Broken) })
+        ));
+    }
+    if interface.refused.contains(&ip) {
+        let command = add_address_again(interface.address(ip)?, name);
+        return Some(finding(
+            DUPLICATE_ADDRESS,
+            format!(
+                "Another machine had the address {ip} first, so the kernel of {host} does not use it on {name}."
+            ),
+            format!("Assign a different address to the other machine. Then run on {host}: `{command}`"),
+        ));
+    }
+    None
 }
 
 #[cfg(test)]

@@ -45,15 +45,11 @@ impl ClockCheck {
                 "Logs and events have wrong timestamps. At a skew of 30 minutes or more, certificates are rejected as expired or not yet valid.",
             ),
         };
-        let other = match &clock.manager {
-            Some(manager) => format!("{host} and {}", manager.hostname),
-            None => format!("{host} and its manager"),
-        };
         Some(Finding {
             other: clock.manager.clone(),
             what: format!("The clock of {host} is {} {way} that of {manager}.", approximate_ms(off_ms)),
             breaks: breaks.into(),
-            fix: format!("Synchronize the clocks of {other} with NTP, for example with chrony."),
+            fix: format!("Synchronize the clocks of {host} and {manager} with NTP, for example with chrony."),
             ..Finding::on(node, "clock", severity)
         })
     }

@@ -74,12 +74,7 @@ impl DiskCheck {
             });
         }
         let lacks_inodes = disk.all_files > 0 && disk.free_files < NEEDED_FILES;
-        let needed = if disk.is_manager { MANAGER_BYTES } else { WORKER_BYTES };
-        let fires_below =
-            (disk.all_bytes / NEARLY_FULL_DIVISOR).min(NEARLY_FULL_BYTES).max(needed + needed / 2);
-        let clears_at = fires_below + fires_below / 4;
-        let limit = if self.is_reported { clears_at } else { fires_below };
-        self.is_reported = lacks_inodes || disk.free_bytes < limit;
+        self.is_reported = lacks_inodes || disk.free_bytes < disk.warning_bytes(self.is_reported);
         if !self.is_reported {
             return None;
         }
@@ -87,7 +82,7 @@ impl DiskCheck {
             true => "no inodes are free".into(),
             false => format!("{} MiB are free", disk.free_bytes / MIB),
         };
-        let lacks_space = disk.free_bytes < needed;
+        let lacks_space = disk.free_bytes < disk.needed_bytes();
         let (state, code) = match (lacks_space, lacks_inodes) {
             (true, _) if disk.is_manager => ("full", MANAGER_DISK_FULL),
             (true, _) | (false, true) => ("full", "disk-full"),
@@ -106,6 +101,18 @@ impl DiskCheck {
 }
 
 impl Disk {
+    fn needed_bytes(&self) -> u64 {
+        if self.is_manager { MANAGER_BYTES } else { WORKER_BYTES }
+    }
+
+    /// Less free space than this is reported. The limit is higher while it is reported, so that the finding does not flap.
+    fn warning_bytes(&self, is_reported: bool) -> u64 {
+        let nearly_full = (self.all_bytes / NEARLY_FULL_DIVISOR).min(NEARLY_FULL_BYTES);
+        let needed_with_margin = self.needed_bytes() * 3 / 2;
+        let fires_below = nearly_full.max(needed_with_margin);
+        if is_reported { fires_below + fires_below / 4 } else { fires_below }
+    }
+
     fn breaks(&self, host: &str) -> String {
         match self.is_manager {
             true => {

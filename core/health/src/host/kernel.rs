@@ -38,13 +38,15 @@ pub(super) struct RepairCheck {
 
 impl RepairCheck {
     pub(super) fn check(&mut self, node: &NodeRef, repairs: &Repairs, now_ms: u64) -> Option<Finding> {
-        let has_new_repairs = self.count.replace(repairs.count).is_some_and(|before| before < repairs.count);
+        let has_new_repairs = self.count.is_some_and(|before| before < repairs.count);
+        self.count = Some(repairs.count);
         self.repaired_ms.retain(|at_ms| now_ms.saturating_sub(*at_ms) < WITHIN_MS);
-        let elapsed_since = |last: Option<&u64>| last.map_or(u64::MAX, |last| now_ms.saturating_sub(*last));
-        if has_new_repairs && elapsed_since(self.repaired_ms.last()) >= APART_MS {
+        if has_new_repairs && !self.was_repaired_within(APART_MS, now_ms) {
             self.repaired_ms.push(now_ms);
         }
-        if self.repaired_ms.len() < MIN_READINGS || elapsed_since(self.repaired_ms.last()) >= CLEARS_MS {
+        let keeps_changing =
+            self.repaired_ms.len() >= MIN_READINGS && self.was_repaired_within(CLEARS_MS, now_ms);
+        if !keeps_changing {
             return None;
         }
         let host = &node.hostname;
@@ -59,6 +61,10 @@ impl RepairCheck {
                 .into(),
             ..Finding::on(node, "repeated-repairs", Severity::Risk)
         })
+    }
+
+    fn was_repaired_within(&self, period_ms: u64, now_ms: u64) -> bool {
+        self.repaired_ms.last().is_some_and(|last_ms| now_ms.saturating_sub(*last_ms) < period_ms)
     }
 }
 

@@ -72,7 +72,8 @@ impl ShadowedPort {
     }
 
     pub(super) fn finding(&self, node: &NodeRef) -> Finding {
-        let (port, host, (published, publishers)) = (self.0, &node.hostname, self.publisher());
+        let (port, host) = (self.0, &node.hostname);
+        let (published, publishers) = self.publisher();
         Finding {
             object: port.to_string(),
             what: format!("A program on {host} listens on port {port}, which is published {published}."),
@@ -88,7 +89,8 @@ impl ShadowedPort {
 /// The sentence that `info` shows.
 impl fmt::Display for ShadowedPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (port, (published, publishers)) = (self.0, self.publisher());
+        let port = self.0;
+        let (published, publishers) = self.publisher();
         write!(
             f,
             "a program on this host listens on port {port}, which is published {published}, so IPv4 connections go to an endpoint that publishes \
@@ -108,39 +110,26 @@ pub struct UnusablePeer {
 impl UnusablePeer {
     /// `versions`: the IP versions of all nodes' data-path addresses.
     pub(super) fn finding(&self, node: &NodeRef, own: IpAddr, versions: IpVersions) -> Finding {
-        let (host, Self { node: other, address }) = (&node.hostname, self);
+        let host = &node.hostname;
+        let Self { node: other, address } = self;
         let is_same_version = own.is_ipv4() == address.is_ipv4();
         let why = match is_same_version {
             true => format!("{address} is not a valid host address"),
             false => format!("{address} is an {} address, and {host} has {own}", version(*address)),
         };
-        // The node whose IP version is in the minority has to change. `outlier` is its host name, with an address
-        // of the majority's IP version.
-        let outlier = match versions.ipv4.cmp(&versions.ipv6) {
-            Ordering::Equal => None,
-            ipv4_to_ipv6 => {
-                let is_in_majority = own.is_ipv4() == ipv4_to_ipv6.is_gt();
-                Some(if is_in_majority { (&other.hostname, own) } else { (host, *address) })
-            }
+        let fix = if is_same_version {
+            format!("Give {} a data-path address of its own.", other.hostname)
+        } else if let Some(majority) = versions.majority() {
+            let outlier = if version(own) == majority { &other.hostname } else { host };
+            format!("Give {outlier} an {majority} address for its data path, as most nodes have.")
+        } else {
+            format!("Give {host} and {} data-path addresses of the same IP version.", other.hostname)
         };
         Finding {
             other: Some(other.clone()),
             what: format!("{host} cannot use the data-path address of {}: {why}.", other.hostname),
             breaks: format!("Sandboxes on {host} and on {} cannot reach each other.", other.hostname),
-            fix: match outlier {
-                _ if is_same_version => {
-                    format!("Give {} a data-path address of its own.", other.hostname)
-                }
-                Some((outlier, majority_address)) => {
-                    format!(
-                        "Give {outlier} an {} address for its data path, as most nodes have.",
-                        version(majority_address)
-                    )
-                }
-                None => {
-                    format!("Give {host} and {} data-path addresses of the same IP version.", other.hostname)
-                }
-            },
+            fix,
             ..Finding::on(node, "data-path-unusable", Severity::Broken)
         }
     }
@@ -159,6 +148,15 @@ impl IpVersions {
             IpAddr::V4(_) => Self { ipv4: all.ipv4 + 1, ..all },
             IpAddr::V6(_) => Self { ipv6: all.ipv6 + 1, ..all },
         })
+    }
+
+    /// The name of the version that most nodes have, as [`version`] writes it. `None` for a tie.
+    fn majority(self) -> Option<&'static str> {
+        match self.ipv4.cmp(&self.ipv6) {
+            Ordering::Greater => Some("IPv4"),
+            Ordering::Less => Some("IPv6"),
+            Ordering::Equal => None,
+        }
     }
 }
 

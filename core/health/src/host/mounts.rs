@@ -18,11 +18,11 @@ pub struct Mounts {
 /// `mounts`: `None` if the daemon is in the host's mount namespace.
 pub(super) fn check(node: &NodeRef, mounts: Option<&Mounts>) -> Option<Finding> {
     let Mounts { host, own } = mounts?;
-    let shared = peer_group(host, "shared:");
-    let arrives =
-        shared.is_some() && [peer_group(own, "shared:"), peer_group(own, "master:")].contains(&shared);
+    // A new mount reaches the members of the host's peer group ("shared"), and the mounts that follow it ("master").
+    let own_groups = [peer_group(own, "shared:"), peer_group(own, "master:")];
+    let sees_new_mounts = peer_group(host, "shared:").is_some_and(|group| own_groups.contains(&Some(group)));
     let name = &node.hostname;
-    (!arrives).then(|| Finding {
+    (!sees_new_mounts).then(|| Finding {
         what: format!(
             "swarmd on {name} does not see new mounts of the host, because / is not a shared mount."
         ),

@@ -20,21 +20,41 @@ pub struct UsedNetwork {
 }
 
 pub(super) fn check(node: &NodeRef, networks: &[UsedNetwork], interfaces: &[Interface]) -> Vec<Finding> {
-    let foreign = || interfaces.iter().filter(|interface| !interface.is_ours);
-    let overlapping = |subnet: &IpNet| {
-        let mut routes =
-            foreign().flat_map(|interface| interface.routes.iter().map(move |route| (interface, *route)));
-        routes.find(|(_, route)| is_specific(route) && swarm_model::overlaps(route, subnet))
+    let first_overlap = |network: &UsedNetwork| {
+        let overlap = network.subnets.iter().find_map(|subnet| Overlap::find(*subnet, interfaces))?;
+        Some(overlap.finding(node, &network.name))
     };
-    let report = |network: &UsedNetwork| {
-        let (subnet, (interface, route)) =
-            network.subnets.iter().find_map(|subnet| Some((*subnet, overlapping(subnet)?)))?;
+    networks.iter().filter_map(first_overlap).collect()
+}
+
+/// A route through one of the host's interfaces that overlaps the subnet of a network.
+struct Overlap<'a> {
+    subnet: IpNet,
+    route: IpNet,
+    interface: &'a Interface,
+}
+
+impl<'a> Overlap<'a> {
+    fn find(subnet: IpNet, interfaces: &'a [Interface]) -> Option<Self> {
+        for interface in interfaces.iter().filter(|interface| !interface.is_ours) {
+            for route in &interface.routes {
+                if is_specific(route) && swarm_model::overlaps(route, &subnet) {
+                    return Some(Self { subnet, route: *route, interface });
+                }
+            }
+        }
+        None
+    }
+
+    /// `name`: the network that has the subnet.
+    fn finding(self, node: &NodeRef, name: &str) -> Finding {
+        let Self { subnet, route, interface } = self;
         // Without this route, the host would lose its own subnet.
         let is_own = interface.addresses.iter().any(|address| swarm_model::overlaps(address, &route));
-        let (host, name, interface) = (&node.hostname, &network.name, &interface.name);
+        let (host, interface) = (&node.hostname, &interface.name);
         let elsewhere = format!("use a network with a subnet to which {host} has no route");
         let overlap = if route.contains(&subnet) { subnet } else { route };
-        Some(Finding {
+        Finding {
             object: name.to_string(),
             what: format!(
                 "{host} has a route to {route} through {interface}, which overlaps the subnet {subnet} of network \"{name}\"."
@@ -50,9 +70,8 @@ pub(super) fn check(node: &NodeRef, networks: &[UsedNetwork], interfaces: &[Inte
                 ),
             },
             ..Finding::on(node, "subnet-overlap", Severity::Risk)
-        })
-    };
-    networks.iter().filter_map(report).collect()
+        }
+    }
 }
 
 fn is_specific(route: &IpNet) -> bool {

@@ -22,7 +22,10 @@ pub(super) fn check(
     let is_local =
         |ip: IpAddr| ip.is_loopback() || interfaces.iter().any(|interface| interface.address(ip).is_some());
     let own = addresses.data_path;
-    let outer = seen_at.iter().find(|ip| !is_local(**ip)).filter(|_| is_local(own))?;
+    if !is_local(own) {
+        return None;
+    }
+    let outer = seen_at.iter().find(|ip| !is_local(**ip))?;
     let host = &node.hostname;
     Some(Finding {
         what: format!(

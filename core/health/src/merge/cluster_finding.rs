@@ -29,10 +29,9 @@ impl ClusterFinding {
     /// The nodes at which the finding is listed. If it is about several pairs of nodes, that is the one that all of them
     /// share.
     pub fn listed_at(&self) -> BTreeSet<NodeId> {
-        let shared = self.finding.other.as_ref().and(self.finding.node.as_ref());
-        match shared {
-            Some(node) => [node.id].into(),
-            None => self.nodes().map(|node| node.id).collect(),
+        match (&self.finding.node, &self.finding.other) {
+            (Some(shared), Some(_)) => [shared.id].into(),
+            _ => self.nodes().map(|node| node.id).collect(),
         }
     }
 

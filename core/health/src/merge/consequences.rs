@@ -53,36 +53,57 @@ fn explain_by_translation(findings: &mut Vec<Finding>) {
 /// Removes the findings that follow from others. `findings` may come from one node or from several.
 pub fn without_consequences(mut findings: Vec<Finding>) -> Vec<Finding> {
     explain_by_translation(&mut findings);
-    let cut_off: BTreeSet<NodeId> = findings.iter().filter_map(cut_off_node).collect();
-    let by_itself = findings.iter().filter(|finding| finding.other.is_none());
-    let mut reported: BTreeSet<NodeId> = by_itself.filter_map(cut_off_node).collect();
-    let at_port = findings.iter().filter(|finding| finding.code == MANAGER_PORT);
-    let blocked: BTreeSet<NodeId> = at_port.filter_map(|finding| Some(finding.node.as_ref()?.id)).collect();
-    let separated: BTreeSet<[NodeId; 2]> =
-        findings.iter().filter(|finding| loses_all(finding)).filter_map(pair).collect();
-    let is_consequence = |finding: &Finding| {
-        let nodes = || finding.node.iter().chain(&finding.other);
-        let lacks_session = finding.code == "no-session";
-        let is_cut_off =
-            (finding.other.is_some() || lacks_session) && nodes().any(|node| cut_off.contains(&node.id));
-        // A node that cannot connect to a manager's port has no session for that reason.
-        let is_blocked = lacks_session && nodes().any(|node| blocked.contains(&node.id));
-        let is_at_control_port = [GOSSIP_LOST, GOSSIP_SILENT, MANAGER_PORT].contains(&finding.code.as_str());
-        let is_separated = is_at_control_port && pair(finding).is_some_and(|pair| separated.contains(&pair));
-        is_cut_off || is_blocked || is_separated
-    };
-    let mut causes = Vec::new();
+    let causes = Causes::find(&findings);
+    // One report about a node's address is enough, and the node's own report says the most.
+    let own_reports = findings.iter().filter(|finding| finding.other.is_none());
+    let mut reported: BTreeSet<NodeId> = own_reports.filter_map(cut_off_node).collect();
+    let mut kept = Vec::new();
     for finding in findings {
-        let is_kept = match cut_off_node(&finding) {
-            // One report about a node's address is enough, and the node's own report says the most.
-            Some(node) => finding.other.is_none() || reported.insert(node),
-            None => !is_consequence(&finding),
-        };
-        if is_kept {
-            causes.push(finding);
+        if let Some(node) = cut_off_node(&finding) {
+            let is_own_report = finding.other.is_none();
+            let is_first_report = reported.insert(node);
+            if is_own_report || is_first_report {
+                kept.push(finding);
+            }
+        } else if !causes.explain(&finding) {
+            kept.push(finding);
         }
     }
-    causes
+    kept
+}
+
+/// The problems that cause other findings.
+struct Causes {
+    /// Nodes that cannot use their own address.
+    cut_off: BTreeSet<NodeId>,
+    /// Nodes that cannot connect to a manager's port.
+    blocked: BTreeSet<NodeId>,
+    /// Pairs of nodes between which all packets are lost.
+    separated: BTreeSet<[NodeId; 2]>,
+}
+
+impl Causes {
+    fn find(findings: &[Finding]) -> Self {
+        let at_manager_port = findings.iter().filter(|finding| finding.code == MANAGER_PORT);
+        Self {
+            cut_off: findings.iter().filter_map(cut_off_node).collect(),
+            blocked: at_manager_port.filter_map(|finding| Some(finding.node.as_ref()?.id)).collect(),
+            separated: findings.iter().filter(|finding| loses_all(finding)).filter_map(pair).collect(),
+        }
+    }
+
+    fn explain(&self, finding: &Finding) -> bool {
+        let involves = |nodes: &BTreeSet<NodeId>| {
+            finding.node.iter().chain(&finding.other).any(|node| nodes.contains(&node.id))
+        };
+        if finding.code == "no-session" {
+            return involves(&self.cut_off) || involves(&self.blocked);
+        }
+        let is_about_path = finding.other.is_some();
+        let is_at_control_port = [GOSSIP_LOST, GOSSIP_SILENT, MANAGER_PORT].contains(&finding.code.as_str());
+        let is_separated = pair(finding).is_some_and(|pair| self.separated.contains(&pair));
+        (is_about_path && involves(&self.cut_off)) || (is_at_control_port && is_separated)
+    }
 }
 
 #[cfg(test)]

@@ -25,23 +25,28 @@ pub(crate) fn join_fixes(fixes: &[&str]) -> String {
     if let [only] = unique.as_slice() {
         return (*only).into();
     }
-    let parts: Option<Vec<(&str, &str)>> = unique.iter().map(|fix| fix.split_once(": ")).collect();
-    let parts = parts.unwrap_or_default();
-    match parts.first() {
-        Some((_, commands)) if parts.iter().all(|(_, others)| others == commands) => {
-            let prefixes: Vec<Vec<&str>> =
-                parts.iter().map(|(prefix, _)| prefix.split(' ').collect()).collect();
-            format!("{}: {commands}", join_prefixes(&prefixes))
-        }
-        _ => {
-            let sentences: Vec<&str> =
-                unique.iter().take(MAX_FIXES).map(|fix| fix.trim_end_matches('.')).collect();
-            sentences.join(". ")
-        }
+    if let Some(joined) = join_same_commands(&unique) {
+        return joined;
     }
+    let sentences: Vec<&str> = unique.iter().take(MAX_FIXES).map(|fix| fix.trim_end_matches('.')).collect();
+    sentences.join(". ")
 }
 
-/// Joins the beginnings of fixes. Their common first words appear only once.
+/// `None` unless all fixes have the same commands after their first colon.
+fn join_same_commands(fixes: &[&str]) -> Option<String> {
+    let (_, commands) = fixes.first()?.split_once(": ")?;
+    let mut prefixes: Vec<Vec<&str>> = Vec::new();
+    for fix in fixes {
+        let (prefix, own_commands) = fix.split_once(": ")?;
+        if own_commands != commands {
+            return None;
+        }
+        prefixes.push(prefix.split(' ').collect());
+    }
+    Some(format!("{}: {commands}", join_prefixes(&prefixes)))
+}
+
+/// Joins the beginnings of fixes. Their common first words appear only once, but each keeps at least its last word.
 fn join_prefixes(prefixes: &[Vec<&str>]) -> String {
     let first = prefixes.first().map(Vec::as_slice).unwrap_or_default();
     let is_common =

@@ -34,44 +34,15 @@ pub fn merge(
     dead: &BTreeSet<NodeId>,
 ) -> Vec<ClusterFinding> {
     let (of_cluster, of_nodes) = explain_by_certificates(of_cluster, of_nodes);
-    let is_dead = |node: &Option<NodeRef>| node.as_ref().is_some_and(|node| dead.contains(&node.id));
     let lacks_quorum = of_cluster.iter().any(|finding| finding.code == QUORUM_LOST);
-    let is_duplicate = |finding: &&Finding| finding.code == DUPLICATE_ADDRESS;
-    let is_explained = |finding: &Finding| {
-        let is_about_dead_node = is_dead(&finding.node) || is_dead(&finding.other);
-        let follows_from_quorum = lacks_quorum && EXPLAINED_BY_LOST_QUORUM.contains(&finding.code.as_str());
-        // A node whose address another machine uses only seems dead.
-        (is_about_dead_node && !is_duplicate(&finding)) || follows_from_quorum
-    };
-    // A manager that is cut off itself cannot know whether the others have a quorum. And a manager that the
-    // others miss is not gone if it is only cut off.
-    let explains_lost_quorum = |finding: &Finding| {
-        let is_missing = |node| dead.is_empty() || dead.contains(&node);
-        cut_off_node(finding).is_some_and(|node| finding.other.is_none() || is_missing(node))
-    };
-    let is_cut_off = of_nodes.iter().any(explains_lost_quorum);
-    let duplicates: BTreeSet<NodeId> =
-        of_nodes.iter().filter(is_duplicate).filter_map(cut_off_node).collect();
-    let only_seems_missing = |finding: &Finding| {
-        let has_duplicate = finding.node.as_ref().is_some_and(|node| duplicates.contains(&node.id));
-        has_duplicate && MISSING.contains(&finding.code.as_str())
-    };
-    let is_misleading = |finding: &Finding| {
-        let only_seems_lost = finding.code == QUORUM_LOST && is_cut_off;
-        only_seems_lost || only_seems_missing(finding)
-    };
-    let mut of_nodes: Vec<Finding> = of_nodes.into_iter().filter(|finding| !is_explained(finding)).collect();
-    let reported = of_nodes.clone();
-    of_nodes.retain(|finding| !waited_for_others(finding, &reported, !dead.is_empty()));
+    let of_cluster = without_misleading(of_cluster, &of_nodes, dead);
+    let of_nodes = without_explained(of_nodes, dead, lacks_quorum);
     let mut kinds: BTreeMap<(String, String), Vec<Finding>> = BTreeMap::new();
     for finding in join_both_ends(with_known_names(without_consequences(of_nodes))) {
         kinds.entry((finding.code.clone(), finding.object.clone())).or_default().push(finding);
     }
-    let mut merged: Vec<ClusterFinding> = of_cluster
-        .into_iter()
-        .filter(|finding| !is_misleading(finding))
-        .map(|finding| ClusterFinding { finding, also: Vec::new() })
-        .collect();
+    let mut merged: Vec<ClusterFinding> =
+        of_cluster.into_iter().map(|finding| ClusterFinding { finding, also: Vec::new() }).collect();
     for of_one_kind in kinds.into_values() {
         let (pairs, single) = of_one_kind.into_iter().partition(|finding: &Finding| finding.other.is_some());
         merged.extend(merge_pairs(pairs));
@@ -79,6 +50,53 @@ pub fn merge(
     }
     merged.sort_by(|a, b| order(&a.finding).cmp(&order(&b.finding)));
     merged
+}
+
+/// Leaves out the managers' findings that a node's address problem shows to be wrong.
+fn without_misleading(
+    mut of_cluster: Vec<Finding>,
+    of_nodes: &[Finding],
+    dead: &BTreeSet<NodeId>,
+) -> Vec<Finding> {
+    // A manager that is cut off itself cannot know whether the others have a quorum. And a manager that the
+    // others miss is not gone if it is only cut off.
+    let explains_lost_quorum = |finding: &Finding| {
+        let Some(node) = cut_off_node(finding) else { return false };
+        let is_own_report = finding.other.is_none();
+        let may_be_missed = dead.is_empty() || dead.contains(&node);
+        is_own_report || may_be_missed
+    };
+    if of_nodes.iter().any(explains_lost_quorum) {
+        of_cluster.retain(|finding| finding.code != QUORUM_LOST);
+    }
+
+    let duplicates = of_nodes.iter().filter(|finding| finding.code == DUPLICATE_ADDRESS);
+    let with_duplicate: BTreeSet<NodeId> = duplicates.filter_map(cut_off_node).collect();
+    let only_seems_missing = |finding: &Finding| {
+        let has_duplicate = finding.node.as_ref().is_some_and(|node| with_duplicate.contains(&node.id));
+        has_duplicate && MISSING.contains(&finding.code.as_str())
+    };
+    of_cluster.retain(|finding| !only_seems_missing(finding));
+    of_cluster
+}
+
+/// Leaves out the nodes' findings that follow from a dead node, from the lost quorum, or from waiting for other nodes.
+fn without_explained(
+    mut of_nodes: Vec<Finding>,
+    dead: &BTreeSet<NodeId>,
+    lacks_quorum: bool,
+) -> Vec<Finding> {
+    let is_about_dead_node =
+        |finding: &Finding| finding.node.iter().chain(&finding.other).any(|node| dead.contains(&node.id));
+    // A node whose address another machine uses only seems dead.
+    of_nodes.retain(|finding| finding.code == DUPLICATE_ADDRESS || !is_about_dead_node(finding));
+    if lacks_quorum {
+        of_nodes.retain(|finding| !EXPLAINED_BY_LOST_QUORUM.contains(&finding.code.as_str()));
+    }
+    let reported = of_nodes.clone();
+    let has_dead_nodes = !dead.is_empty();
+    of_nodes.retain(|finding| !waited_for_others(finding, &reported, has_dead_nodes));
+    of_nodes
 }
 
 /// A node whose certificate is too old only seems dead, so the finding about its certificate replaces the finding

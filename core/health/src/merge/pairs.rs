@@ -12,13 +12,14 @@ use alloc::vec::Vec;
 pub(crate) fn merge_pairs(mut findings: Vec<Finding>) -> Vec<ClusterFinding> {
     findings.sort_by(|a, b| order(a).cmp(&order(b)));
     let groups = group_by_node(&findings);
-    let mut findings: Vec<Option<Finding>> = findings.into_iter().map(Some).collect();
-    let merge = |(shared, indices): (NodeRef, Vec<usize>)| {
-        // Findings that belong to an earlier group have been taken already.
-        let pairs = indices.into_iter().filter_map(|index| findings.get_mut(index)?.take());
-        merge_around(&shared, pairs.collect())
-    };
-    groups.into_iter().filter_map(merge).collect()
+    let mut remaining: BTreeMap<usize, Finding> = findings.into_iter().enumerate().collect();
+    let mut merged = Vec::new();
+    for (shared, indices) in groups {
+        // Findings that belong to an earlier group have been removed already.
+        let pairs = indices.iter().filter_map(|index| remaining.remove(index)).collect();
+        merged.extend(merge_around(&shared, pairs));
+    }
+    merged
 }
 
 /// The pairs of one node that are not grouped yet.
@@ -46,19 +47,20 @@ fn group_by_node(findings: &[Finding]) -> Vec<(NodeRef, Vec<usize>)> {
     let mut nodes: BTreeMap<&NodeRef, Pairs<'_>> = BTreeMap::new();
     for (index, finding) in findings.iter().enumerate() {
         let (Some(node), Some(other)) = (&finding.node, &finding.other) else { continue };
-        let pairs = nodes.entry(node).or_default();
-        pairs.partners.entry(other).or_default();
-        pairs.indices.push(index);
-        let pairs = nodes.entry(other).or_default();
-        *pairs.partners.entry(node).or_default() += 1;
-        pairs.reported += 1;
-        pairs.indices.push(index);
+        let of_reporter = nodes.entry(node).or_default();
+        of_reporter.partners.entry(other).or_default();
+        of_reporter.indices.push(index);
+        let of_reported = nodes.entry(other).or_default();
+        *of_reported.partners.entry(node).or_default() += 1;
+        of_reported.reported += 1;
+        of_reported.indices.push(index);
     }
     let mut ranking: BTreeSet<((usize, usize), &NodeRef)> =
         nodes.iter().map(|(node, pairs)| (pairs.rank(), *node)).collect();
     let mut groups = Vec::new();
     while let Some((_, shared)) = ranking.pop_last() {
         let Some(group) = nodes.remove(shared) else { continue };
+        // The pairs of `shared` are covered now, so its partners lose them and fall in the ranking.
         for partner in group.partners.keys() {
             let Some(pairs) = nodes.get_mut(partner) else { continue };
             ranking.remove(&(pairs.rank(), *partner));
@@ -92,7 +94,8 @@ fn merge_around(shared: &NodeRef, pairs: Vec<Finding>) -> Option<ClusterFinding>
     partners.retain(|partner| *partner != first);
     if !partners.is_empty() {
         add_nodes(&mut finding.what, &format!("also between {} and", shared.hostname), &partners);
-        (finding.node, finding.other) = (Some(shared.clone()), Some(first));
+        finding.node = Some(shared.clone());
+        finding.other = Some(first);
     }
     Some(ClusterFinding { finding, also: partners })
 }

@@ -17,9 +17,10 @@ const UNFINISHED: &str = "check-unfinished";
 /// True if a check did not finish because it waited for other nodes, and dead nodes or `others` explain the wait.
 pub(crate) fn waited_for_others(finding: &Finding, others: &[Finding], has_dead_nodes: bool) -> bool {
     let asks_others = [Area::DataPath, Area::ControlPorts, Area::Encryption];
-    let explains_wait = |other: &Finding| {
-        let is_on_own_path = other.other.is_some() && [&other.node, &other.other].contains(&&finding.node);
-        is_on_own_path || cut_off_node(other).is_some()
+    let explains_wait = |cause: &Finding| {
+        let is_about_path = cause.other.is_some();
+        let involves_waiting_node = cause.node == finding.node || cause.other == finding.node;
+        (is_about_path && involves_waiting_node) || cut_off_node(cause).is_some()
     };
     finding.code == UNFINISHED
         && asks_others.iter().any(|area| area.phrase() == finding.object)
@@ -78,13 +79,11 @@ impl NotExamined {
         let hosts = name_some(nodes.iter().map(|node| node.hostname.as_str()), NAMED);
         let verb = if nodes.len() == 1 { "was" } else { "were" };
         let why = match self {
-            Self::OldRelease => "because the swarmd version there is too old",
-            Self::NoQuorum => "because workers cannot be reached while the managers have no quorum",
-            Self::Failed(reason) => {
-                return format!("{hosts} {verb} not examined: {reason}");
-            }
+            Self::OldRelease => " because the swarmd version there is too old".into(),
+            Self::NoQuorum => " because workers cannot be reached while the managers have no quorum".into(),
+            Self::Failed(reason) => format!(": {reason}"),
         };
-        format!("{hosts} {verb} not examined {why}")
+        format!("{hosts} {verb} not examined{why}")
     }
 }
 

@@ -84,19 +84,27 @@ impl PacketCheck {
 
 #[derive(Debug, Clone, Default)]
 struct Counter {
-    /// The count that later ones are compared with, and when it was read.
-    last: Option<(u64, u64)>,
+    /// The reading that later ones are compared with.
+    baseline: Option<Baseline>,
     risen_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Baseline {
+    count: u64,
+    read_ms: u64,
 }
 
 impl Counter {
     fn is_rising(&mut self, count: u64, now_ms: u64) -> bool {
-        match self.last {
-            Some((last, _)) if count >= last.saturating_add(MANY) => {
-                (self.last, self.risen_ms) = (Some((count, now_ms)), Some(now_ms));
-            }
-            Some((_, read_ms)) if now_ms.saturating_sub(read_ms) < APART_MS => {}
-            Some(_) | None => self.last = Some((count, now_ms)),
+        let has_risen = self.baseline.is_some_and(|baseline| count >= baseline.count.saturating_add(MANY));
+        let is_baseline_old =
+            self.baseline.is_none_or(|baseline| now_ms.saturating_sub(baseline.read_ms) >= APART_MS);
+        if has_risen {
+            self.risen_ms = Some(now_ms);
+        }
+        if has_risen || is_baseline_old {
+            self.baseline = Some(Baseline { count, read_ms: now_ms });
         }
         self.risen_ms.is_some_and(|risen_ms| now_ms.saturating_sub(risen_ms) < CLEARS_MS)
     }

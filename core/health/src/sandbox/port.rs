@@ -17,8 +17,15 @@ const STARTING_MS: u64 = 10_000;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct PortCheck {
-    /// The target ports that once had a listener, each with the time when the listener went away. `None` while it has one.
-    served: BTreeMap<HostPort, Option<u64>>,
+    /// The target ports that have or once had a listener.
+    served: BTreeMap<HostPort, Served>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Served {
+    Now,
+    /// The listener went away at this time.
+    Until(u64),
 }
 
 impl PortCheck {
@@ -42,7 +49,7 @@ impl PortCheck {
         let is_reachable =
             |ip: &IpAddr| (ip.is_unspecified() && takes_ipv4(ip)) || reading.reached_at.contains(ip);
         if bound_ips.iter().any(is_reachable) {
-            self.served.insert(target, None);
+            self.served.insert(target, Served::Now);
             return None;
         }
         let (host, name, published) = (&node.hostname, &reading.name, port.host_port());
@@ -55,22 +62,35 @@ impl PortCheck {
             ..Finding::on(node, code, Severity::Broken)
         };
         if let Some(ip) = bound_ips.first() {
-            let (only, instead) = match ip.is_unspecified() {
-                true => ("for IPv6".into(), "too, or disable IPV6_V6ONLY on its socket at ::".into()),
-                false => (format!("on {ip}"), format!("instead of {ip}")),
+            if reading.age_ms < STARTING_MS {
+                return None;
+            }
+            let (only, fix) = if ip.is_unspecified() {
+                let fix = format!(
+                    "Configure the program in \"{name}\" to listen on 0.0.0.0 too, or disable IPV6_V6ONLY on its socket at ::."
+                );
+                ("for IPv6".into(), fix)
+            } else {
+                let fix =
+                    format!("Configure the program in \"{name}\" to listen on 0.0.0.0 instead of {ip}.");
+                (format!("on {ip}"), fix)
             };
-            return (reading.age_ms >= STARTING_MS).then(|| Finding {
+            return Some(Finding {
                 what: format!(
                     "The program behind port {published} in \"{name}\" on {host} listens only {only}, port {}.",
                     port.target
                 ),
-                fix: format!("Configure the program in \"{name}\" to listen on 0.0.0.0 {instead}."),
+                fix,
                 ..finding("listens-elsewhere")
             });
         }
-        let silent_ms = match self.served.get_mut(&target) {
-            Some(since) => reading.now_ms.saturating_sub(*since.get_or_insert(reading.now_ms)),
+        let silent_ms = match self.served.get(&target).copied() {
             None => reading.age_ms,
+            Some(Served::Until(gone_ms)) => reading.now_ms.saturating_sub(gone_ms),
+            Some(Served::Now) => {
+                self.served.insert(target, Served::Until(reading.now_ms));
+                0
+            }
         };
         (silent_ms >= SILENT_MS).then(|| Finding {
             what: format!(

@@ -60,17 +60,7 @@ impl Known<'_> {
                 other: other.clone(),
             };
             let on_network = || self.all().filter(|other| other.network == endpoint.network);
-            let retired_from = match to {
-                IpAddr::V4(ip) => self.assigned.retired.get(&endpoint.network).and_then(|all| all.get(&ip)),
-                IpAddr::V6(_) => None,
-            };
-            let alias_of = |other: &Endpoint| {
-                let found = other
-                    .virtuals
-                    .iter()
-                    .find(|address| to == address.ip || retired_from == Some(&address.alias));
-                found.map(|address| address.alias.to_string())
-            };
+            let alias_of = |other: &Endpoint| self.alias_at(to, other);
             if let Some(alias) = on_network().find_map(alias_of) {
                 let behind = on_network().filter(|other| alias_of(other).is_some()).map(pair).collect();
                 return Destination::Virtual { alias, behind };
@@ -86,6 +76,17 @@ impl Known<'_> {
             }
         }
         Destination::Outside
+    }
+
+    /// The alias of `endpoint` that has `to` as its virtual IP, or as a retired one.
+    fn alias_at(&self, to: IpAddr, endpoint: &Endpoint) -> Option<String> {
+        let retired_from = match to {
+            IpAddr::V4(ip) => self.assigned.retired.get(&endpoint.network).and_then(|all| all.get(&ip)),
+            IpAddr::V6(_) => None,
+        };
+        let found =
+            endpoint.virtuals.iter().find(|address| to == address.ip || retired_from == Some(&address.alias));
+        found.map(|address| address.alias.to_string())
     }
 
     fn all(&self) -> impl Iterator<Item = &Endpoint> {

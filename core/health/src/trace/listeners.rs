@@ -24,10 +24,12 @@ pub fn listening(sockets: &[SocketAddr], ipv6_only: &BTreeSet<u16>, at: SocketAd
         IpAddr::V4(v4) if v4.is_unspecified() => at.is_ipv4(),
         ip => ip.to_canonical() == at.ip(),
     };
-    match same_port.is_empty() {
-        true => Listening::Nowhere,
-        false if same_port.iter().any(serves) => Listening::Here,
-        false => Listening::Elsewhere(same_port),
+    if same_port.is_empty() {
+        Listening::Nowhere
+    } else if same_port.iter().any(serves) {
+        Listening::Here
+    } else {
+        Listening::Elsewhere(same_port)
     }
 }
 

@@ -34,11 +34,11 @@ impl OutsidePath<'_> {
     /// All steps if there was an answer, otherwise those up to the first one that failed.
     pub fn steps(&self, is_answered: bool) -> Vec<Step> {
         let (from, target) = (self.from, self.target);
-        let has_left_host = self.left_by.is_some() || self.is_host;
+        let has_left_host = is_answered || self.left_by.is_some() || self.is_host;
         // Without a port on the gateway bridge there is no capture point, so assume that the packets left the sandbox.
         let has_left_sandbox =
             has_left_host || self.sender.requests.contains(&CapturePoint::Port) || !self.has_gateway;
-        if !is_answered && !has_left_sandbox {
+        if !has_left_sandbox {
             let result = format!("no packet leaves {}", from.name);
             return Vec::from([dropped_inside(StepName::Sent, result, from, self.sender.rule.as_ref())]);
         }
@@ -49,7 +49,7 @@ impl OutsidePath<'_> {
                 format!("{} accepts packets from {}", from.host, from.name),
             ));
         }
-        if !is_answered && !has_left_host {
+        if !has_left_host {
             // Packets to an address that answers no ARP or NDP request do not leave either.
             let is_target_silent = self.is_host_answered == Some(false);
             let is_stopped_here = self.sender.rule.is_some() || !self.blocked.is_empty();
@@ -69,10 +69,10 @@ impl OutsidePath<'_> {
             }
             (None, false) => Step::passed(StepName::Leaves, from.host.clone()),
         });
-        match (is_answered, self.has_port) {
-            (true, _) => steps.push(Step::passed(StepName::Answered, format!("by {target}"))),
-            (false, true) => {}
-            (false, false) => steps.push(self.not_answered(StepName::Answered)),
+        if is_answered {
+            steps.push(Step::passed(StepName::Answered, format!("by {target}")));
+        } else if !self.has_port {
+            steps.push(self.not_answered(StepName::Answered));
         }
         steps
     }

@@ -80,7 +80,8 @@ impl Flow {
 impl PacketPattern {
     /// Reads a packet that begins with its IP header. `None` if it does not belong to the trace.
     pub fn recognise(&self, packet: &[u8]) -> Option<TracePacket> {
-        let (protocol, from, to, payload) = if self.ipv4 { split_ipv4(packet)? } else { split_ipv6(packet)? };
+        let IpPacket { protocol, from, to, payload } =
+            if self.ipv4 { split_ipv4(packet)? } else { split_ipv6(packet)? };
         if protocol != self.flow.protocol(self.ipv4) {
             return None;
         }
@@ -135,39 +136,68 @@ impl Encapsulation {
     }
 }
 
-/// Protocol, source, destination and payload. `None` for a later fragment, which has no ports.
-fn split_ipv4(packet: &[u8]) -> Option<(u8, IpAddr, IpAddr, &[u8])> {
-    let first = *packet.first()?;
-    let fragment = u16::from_be_bytes(*packet.get(6..)?.first_chunk()?) & 0x1fff;
-    let address = |at: usize| Some(IpAddr::from(Ipv4Addr::from(*packet.get(at..)?.first_chunk::<4>()?)));
-    let payload = packet.get(usize::from(first & 0xf) * 4..)?;
-    let parts = (*packet.get(9)?, address(12)?, address(16)?, payload);
-    (first >> 4 == 4 && fragment == 0).then_some(parts)
+struct IpPacket<'a> {
+    protocol: u8,
+    from: IpAddr,
+    to: IpAddr,
+    payload: &'a [u8],
 }
 
-fn split_ipv6(packet: &[u8]) -> Option<(u8, IpAddr, IpAddr, &[u8])> {
-    let address = |at: usize| Some(IpAddr::from(Ipv6Addr::from(*packet.get(at..)?.first_chunk::<16>()?)));
-    let parts = (*packet.get(6)?, address(8)?, address(24)?, packet.get(IPV6_BYTES as usize..)?);
-    (packet.first()? >> 4 == 6).then_some(parts)
+/// The `N` bytes at this offset.
+fn bytes_at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
+    bytes.get(offset..)?.first_chunk().copied()
+}
+
+/// `None` for a later fragment, which has no ports.
+fn split_ipv4(packet: &[u8]) -> Option<IpPacket<'_>> {
+    let first = *packet.first()?;
+    let version = first >> 4;
+    let header_bytes = usize::from(first & 0xf) * 4;
+    let fragment_offset = u16::from_be_bytes(bytes_at(packet, 6)?) & 0x1fff;
+    if version != 4 || fragment_offset != 0 {
+        return None;
+    }
+    Some(IpPacket {
+        protocol: *packet.get(9)?,
+        from: Ipv4Addr::from(bytes_at::<4>(packet, 12)?).into(),
+        to: Ipv4Addr::from(bytes_at::<4>(packet, 16)?).into(),
+        payload: packet.get(header_bytes..)?,
+    })
+}
+
+fn split_ipv6(packet: &[u8]) -> Option<IpPacket<'_>> {
+    let version = *packet.first()? >> 4;
+    if version != 6 {
+        return None;
+    }
+    Some(IpPacket {
+        protocol: *packet.get(6)?,
+        from: Ipv6Addr::from(bytes_at::<16>(packet, 8)?).into(),
+        to: Ipv6Addr::from(bytes_at::<16>(packet, 24)?).into(),
+        payload: packet.get(IPV6_BYTES as usize..)?,
+    })
 }
 
 /// True for the reply, false for the request, `None` for another ping.
 fn is_echo_reply(message: &[u8], ipv4: bool, (id, nonce): (u16, u64)) -> Option<bool> {
     let [request, reply] = if ipv4 { ECHO_V4 } else { ECHO_V6 };
     let kind = *message.first()?;
-    let same_id = message.get(4..)?.first_chunk() == Some(&id.to_be_bytes());
-    let same_nonce = message.get(ECHO_BYTES..)?.first_chunk() == Some(&nonce.to_be_bytes());
-    (same_id && same_nonce && (kind == request || kind == reply)).then_some(kind == reply)
+    let found_id = u16::from_be_bytes(bytes_at(message, 4)?);
+    let found_nonce = u64::from_be_bytes(bytes_at(message, ECHO_BYTES)?);
+    let is_echo = kind == request || kind == reply;
+    (is_echo && found_id == id && found_nonce == nonce).then_some(kind == reply)
 }
 
 /// True if the segment or datagram goes to this port, false if it comes from there, `None` if neither.
 fn is_to_port(payload: &[u8], port: u16) -> Option<bool> {
-    let [from, to] = [0, 2]
-        .map(|at| payload.get(at..).and_then(|rest| rest.first_chunk()).copied().map(u16::from_be_bytes));
-    match (from? == port, to? == port) {
-        (true, _) => Some(false),
-        (false, true) => Some(true),
-        (false, false) => None,
+    let source = u16::from_be_bytes(bytes_at(payload, 0)?);
+    let destination = u16::from_be_bytes(bytes_at(payload, 2)?);
+    if source == port {
+        Some(false)
+    } else if destination == port {
+        Some(true)
+    } else {
+        None
     }
 }
 
@@ -188,8 +218,8 @@ pub fn echo_request(ipv4: bool, (id, nonce): (u16, u64), sequence: u16, bytes: u
 /// The sequence number of an echo reply to [`echo_request`], and its size without the IP header. `packet` is what a raw
 /// socket receives: for IPv4 with the IP header.
 pub fn echo_reply(packet: &[u8], ipv4: bool, identity: (u16, u64)) -> Option<(u16, usize)> {
-    let message = if ipv4 { split_ipv4(packet).map(|(_, _, _, payload)| payload)? } else { packet };
-    let sequence = u16::from_be_bytes(*message.get(6..)?.first_chunk()?);
+    let message = if ipv4 { split_ipv4(packet)?.payload } else { packet };
+    let sequence = u16::from_be_bytes(bytes_at(message, 6)?);
     is_echo_reply(message, ipv4, identity)?.then_some((sequence, message.len()))
 }
 

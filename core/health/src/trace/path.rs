@@ -135,12 +135,13 @@ impl Path<'_> {
         if is_answered {
             return steps;
         }
-        let failed = match self.lost() {
-            (false, LostAt::Receiver) if self.has_port => {
-                steps.retain(|step| step.name < StepName::Answered);
-                return steps;
-            }
-            (is_answer, at) => self.failed(is_answer, at),
+        let failed = if let Some(at) = self.answer_lost_at() {
+            self.explain_lost_answer(at)
+        } else if self.has_port && self.is_delivered() {
+            steps.retain(|step| step.name < StepName::Answered);
+            return steps;
+        } else {
+            self.explain(&self.outbound(), self.request_lost_at())
         };
         steps.retain(|step| step.name < failed.name);
         steps.push(failed);
@@ -186,56 +187,34 @@ impl Path<'_> {
         steps
     }
 
-    /// Returns which packet was lost (true: an answer, false: a request), and where.
-    fn lost(&self) -> (bool, LostAt) {
-        let empty_view = HostView::default();
-        let (sender, receiver) = (&self.sender, self.receiver.as_ref().unwrap_or(&empty_view));
-        // An answer that was seen anywhere shows that the request was delivered.
-        // Capture points are ordered from the sandbox outwards. So a packet got furthest at the first point of the
-        // host that receives it, or else at the last point of the host that sends it.
-        let answer = match (sender.answers.first(), receiver.answers.last()) {
-            (Some(CapturePoint::Port), _) => Some(LostAt::Receiver),
-            (Some(CapturePoint::Vxlan), _) => Some(LostAt::Delivery),
-            (Some(CapturePoint::Wire), _) => Some(LostAt::IntoHost),
-            (None, Some(CapturePoint::Wire)) => Some(LostAt::BetweenHosts),
-            (None, Some(CapturePoint::Vxlan)) => Some(LostAt::OutOfHost),
-            (None, Some(CapturePoint::Port)) => Some(LostAt::Bridge),
-            (None, None) => None,
-        };
-        if let Some(at) = answer {
-            return (true, at);
-        }
-        let at = match (receiver.requests.first(), sender.requests.last()) {
-            (Some(CapturePoint::Port), _) => LostAt::Receiver,
-            (Some(CapturePoint::Vxlan), _) => LostAt::Delivery,
-            (Some(CapturePoint::Wire), _) => LostAt::IntoHost,
-            (None, Some(CapturePoint::Wire)) => LostAt::BetweenHosts,
-            (None, Some(CapturePoint::Vxlan)) => LostAt::OutOfHost,
-            (None, Some(CapturePoint::Port)) => LostAt::Bridge,
-            (None, None) => LostAt::OutOfSandbox,
-        };
-        (false, at)
+    /// `None` if no answer was seen anywhere. An answer shows that the request was delivered.
+    fn answer_lost_at(&self) -> Option<LostAt> {
+        let on_receiver = self.receiver.as_ref().ok().and_then(|view| view.answers.last());
+        lost_at(on_receiver, self.sender.answers.first())
     }
 
-    fn failed(&self, is_answer: bool, at: LostAt) -> Step {
-        let hosts = self.underlay.as_ref().map(|underlay| (underlay.from, underlay.to));
-        let receiver = self.receiver.as_ref().ok();
-        let there = Direction { from: self.from, to: self.to, sender: Some(&self.sender), receiver, hosts };
-        if !is_answer {
-            return self.explain(&there, at);
+    fn request_lost_at(&self) -> LostAt {
+        let on_receiver = self.receiver.as_ref().ok().and_then(|view| view.requests.first());
+        lost_at(self.sender.requests.last(), on_receiver).unwrap_or(LostAt::OutOfSandbox)
+    }
+
+    /// The direction of the requests.
+    fn outbound(&self) -> Direction<'_> {
+        Direction {
+            from: self.from,
+            to: self.to,
+            sender: Some(&self.sender),
+            receiver: self.receiver.as_ref().ok(),
+            hosts: self.underlay.as_ref().map(|underlay| (underlay.from, underlay.to)),
         }
+    }
+
+    fn explain_lost_answer(&self, at: LostAt) -> Step {
         if at == LostAt::Receiver {
             let result = format!("{} replies, but {} drops the reply", self.to.name, self.from.name);
             return dropped_inside(StepName::Answered, result, self.from, self.sender.rule.as_ref());
         }
-        let back = Direction {
-            from: self.to,
-            to: self.from,
-            sender: receiver,
-            receiver: Some(&self.sender),
-            hosts: hosts.map(|(from, to)| (to, from)),
-        };
-        let lost = self.explain(&back, at);
+        let lost = self.explain(&self.outbound().reversed(), at);
         let result = format!("{} replies, but the reply is lost: {}", self.to.name, lost.result);
         Step { name: StepName::Answered, result, ..lost }
     }
@@ -418,12 +397,30 @@ impl Path<'_> {
     }
 }
 
+/// The part of the path after the furthest point that a packet has reached; `None` if it was seen nowhere.
+///
+/// `leaving` is the outermost point at which the host that sends the packet saw it, and `arriving` is the innermost one
+/// on the host that receives it.
+fn lost_at(leaving: Option<&CapturePoint>, arriving: Option<&CapturePoint>) -> Option<LostAt> {
+    match (leaving, arriving) {
+        (None, None) => None,
+        (Some(CapturePoint::Port), None) => Some(LostAt::Bridge),
+        (Some(CapturePoint::Vxlan), None) => Some(LostAt::OutOfHost),
+        (Some(CapturePoint::Wire), None) => Some(LostAt::BetweenHosts),
+        (_, Some(CapturePoint::Wire)) => Some(LostAt::IntoHost),
+        (_, Some(CapturePoint::Vxlan)) => Some(LostAt::Delivery),
+        (_, Some(CapturePoint::Port)) => Some(LostAt::Receiver),
+    }
+}
+
 /// The failed step if a setting loses the packets on this part of the path.
 fn misconfigured(direction: &Direction<'_>, at: LostAt) -> Option<Step> {
     let (from, to) = (direction.from, direction.to);
     // With a wrong MAC, packets can be lost at any other point.
     let neighbour = direction.sender.and_then(|view| view.misconfiguration(MisconfigurationKind::Neighbour));
-    if let Some(entry) = neighbour.filter(|_| at != LostAt::Receiver) {
+    if at != LostAt::Receiver
+        && let Some(entry) = neighbour
+    {
         return Some(Step::failed(
             StepName::Forwarding,
             format!("{} does not send the packets to {}", from.name, to.name),
@@ -431,35 +428,43 @@ fn misconfigured(direction: &Direction<'_>, at: LostAt) -> Option<Step> {
             from.inside(&entry.command),
         ));
     }
-    let (name, result, end, view, kind) = match at {
-        LostAt::OutOfHost => (
-            StepName::Leaves,
-            format!("no packet leaves {}", from.host),
-            from,
-            direction.sender,
-            MisconfigurationKind::Refusal,
-        ),
-        LostAt::BetweenHosts => (
-            StepName::Arrives,
-            format!("no packet arrives at {}", to.host),
-            from,
-            direction.sender,
-            MisconfigurationKind::NextHop,
-        ),
-        LostAt::IntoHost => (
-            StepName::Guard,
-            format!("{} drops the packets", to.host),
-            to,
-            direction.receiver,
-            MisconfigurationKind::ReversePath,
-        ),
-        LostAt::OutOfSandbox | LostAt::Bridge | LostAt::Delivery | LostAt::Receiver => return None,
+    let failed = |name: StepName, result: String, end: &End, setting: &Misconfiguration| {
+        Step::failed(
+            name,
+            result,
+            format!("on {}, {}", end.host, setting.text),
+            end.on_host(&setting.command),
+        )
     };
-    let found = view?.misconfiguration(kind)?;
-    Some(Step::failed(name, result, format!("on {}, {}", end.host, found.text), end.on_host(&found.command)))
+    match at {
+        LostAt::OutOfHost => {
+            let setting = direction.sender?.misconfiguration(MisconfigurationKind::Refusal)?;
+            Some(failed(StepName::Leaves, format!("no packet leaves {}", from.host), from, setting))
+        }
+        LostAt::BetweenHosts => {
+            let setting = direction.sender?.misconfiguration(MisconfigurationKind::NextHop)?;
+            Some(failed(StepName::Arrives, format!("no packet arrives at {}", to.host), from, setting))
+        }
+        LostAt::IntoHost => {
+            let setting = direction.receiver?.misconfiguration(MisconfigurationKind::ReversePath)?;
+            Some(failed(StepName::Guard, format!("{} drops the packets", to.host), to, setting))
+        }
+        LostAt::OutOfSandbox | LostAt::Bridge | LostAt::Delivery | LostAt::Receiver => None,
+    }
 }
 
 impl Direction<'_> {
+    fn reversed(self) -> Self {
+        let Self { from, to, sender, receiver, hosts } = self;
+        Self {
+            from: to,
+            to: from,
+            sender: receiver,
+            receiver: sender,
+            hosts: hosts.map(|(from, to)| (to, from)),
+        }
+    }
+
     fn sender_has(&self, problem: PathProblem) -> bool {
         self.sender.is_some_and(|view| view.problems.contains(&problem))
     }

@@ -78,16 +78,15 @@ impl RouteLookup<'_> {
                     from.name
                 ),
             ),
+            (RouteAnswer::Missing, None) if to.is_ipv4() => failed(
+                format!("no route to {to}"),
+                format!("{} has no default route", from.name),
+                from.on_host("swarmctl info (shows why external access is missing)"),
+            ),
             (RouteAnswer::Missing, None) => failed(
                 format!("no route to {to}"),
-                match to.is_ipv4() {
-                    true => format!("{} has no default route", from.name),
-                    false => "sandboxes reach external networks over IPv4 only".to_string(),
-                },
-                match to.is_ipv4() {
-                    true => from.on_host("swarmctl info (shows why external access is missing)"),
-                    false => "use an IPv4 address".to_string(),
-                },
+                "sandboxes reach external networks over IPv4 only".to_string(),
+                "use an IPv4 address".to_string(),
             ),
         }
     }

@@ -65,16 +65,27 @@ fn nftrace_rules(pattern: &PacketPattern, encapsulation: Option<&Encapsulation>)
 
 /// Expressions that together match the requests and the answers.
 fn matches(pattern: &PacketPattern, encapsulation: Option<&Encapsulation>) -> Vec<String> {
-    let Some(encapsulation) = encapsulation else {
-        return match pattern.flow {
+    match encapsulation {
+        Some(encapsulation) => encapsulated_matches(pattern, encapsulation),
+        None => match pattern.flow {
             Flow::Echo { id, .. } if pattern.ipv4 => Vec::from([format!("icmp id {id}")]),
             Flow::Echo { id, .. } => Vec::from([format!("icmpv6 id {id}")]),
-            Flow::Tcp { port } => ["sport", "dport"].map(|end| format!("tcp {end} {port}")).into(),
-            Flow::Udp { port } => ["sport", "dport"].map(|end| format!("udp {end} {port}")).into(),
-        };
-    };
-    let inner = INNER_AT + 8 * if pattern.ipv4 { 20 } else { 40 };
-    // `@th,96,24` is the VNI. `bits` is the offset of a 16-bit field in the inner ICMP, TCP or UDP header.
+            Flow::Tcp { port } => Vec::from([format!("tcp sport {port}"), format!("tcp dport {port}")]),
+            Flow::Udp { port } => Vec::from([format!("udp sport {port}"), format!("udp dport {port}")]),
+        },
+    }
+}
+
+/// `@th,OFFSET,LENGTH` counts in bits from the beginning of the outer UDP header.
+fn encapsulated_matches(pattern: &PacketPattern, encapsulation: &Encapsulation) -> Vec<String> {
+    // Offsets of 16-bit fields in the inner ICMP, TCP or UDP header.
+    const ECHO_ID: u32 = 32;
+    const SOURCE_PORT: u32 = 0;
+    const DESTINATION_PORT: u32 = 16;
+
+    let ip_header_bytes = if pattern.ipv4 { 20 } else { 40 };
+    let inner = INNER_AT + 8 * ip_header_bytes;
+    // `@th,96,24` is the VNI.
     let field = |bits: u32, value: u16| {
         format!(
             "udp dport {} @th,96,24 {} @th,{},16 {value}",
@@ -84,14 +95,17 @@ fn matches(pattern: &PacketPattern, encapsulation: Option<&Encapsulation>) -> Ve
         )
     };
     match pattern.flow {
-        Flow::Echo { id, .. } => Vec::from([field(32, id)]),
-        Flow::Tcp { port } | Flow::Udp { port } => Vec::from([field(0, port), field(16, port)]),
+        Flow::Echo { id, .. } => Vec::from([field(ECHO_ID, id)]),
+        Flow::Tcp { port } | Flow::Udp { port } => {
+            Vec::from([field(SOURCE_PORT, port), field(DESTINATION_PORT, port)])
+        }
     }
 }
 
 /// The rule, or the chain's policy, that dropped a packet, from the output of `nft monitor trace`.
 pub fn dropping_rule(reports: &str) -> Option<Rule> {
     reports.lines().find_map(|line| {
+        // A line reads: trace id ID FAMILY TABLE CHAIN KIND REST
         let mut words = line.strip_prefix("trace id ")?.split(' ').skip(1);
         let (family, table, chain, kind) = (words.next()?, words.next()?, words.next()?, words.next()?);
         let rest = words.collect::<Vec<_>>().join(" ");

@@ -104,25 +104,32 @@ impl SizeSearch {
             }
             Stage::Small(left) => {
                 self.count(tried.len(), missing);
-                match left {
-                    2.. => Stage::Small(left - 1),
-                    _ if self.is_lossy() || self.largest_passing >= self.mtu => Stage::Over,
-                    _ => Stage::Sizes { smallest_failing: self.mtu, left: ROUNDS },
+                if left > 1 {
+                    Stage::Small(left - 1)
+                } else if self.is_lossy() || self.largest_passing >= self.mtu {
+                    Stage::Over
+                } else {
+                    Stage::Sizes { smallest_failing: self.mtu, left: ROUNDS }
                 }
             }
             Stage::Sizes { smallest_failing, left } => {
                 self.largest_passing = self.largest_passing.max(passed.unwrap_or_default());
                 let failing = tried.iter().copied().filter(|size| *size > self.largest_passing);
-                let smallest_failing = failing.chain([smallest_failing]).min().unwrap_or(smallest_failing);
-                let is_found = smallest_failing <= self.largest_passing + 1 || left <= 1;
-                if is_found { Stage::Over } else { Stage::Sizes { smallest_failing, left: left - 1 } }
+                let smallest_failing = failing.fold(smallest_failing, u32::min);
+                let is_found = smallest_failing <= self.largest_passing + 1;
+                if is_found || left <= 1 {
+                    Stage::Over
+                } else {
+                    Stage::Sizes { smallest_failing, left: left - 1 }
+                }
             }
             Stage::Over => Stage::Over,
         };
     }
 
     fn count(&mut self, sent: usize, lost: usize) {
-        (self.sent, self.lost) = (self.sent + sent, self.lost + lost);
+        self.sent += sent;
+        self.lost += lost;
     }
 
     /// True if packets of every size are lost so often that connections suffer.
