@@ -162,8 +162,8 @@ impl State {
         let count = |of: &NodeId| self.indices.networks_of.get(of).map_or(0, BTreeSet::len);
         // Search the shorter of the two lists of networks.
         if count(peer) < count(node) {
-            let networks = self.indices.networks_of.get(peer).into_iter().flatten();
-            return networks.into_iter().any(|network| self.is_assigned(node, network));
+            let mut networks = self.indices.networks_of.get(peer).into_iter().flatten();
+            return networks.any(|network| self.is_assigned(node, network));
         }
         self.assigned_networks(node).any(|network| self.has_endpoint_on(peer, &network))
     }
@@ -285,7 +285,9 @@ impl AffectedObjects {
         if self.settings {
             changes.push(Change::Settings(state.settings()));
         }
-        if let Some(own) = state.node(node).filter(|_| self.role) {
+        if self.role
+            && let Some(own) = state.node(node)
+        {
             changes.push(Change::Role(own.role));
         }
         if self.managers {
@@ -295,11 +297,9 @@ impl AffectedObjects {
         let dropped = self.networks.iter().filter(|id| assigned_network(id).is_none());
         changes.extend(dropped.map(|id| Change::DropNetwork(*id)));
         changes.extend(self.networks.iter().filter_map(assigned_network).cloned().map(Change::PutNetwork));
-        changes.extend(self.peers.iter().map(|id| {
-            match state.peer(id).filter(|_| state.shares_network(node, id)) {
-                Some(peer) => Change::PutPeer(peer),
-                None => Change::DropPeer(*id),
-            }
+        changes.extend(self.peers.iter().map(|id| match state.peer(id) {
+            Some(peer) if state.shares_network(node, id) => Change::PutPeer(peer),
+            Some(_) | None => Change::DropPeer(*id),
         }));
         let is_assigned = |e: &&Endpoint| state.is_assigned(node, &e.network);
         changes.extend(self.endpoints.iter().map(|id| match state.endpoint(id).filter(is_assigned) {

@@ -25,10 +25,11 @@ impl Clock {
     /// The time that an entry with this wall clock would set. `None` if the wall clock has gone back: then this clock stands still
     /// until the next entry.
     pub fn peek(mut self, now_ms: u64) -> Option<u64> {
-        (now_ms >= self.seen_ms).then(|| {
-            self.advance(now_ms);
-            self.ms
-        })
+        if now_ms < self.seen_ms {
+            return None;
+        }
+        self.advance(now_ms);
+        Some(self.ms)
     }
 }
 

@@ -85,8 +85,8 @@ fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: K) {
 
 /// The keys under which a task is in `closing_volumes`.
 fn closing_volumes(task: &Task) -> impl Iterator<Item = (NodeId, String)> {
-    let volumes = task.volumes.iter().filter(|_| task.is_stopping() && !task.is_held);
-    volumes.map(|name| (task.node, name.clone()))
+    let volumes: &[String] = if task.is_stopping() && !task.is_held { &task.volumes } else { &[] };
+    volumes.iter().map(|name| (task.node, name.clone()))
 }
 
 impl Indices {

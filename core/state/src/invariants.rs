@@ -10,7 +10,8 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
-use swarm_model::{Endpoint, IssuedToken, Network, NodeState, overlaps};
+use core::net::IpAddr;
+use swarm_model::{DnsName, Endpoint, IssuedToken, Network, NodeState, Subnet, VirtualAddress, overlaps};
 
 type Problems = Vec<String>;
 
@@ -75,7 +76,9 @@ impl State {
             if gone && (self.session(&node.id).is_some() || node.manager.is_some()) {
                 problems.push(format!("node {} left, but has a session or is still in Raft", node.id));
             }
-            if node.manager.as_ref().is_some_and(|manager| !raft_ids.insert(manager.raft_id)) {
+            if let Some(manager) = &node.manager
+                && !raft_ids.insert(manager.raft_id)
+            {
                 problems.push(format!("node {} has the same Raft id as another node", node.id));
             }
         }
@@ -150,24 +153,14 @@ impl State {
     /// An alias has the same virtual IP in all its endpoints. No endpoint and no other alias has that address.
     fn check_virtuals(&self, problems: &mut Problems) {
         for endpoint in self.endpoints() {
-            let key = |alias: &swarm_model::DnsName| (endpoint.network, alias.clone());
             for vip in &endpoint.virtuals {
-                let ip = vip.ip.into();
-                let address = (endpoint.network, ip);
-                let held = self.indices.virtuals.get(&key(&vip.alias)).map(|held| held.ip);
-                let is_exclusive = !self.indices.addresses.contains_key(&address)
-                    && self.indices.virtual_ips.get(&address) == Some(&vip.alias);
-                let fits =
-                    |subnet: &swarm_model::Subnet| subnet.cidr.contains(&ip) && !is_reserved(subnet, ip);
-                let inside = self.network(&endpoint.network).is_some_and(|n| n.subnets.iter().any(fits));
-                if held != Some(vip.ip) || !is_exclusive || !inside {
+                if !self.is_valid_virtual(endpoint, vip) {
                     problems.push(format!("alias {} has a wrong virtual address {}", vip.alias, vip.ip));
                 }
             }
             let gives_virtuals =
                 self.network(&endpoint.network).is_some_and(|n| n.spec.gives_virtual_addresses());
-            let has_virtual =
-                |alias: &swarm_model::DnsName| endpoint.virtuals.iter().any(|vip| vip.alias == *alias);
+            let has_virtual = |alias: &DnsName| endpoint.virtuals.iter().any(|vip| vip.alias == *alias);
             // The names of a task have virtual IPs on every network.
             let is_of_task = self.task_with(endpoint).is_some();
             if !is_of_task && !endpoint.aliases.iter().all(|alias| has_virtual(alias) == gives_virtuals) {
@@ -177,6 +170,16 @@ impl State {
                 ));
             }
         }
+    }
+
+    fn is_valid_virtual(&self, endpoint: &Endpoint, vip: &VirtualAddress) -> bool {
+        let (network, ip) = (endpoint.network, IpAddr::V4(vip.ip));
+        let of_alias = self.indices.virtuals.get(&(network, vip.alias.clone())).map(|shared| shared.ip);
+        let is_exclusive = !self.indices.addresses.contains_key(&(network, ip))
+            && self.indices.virtual_ips.get(&(network, ip)) == Some(&vip.alias);
+        let fits = |subnet: &Subnet| subnet.cidr.contains(&ip) && !is_reserved(subnet, ip);
+        let is_inside = self.network(&network).is_some_and(|network| network.subnets.iter().any(fits));
+        of_alias == Some(vip.ip) && is_exclusive && is_inside
     }
 
     /// Service names are unique, and no two services have the same port on all nodes.
@@ -284,44 +287,41 @@ impl State {
     }
 
     fn check_leases(&self, network: &Network, problems: &mut Problems) {
-        let Some(Leases { last, resting, kept, retired }) =
-            self.tables.leases.get(&network.id).map(|leases| &**leases)
-        else {
-            return;
-        };
-        let inside = |(ip, subnet): (&Option<core::net::IpAddr>, &swarm_model::Subnet)| {
-            ip.is_none_or(|ip| subnet.cidr.contains(&ip))
-        };
-        if last.len() != network.subnets.len() || !last.iter().zip(&network.subnets).all(inside) {
+        let Some(leases) = self.tables.leases.get(&network.id) else { return };
+        let Leases { last, resting, kept, retired } = &**leases;
+        let mut cursors = last.iter().zip(&network.subnets);
+        let are_cursors_inside = cursors.all(|(ip, subnet)| ip.is_none_or(|ip| subnet.cidr.contains(&ip)));
+        if last.len() != network.subnets.len() || !are_cursors_inside {
             problems
                 .push(format!("the search positions of network {} are outside of its subnets", network.id));
         }
-        let held = |ip| self.indices.holder(network.id, ip).is_some();
-        let foreign = |ip| !network.subnets.iter().any(|subnet| subnet.cidr.contains(&ip));
-        if !resting.is_consistent() || resting.iter().any(|ip| held(ip) || foreign(ip)) {
+        let is_held = |ip: IpAddr| self.indices.holder(network.id, ip).is_some();
+        let is_outside = |ip: IpAddr| !network.subnets.iter().any(|subnet| subnet.cidr.contains(&ip));
+        if !resting.is_consistent() || resting.iter().any(|ip| is_held(ip) || is_outside(ip)) {
             problems.push(format!(
                 "network {} has resting addresses that are in use or outside of its subnets",
                 network.id
             ));
         }
-        let is_wrong = |address: &KeptAddress| {
-            let ip = address.ip.into();
-            let is_used = self.indices.virtuals.contains_key(&(network.id, address.alias.clone()));
+        let is_wrongly_kept = |address: &KeptAddress| {
+            let ip = IpAddr::V4(address.ip);
+            let alias_has_endpoints =
+                self.indices.virtuals.contains_key(&(network.id, address.alias.clone()));
             // At time 0, every address in the list counts as resting.
-            held(ip) || foreign(ip) || is_used || resting.is_resting(ip, 0)
+            is_held(ip) || is_outside(ip) || alias_has_endpoints || resting.is_resting(ip, 0)
         };
-        if !kept.is_consistent() || kept.iter().any(is_wrong) {
+        if !kept.is_consistent() || kept.iter().any(is_wrongly_kept) {
             problems.push(format!(
                 "aliases of network {} keep addresses that are in use or outside of its subnets",
                 network.id
             ));
         }
-        let is_wrong = |retirement: &Retirement| {
-            let ip = retirement.ip.into();
+        let is_wrongly_retired = |retirement: &Retirement| {
+            let ip = IpAddr::V4(retirement.ip);
             let awaits_release = retirement.until_ms == UNTIL_RELEASED;
-            held(ip) != awaits_release || foreign(ip) || kept.contains(ip)
+            is_held(ip) != awaits_release || is_outside(ip) || kept.contains(ip)
         };
-        if retired.iter().any(is_wrong) {
+        if retired.iter().any(is_wrongly_retired) {
             problems.push(format!(
                 "network {} has retired addresses that are in use or never expire",
                 network.id
@@ -333,13 +333,13 @@ impl State {
 /// True if the endpoint has one address of each family the network has, each in a subnet, with its prefix length, and not
 /// reserved.
 fn has_right_addresses(network: &Network, endpoint: &Endpoint) -> bool {
-    let families = [true, false].map(|ipv4| {
+    let has_right_count = |ipv4: bool| {
         let has_family = network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == ipv4);
         let count = endpoint.ips().filter(|ip| ip.is_ipv4() == ipv4).count();
         count == usize::from(has_family)
-    });
+    };
     let fits = |net: &ipnet::IpNet| {
         network.subnets.iter().any(|subnet| subnet.cidr == net.trunc() && !is_reserved(subnet, net.addr()))
     };
-    families == [true, true] && endpoint.addresses.iter().all(fits)
+    has_right_count(true) && has_right_count(false) && endpoint.addresses.iter().all(fits)
 }

@@ -37,9 +37,13 @@ fn slot(service: &Service, id: SlotId, tasks: &[&Task]) -> Slot {
     let version = live.map(|task| task.version).min().unwrap_or(service.version);
     let current = || tasks.iter().filter(|task| task.wanted && task.version == service.version);
     let has_task_in = |state| current().any(|task| task.status.state == state);
-    let result = has_task_in(TaskState::Complete)
-        .then_some(SlotResult::Completed)
-        .or(has_task_in(TaskState::Failed).then_some(SlotResult::GaveUp));
+    let result = if has_task_in(TaskState::Complete) {
+        Some(SlotResult::Completed)
+    } else if has_task_in(TaskState::Failed) {
+        Some(SlotResult::GaveUp)
+    } else {
+        None
+    };
     let failures = current()
         .map(|task| task.earlier_failures.saturating_add(task.status.failures))
         .max()
@@ -56,10 +60,21 @@ fn slot(service: &Service, id: SlotId, tasks: &[&Task]) -> Slot {
 }
 
 fn has_failed_rollout(service: &Service, task: &Task) -> bool {
-    let (status, started_ms) = (&task.status, service.update.as_ref().map_or(0, |update| update.started_ms));
-    let has_exited = status.failures > 0 || (status.exit_code.is_some() && !task.was_good);
-    let is_new = task.created_ms >= started_ms || (!task.was_good && task.reported_ms >= started_ms);
-    status.state == TaskState::Failed || (status.state != TaskState::Complete && has_exited && is_new)
+    let status = &task.status;
+    match status.state {
+        TaskState::Failed => return true,
+        TaskState::Complete => return false,
+        _ => {}
+    }
+    let rollout_started_ms = service.update.as_ref().map_or(0, |update| update.started_ms);
+    let was_created_in_rollout = task.created_ms >= rollout_started_ms;
+    if task.was_good {
+        return was_created_in_rollout && status.failures > 0;
+    }
+    // Until a task is stable, an exit with 0 counts too, and so does a task that the rollout has kept.
+    let has_failed_or_exited = status.failures > 0 || status.exit_code.is_some();
+    let has_reported_in_rollout = task.reported_ms >= rollout_started_ms;
+    has_failed_or_exited && (was_created_in_rollout || has_reported_in_rollout)
 }
 
 /// Each volume of each slot is where its last container ran. Sorted by slot and name.

@@ -54,7 +54,8 @@ impl State {
     fn retire(&mut self, endpoint: &Endpoint, until_ms: u64, events: &mut Vec<Event>) {
         let (network, Some(IpAddr::V4(ip))) = (endpoint.network, endpoint.ipv4()) else { return };
         let Some(service) = self.balanced_service(endpoint).cloned() else {
-            return self.end_retirement(network, ip.into(), events);
+            self.end_retirement(network, ip.into(), events);
+            return;
         };
         let Some(leases) = self.tables.leases.get_mut(&network) else { return };
         let retired = &mut Arc::make_mut(leases).retired;
@@ -68,8 +69,11 @@ impl State {
 
     /// The name of the endpoint's service, if that still exists and has a virtual IP on the endpoint's network.
     fn balanced_service<'e>(&self, endpoint: &'e Endpoint) -> Option<&'e DnsName> {
-        let task = self.task(&endpoint.sandbox.task()).filter(|_| self.feature_level() >= HAND_OVER_LEVEL)?;
-        self.service(&task.service)?;
+        if self.feature_level() < HAND_OVER_LEVEL {
+            return None;
+        }
+        let task =
+            self.task(&endpoint.sandbox.task()).filter(|task| self.service(&task.service).is_some())?;
         endpoint.virtuals.iter().map(|vip| &vip.alias).find(|alias| **alias == task.service_name)
     }
 

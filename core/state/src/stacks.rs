@@ -20,17 +20,21 @@ impl State {
         let attachments = before.into_iter().chain(after).flat_map(|service| &service.spec.networks);
         let networks: BTreeSet<NetworkId> = attachments.map(|attachment| attachment.network).collect();
         let has_changed = |network: &NetworkId| {
-            let [before, after] = [before, after].map(|service| self.on_network(service?, *network));
-            before != after
+            let old = before.and_then(|service| self.on_network(service, *network));
+            let new = after.and_then(|service| self.on_network(service, *network));
+            old != new
         };
         let changed = networks.into_iter().filter(has_changed);
         changed.map(|network| Event::StackServiceChanged { network, service }).collect()
     }
 
     fn on_network(&self, service: &Service, network: NetworkId) -> Option<StackService> {
+        if self.feature_level() < STACK_NAMES_LEVEL {
+            return None;
+        }
         let spec = &service.spec;
         let attachment = spec.networks.iter().find(|attachment| attachment.network == network)?;
-        let stack = stack_name(&spec.labels).filter(|_| self.feature_level() >= STACK_NAMES_LEVEL)?.into();
+        let stack = stack_name(&spec.labels)?.into();
         let (id, name, aliases) = (service.id, spec.name.clone(), attachment.aliases.clone());
         Some(StackService { network, id, name, stack, aliases })
     }

@@ -312,13 +312,13 @@ impl State {
             let Some(claim) = claim else { continue };
             // The task's service may have been removed, and another one may have its name.
             let services = [Some(&task.service), self.indices.service_names.get(&task.service_name)];
-            let mut in_slot =
-                services.into_iter().flatten().flat_map(|service| self.tasks_in(service, task.slot_id()));
             let still_claims = |other: &Task| {
                 !other.status.state.is_final() && other.node == task.node && other.volumes.contains(name)
             };
-            let is_claimed = in_slot.any(still_claims);
-            drop(in_slot);
+            let is_claimed = services
+                .into_iter()
+                .flatten()
+                .any(|service| self.tasks_in(service, task.slot_id()).any(still_claims));
             if may_have_run {
                 self.put_volume(Volume { has_data: true, ..Volume::clone(claim) }, events);
             } else if !is_claimed {

@@ -31,10 +31,12 @@ pub fn create_token(step: &mut Step<'_>, create: &CreateToken) -> Result<Reply, 
     let now_ms = step.wall_ms;
     let is_kept = |token: &IssuedToken| !is_long_over(token, now_ms);
     let is_full = step.state.tokens().filter(|token| is_kept(token)).count() >= MAX_TOKENS;
-    let evicted = if is_full { eviction::token_to_evict(step.state, now_ms) } else { None };
-    if is_full && evicted.is_none() {
-        return Err(Refusal::Limit { what: "join tokens".into(), limit: MAX_TOKENS });
-    }
+    let evicted = if is_full {
+        let limit = || Refusal::Limit { what: "join tokens".into(), limit: MAX_TOKENS };
+        Some(eviction::token_to_evict(step.state, now_ms).ok_or_else(limit)?)
+    } else {
+        None
+    };
     let tokens = &mut step.state.tables.tokens;
     tokens.retain(|id, token| is_kept(token) && evicted != Some(*id));
     let token = Arc::new(IssuedToken {
@@ -90,7 +92,8 @@ pub fn abandon_rotation(step: &mut Step<'_>, rotation: u64) {
     let now_ms = Some(step.wall_ms);
     for user in step.state.tables.users.values_mut().filter(|user| user.rotation == Some(rotation)) {
         let user = Arc::make_mut(user);
-        (user.outdated_ms, user.rotation) = (now_ms, None);
+        user.outdated_ms = now_ms;
+        user.rotation = None;
     }
 }
 
@@ -108,10 +111,11 @@ pub fn mark_outdated(step: &mut Step<'_>, rotation: u64) {
     }
     for user in step.state.tables.users.values_mut().filter(|user| user.outdated_ms.is_none()) {
         let user = Arc::make_mut(user);
-        match user.rotation.take() {
-            Some(issued_in) if issued_in == rotation => {}
-            Some(_) | None => user.outdated_ms = now_ms,
+        let is_of_new_root = user.rotation == Some(rotation);
+        if !is_of_new_root {
+            user.outdated_ms = now_ms;
         }
+        user.rotation = None;
     }
 }
 

@@ -61,7 +61,10 @@ pub fn begin_rotation(step: &mut Step<'_>, rotate: &RotateRoot) -> Result<Reply,
         cross_cert: rotate.cross_cert.clone(),
         renewed: BTreeSet::new(),
     };
-    change_cluster(step, |cluster| (cluster.settings, cluster.rotation) = (settings, Some(rotation)))
+    change_cluster(step, |cluster| {
+        cluster.settings = settings;
+        cluster.rotation = Some(rotation);
+    })
 }
 
 pub fn note_renewed(step: &mut Step<'_>, node: NodeId, number: u64) -> Result<Reply, Refusal> {

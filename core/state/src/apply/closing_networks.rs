@@ -9,13 +9,16 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{CLOSING_NETWORKS_LEVEL, Endpoint, EndpointId, Network, NetworkId, overlaps};
 
-/// Closes the network if all its users are stopping tasks. Returns false, and changes nothing, otherwise.
+/// Closes an open network if all its users are stopping tasks. Returns false, and changes nothing, otherwise.
 pub fn close(state: &mut State, id: NetworkId) -> bool {
     let is_stopping = |endpoint: &Endpoint| state.task_with(endpoint).is_some_and(|task| !task.wanted);
     let can_close = state.feature_level() >= CLOSING_NETWORKS_LEVEL
         && !state.indices.predefined.contains(&id)
         && state.endpoints_on(&id).all(is_stopping);
-    can_close && state.tables.closing_networks.insert(id)
+    if can_close {
+        state.tables.closing_networks.insert(id);
+    }
+    can_close
 }
 
 /// Removes the closing networks on which no task can still be running. Call this after each command.

@@ -67,11 +67,12 @@ fn create_all(step: &mut Step<'_>, wanted: &Wanted<'_>) -> Result<Reply, Refusal
         return Err(Refusal::TooMany { what: "endpoints".into(), limit: MAX_ENDPOINTS_PER_COMMAND });
     }
     let (planned, grown) = match plan_all(step, wanted, None) {
+        Ok(planned) => (planned, None),
         Err(full @ Refusal::IngressFull { .. }) => {
             let grown = plan_ingress_growth(step).ok_or(full)?;
             (plan_all(step, wanted, Some(&grown.network))?, Some(grown))
         }
-        planned => (planned?, None),
+        Err(refusal) => return Err(refusal),
     };
     let added = planned.iter().filter_map(Planned::as_new).count();
     if step.state.tables.endpoints.len() + added > MAX_ENDPOINTS {
@@ -86,9 +87,10 @@ fn create_all(step: &mut Step<'_>, wanted: &Wanted<'_>) -> Result<Reply, Refusal
 /// Plans another subnet for `ingress` when it is full: every node may need an address there, and there may be thousands. Managers
 /// below `FIRST_RELEASED_LEVEL` would reject the endpoint instead, so `ingress` does not grow below that level.
 fn plan_ingress_growth(step: &Step<'_>) -> Option<network::NetworkPlan> {
-    let grows = step.state.feature_level() >= FIRST_RELEASED_LEVEL;
-    let ingress = step.state.indices.predefined.first().filter(|_| grows)?;
-    network::plan_growth(step, step.state.network(ingress)?).ok()
+    if step.state.feature_level() < FIRST_RELEASED_LEVEL {
+        return None;
+    }
+    network::plan_growth(step, step.state.ingress()?).ok()
 }
 
 /// Plans all endpoints of a command. If `grown` is set, it is used instead of the stored record of that network.
@@ -271,17 +273,16 @@ impl Placement<'_> {
         // The endpoint keeps this list, so it gets no spare capacity. Most endpoints have one address.
         let (mut addresses, mut found) = (Vec::with_capacity(1), Vec::new());
         for ipv4 in [true, false] {
-            match requested.iter().find(|requested| requested.addr().is_ipv4() == ipv4) {
-                Some(requested) => addresses.push(*requested),
-                _ if self.network.subnets.iter().any(|s| s.cidr.addr().is_ipv4() == ipv4) => {
-                    // Unless a MAC was asked for, it is derived from the first address.
-                    let with_mac = new.mac.is_none() && addresses.is_empty();
-                    let is_kept = |ip| self.is_kept_for(&new.aliases, ip);
-                    let next = self.next_free_except(ipv4, with_mac, &is_kept)?;
-                    addresses.push(next.address);
-                    found.push(next);
-                }
-                _ => {}
+            let is_of_family = |net: &IpNet| net.addr().is_ipv4() == ipv4;
+            if let Some(address) = requested.iter().copied().find(is_of_family) {
+                addresses.push(address);
+            } else if self.network.subnets.iter().any(|subnet| is_of_family(&subnet.cidr)) {
+                // Unless a MAC was asked for, it is derived from the first address.
+                let with_mac = new.mac.is_none() && addresses.is_empty();
+                let is_kept = |ip| self.is_kept_for(&new.aliases, ip);
+                let next = self.next_free_except(ipv4, with_mac, &is_kept)?;
+                addresses.push(next.address);
+                found.push(next);
             }
         }
         Ok((addresses, found))
@@ -324,7 +325,8 @@ impl Placement<'_> {
         };
         let mut now_ms = tables.clock.ms;
         let mut found = find_address(self.network, leases, ipv4, now_ms, &taken);
-        // Reusing an address early is better than leaving a task unplaced.
+        // Reusing an address early is better than leaving a task unplaced. A search at a later time shortens the rest to
+        // `SHORT_REST_MS`.
         let is_urgent = self.discovery.is_some() && self.step.state.has_slots();
         if found.is_err() && is_urgent {
             now_ms = now_ms.saturating_add(REST_MS - SHORT_REST_MS);

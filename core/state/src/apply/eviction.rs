@@ -22,7 +22,8 @@ pub fn can_be_replaced(state: &State, user: &User, now_ms: u64) -> bool {
 }
 
 fn user_ended_ms(user: &User, now_ms: u64) -> Option<u64> {
-    user.outdated_ms.or(Some(user.expires_ms).filter(|end| *end <= now_ms))
+    let expired_ms = (user.expires_ms <= now_ms).then_some(user.expires_ms);
+    user.outdated_ms.or(expired_ms)
 }
 
 /// The node to remove. `None` if no node has left.

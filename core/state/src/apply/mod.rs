@@ -76,14 +76,13 @@ struct Step<'a> {
 impl Step<'_> {
     fn run(&mut self, command: &Command) -> Result<Reply, Refusal> {
         self.state.check_logged_text(command)?;
-        match command {
-            Command::NoOp => return Ok(Reply::Done),
-            Command::CreateCluster(create) => return cluster::create(self, create),
-            _ if self.state.tables.cluster.is_none() => return Err(Refusal::NoCluster),
-            _ => {}
+        let needs_cluster = !matches!(command, Command::NoOp | Command::CreateCluster(_));
+        if needs_cluster && self.state.tables.cluster.is_none() {
+            return Err(Refusal::NoCluster);
         }
         match command {
-            Command::NoOp | Command::CreateCluster(_) => Ok(Reply::Done),
+            Command::NoOp => Ok(Reply::Done),
+            Command::CreateCluster(create) => cluster::create(self, create),
             Command::RotateJoinSecret(rotate) => cluster::rotate_join_secret(self, rotate),
             Command::AdmitNode(admit) => node::admit(self, admit),
             Command::RegisterNode(register) => node::register(self, register),

@@ -16,17 +16,18 @@ pub fn check<'a>(state: &State, mut names: impl Iterator<Item = &'a DnsName>) ->
 
 /// Also rejects an alias such as `web.lab1` if another sandbox is called `web` on the network `lab1`.
 pub fn check_endpoint(state: &State, new: &NewEndpoint) -> Result<(), Refusal> {
-    check(state, iter::once(&new.name).chain(&new.aliases))?;
-    let taken =
-        new.aliases.iter().find_map(|alias| Some((alias, endpoint_named_by(state, alias, new.sandbox)?)));
-    match taken.filter(|_| is_enabled(state)) {
-        None => Ok(()),
-        Some((alias, holder)) => Err(Refusal::EndpointNameTaken {
-            name: alias.clone(),
-            network: state.network(&holder.network).map_or_else(|| alias.clone(), |n| n.name().clone()),
-            host: state.hostname(holder.node),
-        }),
+    if !is_enabled(state) {
+        return Ok(());
     }
+    check(state, iter::once(&new.name).chain(&new.aliases))?;
+    for alias in &new.aliases {
+        if let Some(holder) = endpoint_named_by(state, alias, new.sandbox) {
+            let network = state.network(&holder.network).map_or(alias, |network| network.name()).clone();
+            let host = state.hostname(holder.node);
+            return Err(Refusal::EndpointNameTaken { name: alias.clone(), network, host });
+        }
+    }
+    Ok(())
 }
 
 fn is_enabled(state: &State) -> bool {

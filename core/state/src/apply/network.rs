@@ -15,9 +15,6 @@ use swarm_model::{
     SERVICES_LEVEL, Service, Subnet, Vni, overlaps,
 };
 
-/// The address family for `take_from_pool`.
-const IPV4: bool = true;
-
 /// A network that can be created, and where the next searches for subnets and a VNI begin.
 pub struct NetworkPlan {
     pub network: Network,
@@ -43,7 +40,9 @@ pub fn plan(
     spec.check().map_err(|e| Refusal::Invalid(e.to_string()))?;
     size::check_object("the network", size::of_network(spec))?;
     check_new_network(step, create.id, spec)?;
-    if let Some(present) = step.state.indices.predefined.first().filter(|_| create.is_ingress) {
+    if create.is_ingress
+        && let Some(present) = step.state.indices.predefined.first()
+    {
         // The message is the same as Docker's.
         return Err(Refusal::Invalid(format!("ingress-network ({present}) is already present")));
     }
@@ -77,7 +76,7 @@ pub fn plan_growth(step: &Step<'_>, network: &Network) -> Result<NetworkPlan, Re
     let cursors = step.state.tables.cursors.clone();
     let mut allocator =
         SubnetAllocator { step, settings: &cluster.settings, avoid: &hosts, cursors, chosen: Vec::new() };
-    let more = subnet(allocator.take_from_pool(IPV4)?, &IpamConfig::default())?;
+    let more = subnet(allocator.take_ipv4()?, &IpamConfig::default())?;
     let mut network = network.clone();
     network.subnets.push(more);
     Ok(NetworkPlan { network, cursors: allocator.cursors })
@@ -142,14 +141,17 @@ impl SubnetAllocator<'_> {
         }
         let mut subnets = Vec::new();
         for config in &spec.ipam {
-            let net = config.subnet.map_or_else(|| self.take_from_pool(IPV4), Ok)?;
+            let net = match config.subnet {
+                Some(given) => given,
+                None => self.take_ipv4()?,
+            };
             subnets.push(subnet(net, config)?);
         }
-        for ipv4 in [true, false] {
-            let has_family = subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == ipv4);
-            if !has_family && (ipv4 || spec.ipv6) {
-                subnets.push(subnet(self.take_from_pool(ipv4)?, &IpamConfig::default())?);
-            }
+        if !subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4()) {
+            subnets.push(subnet(self.take_ipv4()?, &IpamConfig::default())?);
+        }
+        if spec.ipv6 && !subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv6()) {
+            subnets.push(subnet(self.take_ipv6()?, &IpamConfig::default())?);
         }
         Ok(subnets)
     }
@@ -168,19 +170,20 @@ impl SubnetAllocator<'_> {
         }
     }
 
-    fn take_from_pool(&mut self, ipv4: bool) -> Result<IpNet, Refusal> {
+    fn take_ipv4(&mut self) -> Result<IpNet, Refusal> {
         let indices = &self.step.state.indices;
-        let net = if ipv4 {
-            let (net, next) =
-                next_ipv4(self.settings, self.cursors.ipv4_block, indices, &self.chosen, self.avoid)?;
-            self.cursors.ipv4_block = next;
-            net
-        } else {
-            let (net, next) =
-                next_ipv6(self.settings, self.cursors.ipv6_block, indices, &self.chosen, self.avoid)?;
-            self.cursors.ipv6_block = next;
-            net
-        };
+        let (net, next) =
+            next_ipv4(self.settings, self.cursors.ipv4_block, indices, &self.chosen, self.avoid)?;
+        self.cursors.ipv4_block = next;
+        self.chosen.push(net);
+        Ok(net)
+    }
+
+    fn take_ipv6(&mut self) -> Result<IpNet, Refusal> {
+        let indices = &self.step.state.indices;
+        let (net, next) =
+            next_ipv6(self.settings, self.cursors.ipv6_block, indices, &self.chosen, self.avoid)?;
+        self.cursors.ipv6_block = next;
         self.chosen.push(net);
         Ok(net)
     }
@@ -205,14 +208,17 @@ pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
     if let Some(service) = needed_by {
         return Err(Refusal::NetworkOfService { network: name, service: service.spec.name.clone() });
     }
-    let (left_over, used): (Vec<&Endpoint>, Vec<&Endpoint>) =
-        step.state.endpoints_on(&id).partition(|endpoint| {
-            // The nodes' routers do not keep `ingress` in use: without published ports they have nothing to forward.
-            let is_router = is_ingress && endpoint.ports.is_empty();
-            is_router || step.state.is_left_over(endpoint)
-        });
-    let left_over: Vec<_> = left_over.into_iter().map(|endpoint| endpoint.id).collect();
-    let mut users: Vec<EndpointRef> = used.into_iter().map(|endpoint| endpoint_ref(step, endpoint)).collect();
+    let mut left_over = Vec::new();
+    let mut users: Vec<EndpointRef> = Vec::new();
+    for endpoint in step.state.endpoints_on(&id) {
+        // The nodes' routers do not keep `ingress` in use: without published ports they have nothing to forward.
+        let is_router = is_ingress && endpoint.ports.is_empty();
+        if is_router || step.state.is_left_over(endpoint) {
+            left_over.push(endpoint.id);
+        } else {
+            users.push(endpoint_ref(step, endpoint));
+        }
+    }
     if !users.is_empty() {
         if closing_networks::close(step.state, id) {
             return Ok(Reply::Removed { network: id, name });

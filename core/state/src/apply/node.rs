@@ -114,12 +114,17 @@ pub fn register(step: &mut Step<'_>, register: &RegisterNode) -> Result<Reply, R
     Ok(put(step, node))
 }
 
-/// Rejected if the node has a newer session, because its daemon may have started again since.
+/// Rejects a report from an earlier session, because the node's daemon may have started again since.
+fn check_session(step: &Step<'_>, node: NodeId, session: SessionId) -> Result<(), Refusal> {
+    match step.state.session(&node) {
+        Some(current) if current.id == session => Ok(()),
+        Some(_) | None => Err(Refusal::SessionSuperseded(node)),
+    }
+}
+
 pub fn note_incarnation(step: &mut Step<'_>, note: &NoteIncarnation) -> Result<Reply, Refusal> {
     let mut node = active_node_copy(step, note.node)?;
-    if step.state.tables.sessions.get(&note.node).map(|session| session.id) != Some(note.session) {
-        return Err(Refusal::SessionSuperseded(note.node));
-    }
+    check_session(step, note.node, note.session)?;
     if node.incarnation != Some(note.incarnation) {
         node.incarnation = Some(note.incarnation);
         put(step, node);
@@ -129,9 +134,7 @@ pub fn note_incarnation(step: &mut Step<'_>, note: &NoteIncarnation) -> Result<R
 
 pub fn note_engine(step: &mut Step<'_>, note: &NoteEngine) -> Result<Reply, Refusal> {
     let mut node = active_node_copy(step, note.node)?;
-    if step.state.tables.sessions.get(&note.node).map(|session| session.id) != Some(note.session) {
-        return Err(Refusal::SessionSuperseded(note.node));
-    }
+    check_session(step, note.node, note.session)?;
     if let Some(engine) = &note.engine {
         size::check_object("the engine", size::of_engine(engine))?;
     }
@@ -145,9 +148,7 @@ pub fn note_engine(step: &mut Step<'_>, note: &NoteEngine) -> Result<Reply, Refu
 /// Records that the node's daemon is restarting. Its tasks count as running in the meantime.
 pub fn announce_stop(step: &mut Step<'_>, stop: &AnnounceStop) -> Result<Reply, Refusal> {
     let mut node = active_node_copy(step, stop.node)?;
-    if step.state.tables.sessions.get(&stop.node).map(|session| session.id) != Some(stop.session) {
-        return Err(Refusal::SessionSuperseded(stop.node));
-    }
+    check_session(step, stop.node, stop.session)?;
     node.announced_stop = true;
     put(step, node);
     Ok(Reply::Done)
@@ -162,9 +163,8 @@ pub fn set_status(
 ) -> Result<Reply, Refusal> {
     size::check_text("the message", message, MAX_MESSAGE_BYTES)?;
     let mut node = active_node_copy(step, id)?;
-    let current = step.state.tables.sessions.get(&id).map(|session| &session.id);
-    if session.is_some() && session != current {
-        return Err(Refusal::SessionSuperseded(id));
+    if let Some(session) = session {
+        check_session(step, id, *session)?;
     }
     let from = node.status.state;
     if !is_transition_allowed(from, to) {

@@ -39,11 +39,14 @@ pub fn check<'a>(
         if let Some(what) = reserved_for(state, port) {
             return Err(Refusal::PortReserved { port, what: what.into() });
         }
-        if let Some(service) = state.service_with_port(port).filter(|_| !is_of_task) {
-            let (name, id) = (service.spec.name.clone(), service.id);
-            return Err(Refusal::PortOfService { port, service: name, id });
-        }
         if !is_of_task {
+            if let Some(service) = state.service_with_port(port) {
+                return Err(Refusal::PortOfService {
+                    port,
+                    service: service.spec.name.clone(),
+                    id: service.id,
+                });
+            }
             check_not_bound(state, port, None)?;
         }
         let stored_ids = state.indices.ports.get(&port).into_iter().flatten();

@@ -5,6 +5,7 @@
 
 use super::node::{active_node, check_features, put};
 use super::{Step, key_generations};
+use crate::losses::majority;
 use crate::size;
 use crate::{Refusal, Reply, UpdateNode};
 use alloc::string::{String, ToString};
@@ -52,13 +53,16 @@ fn check_demotion(step: &Step<'_>, demoted: &Node) -> Result<(), Refusal> {
     if remaining.is_empty() {
         return Err(Refusal::LastManager(demoted.hostname.clone()));
     }
-    let is_ready = |node: &&Node| node.status.state == NodeState::Ready;
-    let (ready, needed) = (remaining.iter().filter(|node| is_ready(node)).count(), remaining.len() / 2 + 1);
+    let away: Vec<String> = remaining
+        .iter()
+        .filter(|node| node.status.state != NodeState::Ready)
+        .map(|node| node.hostname.clone())
+        .collect();
+    let ready = remaining.len() - away.len();
+    let needed = majority(remaining.len());
     if !demoted.votes() || ready >= needed {
         return Ok(());
     }
-    let away: Vec<String> =
-        remaining.iter().filter(|node| !is_ready(node)).map(|node| node.hostname.clone()).collect();
     Err(Refusal::QuorumAtRisk { host: demoted.hostname.clone(), left: remaining.len(), ready, needed, away })
 }
 

@@ -23,7 +23,9 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
     let mut service = match &judge.verdict {
         Verdict::Good => complete(step, Service { is_good: true, ..(*before).clone() }, false),
         Verdict::Accepted => {
-            complete(step, Service { is_good: false, ..(*before).clone() }, step.state.has_slots())
+            // Below `SLOTS_LEVEL`, the status does not mention accepted failures.
+            let has_failures = step.state.has_slots();
+            complete(step, Service { is_good: false, ..(*before).clone() }, has_failures)
         }
         Verdict::Untested => complete(step, (*before).clone(), false),
         Verdict::Pause(reason) => pause(step, &before, reason, cause),
@@ -44,17 +46,20 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
 
 fn complete(step: &Step<'_>, service: Service, has_failures: bool) -> Service {
     let Some(update) = &service.update else { return service };
-    // If tasks have failed, that replaces `Requested` as the cause.
-    let cause = update.cause.filter(|cause| *cause != RolloutCause::Requested || !has_failures);
-    let (phase, message) = match update.phase.is_rollback() {
-        // Operators still need to know what was wrong.
-        true => (UpdatePhase::RolledBack, format!("rollback completed: {}", update.message)),
-        false if has_failures => {
-            (UpdatePhase::Completed, "update completed, but some tasks have failed".into())
-        }
-        false => (UpdatePhase::Completed, "update completed".into()),
+    let cause = match update.cause {
+        Some(RolloutCause::Requested) if has_failures => RolloutCause::TaskFailed,
+        Some(cause) => cause,
+        None => RolloutCause::TaskFailed,
     };
-    end(step, service, phase, message, cause.unwrap_or(RolloutCause::TaskFailed))
+    let (phase, message) = if update.phase.is_rollback() {
+        // Operators still need to know what was wrong.
+        (UpdatePhase::RolledBack, format!("rollback completed: {}", update.message))
+    } else if has_failures {
+        (UpdatePhase::Completed, "update completed, but some tasks have failed".into())
+    } else {
+        (UpdatePhase::Completed, "update completed".into())
+    };
+    end(step, service, phase, message, cause)
 }
 
 fn pause(step: &Step<'_>, before: &Service, reason: &str, cause: RolloutCause) -> Service {
@@ -74,7 +79,9 @@ fn end(
     cause: RolloutCause,
 ) -> Service {
     if let Some(update) = service.update.as_mut().filter(|update| update.phase.is_open()) {
-        (update.phase, update.message, update.ended_ms) = (phase, message, Some(step.wall_ms));
+        update.phase = phase;
+        update.message = message;
+        update.ended_ms = Some(step.wall_ms);
         update.cause = step.state.has_slots().then_some(cause);
     }
     service

@@ -60,7 +60,8 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
     if let Some(data) = update.data.as_ref().filter(|data| **data != before.data) {
         check_size(file.kind, data)?;
         check_total_size(step, data)?;
-        file.earlier.insert(file.version, core::mem::replace(&mut file.data, Arc::clone(data)));
+        file.earlier.insert(before.version, Arc::clone(&before.data));
+        file.data = Arc::clone(data);
         file.version = step.index;
     }
     let version = file.version;
@@ -116,10 +117,13 @@ pub fn choose_versions(
 
 /// The secrets and configs of an earlier version of a service must still exist.
 pub fn check_versions(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
-    let exists = |used: &&SecretOrConfigRef| {
-        step.state.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some())
-    };
-    spec.files.iter().find(|used| !exists(used)).map_or(Ok(()), |used| Err(missing(used)))
+    for used in spec.files.iter() {
+        let data = step.state.file(&used.file).and_then(|file| file.data_of(used.version));
+        if data.is_none() {
+            return Err(missing(used));
+        }
+    }
+    Ok(())
 }
 
 fn missing(used: &SecretOrConfigRef) -> Refusal {

@@ -81,8 +81,10 @@ pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
     if endpoints_of_task(spec) > MAX_ENDPOINTS_PER_COMMAND {
         return Err(Refusal::TooMany { what: "networks".into(), limit: MAX_ENDPOINTS_PER_COMMAND });
     }
-    for name in spec.local_volumes.iter().filter(|_| step.state.has_slots()) {
-        size::check_text("the name of a volume", name, MAX_VOLUME_NAME_BYTES)?;
+    if step.state.has_slots() {
+        for name in &spec.local_volumes {
+            size::check_text("the name of a volume", name, MAX_VOLUME_NAME_BYTES)?;
+        }
     }
     for wanted in &spec.networks {
         let network = step.state.open_network(&wanted.network);
@@ -122,7 +124,9 @@ pub fn choose_ports(
     let own = before.map(|service| service.id);
     let mut published_ports: Vec<Publication> = Vec::new();
     let ingress_ports = || spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress);
-    for (port, published) in ingress_ports().filter_map(|port| Some((port, port.published?))) {
+    // Ports with a number come first, so that none of their numbers is chosen for another port.
+    for port in ingress_ports() {
+        let Some(published) = port.published else { continue };
         let port = PublishedPort { protocol: port.protocol, published, target: port.target };
         if published_ports.iter().any(|other| other.port.host_port() == port.host_port()) {
             return Err(Refusal::PortTwice(port.host_port()));

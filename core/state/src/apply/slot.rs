@@ -143,8 +143,8 @@ fn fails_rollout(before: &Task, task: &Task) -> bool {
 pub fn forgive_failures(step: &mut Step<'_>, service: &Service, is_new_rollout: bool) {
     let keeps_completed = is_new_rollout || service.spec.mode.is_job();
     let is_forgiven = |runs: &SlotRuns| {
-        runs.container == service.container()
-            && !(keeps_completed && runs.result == Some(SlotResult::Completed))
+        let stays_completed = keeps_completed && runs.result == Some(SlotResult::Completed);
+        runs.container == service.container() && !stays_completed
     };
     let is_affected =
         |slot: &&Slot| slot.runs.iter().any(is_forgiven) || (is_new_rollout && slot.failure.is_some());
@@ -158,7 +158,8 @@ pub fn forgive_failures(step: &mut Step<'_>, service: &Service, is_new_rollout: 
     }
 }
 
-/// Lets slots that have given up on the current container try again. Other slots keep their results and counts. Returns true if there were any.
+/// Lets slots that have given up on the current container try again. Other slots keep their results and counts. Returns true if a slot
+/// had given up.
 pub fn retry_given_up(step: &mut Step<'_>, service: &Service) -> bool {
     let gave_up =
         |runs: &SlotRuns| runs.container == service.container() && runs.result == Some(SlotResult::GaveUp);

@@ -225,7 +225,9 @@ pub fn stop(step: &mut Step<'_>, tasks: &[TaskId]) -> Result<Reply, Refusal> {
 fn stop_one(step: &mut Step<'_>, id: TaskId) {
     let Some(task) = step.state.task(&id).filter(|task| task.is_live()) else { return };
     let has_connections = task.is_running() && !task.endpoints.is_empty();
-    let hands_over = (has_connections || !step.state.has_slots()) && step.state.has_successor(task);
+    // Below `SLOTS_LEVEL`, tasks without connections hand over too.
+    let may_hand_over = has_connections || !step.state.has_slots();
+    let hands_over = may_hand_over && step.state.has_successor(task);
     let task = Task { wanted: false, hands_over, revision: step.index, ..task.clone() };
     let (service, slot) = (task.service, task.slot_id());
     task_endpoints::mark_stopping(step, &task);

@@ -8,7 +8,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    Alias, DnsName, EndpointId, Id, NetworkId, Publication, Readiness, Revision, Service, ServiceSpec,
+    Alias, DnsName, EndpointId, Id, NetworkId, PublishedPort, Readiness, Revision, Service, ServiceSpec,
     TASKS_PREFIX, Task,
 };
 
@@ -62,19 +62,7 @@ pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
 
 /// One endpoint for each network of the service, then one on `ingress` if it publishes ports there.
 fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
-    let ingress = state.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
-    let networks = spec
-        .networks
-        .iter()
-        .map(|attachment| (attachment.network, attachment.aliases.as_slice(), Vec::new()));
-    // The task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too.
-    let is_in_spec = |open: &&Publication| {
-        spec.ports.iter().any(|port| (port.protocol, port.target) == (open.port.protocol, open.port.target))
-    };
-    let ports = service.ports.iter().filter(is_in_spec).map(|open| open.port).collect();
-    // Each item is a network, with the task's aliases and published ports there.
-    let networks = networks.chain(ingress.map(|id| (*id, &[][..], ports)));
-    let endpoint = |(id, (network, aliases, ports)): (_, (NetworkId, &[DnsName], _))| NewEndpoint {
+    let endpoint = |id: EndpointId, network: NetworkId, aliases: &[DnsName]| NewEndpoint {
         id,
         network,
         sandbox: new.id.sandbox(),
@@ -83,13 +71,31 @@ fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &New
         ip: None,
         second_ip: None,
         mac: None,
-        ports,
+        ports: Vec::new(),
         is_router: false,
         existed: false,
         readiness: Readiness::Starting,
         virtuals: Vec::new(),
     };
-    new.endpoints.iter().copied().zip(networks).map(endpoint).collect()
+    let mut endpoints = Vec::new();
+    for (id, attachment) in new.endpoints.iter().zip(&spec.networks) {
+        endpoints.push(endpoint(*id, attachment.network, attachment.aliases.as_slice()));
+    }
+    if publishes_on_ingress(spec)
+        && let Some(ingress) = state.indices.predefined.first()
+        && let Some(id) = new.endpoints.get(spec.networks.len())
+    {
+        endpoints.push(NewEndpoint { ports: ingress_ports(service, spec), ..endpoint(*id, *ingress, &[]) });
+    }
+    endpoints
+}
+
+/// A task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too.
+fn ingress_ports(service: &Service, spec: &ServiceSpec) -> Vec<PublishedPort> {
+    let is_in_spec = |open: &PublishedPort| {
+        spec.ports.iter().any(|port| port.protocol == open.protocol && port.target == open.target)
+    };
+    service.ports.iter().map(|open| open.port).filter(is_in_spec).collect()
 }
 
 /// `web-2-4tk0qf1n8p0i`. Two tasks can have the same slot for a while, so the slot alone is not enough.

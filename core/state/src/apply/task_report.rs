@@ -23,12 +23,10 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
     let is_unfinished_on_node = |state: &State, id| {
         state.task(id).is_some_and(|task| task.node == report.node && !task.status.state.is_final())
     };
-    let has_any_ended = report
-        .tasks
-        .iter()
-        .any(|(id, status)| status.state.is_final() && is_unfinished_on_node(step.state, id));
+    let mut has_any_ended = false;
     for (id, status) in &report.tasks {
         if is_unfinished_on_node(step.state, id) {
+            has_any_ended |= status.state.is_final();
             record_status(step, *id, status);
         }
     }
@@ -96,8 +94,10 @@ fn trim_history(step: &mut Step<'_>, service: ServiceId, slot: SlotId) {
 
 /// Chooses which ended tasks of one slot are kept: the latest ones, or none if the slot was removed. `ended` is sorted by time.
 fn history_to_keep(state: &State, service: ServiceId, slot: SlotId, ended: &[&Task]) -> BTreeSet<TaskId> {
-    let is_removed = state.has_slots() && state.slot(service, slot).is_none();
-    let Some(service) = state.service(&service).filter(|_| !is_removed) else { return BTreeSet::new() };
+    if state.has_slots() && state.slot(service, slot).is_none() {
+        return BTreeSet::new();
+    }
+    let Some(service) = state.service(&service) else { return BTreeSet::new() };
     // The task that finished the slot is kept whatever the limit is: it has the result and the logs, and Docker's client counts it.
     let finished = ended.iter().rev().find(|task| task.has_finished(service.version));
     // Past half of a limit, history is dropped to leave room for running tasks. An ended task keeps the spec of its version.
@@ -105,13 +105,14 @@ fn history_to_keep(state: &State, service: ServiceId, slot: SlotId, ended: &[&Ta
     if state.tables.tasks.len() > MAX_TASKS / 2 || has_large_specs {
         return finished.iter().map(|task| task.id).collect();
     }
-    // Without records of slots, a task of an earlier version shows that the slot is being updated.
-    let earlier = || ended.iter().rev().find(|task| !state.has_slots() && task.version != service.version);
-    ended
-        .iter()
-        .rev()
-        .take(history_limit(state))
-        .chain(finished.or_else(earlier))
-        .map(|task| task.id)
-        .collect()
+    let mut kept: BTreeSet<TaskId> =
+        ended.iter().rev().take(history_limit(state)).map(|task| task.id).collect();
+    if let Some(finished) = finished {
+        kept.insert(finished.id);
+    } else if !state.has_slots() {
+        // Without records of slots, a task of an earlier version shows that the slot is being updated.
+        let earlier = ended.iter().rev().find(|task| task.version != service.version);
+        kept.extend(earlier.map(|task| task.id));
+    }
+    kept
 }

@@ -21,25 +21,31 @@ pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refu
     }
     match &update.change {
         ServiceChange::To(spec) => change_to(step, &before, spec, update)?,
-        ServiceChange::Back => {
-            let stable = before.previous.as_ref().filter(|stable| stable.spec != before.spec);
-            let target = stable.or(before.last_changed.as_ref()).or(before.previous.as_ref());
-            let service =
-                roll_back(step, &before, target, "manually requested rollback", RolloutCause::Requested)?;
-            capacity::check_replicas(step.state, &service.spec, Some(&before))?;
-            let undone = Some(as_earlier(&before));
-            let service = if !step.state.has_slots() {
-                Service { previous: undone, ..service }
-            } else if before.is_good {
-                Service { last_changed: undone.clone(), previous: undone, ..service }
-            } else {
-                // An automatic rollback must never return to a version that was not stable.
-                Service { last_changed: undone, previous: before.previous.clone(), ..service }
-            };
-            put(step, &before, service);
-        }
+        ServiceChange::Back => roll_back_on_request(step, &before)?,
     }
     Ok(Reply::Service { service: before.id, revision: step.index })
+}
+
+/// Returns to the last stable version, or to the spec before the last change if the service has the stable spec already. A second
+/// request undoes the first.
+fn roll_back_on_request(step: &mut Step<'_>, before: &Service) -> Result<(), Refusal> {
+    let target = match &before.previous {
+        Some(stable) if stable.spec != before.spec => Some(stable),
+        previous => before.last_changed.as_ref().or(previous.as_ref()),
+    };
+    let mut service =
+        roll_back(step, before, target, "manually requested rollback", RolloutCause::Requested)?;
+    capacity::check_replicas(step.state, &service.spec, Some(before))?;
+    let undone = Some(as_earlier(before));
+    if step.state.has_slots() {
+        // An automatic rollback must never return to a version that was not stable.
+        service.previous = if before.is_good { undone.clone() } else { before.previous.clone() };
+        service.last_changed = undone;
+    } else {
+        service.previous = undone;
+    }
+    put(step, before, service);
+    Ok(())
 }
 
 fn as_earlier(service: &Service) -> EarlierVersion {
@@ -94,9 +100,8 @@ fn with_spec(
         return Ok(service);
     }
     let has_same_container = |(version, known): &(Revision, &Arc<ServiceSpec>)| {
-        (same_container.contains(version)
-            || (&known.template, &known.labels) == (&spec.template, &spec.labels))
-            && known.has_same_attachments(&spec)
+        let is_identical = known.template == spec.template && known.labels == spec.labels;
+        (is_identical || same_container.contains(version)) && known.has_same_attachments(&spec)
     };
     let container =
         before.versions().find(has_same_container).map(|(version, _)| before.container_of(version));
@@ -124,11 +129,12 @@ fn choose_version(
     container: Option<Revision>,
 ) -> bool {
     let is_job = spec.mode.is_job();
-    let matches = |version: Revision, known: &ServiceSpec| match step.state.has_slots() {
-        true => {
-            container == Some(service.container_of(version)) && (is_job || known.has_same_placement(spec))
+    let matches = |version: Revision, known: &ServiceSpec| {
+        if !step.state.has_slots() {
+            return !is_job && !known.needs_new_tasks(spec);
         }
-        false => !is_job && !known.needs_new_tasks(spec),
+        let has_same_container = container == Some(service.container_of(version));
+        has_same_container && (is_job || known.has_same_placement(spec))
     };
     if matches(service.version, &service.spec) {
         return false;
@@ -143,8 +149,12 @@ fn choose_version(
     let version = reusable.map_or(step.index, |(version, _)| *version);
     service.earlier.insert(service.version, Arc::clone(&service.spec));
     service.earlier.remove(&version);
-    (service.version, service.is_good) = (version, false);
-    if let Some(container) = container.filter(|container| step.state.has_slots() && *container != version) {
+    service.version = version;
+    service.is_good = false;
+    if step.state.has_slots()
+        && let Some(container) = container
+        && container != version
+    {
         service.containers.insert(version, container);
     }
     true

@@ -8,7 +8,7 @@ use crate::Refusal;
 use crate::pool::FreeAddress;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
-use swarm_model::{DnsName, Endpoint, VirtualAddress};
+use swarm_model::{DnsName, VirtualAddress};
 
 impl Placement<'_> {
     /// The virtual IPs for these aliases. An alias that has endpoints keeps its address. Any other alias gets the first of
@@ -29,12 +29,10 @@ impl Placement<'_> {
             let taken = |ip: IpAddr| {
                 own_addresses.iter().any(|net| net.addr() == ip) || virtuals.iter().any(|vip| vip.ip == ip)
             };
-            let kept = || self.kept_address(alias).filter(|ip| !taken((*ip).into()));
-            let restored = || {
-                let ip = previous.iter().find(|vip| vip.alias == *alias).map(|vip| vip.ip);
-                ip.filter(|ip| !taken((*ip).into()) && self.check_requested((*ip).into()).is_ok())
-            };
-            let ip = match self.existing_address(alias).or_else(restored).or_else(kept) {
+            let kept = self.kept_address(alias).filter(|ip| !taken((*ip).into()));
+            let restored = address_of(previous, alias)
+                .filter(|ip| !taken((*ip).into()) && self.check_requested((*ip).into()).is_ok());
+            let ip = match self.existing_address(alias).or(restored).or(kept) {
                 Some(ip) => ip,
                 None => {
                     let is_unavailable = |ip: IpAddr| taken(ip) || self.is_kept_for(aliases, ip);
@@ -63,8 +61,11 @@ impl Placement<'_> {
 
     fn existing_address(&self, alias: &DnsName) -> Option<Ipv4Addr> {
         let placed = self.step.state.indices.virtuals.get(&(self.network.id, alias.clone()));
-        let address_in =
-            |endpoint: &Endpoint| endpoint.virtuals.iter().find(|vip| vip.alias == *alias).map(|vip| vip.ip);
-        placed.map(|held| held.ip).or_else(|| self.planned().find_map(address_in))
+        let planned = || self.planned().find_map(|endpoint| address_of(&endpoint.virtuals, alias));
+        placed.map(|held| held.ip).or_else(planned)
     }
+}
+
+fn address_of(virtuals: &[VirtualAddress], alias: &DnsName) -> Option<Ipv4Addr> {
+    virtuals.iter().find(|vip| vip.alias == *alias).map(|vip| vip.ip)
 }

@@ -21,10 +21,14 @@ pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refu
     if task.volumes.iter().filter(is_new).count() > state.room_for_volumes() {
         return Err(Refusal::Limit { what: "volumes".into(), limit: MAX_VOLUMES });
     }
+    // A held task does not start yet. It is checked again when it is released.
+    if task.is_held {
+        return Ok(());
+    }
     let is_predecessor = |other: &&Task| {
         other.id != task.id && other.node == task.node && !other.is_held && !other.status.state.is_final()
     };
-    for name in task.volumes.iter().filter(|_| !task.is_held) {
+    for name in &task.volumes {
         let predecessors = state.tasks_in(&service.id, task.slot_id()).filter(is_predecessor);
         let mut users = predecessors
             .filter(|other| other.volumes.contains(name))
@@ -90,12 +94,13 @@ pub fn claim(step: &mut Step<'_>, service: &Service, task: &Task) {
 pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     let has_first_container = !before.status.has_had_container() && task.status.has_had_container();
     let service = step.state.tables.services.get(&task.service).cloned();
-    match service.filter(|_| has_first_container && task.wanted) {
-        Some(service) => task.volumes.iter().for_each(|name| note_data(step, &service, task, name)),
-        None if has_first_container || task.status.state.is_final() => {
-            step.state.settle_volume_claims(task, has_first_container, &mut step.events);
-        }
-        None => {}
+    if has_first_container
+        && task.wanted
+        && let Some(service) = service
+    {
+        task.volumes.iter().for_each(|name| note_data(step, &service, task, name));
+    } else if has_first_container || task.status.state.is_final() {
+        step.state.settle_volume_claims(task, has_first_container, &mut step.events);
     }
 }
 
@@ -109,19 +114,29 @@ fn note_data(step: &mut Step<'_>, service: &Service, task: &Task, name: &str) {
         }
         return;
     }
-    let volume = record(step, task, name, true);
-    // The slot takes over from jobs and from removed services. Their records would be outdated after a move.
-    let nodes = [Some(task.node), home.map(|home| home.node)];
+    if !service.spec.mode.is_job() {
+        remove_superseded(step, service, task, name, home.map(|home| home.node));
+    }
+    step.state.put_volume(record(step, task, name, true), &mut step.events);
+}
+
+/// Removes the records that jobs and removed services have of this volume, on the task's node and on the volume's previous node. The
+/// task's slot takes over from them, and they would be outdated after a move.
+fn remove_superseded(
+    step: &mut Step<'_>,
+    service: &Service,
+    task: &Task,
+    name: &str,
+    previous_node: Option<NodeId>,
+) {
     let is_superseded = |other: &&Volume| {
-        let user = step.state.service_named(&other.service);
-        nodes.contains(&Some(other.node))
-            && !service.spec.mode.is_job()
-            && user.is_none_or(|user| user.spec.mode.is_job())
+        let is_same_volume = other.node == task.node || Some(other.node) == previous_node;
+        let owner = step.state.service_named(&other.service);
+        is_same_volume && owner.is_none_or(|owner| owner.spec.mode.is_job())
     };
     let others = step.state.volumes_of_others(service, task.slot, name);
     let superseded: Vec<VolumeKey> = others.filter(is_superseded).map(Row::key).collect();
     superseded.iter().for_each(|key| step.state.remove_volume(key, &mut step.events));
-    step.state.put_volume(volume, &mut step.events);
 }
 
 pub fn note_scaled_down(step: &mut Step<'_>, service: &Service, slot: u32) {

@@ -31,11 +31,6 @@ impl Presence {
     pub fn takes_part(self) -> bool {
         matches!(self, Self::Answers | Self::WrongAddress { leads: true })
     }
-
-    /// True if it responds, but its vote does not count.
-    pub fn stores_nothing(self) -> bool {
-        matches!(self, Self::DiskFull | Self::DiskHangs | Self::Outdated)
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,8 +71,8 @@ pub fn participant<'a>(
         _ => return None,
     };
     let zone = node.labels.get(ZONE_LABEL).filter(|zone| !zone.is_empty());
-    let host =
-        if has_unique_name || kind != ParticipantKind::Candidate { &node.hostname } else { node.id.as_str() };
+    let needs_id = kind == ParticipantKind::Candidate && !has_unique_name;
+    let host = if needs_id { node.id.as_str() } else { node.hostname.as_str() };
     Some(Participant { host, zone: zone.map(|zone| zone.as_str()), kind })
 }
 
@@ -151,10 +146,10 @@ impl<'a> FailureDomains<'a> {
             participants.iter().any(|participant| participant.votes() && participant.zone.is_some());
         let mut domains = Self::default();
         for participant in participants {
-            let domain = match participant.zone.filter(|_| has_zones) {
-                Some(zone) => FailureDomain::Zone(zone),
+            let domain = match participant.zone {
+                Some(zone) if has_zones => FailureDomain::Zone(zone),
                 None if has_zones && !participant.votes() => continue,
-                None => FailureDomain::Alone(participant.host),
+                Some(_) | None => FailureDomain::Alone(participant.host),
             };
             let members = domains.0.entry(domain).or_default();
             match participant.kind {

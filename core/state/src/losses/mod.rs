@@ -89,22 +89,7 @@ pub fn find_losses(participants: &[Participant<'_>]) -> Losses {
     let domains = FailureDomains::of(&participants);
     let voters: Vec<&Participant<'_>> =
         participants.iter().filter(|participant| participant.votes()).collect();
-    let hosts = |wanted: &dyn Fn(&Participant<'_>) -> bool| -> Vec<String> {
-        voters
-            .iter()
-            .filter(|participant| wanted(participant))
-            .map(|participant| participant.host.into())
-            .collect()
-    };
-    let voters_with = |wanted: &dyn Fn(Presence) -> bool| {
-        hosts(
-            &|participant| matches!(participant.kind, ParticipantKind::Voter { presence } if wanted(presence)),
-        )
-    };
-    let unreachable = voters_with(&|presence| !presence.stores_nothing() && !presence.takes_part());
-    let wrong_address = voters_with(&|presence| matches!(presence, Presence::WrongAddress { .. }));
-    let taking_part = voters_with(&Presence::takes_part).len();
-    let has_zones = voters.iter().any(|participant| participant.zone.is_some());
+    let taking_part = hosts_with(&voters, Presence::takes_part).len();
     let crowded_zones = crowded_zones(&domains, voters.len());
     let promotion = propose_promotion(&domains, voters.len(), !crowded_zones.is_empty());
     let is_solved =
@@ -112,23 +97,43 @@ pub fn find_losses(participants: &[Participant<'_>]) -> Losses {
     Losses {
         voters: voters.len(),
         taking_part,
-        without_zone: if has_zones { hosts(&|participant| participant.zone.is_none()) } else { Vec::new() },
-        critical_zones: domains
-            .zones()
-            .filter(|(_, members)| {
-                members.taking_part > 0 && taking_part - members.taking_part < majority(voters.len())
-            })
-            .map(|(zone, _)| zone.into())
-            .collect(),
-        replacement: if is_solved { None } else { propose_replacement(&domains, voters.len()) },
-        promotion,
+        unreachable: hosts_with(&voters, |presence| {
+            matches!(presence, Presence::NoAnswer | Presence::WrongAddress { leads: false })
+        }),
+        wrong_address: hosts_with(&voters, |presence| matches!(presence, Presence::WrongAddress { .. })),
+        disk_full: hosts_with(&voters, |presence| presence == Presence::DiskFull),
+        disk_hangs: hosts_with(&voters, |presence| presence == Presence::DiskHangs),
+        outdated: hosts_with(&voters, |presence| presence == Presence::Outdated),
+        without_zone: hosts_without_zone(&voters),
+        critical_zones: critical_zones(&domains, voters.len(), taking_part),
         crowded_zones,
-        unreachable,
-        wrong_address,
-        disk_full: voters_with(&|presence| presence == Presence::DiskFull),
-        disk_hangs: voters_with(&|presence| presence == Presence::DiskHangs),
-        outdated: voters_with(&|presence| presence == Presence::Outdated),
+        promotion,
+        replacement: if is_solved { None } else { propose_replacement(&domains, voters.len()) },
     }
+}
+
+fn hosts_with(voters: &[&Participant<'_>], is_wanted: impl Fn(Presence) -> bool) -> Vec<String> {
+    voters
+        .iter()
+        .filter(|voter| matches!(voter.kind, ParticipantKind::Voter { presence } if is_wanted(presence)))
+        .map(|voter| voter.host.into())
+        .collect()
+}
+
+fn hosts_without_zone(voters: &[&Participant<'_>]) -> Vec<String> {
+    if voters.iter().all(|voter| voter.zone.is_none()) {
+        return Vec::new();
+    }
+    voters.iter().filter(|voter| voter.zone.is_none()).map(|voter| voter.host.into()).collect()
+}
+
+fn critical_zones(domains: &FailureDomains<'_>, voters: usize, taking_part: usize) -> Vec<String> {
+    let loses_quorum = |lost: usize| lost > 0 && taking_part - lost < majority(voters);
+    domains
+        .zones()
+        .filter(|(_, members)| loses_quorum(members.taking_part))
+        .map(|(zone, _)| zone.into())
+        .collect()
 }
 
 fn crowded_zones(domains: &FailureDomains<'_>, voters: usize) -> Vec<(String, usize)> {

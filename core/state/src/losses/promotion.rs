@@ -31,17 +31,20 @@ pub fn propose_promotion(
     has_crowded_zone: bool,
 ) -> Option<Promotion> {
     let is_even = voters > 1 && voters.is_multiple_of(2);
-    if !(is_even || has_crowded_zone) || voters >= RECOMMENDED_MAX_MANAGERS {
+    let needs_promotion = is_even || has_crowded_zone;
+    if !needs_promotion || voters >= RECOMMENDED_MAX_MANAGERS {
         return None;
     }
-    let (odd, even): (Vec<usize>, Vec<usize>) =
-        (1..=RECOMMENDED_MAX_MANAGERS - voters).partition(|more| (voters + more) % 2 == 1);
-    // Promotions that lead to an even number of managers are tried last, and only to relieve a crowded zone.
-    let counts = odd.into_iter().chain(even.into_iter().filter(|_| has_crowded_zone));
-    for more in counts {
+    let (mut totals, even_totals): (Vec<usize>, Vec<usize>) =
+        (voters + 1..=RECOMMENDED_MAX_MANAGERS).partition(|total| total % 2 == 1);
+    // An even number of managers is tried last, and only to relieve a crowded zone.
+    if has_crowded_zone {
+        totals.extend(even_totals);
+    }
+    for total in totals {
         // A domain may have only as many managers as the cluster can lose.
-        let max_managers = (voters + more) - majority(voters + more);
-        if let Some(workers) = promote(domains, more, max_managers) {
+        let max_managers = total - majority(total);
+        if let Some(workers) = promote(domains, total - voters, max_managers) {
             return Some(Promotion { workers, spreads_zones: true });
         }
     }

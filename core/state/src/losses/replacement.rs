@@ -60,12 +60,11 @@ fn fill_domains(domains: &FailureDomains<'_>, target: usize) -> Option<Replaceme
         emptiest.promoted += 1;
         count += 1;
     }
-    let to_strings = |hosts: &[&str]| hosts.iter().map(|host| String::from(*host)).collect::<Vec<_>>();
-    let promote = plans
-        .iter()
-        .flat_map(|plan| to_strings(plan.members.candidates.get(..plan.promoted).unwrap_or_default()));
-    let demote = plans
-        .iter()
-        .flat_map(|plan| to_strings(plan.members.managers.get(plan.staying..).unwrap_or_default()));
-    Some(Replacement { promote: promote.collect(), demote: demote.collect() })
+    let mut replacement = Replacement { promote: Vec::new(), demote: Vec::new() };
+    for plan in plans {
+        let DomainMembers { candidates, managers, .. } = plan.members;
+        replacement.promote.extend(candidates.iter().take(plan.promoted).copied().map(String::from));
+        replacement.demote.extend(managers.iter().skip(plan.staying).copied().map(String::from));
+    }
+    Some(replacement)
 }

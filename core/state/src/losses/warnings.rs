@@ -137,27 +137,28 @@ impl Losses {
 
     fn manager_count(&self) -> Option<String> {
         let voters = self.voters;
+        if voters > RECOMMENDED_MAX_MANAGERS {
+            let (needed, max) = (majority(voters), RECOMMENDED_MAX_MANAGERS);
+            return Some(format!(
+                "{voters} managers are more than needed: each change waits for {needed} of them, and {max} already \
+                 tolerate the loss of {}; demote some with `swarmctl node demote`",
+                max - majority(max)
+            ));
+        }
         let text = match voters {
-            0 | 1 => return None,
+            0 => return None,
             2 => "2 managers tolerate no failure, just like a single manager".to_string(),
-            _ if voters > RECOMMENDED_MAX_MANAGERS => {
-                let (needed, max) = (majority(voters), RECOMMENDED_MAX_MANAGERS);
-                return Some(format!(
-                    "{voters} managers are more than needed: each change waits for {needed} of them, and {max} already \
-                     tolerate the loss of {}; demote some with `swarmctl node demote`",
-                    max - majority(max)
-                ));
-            }
             _ if voters.is_multiple_of(2) => {
                 format!("{voters} managers tolerate no more failures than {}", voters - 1)
             }
             _ => return None,
         };
         // If the same promotion also spreads the managers over zones, the warning about zones gives the advice.
+        let spreads_zones = self.promotion.as_ref().is_some_and(|promotion| promotion.spreads_zones);
+        if spreads_zones && !self.crowded_zones.is_empty() {
+            return Some(text);
+        }
         let advice = match &self.promotion {
-            Some(Promotion { spreads_zones: true, .. }) if !self.crowded_zones.is_empty() => {
-                return Some(text);
-            }
             Some(promotion) => promotion_advice(promotion),
             None if voters == 2 => "join a third one with `swarmctl join-token manager`".to_string(),
             None => "join one more with `swarmctl join-token manager`, or demote one".to_string(),
@@ -167,24 +168,21 @@ impl Losses {
 
     fn zone_distribution(&self) -> Option<String> {
         let (zone, inside) = self.crowded_zones.first()?;
-        let text = match *inside == self.voters {
-            true => format!("all {inside} managers are in zone {zone} and would be lost with it"),
-            false => {
-                let zones = self
-                    .crowded_zones
-                    .iter()
-                    .map(|(zone, inside)| format!("{zone} ({inside} of {} managers)", self.voters));
-                let zones: Vec<String> = zones.collect();
-                format!("losing zone {} would break the quorum", zones.join(" or "))
-            }
+        let text = if *inside == self.voters {
+            format!("all {inside} managers are in zone {zone} and would be lost with it")
+        } else {
+            let zones: Vec<String> = self
+                .crowded_zones
+                .iter()
+                .map(|(zone, inside)| format!("{zone} ({inside} of {} managers)", self.voters))
+                .collect();
+            format!("losing zone {} would break the quorum", zones.join(" or "))
         };
-        let advice = match self.promotion.as_ref().filter(|promotion| promotion.spreads_zones) {
-            Some(promotion) => promotion_advice(promotion),
-            None => match &self.replacement {
-                Some(replacement) => replacement_advice(replacement),
-                None => "promoting the existing workers does not help; join nodes in other zones with `--label zone=NAME`"
-                    .to_string(),
-            },
+        let advice = match (&self.promotion, &self.replacement) {
+            (Some(promotion), _) if promotion.spreads_zones => promotion_advice(promotion),
+            (_, Some(replacement)) => replacement_advice(replacement),
+            (_, None) => "promoting the existing workers does not help; join nodes in other zones with `--label zone=NAME`"
+                .to_string(),
         };
         Some(format!("{text}; {advice}"))
     }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use swarm_model::{Network, Subnet, first_free, is_reserved};
+use swarm_model::{Network, first_free, is_reserved};
 
 /// The state of a network's address allocation: where the search for a free address begins, and which addresses rest. The leased
 /// addresses themselves are stored with the endpoints.
@@ -67,8 +67,7 @@ impl Leases {
     }
 }
 
-/// Finds the next free address of one family. If there is none, reclaims a retired address, or else the address of an alias without
-/// endpoints. `taken` is true for addresses that must not be used.
+/// Finds the next free address of one family. If there is none, reclaims one. `taken` is true for addresses that must not be used.
 pub fn find_address(
     network: &Network,
     leases: &Leases,
@@ -76,28 +75,27 @@ pub fn find_address(
     now_ms: u64,
     taken: &dyn Fn(IpAddr) -> bool,
 ) -> Result<FreeAddress, NoFreeAddress> {
-    let is_spared = |ip| leases.kept.contains(ip) || leases.retired.contains(ip);
-    let mut full = match find_unused_address(network, leases, ipv4, now_ms, &|ip| is_spared(ip) || taken(ip))
-    {
-        Ok(found) => return Ok(found),
-        Err(full) => full,
-    };
-    // Retired and kept addresses are always IPv4.
-    if !ipv4 {
-        return Err(full);
-    }
-    let retired = leases.retired.by_expiry().map(|(_, ip)| ip);
-    let rested = retired.filter(|ip| !leases.resting.is_resting((*ip).into(), now_ms));
-    let reclaimable = rested.chain(leases.kept.unused(now_ms)).map(IpAddr::V4);
-    if let Some(found) = reclaimable.filter(|ip| !taken(*ip)).find_map(|ip| with_subnet(network, ip)) {
+    if let Some(found) = find_unused_address(network, leases, ipv4, now_ms, taken) {
         return Ok(found);
     }
-    for (ip, until_ms) in leases.kept.resting(now_ms) {
-        if !taken(ip.into()) {
-            full.add_one(until_ms);
-        }
+    if ipv4 && let Some(found) = reclaim_ipv4(network, leases, now_ms, taken) {
+        return Ok(found);
     }
-    Err(full)
+    Err(count_resting(network, leases, ipv4, now_ms, taken))
+}
+
+/// Takes back the retired address of a stopped task, or else the virtual IP that an alias without endpoints has kept. Both kinds are
+/// always IPv4.
+fn reclaim_ipv4(
+    network: &Network,
+    leases: &Leases,
+    now_ms: u64,
+    taken: &dyn Fn(IpAddr) -> bool,
+) -> Option<FreeAddress> {
+    let retired = leases.retired.by_expiry().map(|(_, ip)| IpAddr::V4(ip));
+    let of_tasks = retired.filter(|ip| !leases.resting.is_resting(*ip, now_ms));
+    let of_aliases = leases.kept.unused(now_ms).map(IpAddr::V4);
+    of_tasks.chain(of_aliases).filter(|ip| !taken(*ip)).find_map(|ip| with_subnet(network, ip))
 }
 
 /// `None` if the address is in no subnet of the network.
@@ -115,37 +113,57 @@ fn find_unused_address(
     ipv4: bool,
     now_ms: u64,
     taken: &dyn Fn(IpAddr) -> bool,
-) -> Result<FreeAddress, NoFreeAddress> {
-    let mut full = NoFreeAddress::default();
+) -> Option<FreeAddress> {
+    let is_unused = |ip: IpAddr| {
+        !leases.resting.is_resting(ip, now_ms)
+            && !leases.kept.contains(ip)
+            && !leases.retired.contains(ip)
+            && !taken(ip)
+    };
     for (number, subnet) in network.subnets.iter().enumerate() {
         if subnet.cidr.addr().is_ipv4() != ipv4 {
             continue;
         }
-        let free = |ip| !is_reserved(subnet, ip) && !leases.resting.is_resting(ip, now_ms) && !taken(ip);
+        let free = |ip| !is_reserved(subnet, ip) && is_unused(ip);
         let last = leases.last.get(number).copied().flatten();
-        match first_free(subnet, last, &free) {
-            Some(ip) => {
-                // Cannot fail: the prefix length comes from the subnet.
-                let address = IpNet::new(ip, subnet.cidr.prefix_len()).unwrap_or(subnet.cidr);
-                return Ok(FreeAddress { address, subnet: number });
-            }
-            None => full.add(subnet, leases, now_ms),
+        if let Some(ip) = first_free(subnet, last, &free) {
+            // Cannot fail: the prefix length comes from the subnet.
+            let address = IpNet::new(ip, subnet.cidr.prefix_len()).unwrap_or(subnet.cidr);
+            return Some(FreeAddress { address, subnet: number });
         }
     }
-    Err(full)
+    None
 }
 
-impl NoFreeAddress {
-    fn add(&mut self, subnet: &Subnet, leases: &Leases, now_ms: u64) {
+/// Counts the addresses of one family that can be allocated once their rest is over.
+fn count_resting(
+    network: &Network,
+    leases: &Leases,
+    ipv4: bool,
+    now_ms: u64,
+    taken: &dyn Fn(IpAddr) -> bool,
+) -> NoFreeAddress {
+    let mut count = NoFreeAddress::default();
+    for subnet in network.subnets.iter().filter(|subnet| subnet.cidr.addr().is_ipv4() == ipv4) {
         let range = subnet.ip_range.unwrap_or(subnet.cidr);
         for (ip, until_ms) in leases.resting.resting_in(range.network(), range.broadcast(), now_ms) {
             if !is_reserved(subnet, ip) {
-                self.add_one(until_ms);
+                count.add_resting(until_ms);
             }
         }
     }
+    if ipv4 {
+        for (ip, until_ms) in leases.kept.resting(now_ms) {
+            if !taken(ip.into()) {
+                count.add_resting(until_ms);
+            }
+        }
+    }
+    count
+}
 
-    fn add_one(&mut self, until_ms: u64) {
+impl NoFreeAddress {
+    fn add_resting(&mut self, until_ms: u64) {
         self.first_free_ms = if self.resting == 0 { until_ms } else { self.first_free_ms.min(until_ms) };
         self.resting += 1;
     }

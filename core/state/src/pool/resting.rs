@@ -31,8 +31,8 @@ impl Resting {
 
     /// Removes the addresses whose rest is over.
     pub fn remove_expired(&mut self, now_ms: u64) {
-        while let Some((until_ms, ip)) =
-            self.order.first().copied().filter(|(until_ms, _)| *until_ms <= now_ms)
+        while let Some(&(until_ms, ip)) = self.order.first()
+            && until_ms <= now_ms
         {
             self.order.remove(&(until_ms, ip));
             self.until.remove(&ip);

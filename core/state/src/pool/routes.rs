@@ -17,9 +17,9 @@ pub fn routes_to_avoid(routes: &HostRoutes, given: &[IpNet], settings: &ClusterS
     // be allocated. They are not ignored for the default pool, which nobody chose.
     let ignore_covering = !settings.has_default_pools() && pools.iter().all(is_covered);
     let is_relevant = |route: &IpNet| {
-        let in_pools =
-            pools.iter().any(|pool| overlaps(pool, route) && !(ignore_covering && route.contains(pool)));
-        in_pools || overlaps(&IpNet::V6(settings.ipv6_pool), route)
+        let is_ignored_in = |pool: &IpNet| ignore_covering && route.contains(pool);
+        let in_ipv4_pools = pools.iter().any(|pool| overlaps(pool, route) && !is_ignored_in(pool));
+        in_ipv4_pools || overlaps(&IpNet::V6(settings.ipv6_pool), route)
     };
     let kept = merge_routes(routes.destinations.iter().copied().filter(is_relevant).collect());
     let beside_given = kept.into_iter().filter(|route| !given.iter().any(|net| overlaps(net, route)));

@@ -120,20 +120,20 @@ pub fn next_ipv6(
         .ok_or_else(|| Refusal::SubnetsExhausted { prefix, pools: [pool].into() })
 }
 
-/// Searches all pools in order: from the cursor to the end, then from the start to the cursor.
+/// Searches all pools in order: from the cursor to the end, then from the start to the cursor. The cursor counts blocks through all
+/// pools. Returns a free block and the cursor after it.
 fn search(pools: &[Blocks], cursor: u64, obstacles: &mut Obstacles<'_>) -> Option<(IpNet, u64)> {
     let total: u64 = pools.iter().map(Blocks::count).sum();
     let cursor = if cursor < total { cursor } else { 0 };
     for (from, to) in [(cursor, total), (0, cursor)] {
-        let mut start = 0;
-        for blocks in pools {
-            let (first, end) = (from.max(start), to.min(start + blocks.count()));
-            if first < end
-                && let Some((number, block)) = blocks.first_free(first - start, end - start, obstacles)
-            {
-                return Some((block, start + number + 1));
+        let mut blocks_before: u64 = 0;
+        for pool in pools {
+            let from_in_pool = from.saturating_sub(blocks_before);
+            let to_in_pool = to.saturating_sub(blocks_before).min(pool.count());
+            if let Some((number, block)) = pool.first_free(from_in_pool, to_in_pool, obstacles) {
+                return Some((block, blocks_before + number + 1));
             }
-            start += blocks.count();
+            blocks_before += pool.count();
         }
     }
     None

@@ -9,7 +9,8 @@ impl State {
     /// The tasks that wait for `Command::FinishHandOvers`. Empty below `HAND_OVER_LEVEL`, where their nodes wait for a fixed time.
     pub fn tasks_handing_over(&self) -> impl Iterator<Item = TaskId> {
         let is_enabled = self.feature_level() >= HAND_OVER_LEVEL;
-        self.indices.handing_over.iter().copied().take_while(move |_| is_enabled)
+        let tasks = is_enabled.then_some(&self.indices.handing_over);
+        tasks.into_iter().flatten().copied()
     }
 
     /// The nodes that may send connections to these tasks, by the manager that has their session. Nodes that are down are left out.

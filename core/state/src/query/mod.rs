@@ -250,8 +250,10 @@ impl State {
             return Ok(network);
         }
         // Nodes know the network for published ports by this name, whatever name it has.
-        if let Some(ingress) = self.indices.predefined.first().filter(|_| reference == "ingress") {
-            return self.network(ingress).ok_or_else(|| Refusal::NetworkNotFound(reference.into()));
+        if reference == "ingress"
+            && let Some(ingress) = self.ingress()
+        {
+            return Ok(ingress);
         }
         let found = only_prefix_match("network", &self.tables.networks, reference, purpose)?;
         found.ok_or_else(|| Refusal::NetworkNotFound(reference.into()))

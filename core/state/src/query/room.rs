@@ -16,12 +16,20 @@ impl State {
         let (Some(network), Some(leases)) = (self.network(&id), self.tables.leases.get(&id)) else {
             return false;
         };
-        let has_virtual_ips = spec.discovery == Discovery::VirtualAddress;
-        let names: BTreeSet<&DnsName> =
-            attached.aliases.iter().chain([&spec.name]).filter(|_| has_virtual_ips).collect();
-        let new_virtual_ips = names.iter().filter(|name| self.virtual_address(&id, name).is_none()).count();
-        let kept = names.iter().filter_map(|name| self.virtual_address(&id, name));
-        let mut found: BTreeSet<IpAddr> = kept.map(|address| address.addr()).collect();
+        let names_with_virtual_ip: BTreeSet<&DnsName> = match spec.discovery {
+            Discovery::VirtualAddress => attached.aliases.iter().chain([&spec.name]).collect(),
+            Discovery::Tasks => BTreeSet::new(),
+        };
+        // The addresses that the service has or would get. The search below must not find them again.
+        let mut found: BTreeSet<IpAddr> = BTreeSet::new();
+        let mut new_virtual_ips: usize = 0;
+        for name in names_with_virtual_ip {
+            if let Some(existing) = self.virtual_address(&id, name) {
+                found.insert(existing.addr());
+            } else {
+                new_virtual_ips += 1;
+            }
+        }
         let has_family =
             |ipv4: &bool| network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == *ipv4);
         for ipv4 in [true, false].into_iter().filter(has_family) {

@@ -90,8 +90,9 @@ impl State {
 
     /// The secrets and configs in a task's container. None once the task has ended.
     fn uses_of(&self, task: &Task) -> impl Iterator<Item = &SecretOrConfigRef> {
-        let spec = self.service(&task.service).and_then(|service| service.spec_of(task.version));
-        spec.filter(|_| !task.status.state.is_final()).into_iter().flat_map(|spec| spec.files.iter())
+        let service = if task.status.state.is_final() { None } else { self.service(&task.service) };
+        let spec = service.and_then(|service| service.spec_of(task.version));
+        spec.into_iter().flat_map(|spec| spec.files.iter())
     }
 }
 

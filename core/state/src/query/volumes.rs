@@ -30,22 +30,26 @@ impl State {
     /// The record that says where a slot's volume is: its own, or else that of another service with this volume. `None` if the volume
     /// is new. Global services have a volume on each node, so none applies to them.
     pub fn volume_for(&self, service: &Service, slot: u32, name: &str) -> Option<&Volume> {
-        let own =
-            self.tables.volumes.get(&(service.spec.name.clone(), slot, name.to_string())).map(|own| &**own);
-        let others = || {
-            // Prefer a record with data, then one that is in use or was scaled down last, then that of the same slot.
-            let order =
-                |other: &&Volume| (!other.has_data, other.scaled_down.map(Reverse), other.slot != slot);
-            // Replicas share the volume of a service that still exists. Of a removed one, each record passes to one slot.
-            let applies = |other: &&Volume| {
-                other.slot == slot
-                    || slot == 1
-                    || service.spec.mode.is_job()
-                    || self.service_named(&other.service).is_some()
-            };
-            self.volumes_of_others(service, slot, name).filter(applies).min_by_key(order)
+        if slot == 0 {
+            return None;
+        }
+        if let Some(own) = self.volume(&service.spec.name, slot, name) {
+            return Some(own);
+        }
+        // Replicas share the volume of a service that still exists. Of a removed one, each record passes to one slot.
+        let applies = |other: &&Volume| {
+            other.slot == slot
+                || slot == 1
+                || service.spec.mode.is_job()
+                || self.service_named(&other.service).is_some()
         };
-        own.or_else(others).filter(|_| slot > 0)
+        // Prefer a record with data, then one that is in use or was scaled down last, then that of the same slot.
+        let order = |other: &&Volume| (!other.has_data, other.scaled_down.map(Reverse), other.slot != slot);
+        self.volumes_of_others(service, slot, name).filter(applies).min_by_key(order)
+    }
+
+    fn volume(&self, service: &DnsName, slot: u32, name: &str) -> Option<&Volume> {
+        self.tables.volumes.get(&(service.clone(), slot, name.to_string())).map(|volume| &**volume)
     }
 
     /// For each other service with this volume, the record that corresponds to a slot: that of the same slot, or else the one with the
@@ -58,24 +62,21 @@ impl State {
     ) -> impl Iterator<Item = &'s Volume> {
         let others = self.indices.volume_slots.get(name).into_iter().flatten();
         others.filter(|(other, _)| **other != service.spec.name).filter_map(move |(other, slots)| {
-            let record = |slot: &u32| {
-                self.tables.volumes.get(&(other.clone(), *slot, name.to_string())).map(|volume| &**volume)
-            };
-            let all = || record(&slot).into_iter().chain(slots.iter().filter_map(record));
-            all()
-                .find(|volume| volume.scaled_down.is_none())
-                .or_else(|| all().min_by_key(|volume| Reverse(volume.scaled_down)))
+            let same_slot_first =
+                || [&slot].into_iter().chain(slots).filter_map(|slot| self.volume(other, *slot, name));
+            let in_use = same_slot_first().find(|volume| volume.scaled_down.is_none());
+            let scaled_down_last = || same_slot_first().min_by_key(|volume| Reverse(volume.scaled_down));
+            in_use.or_else(scaled_down_last)
         })
     }
 
     /// A task that may still use this volume and is on its way out: it has been told to stop, or will be because its service, which is
     /// not `user`, has no replicas or no longer mounts the volume.
     pub fn closing_user(&self, user: &Service, node: NodeId, volume: &str) -> Option<&Task> {
-        let stopping = self
-            .indices
-            .closing_volumes
-            .get(&(node, volume.to_string()))
-            .and_then(|tasks| self.task(tasks.first()?));
+        let stopping = self.indices.closing_volumes.get(&(node, volume.to_string()));
+        if let Some(task) = stopping.and_then(|tasks| self.task(tasks.first()?)) {
+            return Some(task);
+        }
         let is_leaving = |other: &Service, slot: u32| {
             other.spec.mode == (ServiceMode::Replicated { replicas: 0 })
                 || !other.volumes_of(other.version, slot).iter().any(|name| name == volume)
@@ -86,12 +87,16 @@ impl State {
                 && !task.is_held
                 && task.volumes.iter().any(|name| name == volume)
         };
-        stopping.or_else(|| {
-            self.indices.volume_slots.get(volume)?.iter().find_map(|(name, slots)| {
-                let other = self.service_named(name).filter(|other| other.id != user.id)?;
-                if is_leaving(other, *slots.first()?) { self.tasks_of(&other.id).find(uses) } else { None }
-            })
-        })
+        for (name, slots) in self.indices.volume_slots.get(volume)? {
+            let (Some(other), Some(slot)) = (self.service_named(name), slots.first()) else { continue };
+            if other.id != user.id
+                && is_leaving(other, *slot)
+                && let Some(task) = self.tasks_of(&other.id).find(uses)
+            {
+                return Some(task);
+            }
+        }
+        None
     }
 
     pub fn service_named(&self, name: &DnsName) -> Option<&Service> {
