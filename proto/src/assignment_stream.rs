@@ -36,8 +36,10 @@ impl SharedSpec {
     }
 
     fn put_into(self, task: &mut AssignedTask) {
-        (task.service_labels, task.files, task.template, task.login) =
-            (self.labels, self.files, self.template, self.login);
+        task.service_labels = self.labels;
+        task.files = self.files;
+        task.template = self.template;
+        task.login = self.login;
     }
 
     fn is_same(&self, other: &Self) -> bool {
@@ -95,15 +97,20 @@ impl AssignmentEncoder {
     fn task(&mut self, task: &AssignedTask) -> v1::AssignedTask {
         let mut bare = task.clone();
         let spec = SharedSpec::take_from(&mut bare);
-        let mut known = self.specs.get(&task.service).into_iter().flatten();
-        let holder =
-            known.find(|(sent, _)| sent.is_same(&spec)).and_then(|(_, tasks)| tasks.first().copied());
+        // The holder may be this task itself, so it is looked up before the task's earlier spec is forgotten.
+        let holder = self.holder_of(task.service, &spec);
         self.forget(task.id);
         self.remember(task, spec);
         match holder {
             Some(holder) => v1::AssignedTask { spec_of_task: holder.to_string(), ..(&bare).into() },
             None => task.into(),
         }
+    }
+
+    /// A task with this spec that the receiver has.
+    fn holder_of(&self, service: ServiceId, spec: &SharedSpec) -> Option<TaskId> {
+        let (_, tasks) = self.specs.get(&service)?.iter().find(|(sent, _)| sent.is_same(spec))?;
+        tasks.first().copied()
     }
 
     fn remember(&mut self, task: &AssignedTask, spec: SharedSpec) {

@@ -101,6 +101,7 @@ pub(crate) fn narrow<N: TryFrom<u32>>(
     N::try_from(given).map_err(|_| ConvertError::new(field, &given, expected))
 }
 
+// What an error says that a field should contain.
 pub(crate) const ID: &str = "an ID: 25 characters of 0-9a-z";
 pub(crate) const NAME: &str =
     "a name: 1 to 63 letters, digits, '-' or '_', beginning and ending with a letter or digit";

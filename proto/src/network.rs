@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use swarm_model as model;
 use swarm_model::Vni;
 
-const VNI: &str = "a VNI: 1 to 16777215";
-const MTU: &str = "an MTU: 1 to 65535";
+const EXPECTED_VNI: &str = "a VNI: 1 to 16777215";
+const EXPECTED_MTU: &str = "an MTU: 1 to 65535";
 
 fn text<T: ToString>(value: &Option<T>) -> String {
     value.as_ref().map(T::to_string).unwrap_or_default()
@@ -24,7 +24,7 @@ fn aux_from_wire(addresses: BTreeMap<String, String>) -> Result<BTreeMap<String,
 }
 
 fn vni(given: u32) -> Result<Vni, ConvertError> {
-    Vni::new(given).ok_or_else(|| ConvertError::new("vni", &given, VNI))
+    Vni::new(given).ok_or_else(|| ConvertError::new("vni", &given, EXPECTED_VNI))
 }
 
 impl From<&model::IpamConfig> for v1::IpamConfig {
@@ -81,8 +81,8 @@ impl TryFrom<v1::NetworkSpec> for model::NetworkSpec {
             internal: spec.internal,
             ipv6: spec.ipv6,
             encrypted: spec.encrypted,
-            mtu: (spec.mtu != 0).then(|| narrow("mtu", spec.mtu, MTU)).transpose()?,
-            vni: (spec.vni != 0).then(|| vni(spec.vni)).transpose()?,
+            mtu: if spec.mtu == 0 { None } else { Some(narrow("mtu", spec.mtu, EXPECTED_MTU)?) },
+            vni: if spec.vni == 0 { None } else { Some(vni(spec.vni)?) },
             ipam: each("ipam", spec.ipam)?,
             options: spec.options,
             labels: spec.labels,

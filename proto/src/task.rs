@@ -154,7 +154,7 @@ impl From<v1::AttemptEnd> for model::AttemptEnd {
         let known =
             FAILURES.iter().find(|(_, wire)| i32::from(*wire) == end.failure).map(|(reason, _)| *reason);
         // A reason of a later release is still a failure.
-        let failure = known.or((end.failure != 0).then_some(model::FailureReason::StartError));
+        let failure = (end.failure != 0).then_some(known.unwrap_or(model::FailureReason::StartError));
         Self {
             number: end.number,
             failure,

@@ -9,7 +9,7 @@ use swarm_model::{Task, TaskId};
 /// The tasks that get the current version without being replaced: their container is the same, and their node still fits.
 pub fn adoptable(view: &ServiceView<'_>, loads: &mut Loads<'_>) -> BTreeSet<TaskId> {
     let service = view.service;
-    let has_same_container = |task: &&Task| {
+    let can_be_kept = |task: &&Task| {
         task.version != service.version
             && service.container_of(task.version) == service.container()
             && !view.is_lost(task)
@@ -18,7 +18,7 @@ pub fn adoptable(view: &ServiceView<'_>, loads: &mut Loads<'_>) -> BTreeSet<Task
     if service.is_paused() {
         return adopted;
     }
-    for task in view.wanted.iter().flat_map(SlotView::live).filter(has_same_container) {
+    for task in view.wanted.iter().flat_map(SlotView::live).filter(can_be_kept) {
         let (Some(node), Some(old)) = (view.state.node(&task.node), service.spec_of(task.version)) else {
             continue;
         };

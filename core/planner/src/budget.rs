@@ -16,19 +16,28 @@ pub enum Stage {
 impl Stage {
     /// `has_failed`: the new version has failed in this slot, and the rollout continues anyway.
     pub fn of(tasks: &SlotTasks<'_>, has_failed: bool, pace: &mut Pace<'_>) -> Self {
-        let is_stopping = !tasks.stopping.is_empty();
-        match (tasks.current, tasks.old) {
+        let Some(new) = tasks.current else { return Self::without_new_task(tasks) };
+        if has_failed && has_been_tried(new) && tasks.stopping.is_empty() {
             // The rollout has accepted this failure, so the slot does not hold up the others.
-            (Some(new), _) if has_failed && has_been_tried(new) && !is_stopping => Self::Idle,
-            (Some(new), Some(_)) if !new.is_running() && pace.is_settled(new) => Self::Idle,
-            (Some(_), Some((old, _))) if old.is_running() => Self::Preparing,
-            (Some(_), Some(_)) => Self::Switching,
-            (Some(new), None) if new.is_held || !pace.is_settled(new) => Self::Switching,
-            // The slot has no new task yet. It counts if its old task is still starting, or if another task has to exit.
-            (None, Some((old, _))) if !old.is_running() && !has_been_tried(old) => Self::Switching,
-            (None, Some(_)) if is_stopping || !tasks.superseded.is_empty() => Self::Preparing,
-            (None, None) if is_stopping || !tasks.superseded.is_empty() => Self::Switching,
-            _ => Self::Idle,
+            return Self::Idle;
+        }
+        match tasks.old {
+            Some(_) if !new.is_running() && pace.is_settled(new) => Self::Idle,
+            Some((old, _)) if old.is_running() => Self::Preparing,
+            Some(_) => Self::Switching,
+            None if new.is_held || !pace.is_settled(new) => Self::Switching,
+            None => Self::Idle,
+        }
+    }
+
+    /// Such a slot counts if its old task is still starting, or if another task has to exit.
+    fn without_new_task(tasks: &SlotTasks<'_>) -> Self {
+        let awaits_exit = !tasks.stopping.is_empty() || !tasks.superseded.is_empty();
+        match tasks.old {
+            Some((old, _)) if !old.is_running() && !has_been_tried(old) => Self::Switching,
+            Some(_) if awaits_exit => Self::Preparing,
+            None if awaits_exit => Self::Switching,
+            Some(_) | None => Self::Idle,
         }
     }
 }
@@ -57,6 +66,11 @@ impl Budget {
     /// True if one more running task may be stopped before its replacement runs.
     pub fn may_take_down(&self) -> bool {
         self.switching < self.limit
+    }
+
+    /// Counts a task that stops without a replacement.
+    pub fn count_stop(&mut self) {
+        self.switching += 1;
     }
 
     /// Moves a slot to another stage.

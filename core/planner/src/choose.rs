@@ -95,24 +95,22 @@ impl<'v, 'a> Candidates<'v, 'a> {
         if let Some(home) = volumes::home(view, request.slot, request.version)?
             && let Some(node) = view.state.node(&home.node.id)
         {
-            match self.try_node(request, node) {
-                Err(obstacle) if home.is_binding => {
-                    return Err(Blocked::by_volume(&home.volume.name, &node.hostname, &obstacle));
-                }
-                Ok(choice) if home.is_binding || !self.failing.contains(&node.id) => return Ok(choice),
-                _ => {}
+            let at_home = self.try_node(request, node);
+            if home.is_binding {
+                return at_home
+                    .map_err(|obstacle| Blocked::by_volume(&home.volume.name, &node.hostname, &obstacle));
+            }
+            if let Ok(choice) = at_home
+                && !self.failing.contains(&node.id)
+            {
+                return Ok(choice);
             }
         }
         let best = self.best(request.version, request.spec);
         let mut own_nodes = request.replaces.iter().filter_map(|task| view.state.node(&task.node));
         let own = own_nodes.find_map(|node| self.try_node(request, node).ok());
         match (own, best) {
-            (Some(own), Some(best))
-                if (request.stops_first || !own.needs_their_room)
-                    && self.is_as_good(request, own.node, best) =>
-            {
-                Ok(own)
-            }
+            (Some(own), Some(best)) if self.should_stay(request, &own, best) => Ok(own),
             (_, Some(node)) => Ok(Choice { node, needs_their_room: false }),
             (Some(own), None) => Ok(own),
             (None, None) => Err(self.why_none(request.version, request.spec)),
@@ -159,24 +157,27 @@ impl<'v, 'a> Candidates<'v, 'a> {
         Some(Obstacle::HostRights(Some(fields)))
     }
 
-    /// True if staying on the old task's node spreads the service as well as moving to `best` would.
-    fn is_as_good(&self, request: &Request<'_, 'a>, own: &Node, best: &Node) -> bool {
+    /// True if the new task should run on the old task's node: that causes no extra downtime, and spreads the service as well as moving
+    /// to `best` would.
+    fn should_stay(&self, request: &Request<'_, 'a>, own: &Choice<'a>, best: &Node) -> bool {
+        if own.needs_their_room && !request.stops_first {
+            return false;
+        }
         let Some(ranking) = self.rankings.get(&request.version) else { return true };
-        let is_live = request.replaces.iter().any(|task| task.wanted && task.node == own.id);
-        let own_groups = groups(request.spec, own);
-        let without_old_task = |node: &Node| {
+        let is_old_counted = request.replaces.iter().any(|task| task.wanted && task.node == own.node.id);
+        let own_groups = groups(request.spec, own.node);
+        let rank_without_old_task = |node: &Node| {
             let tasks_in = |group: &Vec<String>| {
-                ranking.tasks_in(group).saturating_sub(usize::from(is_live && own_groups.contains(group)))
+                let has_old_task = is_old_counted && own_groups.contains(group);
+                ranking.tasks_in(group).saturating_sub(usize::from(has_old_task))
             };
-            let spread: Vec<usize> = groups(request.spec, node).iter().map(tasks_in).collect();
+            let tasks_in_groups: Vec<usize> = groups(request.spec, node).iter().map(tasks_in).collect();
             let rank = self.rank(node.id);
-            (
-                rank.has_failures,
-                spread,
-                rank.tasks_of_service.saturating_sub(u32::from(is_live && node.id == own.id)),
-            )
+            let has_old_task = is_old_counted && node.id == own.node.id;
+            let tasks_on_node = rank.tasks_of_service.saturating_sub(u32::from(has_old_task));
+            (rank.has_failures, tasks_in_groups, tasks_on_node)
         };
-        without_old_task(own) <= without_old_task(best)
+        rank_without_old_task(own.node) <= rank_without_old_task(best)
     }
 
     /// The best of the nodes that can run a new task. Failures weigh most, then the service's tasks in the node's groups.
@@ -189,11 +190,8 @@ impl<'v, 'a> Candidates<'v, 'a> {
         let ranking = self.rankings.get(&version)?;
         let best_of_each = ranking.suitable.iter().filter_map(|(groups, nodes)| {
             let best = *nodes.first()?;
-            Some((
-                best.has_failures,
-                groups.iter().map(|group| ranking.tasks_in(group)).collect::<Vec<_>>(),
-                best,
-            ))
+            let tasks_in_groups: Vec<usize> = groups.iter().map(|group| ranking.tasks_in(group)).collect();
+            Some((best.has_failures, tasks_in_groups, best))
         });
         let (_, _, best) = best_of_each.min()?;
         self.view.state.node(&best.node)

@@ -64,26 +64,38 @@ impl<'a> SlotTasks<'a> {
                 current.push(task);
             }
         }
-        // In both lists, the first task in this order keeps the slot.
-        current.sort_by_key(|task| {
+        sets.choose_current(current, &mut old);
+        sets.choose_old(old, slot.record.as_ref().map(|record| record.version));
+        sets
+    }
+
+    /// The task that has come furthest keeps the slot, and the others are superseded. Only a failing task whose successor is still held
+    /// is added to `old` instead.
+    fn choose_current(&mut self, mut tasks: Vec<&'a Task>, old: &mut Vec<(&'a Task, Replacement)>) {
+        tasks.sort_by_key(|task| {
             (!task.is_running(), keeps_failing(task), task.is_held, task.status.since_ms, task.id)
         });
-        let mut current = current.into_iter();
-        sets.current = current.next();
-        for task in current {
-            match keeps_failing(task) && sets.current.is_some_and(|kept| kept.is_held) {
-                true => old.push((task, Replacement::Failing)),
-                false => sets.superseded.push(task),
+        let mut tasks = tasks.into_iter();
+        let Some(kept) = tasks.next() else { return };
+        self.current = Some(kept);
+        for task in tasks {
+            if kept.is_held && keeps_failing(task) {
+                old.push((task, Replacement::Failing));
+            } else {
+                self.superseded.push(task);
             }
         }
-        let slot_version = slot.record.as_ref().map(|record| record.version);
-        old.sort_by_key(|(task, why)| {
-            (!task.is_running(), *why, Some(task.version) != slot_version, task.status.since_ms, task.id)
+    }
+
+    /// One task holds the slot, a running one if possible, and the others are superseded.
+    fn choose_old(&mut self, mut tasks: Vec<(&'a Task, Replacement)>, slot_version: Option<Revision>) {
+        tasks.sort_by_key(|(task, why)| {
+            let has_other_version = Some(task.version) != slot_version;
+            (!task.is_running(), *why, has_other_version, task.status.since_ms, task.id)
         });
-        let mut old = old.into_iter();
-        sets.old = old.next();
-        sets.superseded.extend(old.map(|(task, _)| task));
-        sets
+        let mut tasks = tasks.into_iter();
+        self.old = tasks.next();
+        self.superseded.extend(tasks.map(|(task, _)| task));
     }
 
     /// True if the old task runs, so that stopping it takes a replica down.
@@ -104,9 +116,11 @@ pub fn is_evicted(view: &ServiceView<'_>, task: &Task, version: Revision) -> boo
 /// False if a held task will never be allowed to start on its node.
 fn can_start(view: &ServiceView<'_>, task: &Task, version: Revision) -> bool {
     let is_active = view.state.node(&task.node).is_some_and(|node| node.availability == Availability::Active);
-    let home = volumes::home(view, task.slot_id(), version);
-    let is_at_home =
-        home.is_ok_and(|home| home.is_none_or(|home| !home.is_binding || home.node.id == task.node));
+    let is_at_home = match volumes::home(view, task.slot_id(), version) {
+        Ok(Some(home)) if home.is_binding => home.node.id == task.node,
+        Ok(_) => true,
+        Err(_) => false,
+    };
     is_active && is_at_home && !is_evicted(view, task, version)
 }
 
@@ -118,9 +132,10 @@ pub fn is_replaced_server(view: &ServiceView<'_>, old: &Task, version: Revision)
         return false;
     };
     let has_run_for_monitor = view.now_ms.saturating_sub(old.status.since_ms) >= old_spec.update.monitor_ms;
+    let has_exited_successfully = old.status.exit_code == Some(0) && old.status.failure().is_none();
     old.is_running()
         && (old.was_good || has_run_for_monitor)
-        && (old.status.exit_code != Some(0) || old.status.failure().is_some())
+        && !has_exited_successfully
         && service.container_of(old.version) != service.container_of(version)
         && !treats_success_differently(old_spec, spec)
 }

@@ -27,16 +27,15 @@ pub fn from_decisions(
     } else {
         without_slots(view, changes)
     };
-    commands.extend(verdict.map(|(verdict, cause)| {
-        let (cause, if_revision) = (cause.filter(|_| has_slots), has_slots.then_some(service.revision));
-        Command::JudgeVersion(JudgeVersion {
+    if let Some((verdict, cause)) = verdict {
+        commands.push(Command::JudgeVersion(JudgeVersion {
             service: service.id,
             version: service.version,
             verdict,
-            cause,
-            if_revision,
-        })
-    }));
+            cause: if has_slots { cause } else { None },
+            if_revision: has_slots.then_some(service.revision),
+        }));
+    }
     commands
 }
 

@@ -58,8 +58,10 @@ impl<'a> Loads<'a> {
         if let Some(max) = spec.placement.most_on_node.filter(|max| own >= *max as usize) {
             return Some(Obstacle::Full(max));
         }
+        // Each task has one endpoint on a network.
         let is_full = |network| {
-            state.room_for_endpoints_on(network, node.id) + freed_here().count() <= self.placed(node.id)
+            let room = state.room_for_endpoints_on(network, node.id) + freed_here().count();
+            self.placed(node.id) >= room
         };
         if let Some(network) = state.networks_of_task(spec).find(|network| is_full(network.id)) {
             return Some(Obstacle::Endpoints(network.name().clone()));
@@ -70,10 +72,10 @@ impl<'a> Loads<'a> {
         let (capacity, usage) = (node.engine.as_ref()?.resources, self.usage(node.id));
         let mut released = Usage::default();
         freed_here().for_each(|task| released.add_task(state, task));
-        let holders = |usage: &Usage, port| usage.ports.iter().filter(|used| used.overlaps(&port)).count();
-        if let Some(port) =
-            spec.fixed_host_ports().find(|port| holders(usage, *port) > holders(&released, *port))
-        {
+        let holders =
+            |usage: &Usage, port: &HostBinding| usage.ports.iter().filter(|used| used.overlaps(port)).count();
+        let stays_in_use = |port: &HostBinding| holders(usage, port) > holders(&released, port);
+        if let Some(port) = spec.fixed_host_ports().find(stays_in_use) {
             return Some(Obstacle::Port(port));
         }
         let free = capacity.minus(usage.reserved.minus(released.reserved));

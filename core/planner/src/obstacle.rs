@@ -215,13 +215,15 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
 
 /// Why a node takes no new tasks now; `None` if it does.
 pub fn unavailability(node: &Node) -> Option<Obstacle> {
-    match &node.engine {
-        _ if node.is_drained() => Some(Obstacle::Availability(node.availability)),
-        None => Some(Obstacle::NoEngine),
-        Some(_) if node.availability != Availability::Active => {
-            Some(Obstacle::Availability(node.availability))
-        }
-        Some(_) if node.status.state != NodeState::Ready => Some(Obstacle::State(node.status.state)),
-        Some(engine) => engine.is_away.then_some(Obstacle::EngineAway),
+    if node.is_drained() {
+        return Some(Obstacle::Availability(node.availability));
     }
+    let Some(engine) = &node.engine else { return Some(Obstacle::NoEngine) };
+    if node.availability != Availability::Active {
+        return Some(Obstacle::Availability(node.availability));
+    }
+    if node.status.state != NodeState::Ready {
+        return Some(Obstacle::State(node.status.state));
+    }
+    engine.is_away.then_some(Obstacle::EngineAway)
 }

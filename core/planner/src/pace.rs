@@ -38,11 +38,11 @@ impl<'t> Pace<'t> {
 
     /// True if the task has been running for this long. If it has to run longer, lowers `due_in_ms` to the remaining time.
     fn has_run_for(&mut self, task: &Task, duration_ms: u64) -> bool {
-        let left_ms = self.timers.until_run_for(task, duration_ms);
-        if let Some(left_ms @ 1..) = left_ms {
+        let Some(left_ms) = self.timers.until_run_for(task, duration_ms) else { return false };
+        if left_ms > 0 {
             self.due_in_ms = Some(self.due_in_ms.map_or(left_ms, |due_ms| due_ms.min(left_ms)));
         }
-        left_ms == Some(0)
+        left_ms == 0
     }
 
     /// True if the task has run, and been healthy, for `monitor`.
@@ -70,14 +70,13 @@ impl<'t> Pace<'t> {
 
     /// True if the next slot need not wait for this task. Outside of a rollout, a failure holds nothing up: a drain has to end.
     pub fn is_settled(&mut self, task: &Task) -> bool {
-        match self.is_rollout {
-            true => {
-                (task.was_good && !task.is_running())
-                    || has_finished_periodic_run(task)
-                    || self.has_run_for(task, self.between_tasks_ms)
-            }
-            false => task.is_running() || has_been_tried(task),
+        if !self.is_rollout {
+            return task.is_running() || has_been_tried(task);
         }
+        let was_stable_before_exit = task.was_good && !task.is_running();
+        was_stable_before_exit
+            || has_finished_periodic_run(task)
+            || self.has_run_for(task, self.between_tasks_ms)
     }
 }
 

@@ -112,7 +112,10 @@ impl<'v, 'a> Pass<'v, 'a> {
     /// A slot should have the current version. While the rollout is paused, it keeps the one that it has.
     fn first_target(&mut self, slot: &'v SlotView<'a>) -> Option<Target<'v, 'a>> {
         let service = self.view.service;
-        let version = self.own_version(slot).filter(|_| service.is_paused()).unwrap_or(service.version);
+        let version = match self.own_version(slot) {
+            Some(own) if service.is_paused() => own,
+            Some(_) | None => service.version,
+        };
         let mut target = self.target(slot, version, Stage::Idle)?;
         let stage =
             Stage::of(&target.tasks, service.is_in_update() && slot.has_failed_rollout(), &mut self.pace);
@@ -146,7 +149,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             SlotStatus::Open(0)
         };
         self.steps.statuses.push(status);
-        let Some(mut blocked) = blocked else { return };
+        let Some(blocked) = blocked else { return };
         // Nothing is missing while a paused node keeps its task of a global service.
         let is_kept = slot.id.node().is_some()
             && target.tasks.is_old_serving()
@@ -157,30 +160,47 @@ impl<'v, 'a> Pass<'v, 'a> {
         if target.tasks.current.is_some() || blocked.cause == WaitCause::GaveUp {
             return;
         }
-        if blocked.prospect == Prospect::NoMatch
-            && let Some(volume) = volumes::own_reservation(self.view, slot.id, target.version)
+        self.fall_back(target, blocked.prospect);
+    }
+
+    /// Handles a slot whose new task cannot be placed.
+    fn fall_back(&mut self, target: Target<'v, 'a>, prospect: Prospect) {
+        let (view, slot) = (self.view, target.slot);
+        if prospect == Prospect::NoMatch
+            && let Some(volume) = volumes::own_reservation(view, slot.id, target.version)
         {
             // The volume is only reserved and has no data. Stopping the tasks that reserved it lets the next plan choose any node.
-            let view = self.view;
-            return self
-                .stop(slot.live().filter(|task| !view.is_lost(task) && task.volumes.contains(volume)));
+            self.stop(slot.live().filter(|task| !view.is_lost(task) && task.volumes.contains(volume)));
+            return;
         }
-        // An update that cannot be placed must not keep the slot from recovering with the version that it has. In a rollback, that
-        // version is the bad one.
-        let is_updating = service.update.as_ref().is_some_and(|update| update.phase == UpdatePhase::Updating);
-        let own_version = self.own_version(slot).filter(|_| is_updating);
-        if let Some(own) = own_version.and_then(|version| self.target(slot, version, target.stage)) {
-            target = own;
-            match self.advance(&mut target) {
-                Err(again) if target.tasks.current.is_none() => blocked = again,
-                _ => return,
-            }
-        }
-        self.stop(target.tasks.superseded.iter().copied());
-        let must_stop = |(_, why): &(&Task, Replacement)| {
-            *why == Replacement::Evicted && blocked.prospect != Prospect::Soon
+        let Some(mut earlier) = self.target_before_update(&target) else {
+            self.stop_without_replacement(&target.tasks, prospect);
+            return;
         };
-        self.stop(target.tasks.old.filter(must_stop).map(|(old, _)| old));
+        if let Err(blocked) = self.advance(&mut earlier)
+            && earlier.tasks.current.is_none()
+        {
+            self.stop_without_replacement(&earlier.tasks, blocked.prospect);
+        }
+    }
+
+    /// An update that cannot be placed must not keep the slot from recovering with the version that it has. In a rollback, that version
+    /// is the bad one.
+    fn target_before_update(&self, target: &Target<'v, 'a>) -> Option<Target<'v, 'a>> {
+        if self.view.service.update.as_ref()?.phase != UpdatePhase::Updating {
+            return None;
+        }
+        self.target(target.slot, self.own_version(target.slot)?, target.stage)
+    }
+
+    /// Stops the superseded tasks, and an evicted one unless a node for its replacement is expected soon.
+    fn stop_without_replacement(&mut self, tasks: &SlotTasks<'a>, prospect: Prospect) {
+        self.stop(tasks.superseded.iter().copied());
+        if let Some((old, Replacement::Evicted)) = tasks.old
+            && prospect != Prospect::Soon
+        {
+            self.stop([old]);
+        }
     }
 
     fn advance(&mut self, target: &mut Target<'v, 'a>) -> Result<(), Blocked> {
@@ -354,13 +374,11 @@ impl<'v, 'a> Pass<'v, 'a> {
     /// Replaces a task that keeps failing. It does not run, so this takes nothing down.
     fn leave_failing_node(&mut self, target: &Target<'v, 'a>, failing: &'a Task) {
         let Target { slot, version, spec, .. } = *target;
-        let has_room = self
-            .room
-            .check_tables(false, 0)
-            .and_then(|()| self.room.check_endpoints(version, spec, false, &[failing]))
-            .is_ok();
-        if let Some(node) =
-            self.node_without_failures(target, failing).filter(|_| has_room && slot.tasks.len() == 1)
+        let has_room = self.room.check_tables(false, 0).is_ok()
+            && self.room.check_endpoints(version, spec, false, &[failing]).is_ok();
+        if let Some(node) = self.node_without_failures(target, failing)
+            && has_room
+            && slot.tasks.len() == 1
         {
             self.candidates.place(spec, node, &[failing]);
             self.place(target, node, self.can_hold(node));

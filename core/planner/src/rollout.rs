@@ -74,9 +74,10 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps, timers: &mut Timers) -> Judg
     }
     let rules = service.update_rules();
     let accepted = (rules.accepted_failures as usize).saturating_mul(steps.statuses.len()) / MILLION;
-    let has_too_many = tally.failed > accepted && rules.on_failure != FailureAction::Continue;
+    if tally.failed > accepted && rules.on_failure != FailureAction::Continue {
+        return fail(view, RolloutCause::TaskFailed, first_failure(view));
+    }
     match tally {
-        _ if has_too_many => fail(view, RolloutCause::TaskFailed, first_failure(view)),
         Tally { open: 0, stable: 1.., failed: 0, .. } => Verdict::Good.into(),
         Tally { open: 0, stable: 1.., .. } => Verdict::Accepted.into(),
         Tally { open: 0, failed: 1.., .. } => fail(view, RolloutCause::TaskFailed, first_failure(view)),
@@ -107,13 +108,16 @@ fn has_succeeded(view: &ServiceView<'_>, tally: &Tally<'_>) -> bool {
 
 /// Fails a rollout that has stalled for too long.
 fn judge_progress(view: &ServiceView<'_>, steps: &Steps, tally: &Tally<'_>, timers: &mut Timers) -> Judgment {
-    let blocked = tally.blocked.or(tally.skipped.filter(|_| tally.open == 0));
+    let has_only_skipped_slots_left = tally.open == 0;
+    let blocked = if has_only_skipped_slots_left { tally.skipped } else { tally.blocked };
     // These waits end by themselves, or when an operator brings a node back.
-    let awaits_nodes =
-        tally.open == 0 && blocked.is_some_and(|blocked| blocked.prospect <= Prospect::NodeUnavailable);
+    let awaits_nodes = has_only_skipped_slots_left
+        && blocked
+            .is_some_and(|blocked| matches!(blocked.prospect, Prospect::Soon | Prospect::NodeUnavailable));
     let awaits_other_service = steps.waiting.iter().any(|waiting| waiting.cause == WaitCause::Predecessor);
-    let is_stalled =
-        !awaits_nodes && !view.is_any_stopping() && !awaits_other_service && steps.due_in_ms.is_none();
+    let is_waiting =
+        awaits_nodes || awaits_other_service || view.is_any_stopping() || steps.due_in_ms.is_some();
+    let is_stalled = !is_waiting;
     let progress =
         Progress { service: view.service.revision, open_slots: tally.open, last_report: tally.last_report };
     let stalled_ms = timers.stalled_for(is_stalled.then_some(progress));

@@ -65,9 +65,10 @@ impl<'a> ServiceView<'a> {
         let mut slots: SlotMap<'a> = state.slots_of(service).into_iter().map(with_record).collect();
         for task in state.tasks_of(&service.id) {
             let slot = slots.entry(task.slot_id()).or_insert_with(|| SlotView::new(task.slot_id()));
-            match task.status.state.is_final() {
-                true => slot.ended_ms = slot.ended_ms.max(task.status.since_ms),
-                false => slot.tasks.push(task),
+            if task.status.state.is_final() {
+                slot.ended_ms = slot.ended_ms.max(task.status.since_ms);
+            } else {
+                slot.tasks.push(task);
             }
         }
         let volumes = state.volumes_of(service);
@@ -169,9 +170,12 @@ impl<'a> ServiceView<'a> {
         let slot = |node: &Node| slots.get(&SlotId::Node(node.id));
         let live = |node: &Node| slot(node).into_iter().flat_map(SlotView::live);
         let wants_task = |node: &&Node| {
-            if is_job && slot(node).is_some_and(|slot| slot.result(service, service.version).is_some()) {
+            let has_finished = slot(node).is_some_and(|slot| slot.result(service, service.version).is_some());
+            if is_job && has_finished {
+                // The slot stays, because it holds the result.
                 true
             } else if !self.suits(node) {
+                // A run of a job is not interrupted.
                 is_job && live(node).any(|task| task.version == service.version && task.is_running())
             } else if is_node_lost(node, self.now_ms) {
                 // A rollout does not wait for a lost node. A job waits for a run that has begun there.

@@ -4,7 +4,7 @@ use crate::classify::SlotTasks;
 use crate::obstacle::{Blocked, Prospect};
 use crate::pace::Pace;
 use crate::slots::{ServiceView, SlotView};
-use swarm_model::{Availability, Revision, SlotResult};
+use swarm_model::{Availability, Revision, Service, SlotResult, Task};
 
 #[derive(Debug, Clone)]
 pub enum SlotStatus {
@@ -28,29 +28,40 @@ impl SlotStatus {
         pace: &mut Pace<'_>,
     ) -> Self {
         let service = view.service;
-        match (slot.result(service, service.version), tasks.current) {
-            (Some(SlotResult::Completed), _) => Self::Stable,
-            (Some(SlotResult::GaveUp), _) => Self::Failed,
-            (None, new) if slot.has_failed_rollout() => {
-                // After a rollout that has accepted the failure, the task only has to be stable again.
-                let has_recovered = |new| {
-                    if service.is_paused() { pace.has_recovered(new) } else { pace.has_run_for_monitor(new) }
-                };
-                if !service.is_in_update() && new.is_some_and(has_recovered) {
-                    Self::Stable
-                } else {
-                    Self::Failed
-                }
-            }
-            (None, Some(new)) if pace.is_stable(new) => Self::Stable,
-            (None, new) => match blocked.filter(|blocked| blocked.prospect != Prospect::Soon) {
-                None => Self::Open(new.map_or(0, |task| task.revision)),
-                Some(blocked) if new.is_none() && !has_usable_node(view, tasks) => {
-                    Self::Skipped(blocked.clone())
-                }
-                Some(blocked) => Self::Blocked(blocked.clone()),
-            },
+        match slot.result(service, service.version) {
+            Some(SlotResult::Completed) => return Self::Stable,
+            Some(SlotResult::GaveUp) => return Self::Failed,
+            None => {}
         }
+        let new = tasks.current;
+        if slot.has_failed_rollout() {
+            return match new {
+                Some(new) if has_recovered(service, new, pace) => Self::Stable,
+                Some(_) | None => Self::Failed,
+            };
+        }
+        if let Some(new) = new
+            && pace.is_stable(new)
+        {
+            return Self::Stable;
+        }
+        match blocked.filter(|blocked| blocked.prospect != Prospect::Soon) {
+            None => Self::Open(new.map_or(0, |task| task.revision)),
+            Some(blocked) if new.is_none() && !has_usable_node(view, tasks) => Self::Skipped(blocked.clone()),
+            Some(blocked) => Self::Blocked(blocked.clone()),
+        }
+    }
+}
+
+/// True if the failure in this task's slot no longer counts. It always counts while the rollout is open.
+fn has_recovered(service: &Service, task: &Task, pace: &mut Pace<'_>) -> bool {
+    if service.is_in_update() {
+        false
+    } else if service.is_paused() {
+        pace.has_recovered(task)
+    } else {
+        // After a rollout that has accepted the failure, the task only has to be stable again.
+        pace.has_run_for_monitor(task)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Stops the tasks in slots that a service should not have.
 
-use crate::budget::{Budget, Stage};
+use crate::budget::Budget;
 use crate::classify::is_evicted;
 use crate::slots::{ServiceView, SlotView};
 use alloc::vec::Vec;
@@ -41,7 +41,7 @@ fn on_excluded_nodes<'a>(view: &ServiceView<'a>, budget: &mut Budget) -> Vec<&'a
     let tasks = || view.surplus.iter().filter(is_excluded).flat_map(|slot| slot.tasks.iter().copied());
     // Tasks that are stopping already use up the budget.
     for _ in tasks().filter(|task| !task.wanted && !view.is_lost(task)) {
-        budget.set(&mut Stage::Idle, Stage::Switching);
+        budget.count_stop();
     }
     let has_succeeded = !view.service.is_in_update() && !view.service.is_paused();
     let mut to_stop = Vec::new();
@@ -49,7 +49,7 @@ fn on_excluded_nodes<'a>(view: &ServiceView<'a>, budget: &mut Budget) -> Vec<&'a
         if cannot_stay(view, task) || (has_succeeded && view.is_lost(task)) {
             to_stop.push(task);
         } else if has_succeeded && budget.may_take_down() {
-            budget.set(&mut Stage::Idle, Stage::Switching);
+            budget.count_stop();
             to_stop.push(task);
         }
     }

@@ -75,10 +75,13 @@ impl Timers {
 
     /// The time until a task has been running for `duration_ms`; 0 if it has. `None` if it is not running.
     pub(crate) fn until_run_for(&self, task: &Task, duration_ms: u64) -> Option<u64> {
-        let ran_ms =
-            |seen: &Seen| self.steady_ms.saturating_sub(seen.at_ms).saturating_add(seen.head_start_ms);
-        task.is_running()
-            .then(|| duration_ms.saturating_sub(self.tasks.get(&task.id).map_or(u64::MAX, ran_ms)))
+        if !task.is_running() {
+            return None;
+        }
+        // `observe` skips the only task in a slot of a stable service. Nothing has to wait for such a task.
+        let Some(seen) = self.tasks.get(&task.id) else { return Some(0) };
+        let ran_ms = self.steady_ms.saturating_sub(seen.at_ms).saturating_add(seen.head_start_ms);
+        Some(duration_ms.saturating_sub(ran_ms))
     }
 
     /// How long the rollout has been at this point. `None` restarts the count, because the rollout waits for something that will end.

@@ -50,6 +50,6 @@ pub fn home<'v>(
 
 /// The volume that ties the slot to a node, if that is only the slot's own reservation and no data is there.
 pub fn own_reservation<'v>(view: &'v ServiceView<'_>, slot: SlotId, version: Revision) -> Option<&'v String> {
-    let Home { volume, is_binding, .. } = home(view, slot, version).ok()??;
+    let Ok(Some(Home { volume, is_binding, .. })) = home(view, slot, version) else { return None };
     (is_binding && !volume.has_data && volume.service == view.service.spec.name).then_some(&volume.name)
 }

@@ -37,8 +37,11 @@ pub fn has_update_config(spec: &StoredSpec) -> bool {
 
 /// True if the restart policies differ in how they handle exit code 0.
 pub fn treats_success_differently(a: &StoredSpec, b: &StoredSpec) -> bool {
-    let [a, b] = [a, b].map(|spec| TaskTemplate::parse(&spec.template).unwrap_or_default().restart_policy);
-    (a.condition, is_periodic(&a, false)) != (b.condition, is_periodic(&b, false))
+    let after_success = |spec: &StoredSpec| {
+        let policy = TaskTemplate::parse(&spec.template).unwrap_or_default().restart_policy;
+        (policy.condition, is_periodic(&policy, false))
+    };
+    after_success(a) != after_success(b)
 }
 
 fn networks(spec: &StoredSpec) -> BTreeMap<NetworkId, BTreeSet<&DnsName>> {
@@ -115,7 +118,9 @@ fn clean_path(path: &str) -> String {
     for part in relative.split('/') {
         match part {
             "" | "." => {}
-            ".." => _ = parts.pop(),
+            ".." => {
+                parts.pop();
+            }
             name => parts.push(name),
         }
     }

@@ -75,22 +75,28 @@ pub fn expand(
     evaluate: &dyn Fn(&str) -> Result<String, NoValue>,
 ) -> Result<String, ExpandError> {
     let (mut expanded, mut rest) = (String::new(), text);
-    while let Some((before, after_open)) =
-        rest.split_once("{{").filter(|(_, after_open)| after_open.contains("}}"))
+    while let Some((before, after_open)) = rest.split_once("{{")
+        && after_open.contains("}}")
     {
-        let position = || Position::after(text.get(..text.len() - after_open.len() - 2).unwrap_or_default());
+        let offset = text.len() - rest.len() + before.len();
+        let position = || Position::after(text.get(..offset).unwrap_or_default());
         let (action, after) = split_action(after_open).ok_or_else(|| ExpandError::Unknown(position()))?;
         // `{{-` and `-}}` remove the whitespace beside them.
         budget.append(&mut expanded, if action.starts_with('-') { before.trim_end() } else { before })?;
         rest = if action.ends_with('-') { after.trim_start() } else { after };
         let expression = action.trim_matches('-').trim();
-        if !(expression.starts_with("/*") && expression.ends_with("*/")) {
-            match string_literal(expression).map_or_else(|| evaluate(expression), Ok) {
-                Ok(value) => budget.append(&mut expanded, &value)?,
-                Err(NoValue::Unknown) => return Err(ExpandError::Unknown(position())),
-                Err(NoValue::NoFile) => return Err(ExpandError::NoFile(position())),
-            }
+        let is_comment = expression.starts_with("/*") && expression.ends_with("*/");
+        if is_comment {
+            continue;
         }
+        let value = match string_literal(expression) {
+            Some(literal) => literal,
+            None => evaluate(expression).map_err(|reason| match reason {
+                NoValue::Unknown => ExpandError::Unknown(position()),
+                NoValue::NoFile => ExpandError::NoFile(position()),
+            })?,
+        };
+        budget.append(&mut expanded, &value)?;
     }
     budget.append(&mut expanded, rest)?;
     Ok(expanded)

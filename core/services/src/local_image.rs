@@ -23,7 +23,9 @@ impl LocalImage<'_> {
     /// True if the node should ask the registry for a newer image of this name. `is_forced`: the task is the first after an `update --force`.
     pub fn may_refresh(&self, pulled_id: Option<&str>, is_forced: bool) -> bool {
         let is_tag = image::digest(self.name).is_none() && !self.name.starts_with("sha256:");
-        is_tag && (pulled_id.is_some_and(|id| self.is_pulled(id)) || (is_forced && self.is_in_registry()))
+        let was_pulled_by_node = pulled_id.is_some_and(|id| self.is_pulled(id));
+        let may_be_replaced = was_pulled_by_node || (is_forced && self.is_in_registry());
+        is_tag && may_be_replaced
     }
 
     /// True if the image is known to have been pulled from its repository, or pushed there. With containerd's image store, every image has

@@ -48,7 +48,7 @@ pub fn inherit_login(update: &mut StoredSpec, service: &Service) -> Option<Strin
 
 /// The service's login, if it is for the registry of `image`.
 pub fn login_for<'s>(spec: &'s StoredSpec, image: &str) -> Option<&'s RegistryLogin> {
-    spec.login.as_deref().filter(|_| login_registry(spec) == Some(Registry::of_image(image)))
+    if login_registry(spec)? == Registry::of_image(image) { spec.login.as_deref() } else { None }
 }
 
 /// The registry that the spec's login belongs to. A login that names none is for the spec's own image.
@@ -57,6 +57,7 @@ fn login_registry(spec: &StoredSpec) -> Option<Registry> {
     Some(named_registry(login).unwrap_or_else(|| image_registry(spec)))
 }
 
+/// Returns the reason if the service loses its login.
 fn inherit_from<'s>(
     update: &mut StoredSpec,
     current: &StoredSpec,
@@ -66,16 +67,16 @@ fn inherit_from<'s>(
         return None;
     }
     let image = image_registry(update);
-    let owner = login_registry(current);
-    if owner.as_ref() == Some(&image) {
+    let current_registry = login_registry(current);
+    if current_registry.as_ref() == Some(&image) {
         return None;
     }
     let mut logins = earlier.filter_map(|spec| spec.login.as_ref());
-    update.login = logins.find(|login| named_registry(login).as_ref() == Some(&image)).cloned();
-    if update.login.is_some() {
+    if let Some(login) = logins.find(|login| named_registry(login).as_ref() == Some(&image)) {
+        update.login = Some(login.clone());
         return None;
     }
-    let dropped = owner?;
+    let dropped = current_registry?;
     // An empty login removes the current one. Without any, the service would keep it.
     update.login = Some(RegistryLogin(String::new()).into());
     Some(OtherRegistry { login: dropped, image })

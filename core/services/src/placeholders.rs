@@ -59,11 +59,13 @@ impl<'l> Placeholders<'l> {
         text: &str,
         call: &dyn Fn(&str, &str) -> Result<String, NoValue>,
     ) -> Result<String, ExpandError> {
-        let called = |expression: &str| {
+        let evaluate = |expression: &str| {
+            if let Some(value) = self.value(expression) {
+                return Ok(value);
+            }
             let (function, argument) = expression.split_once(char::is_whitespace).ok_or(NoValue::Unknown)?;
             call(function, &string_literal(argument).ok_or(NoValue::Unknown)?)
         };
-        let evaluate = |expression: &str| self.value(expression).map_or_else(|| called(expression), Ok);
         expand(text, &Budget::default(), &evaluate)
     }
 

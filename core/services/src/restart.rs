@@ -33,10 +33,12 @@ pub fn after_exit(policy: &RestartPolicy, is_job: bool, is_success: bool, attemp
         RestartCondition::OnFailure => !is_success,
         RestartCondition::None => false,
     };
-    match (restarts && !is_used_up(policy, attempts.ended), is_success) {
-        (true, _) => AfterExit::RestartAfter(pause(policy, attempts.failures)),
-        (false, true) => AfterExit::Complete,
-        (false, false) => AfterExit::Failed,
+    if restarts && !is_used_up(policy, attempts.ended) {
+        AfterExit::RestartAfter(pause(policy, attempts.failures))
+    } else if is_success {
+        AfterExit::Complete
+    } else {
+        AfterExit::Failed
     }
 }
 
@@ -78,7 +80,10 @@ impl CountedAttempts {
 
     /// Forgets the attempts that have left the policy's window. Returns when the next one will.
     pub fn expire(&mut self, policy: &RestartPolicy, now: Duration) -> Option<Duration> {
-        let window = Some(Duration::from_nanos(policy.window)).filter(|window| !window.is_zero())?;
+        if policy.window == 0 {
+            return None;
+        }
+        let window = Duration::from_nanos(policy.window);
         self.ends.retain(|(end, _)| end.saturating_add(window) > now);
         self.ends.front().map(|(end, _)| end.saturating_add(window))
     }

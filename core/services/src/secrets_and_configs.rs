@@ -109,12 +109,10 @@ pub(crate) fn read_uses(container: &ContainerSpec) -> Result<Vec<SecretOrConfigR
 
 fn read_use(reference: &Reference<'_>) -> Result<SecretOrConfigRef, SecretOrConfigError> {
     let (kind, given) = (reference.kind, reference.file);
-    let file = reference
-        .id
-        .parse()
-        .ok()
-        .filter(|_| !given.name.is_empty())
-        .ok_or(SecretOrConfigError::Reference(kind))?;
+    if given.name.is_empty() {
+        return Err(SecretOrConfigError::Reference(kind));
+    }
+    let file = reference.id.parse().map_err(|_| SecretOrConfigError::Reference(kind))?;
     let owner = |id: &str| match id {
         "" => Ok(0),
         id => id.parse().map_err(|_| SecretOrConfigError::Owner { kind, name: reference.name.to_owned() }),

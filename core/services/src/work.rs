@@ -126,12 +126,14 @@ pub struct TaskHistory {
 impl TaskHistory {
     /// Call this when a container has been started.
     pub fn note_start(&mut self, now: Duration) {
-        (self.started, self.next_start) = (Some(now), None);
+        self.started = Some(now);
+        self.next_start = None;
     }
 
     /// Call this when the node has the image of a held task.
     pub fn note_prepared(&mut self) {
-        (self.is_prepared, self.next_start) = (true, None);
+        self.is_prepared = true;
+        self.next_start = None;
         self.reason.clear();
         // Failed pulls say nothing about the container.
         if self.exit_code.is_none() {
@@ -141,7 +143,8 @@ impl TaskHistory {
 
     /// Call this when something that the container needs is not there yet. That does not count as a task failure.
     pub fn note_wait(&mut self, reason: String, until: Duration) {
-        (self.reason, self.next_start) = (reason, Some(until));
+        self.reason = reason;
+        self.next_start = Some(until);
     }
 
     /// True if `next` will count this container's exit.
@@ -164,10 +167,11 @@ impl TaskHistory {
         let container =
             self.last_attempt.as_ref().map(|attempt| attempt.container.clone()).unwrap_or_default();
         self.end_attempt(Some(failure), message, container);
-        match task.is_held {
+        if task.is_held {
             // Its predecessor still holds the slot, so this uses up none of the slot's attempts.
-            true => self.next_start = Some(now + pause(policy, self.failures).max(Duration::from_secs(1))),
-            false => self.apply_policy(task, policy, now),
+            self.next_start = Some(now + pause(policy, self.failures).max(Duration::from_secs(1)));
+        } else {
+            self.apply_policy(task, policy, now);
         }
     }
 
@@ -202,10 +206,10 @@ impl TaskHistory {
             container: container.map(|container| container.id.clone()).unwrap_or_default(),
             exit_code: self.exit_code,
             output: self.output.clone(),
-            ports: running
-                .filter(|_| state == TaskState::Running)
-                .map(|container| container.ports.clone())
-                .unwrap_or_default(),
+            ports: match running {
+                Some(container) if state == TaskState::Running => container.ports.clone(),
+                Some(_) | None => Vec::new(),
+            },
             failures: self.failures,
             since_ms: task.status.since_ms,
             is_prepared: self.is_prepared,
@@ -218,16 +222,19 @@ impl TaskHistory {
 
     /// Takes over the counts in the managers' record: all of them on the first call, and later only a changed `earlier_attempts`.
     fn continue_from_record(&mut self, task: &AssignedTask, policy: &RestartPolicy, now: Duration) {
-        let recorded = &task.status;
-        match self.inherited.replace(task.earlier_attempts) {
-            Some(inherited) if inherited == task.earlier_attempts => return,
+        match self.inherited {
+            None => self.restore(task, policy, now),
             // A held task gets the final count of its predecessor when it is released.
-            Some(_) => {
+            Some(inherited) if inherited != task.earlier_attempts => {
                 self.attempts = CountedAttempts::inherited(task.earlier_attempts, now);
-                return;
             }
-            None => {}
+            Some(_) => {}
         }
+        self.inherited = Some(task.earlier_attempts);
+    }
+
+    fn restore(&mut self, task: &AssignedTask, policy: &RestartPolicy, now: Duration) {
+        let recorded = &task.status;
         let has_counted = recorded.attempts > 0 || !recorded.container.is_empty();
         self.attempts = CountedAttempts::inherited(
             if has_counted { recorded.attempts } else { task.earlier_attempts },
@@ -239,8 +246,10 @@ impl TaskHistory {
         if self.last_attempt.is_none()
             && let Some(attempt) = &recorded.last_attempt
         {
-            (self.failures, self.exit_code) = (recorded.failures, recorded.exit_code);
-            (self.reason, self.output) = (attempt.message.clone(), recorded.output.clone());
+            self.failures = recorded.failures;
+            self.exit_code = recorded.exit_code;
+            self.reason.clone_from(&attempt.message);
+            self.output.clone_from(&recorded.output);
             self.next_start = Some(now + pause(policy, self.all_failures(task)));
             self.last_attempt = Some(attempt.clone());
         }
@@ -261,7 +270,9 @@ impl TaskHistory {
                 self.exit_code = Some(*exit_code);
                 self.forgive_after_long_run(now);
                 let (failure, message) = self.judge_exit(container, *exit_code, cause);
-                self.end_attempt(failure.filter(|_| !self.is_signaled), message, container.id.clone());
+                // An exit after the stop signal is not a failure, whatever its code.
+                let failure = if self.is_signaled { None } else { failure };
+                self.end_attempt(failure, message, container.id.clone());
             }
             None if self.started.is_some() && !is_own_stop => {
                 self.forgive_after_long_run(now);
@@ -279,6 +290,7 @@ impl TaskHistory {
         }
     }
 
+    /// Returns the failure, if the exit is one, and a message. Also records the output that explains the exit.
     fn judge_exit(
         &mut self,
         container: &Container,
@@ -288,31 +300,37 @@ impl TaskHistory {
         let broken = self.broken.take().filter(|(id, _)| *id == container.id).map(|(_, failure)| failure);
         // The same message as Docker's, because scripts look for it.
         let exit = format!("task: non-zero exit ({exit_code})");
-        let (failure, message) = match (cause, broken) {
-            (ExitCause::Error(error), _) => (FailureReason::StartError, error.clone()),
-            (ExitCause::EngineStopped, _) => {
-                (FailureReason::EngineStopped, "its container was stopped with the Docker engine".to_string())
+        if matches!(cause, ExitCause::Process | ExitCause::OutOfMemory) {
+            if let Some(failure) = broken {
+                // The output of the health check is kept: it says more than that of the container, which was stopped.
+                let message =
+                    if exit_code == 0 { self.reason.clone() } else { format!("{exit}: {}", self.reason) };
+                return (Some(failure), message);
             }
-            // The output of the health check is kept: it says more than that of the container, which was stopped.
-            (_, Some(failure)) if exit_code == 0 => return (Some(failure), self.reason.clone()),
-            (_, Some(failure)) => return (Some(failure), format!("{exit}: {}", self.reason)),
-            (_, None) if exit_code == 0 => {
+            if exit_code == 0 {
                 self.output.clear();
                 return (None, "exited with 0, and starts again".to_string());
             }
-            (ExitCause::OutOfMemory, None) => {
+        }
+        self.output.clone_from(&container.output);
+        let (failure, message) = match cause {
+            ExitCause::Process => (FailureReason::ExitCode, exit),
+            ExitCause::OutOfMemory => {
                 (FailureReason::OutOfMemory, format!("{exit}: out of memory (OOM killed)"))
             }
-            (ExitCause::Process, None) => (FailureReason::ExitCode, exit),
+            ExitCause::EngineStopped => {
+                (FailureReason::EngineStopped, "its container was stopped with the Docker engine".to_string())
+            }
+            ExitCause::Error(error) => (FailureReason::StartError, error.clone()),
         };
-        self.output.clone_from(&container.output);
         (Some(failure), message)
     }
 
     fn end_attempt(&mut self, failure: Option<FailureReason>, message: String, container: String) {
         let number = self.last_attempt.as_ref().map_or(0, |attempt| attempt.number).saturating_add(1);
         self.failures = self.failures.saturating_add(failure.is_some().into());
-        (self.started, self.reason) = (None, message.clone());
+        self.started = None;
+        self.reason.clone_from(&message);
         self.last_attempt = Some(AttemptEnd { number, failure, message, container, is_periodic: false });
     }
 
@@ -346,7 +364,8 @@ impl TaskHistory {
     fn forgive_after_long_run(&mut self, now: Duration) -> Option<Duration> {
         let forgiven_at = self.started? + RESET_FAILURES_AFTER;
         if now >= forgiven_at {
-            (self.failures, self.has_run_well) = (0, true);
+            self.failures = 0;
+            self.has_run_well = true;
         }
         (self.failures > 0).then_some(forgiven_at)
     }
@@ -403,20 +422,21 @@ impl TaskHistory {
         let failure = self.last_attempt.as_ref().and_then(|attempt| attempt.failure);
         let has_new_login =
             failure.is_some_and(FailureReason::is_missing_image) && task.login != self.refused_login;
-        let action = match self.next_start.filter(|at| *at > now && !has_new_login) {
-            Some(at) => Action::WaitUntil(at),
-            None if task.is_held && self.is_prepared => Action::Wait,
-            None if task.is_held => Action::Prepare,
-            None if self.last_attempt.is_none() && is_used_up(policy, self.attempts.count().into()) => {
-                return (
-                    Action::Wait,
-                    TaskState::Failed,
-                    "earlier tasks have used up the attempts of the restart policy".to_string(),
-                );
-            }
-            None => Action::Start,
-        };
-        (action, TaskState::Starting, self.reason.clone())
+        let starting = |action: Action| (action, TaskState::Starting, self.reason.clone());
+        if let Some(at) = self.next_start
+            && at > now
+            && !has_new_login
+        {
+            return starting(Action::WaitUntil(at));
+        }
+        if task.is_held {
+            return starting(if self.is_prepared { Action::Wait } else { Action::Prepare });
+        }
+        if self.last_attempt.is_none() && is_used_up(policy, self.attempts.count().into()) {
+            let reason = "earlier tasks have used up the attempts of the restart policy";
+            return (Action::Wait, TaskState::Failed, reason.to_string());
+        }
+        starting(Action::Start)
     }
 }
 

@@ -142,7 +142,7 @@ impl TaskTemplate {
         found.check_task(self);
         let mut unparsed = Vec::new();
         self.collect_unparsed("", &mut unparsed);
-        unparsed.iter().for_each(|(path, _)| found.add_if(true, Kind::UnknownField, path));
+        unparsed.iter().for_each(|(path, _)| found.add(Kind::UnknownField, path));
         found.0
     }
 }
@@ -153,9 +153,13 @@ type Kind = HostAccessKind;
 struct Found(BTreeSet<HostAccess>);
 
 impl Found {
+    fn add(&mut self, kind: Kind, field: &str) {
+        self.0.insert(HostAccess { kind, field: field.chars().take(MAX_FIELD).collect() });
+    }
+
     fn add_if(&mut self, has_access: bool, kind: Kind, field: &str) {
         if has_access {
-            self.0.insert(HostAccess { kind, field: field.chars().take(MAX_FIELD).collect() });
+            self.add(kind, field);
         }
     }
 
@@ -273,6 +277,7 @@ impl Found {
 
     /// The node chooses the path on the host, mounts the file read-only and drops its setuid bits.
     fn check_files(&mut self, secrets: &[SecretReference], configs: &[ConfigReference]) {
+        // This loop checks nothing. It only stops compiling when a field is added.
         for SecretReference { id: _, name: _, file, extra: _ } in secrets {
             let SecretOrConfigTarget { name: _, uid: _, gid: _, mode: _, extra: _ } = file;
         }
@@ -296,9 +301,9 @@ impl Found {
         } = mount;
         let field = "ContainerSpec.Mounts[].Type";
         match kind {
-            None | Some(MountType::Bind) => return self.add_if(true, Kind::BindMount, field),
+            None | Some(MountType::Bind) => return self.add(Kind::BindMount, field),
             Some(MountType::Image | MountType::NamedPipe | MountType::Cluster) => {
-                return self.add_if(true, Kind::MountOption, field);
+                return self.add(Kind::MountOption, field);
             }
             Some(MountType::Volume | MountType::Tmpfs) => {}
         }

@@ -59,11 +59,13 @@ impl Extra {
 
     pub fn read_field<T: Field>(&mut self, name: &'static str, json: &Json, field: &mut T) {
         match T::read(json) {
-            Ok(value) => *field = value,
-            Err(_) if *json == T::unset() => {}
-            Err(expected) => return self.keep(name, json, Some(expected)),
+            Ok(value) => {
+                *field = value;
+                self.show(name);
+            }
+            Err(_) if *json == T::unset() => self.show(name),
+            Err(expected) => self.keep(name, json, Some(expected)),
         }
-        self.show(name);
     }
 
     pub fn keep(&mut self, name: &str, json: &Json, expected: Option<&'static str>) {
@@ -87,8 +89,12 @@ impl Extra {
     }
 
     pub fn write_unparsed(&self, style: Style) -> Map<String, Json> {
-        let kept = self.unparsed.iter().filter(|_| style == Style::AsSent);
-        kept.map(|(name, field)| (name.clone(), field.value.clone())).collect()
+        match style {
+            Style::AsSent => {
+                self.unparsed.iter().map(|(name, field)| (name.clone(), field.value.clone())).collect()
+            }
+            Style::Minimal => Map::new(),
+        }
     }
 
     pub fn collect_unparsed<'s>(&'s self, path: &str, found: &mut Vec<(String, &'s Unparsed)>) {

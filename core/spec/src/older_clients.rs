@@ -59,30 +59,41 @@ const SAME_PORT: [fn(&Port, &Port) -> bool; 4] = [
     |new, old| new.published == old.published && old.published > 0,
 ];
 
-/// Gives the ports that were sent without `HostIP` the addresses that they had. Returns true if a port has changed.
-fn restore_addresses(ports: &mut Vec<Port>, stored: &[Port]) -> bool {
-    // A longer list is rejected later.
-    let mut sent: Vec<&mut Port> = ports.iter_mut().take(MAX_PORTS).collect();
-    let mut stored: Vec<&Port> = stored.iter().collect();
-    stored.sort_by_key(|old| old.bound_ip().is_none());
-    let mut restored = Vec::new();
+/// Pairs sent ports with the stored ports that they stand for, and removes those from `stored`.
+fn pair_ports<'n, 'o>(
+    mut sent: Vec<&'n mut Port>,
+    stored: &mut Vec<&'o Port>,
+) -> Vec<(&'n mut Port, &'o Port)> {
+    let mut pairs = Vec::new();
     for is_same in SAME_PORT {
         let mut unmatched = Vec::new();
         for new in sent {
-            let found = stored.iter().position(|old| new.protocol == old.protocol && is_same(new, old));
-            let Some(index) = found else {
-                unmatched.push(new);
-                continue;
-            };
-            let old = stored.remove(index);
-            if old.bound_ip().is_some() && new.host_ip.is_none() && !new.extra.is_shown("HostIP") {
-                // For the same stack file, `docker stack deploy` sends the mode `ingress`.
-                new.host_ip = old.host_ip;
-                new.mode = Some(PublishMode::Host);
-                restored.push((new.protocol, new.target, new.published));
+            match stored.iter().position(|old| new.protocol == old.protocol && is_same(new, old)) {
+                Some(index) => pairs.push((new, stored.remove(index))),
+                None => unmatched.push(new),
             }
         }
         sent = unmatched;
+    }
+    pairs
+}
+
+/// Gives the ports that were sent without `HostIP` the addresses that they had. Returns true if a port has changed.
+fn restore_addresses(ports: &mut Vec<Port>, stored: &[Port]) -> bool {
+    // A longer list is rejected later.
+    let sent: Vec<&mut Port> = ports.iter_mut().take(MAX_PORTS).collect();
+    let mut stored: Vec<&Port> = stored.iter().collect();
+    // Among equal matches, a port with an address is found first.
+    stored.sort_by_key(|old| old.bound_ip().is_none());
+    let mut restored = Vec::new();
+    for (new, old) in pair_ports(sent, &mut stored) {
+        let is_address_sent = new.host_ip.is_some() || new.extra.is_shown("HostIP");
+        if old.bound_ip().is_some() && !is_address_sent {
+            new.host_ip = old.host_ip;
+            // For the same stack file, `docker stack deploy` sends the mode `ingress`.
+            new.mode = Some(PublishMode::Host);
+            restored.push((new.protocol, new.target, new.published));
+        }
     }
     // `docker service update --publish-add` merges ports that differ only in their address.
     let is_merged = |old: &&Port| {
@@ -125,10 +136,10 @@ impl TaskTemplate {
         let old_mounts: BTreeMap<&str, &Mount> =
             old.mounts.iter().map(|stored_mount| (stored_mount.target.as_str(), stored_mount)).collect();
         for mount in &mut new.mounts {
-            let before = old_mounts.get(mount.target.as_str());
-            if let Some(before) = before.filter(|stored_mount| {
-                (stored_mount.kind, &stored_mount.source) == (mount.kind, &mount.source)
-            }) {
+            if let Some(before) = old_mounts.get(mount.target.as_str())
+                && before.kind == mount.kind
+                && before.source == mount.source
+            {
                 fields.restore_mount(mount, before);
             }
         }

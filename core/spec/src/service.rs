@@ -148,7 +148,8 @@ impl From<ServiceMode> for Mode {
             }
             ServiceMode::ReplicatedJob { concurrent, completions } => {
                 let job = spec.replicated_job.get_or_insert_default();
-                (job.max_concurrent, job.total_completions) = (Some(concurrent), Some(completions));
+                job.max_concurrent = Some(concurrent);
+                job.total_completions = Some(completions);
             }
             ServiceMode::Global => spec.global = Some(json!({})),
             ServiceMode::GlobalJob => spec.global_job = Some(json!({})),

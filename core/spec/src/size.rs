@@ -31,14 +31,12 @@ pub struct SpecTooLarge {
 /// Rejects a service spec that is far beyond the limit. The exact size is known only after parsing, because clients send spaces, escapes
 /// and `null`s that are not stored.
 pub fn check_spec_size(document: &[u8]) -> Result<(), SpecTooLarge> {
-    let reason = match (document.len(), check_value_count(document)) {
-        (bytes, _) if bytes > 2 * MAX_SERVICE_BYTES => {
-            format!("it has {bytes} bytes, and the limit is {MAX_SERVICE_BYTES}")
-        }
-        (_, Err(error)) => format!("{error}"),
-        (_, Ok(())) => return Ok(()),
-    };
-    Err(SpecTooLarge { name: name_in(document), reason })
+    let too_large = |reason: String| SpecTooLarge { name: name_in(document), reason };
+    let bytes = document.len();
+    if bytes > 2 * MAX_SERVICE_BYTES {
+        return Err(too_large(format!("it has {bytes} bytes, and the limit is {MAX_SERVICE_BYTES}")));
+    }
+    check_value_count(document).map_err(|error| too_large(format!("{error}")))
 }
 
 /// The name that a document gives to its object; empty if there is none. Skips everything else without storing it.
@@ -54,15 +52,23 @@ pub fn name_in(document: &[u8]) -> String {
 
 /// Counts the values without parsing them. The text need not be valid JSON.
 pub fn check_value_count(json: &[u8]) -> Result<(), TooManyValues> {
-    let (mut values, mut objects, mut in_string, mut is_escaped) = (1, 0, false, false);
-    for byte in json {
+    let (mut values, mut objects) = (1, 0);
+    let mut in_string = false;
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
         match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = in_string,
             b'"' => in_string = !in_string,
+            b'\\' if in_string => {
+                // Skip the escaped byte.
+                bytes.next();
+            }
+            _ if in_string => {}
             // Each value in an array or object follows one of these.
-            b',' | b'[' if !in_string => values += 1,
-            b'{' if !in_string => (values, objects) = (values + 1, objects + 1),
+            b',' | b'[' => values += 1,
+            b'{' => {
+                values += 1;
+                objects += 1;
+            }
             _ => {}
         }
     }

@@ -117,9 +117,12 @@ pub fn container_request(
         networks.iter().map(|network| (network.network.clone(), endpoint(network, &template)));
     // The network in the create request must match the network mode. With `bridge`, all cluster networks are connected later.
     if config.host.network_mode.is_empty() {
-        let first = endpoints.next();
-        config.host.network_mode = first.as_ref().map_or("bridge", |(network, _)| network).to_owned();
-        config.networking.endpoints.extend(first);
+        if let Some((network, first)) = endpoints.next() {
+            config.host.network_mode.clone_from(&network);
+            config.networking.endpoints.insert(network, first);
+        } else {
+            config.host.network_mode = "bridge".to_owned();
+        }
     }
     Ok(ContainerRequest {
         name,

@@ -13,7 +13,9 @@ pub fn use_older_forms(host: &mut HostConfig, api_version: (u32, u32)) {
     for mount in core::mem::take(&mut host.mounts) {
         if let Some(options) = tmpfs_options(&mount) {
             host.tmpfs.insert(mount.target, options);
-        } else if let Some(bind) = creating_bind(&mount).filter(|_| api_version < CREATES_MOUNTPOINT) {
+        } else if api_version < CREATES_MOUNTPOINT
+            && let Some(bind) = creating_bind(&mount)
+        {
             host.binds.push(bind);
         } else {
             host.mounts.push(mount);
@@ -39,7 +41,9 @@ fn creating_bind(Mount { kind, source, target, read_only, bind, .. }: &Mount) ->
     let BindOptions { create_mountpoint, propagation, non_recursive, .. } = bind;
     // A relative source would name a volume.
     let has_plain_paths = source.starts_with('/') && !source.contains(':') && !target.contains(':');
-    if *kind != Some(MountType::Bind) || !create_mountpoint || *non_recursive || !has_plain_paths {
+    let creates_source = *kind == Some(MountType::Bind) && *create_mountpoint;
+    let has_older_form = has_plain_paths && !non_recursive;
+    if !(creates_source && has_older_form) {
         return None;
     }
     let access = if *read_only { "ro" } else { "rw" };

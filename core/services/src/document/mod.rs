@@ -33,6 +33,12 @@ pub struct AcceptedService {
     pub warnings: Vec<String>,
 }
 
+/// The spec that an update replaces.
+struct PreviousSpec<'s> {
+    stored: &'s StoredSpec,
+    parsed: ServiceSpec,
+}
+
 /// Reads a service. `name` is for a document that has none. `previous` is the spec that an update replaces. `find_network` takes a name or
 /// an ID.
 pub fn read_service(
@@ -51,22 +57,27 @@ pub fn read_service(
     let mut spec = spec.with_required_fields();
     let networks = resolve_networks(&mut spec.task.networks, find_network)?;
     let legacy_networks = resolve_networks(&mut spec.legacy_networks, find_network)?;
-    let previous = previous.map(|stored| (stored, parse_stored(stored)));
-    let mut warnings = support::check(&spec, previous.as_ref().map(|(_, parsed)| parsed))?;
+    let previous = previous.map(|stored| PreviousSpec { stored, parsed: parse_stored(stored) });
+    let mut warnings = support::check(&spec, previous.as_ref().map(|previous| &previous.parsed))?;
     validate::check(&spec)?;
     let mut stored =
         derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
-    match login.map(|login| bind_login(login, &spec.task.container.image)).transpose() {
-        Ok(login) => stored.login = login.map(Arc::new),
-        Err(other_registry) => warnings.push(other_registry.to_string()),
+    if let Some(login) = login {
+        match bind_login(login, &spec.task.container.image) {
+            Ok(login) => stored.login = Some(Arc::new(login)),
+            Err(other_registry) => warnings.push(other_registry.to_string()),
+        }
     }
-    if let Some((previous, parsed)) = previous {
+    if let Some(previous) = previous {
         // `has_host_rights` moves running tasks off unprivileged nodes. A stricter allow-list must not do that while the
         // container stays the same.
-        if stored.has_host_rights && !previous.has_host_rights && is_same_container(previous, &stored) {
+        if stored.has_host_rights
+            && !previous.stored.has_host_rights
+            && is_same_container(previous.stored, &stored)
+        {
             stored.has_host_rights = false;
         }
-        keep_unchanged_text(&mut stored, spec, (previous, parsed));
+        keep_unchanged_text(&mut stored, spec, previous);
     }
     Ok(AcceptedService { spec: stored, warnings })
 }
@@ -77,7 +88,8 @@ pub fn with_host_ips(document: &str, stored: &StoredSpec) -> Option<String> {
         return None;
     }
     let mut spec = ServiceSpec::parse(document).ok()?;
-    spec.restore_host_ips(&parse_stored(stored)).then(|| spec.to_json().to_string())
+    let has_changed = spec.restore_host_ips(&parse_stored(stored));
+    has_changed.then(|| spec.to_json().to_string())
 }
 
 /// The document that clients get back.
@@ -92,15 +104,14 @@ pub(crate) fn parse_stored(stored: &StoredSpec) -> ServiceSpec {
 }
 
 /// Managers below feature level 10 compare the text, and would replace all tasks for a spec that is only written differently.
-fn keep_unchanged_text(stored: &mut StoredSpec, spec: ServiceSpec, previous: (&StoredSpec, ServiceSpec)) {
-    let (previous_text, previous) = previous;
+fn keep_unchanged_text(stored: &mut StoredSpec, spec: ServiceSpec, previous: PreviousSpec<'_>) {
     let (document, template) = spec.with_defaults().split();
-    let (previous_document, previous_template) = previous.with_defaults().split();
+    let (previous_document, previous_template) = previous.parsed.with_defaults().split();
     if document == previous_document {
-        stored.document = Arc::clone(&previous_text.document);
+        stored.document = Arc::clone(&previous.stored.document);
     }
     if template == previous_template {
-        stored.template = Arc::clone(&previous_text.template);
+        stored.template = Arc::clone(&previous.stored.template);
     }
 }
 

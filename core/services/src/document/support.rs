@@ -218,7 +218,8 @@ impl Findings {
                     format!("network \"{}\" cannot be combined with other networks", attachment.target);
                 self.reject("Networks", &attachment.target, &reason);
             }
-            if is_built_in && !(attachment.aliases.is_empty() && attachment.driver_opts.is_empty()) {
+            let has_settings = !attachment.aliases.is_empty() || !attachment.driver_opts.is_empty();
+            if is_built_in && has_settings {
                 self.warn("Networks[].Aliases or DriverOpts", "they require a cluster network");
             }
             for option in attachment.driver_opts.keys().filter(|option| *option != INTERFACE_SYSCTLS) {
@@ -234,7 +235,8 @@ impl Findings {
             return;
         }
         if spec.task.networks.iter().any(|attachment| !is_built_in_network(&attachment.target)) {
-            return self.warn("Networks", "TaskTemplate.Networks replaces it");
+            self.warn("Networks", "TaskTemplate.Networks replaces it");
+            return;
         }
         for attachment in &spec.legacy_networks {
             if is_built_in_network(&attachment.target) || !attachment.driver_opts.is_empty() {

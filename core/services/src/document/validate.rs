@@ -53,15 +53,15 @@ fn check_bound_ports(spec: &ServiceSpec) -> Result<(), DocumentError> {
         spec.task.networks.iter().find(|attachment| matches!(attachment.target.as_str(), "host" | "none"));
     for port in &spec.endpoint.ports {
         let Some(ip) = port.bound_ip() else { continue };
-        let reason = match unbindable {
-            _ if port.mode != Some(PublishMode::Host) => "HostIP requires PublishMode \"host\"".into(),
-            Some(network) => format!("ports cannot be published on network \"{}\"", network.target),
-            None => continue,
+        let reject = |reason: &str| {
+            DocumentError::Invalid(format!("port {} cannot be bound to {ip}: {reason}", port.target))
         };
-        return Err(DocumentError::Invalid(format!(
-            "port {} cannot be bound to {ip}: {reason}",
-            port.target
-        )));
+        if port.mode != Some(PublishMode::Host) {
+            return Err(reject("HostIP requires PublishMode \"host\""));
+        }
+        if let Some(network) = unbindable {
+            return Err(reject(&format!("ports cannot be published on network \"{}\"", network.target)));
+        }
     }
     Ok(())
 }
