@@ -293,16 +293,23 @@ pub fn authorize<R>(
 }
 
 fn caller_role(caller: &Caller, method: Method, records: &impl CallerRecords) -> Result<CallerRole, Denied> {
-    let identity = match caller {
-        Caller::LocalOperator => return Ok(CallerRole::LocalOperator),
-        Caller::Anonymous => return Ok(CallerRole::Anonymous),
-        Caller::Node(identity) => identity,
+    match caller {
+        Caller::LocalOperator => Ok(CallerRole::LocalOperator),
+        Caller::Anonymous => Ok(CallerRole::Anonymous),
+        Caller::Node(identity) => node_role(identity, method, records),
         Caller::User(identity) => {
             check_cluster(identity.cluster, records)?;
             let user = records.user(identity.user).ok_or(Denied::NotAUser { user: identity.user })?;
-            return Ok(CallerRole::User(user.role));
+            Ok(CallerRole::User(user.role))
         }
-    };
+    }
+}
+
+fn node_role(
+    identity: &CallingNode,
+    method: Method,
+    records: &impl CallerRecords,
+) -> Result<CallerRole, Denied> {
     check_cluster(identity.cluster, records)?;
     let recorded_role = match records.node(identity.node) {
         Some(node) if has_left(node) && !is_leave(method) => {

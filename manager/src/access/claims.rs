@@ -61,10 +61,10 @@ impl Claim<'_> {
     /// Rejects an address family that no other node uses. A node sends VXLAN from one address, so it would reach none
     /// of them.
     fn check_family(&self, others: &[&Node]) -> Result<(), String> {
-        let mut other_addrs = others.iter().map(|node| node.data_path_addr).filter(|ip| !ip.is_loopback());
-        let is_same_family = |ip: IpAddr| ip.is_ipv4() == self.data_path_addr.is_ipv4();
-        let Some(first) = other_addrs.next() else { return Ok(()) };
-        if is_same_family(first) || other_addrs.any(is_same_family) {
+        let other_addrs: Vec<IpAddr> =
+            others.iter().map(|node| node.data_path_addr).filter(|ip| !ip.is_loopback()).collect();
+        let Some(&first) = other_addrs.first() else { return Ok(()) };
+        if other_addrs.iter().any(|ip| ip.is_ipv4() == self.data_path_addr.is_ipv4()) {
             return Ok(());
         }
         Err(format!(
@@ -85,8 +85,7 @@ impl Claim<'_> {
         if host_has_address || ip.is_loopback() {
             return Ok(());
         }
-        let is_owner = |node: &&&Node| node.data_path_addr == ip && node.status.state == NodeState::Ready;
-        match others.iter().find(is_owner) {
+        match others.iter().find(|node| node.data_path_addr == ip && node.status.state == NodeState::Ready) {
             None => Ok(()),
             Some(owner) if self.is_translated => Err(format!(
                 "data-path address {ip} belongs to node {} ({}), which is Ready; behind a NAT gateway, each node needs its own external address",

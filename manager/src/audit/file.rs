@@ -52,19 +52,16 @@ impl Files {
     pub fn append(&mut self, lines: &str) -> io::Result<()> {
         let bytes = format!("{lines}\n").into_bytes();
         let added = bytes.len() as u64;
-        let max_bytes = self.limits.bytes;
         self.close_if_moved();
-        if self.open.is_none() {
-            self.open = Some(self.open_file()?);
-        }
-        if self.open.as_ref().is_some_and(|open| open.size > 0 && open.size + added > max_bytes) {
-            self.open = None;
-            self.rotate()?;
-        }
         let mut open = match self.open.take() {
             Some(open) => open,
             None => self.open_file()?,
         };
+        if open.size > 0 && open.size + added > self.limits.bytes {
+            drop(open);
+            self.rotate()?;
+            open = self.open_file()?;
+        }
         // After a failure the file is closed, and opened again for the next line.
         if let Err(error) = open.file.write_all(&bytes) {
             // If this fails, `open_file` cuts the incomplete line off.

@@ -112,11 +112,10 @@ impl Writer {
 
     fn write_refusal_counts(&mut self, is_flush: bool) {
         let now = Instant::now();
-        if !is_flush
-            && self
-                .refusals_reported_at
-                .is_some_and(|at| now.saturating_duration_since(at) < REFUSAL_REPORT_INTERVAL)
-        {
+        let was_just_reported = self
+            .refusals_reported_at
+            .is_some_and(|at| now.saturating_duration_since(at) < REFUSAL_REPORT_INTERVAL);
+        if was_just_reported && !is_flush {
             return;
         }
         self.refusals_reported_at = Some(now);

@@ -78,7 +78,7 @@ impl Header {
 
     /// The header, and what follows it in the file.
     pub fn read(file: &[u8]) -> Result<(Self, &[u8]), BackupError> {
-        let (header_bytes, version, rest) = verify_checksum(file)?;
+        let Checksummed { version, header_bytes, body } = verify_checksum(file)?;
         match version {
             0 => return Err(damaged("its version is 0")),
             VERSION => {}
@@ -96,7 +96,7 @@ impl Header {
         if header.length == 0 || header.length > MAX_BYTES || !header.cost.is_within_limits() {
             return Err(damaged("invalid sizes in the header"));
         }
-        Ok((header, rest))
+        Ok((header, body))
     }
 
     fn of_fields(fields: &[u8; FIELDS_BYTES]) -> Option<Self> {
@@ -115,9 +115,15 @@ impl Header {
     }
 }
 
-/// Checks the header's checksum. Returns three values: the header before its checksum, the version, and the rest of
-/// the file.
-fn verify_checksum(file: &[u8]) -> Result<(&[u8], u16, &[u8]), BackupError> {
+/// A file of any version whose header has the right checksum.
+struct Checksummed<'a> {
+    version: u16,
+    /// The header without its checksum.
+    header_bytes: &'a [u8],
+    body: &'a [u8],
+}
+
+fn verify_checksum(file: &[u8]) -> Result<Checksummed<'_>, BackupError> {
     let rest = file.strip_prefix(MAGIC.as_slice()).ok_or(BackupError::NotABackup)?;
     let truncated = |expected: usize| cut_short(file.len(), expected as u64);
     let (version, rest) = rest.split_first_chunk::<2>().ok_or_else(|| truncated(HEADER_BYTES))?;
@@ -126,12 +132,12 @@ fn verify_checksum(file: &[u8]) -> Result<(&[u8], u16, &[u8]), BackupError> {
     if !(FIXED_BYTES + SHA256_OUTPUT_LEN..=MAX_HEADER_BYTES).contains(&length) {
         return Err(damaged("invalid header length"));
     }
-    let (header, rest) = file.split_at_checked(length).ok_or_else(|| truncated(length))?;
-    let (content, checksum) = header.split_at(length - SHA256_OUTPUT_LEN);
-    if digest(&SHA256, content).as_ref() != checksum {
+    let (header, body) = file.split_at_checked(length).ok_or_else(|| truncated(length))?;
+    let (header_bytes, checksum) = header.split_at(length - SHA256_OUTPUT_LEN);
+    if digest(&SHA256, header_bytes).as_ref() != checksum {
         return Err(damaged("invalid header"));
     }
-    Ok((content, u16::from_be_bytes(*version), rest))
+    Ok(Checksummed { version: u16::from_be_bytes(*version), header_bytes, body })
 }
 
 pub fn damaged(what: &str) -> BackupError {

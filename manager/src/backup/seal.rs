@@ -103,7 +103,7 @@ pub fn size(beginning: &[u8]) -> Result<Option<u64>, BackupError> {
 
 /// Decrypts a backup file.
 pub fn open(file: &[u8], passphrase: &Passphrase) -> Result<Zeroizing<Vec<u8>>, BackupError> {
-    let (header, mut rest) = Header::read(file)?;
+    let (header, body) = Header::read(file)?;
     let expected = file_bytes(header.length);
     match (file.len() as u64).cmp(&expected) {
         std::cmp::Ordering::Less => return Err(cut_short(file.len(), expected)),
@@ -112,16 +112,11 @@ pub fn open(file: &[u8], passphrase: &Passphrase) -> Result<Zeroizing<Vec<u8>>, 
     }
     let key = matching_key(&header, passphrase)?;
     let aad = header.to_bytes();
-    let mut plain = Zeroizing::new(Vec::with_capacity(rest.len()));
-    for number in 0.. {
-        if rest.is_empty() {
-            break;
-        }
-        let (piece, after) = rest.split_at_checked(PIECE_BYTES + TAG_BYTES).unwrap_or((rest, &[]));
+    let mut plain = Zeroizing::new(Vec::with_capacity(body.len()));
+    for (number, piece) in (0_u64..).zip(body.chunks(PIECE_BYTES + TAG_BYTES)) {
         let mut piece = Zeroizing::new(piece.to_vec());
         let opened = key.open_in_place(nonce(number), Aad::from(&aad), &mut piece);
         plain.extend_from_slice(opened.map_err(|_| damaged(&format!("chunk {number}")))?);
-        rest = after;
     }
     Ok(plain)
 }

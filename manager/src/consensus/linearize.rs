@@ -70,10 +70,14 @@ impl Linearizer {
             match self.attempt(leader_deadline).await {
                 Attempt::Index(index) => return self.wait_applied(index, deadline).await,
                 Attempt::Stopped(reason) => return Err(NotFresh::Stopped(reason)),
-                // A worker that called this manager can ask another one, so it should not wait here.
-                Attempt::NotNow if self.raft.is_blank() => return Err(NotFresh::Blank),
-                Attempt::NotNow if wait_for_leader(&self.raft, leader_deadline).await => {}
-                Attempt::NotNow => return Err(NotFresh::NoLeader),
+                Attempt::NotNow => {}
+            }
+            // A worker that called this manager can ask another one, so it should not wait here.
+            if self.raft.is_blank() {
+                return Err(NotFresh::Blank);
+            }
+            if !wait_for_leader(&self.raft, leader_deadline).await {
+                return Err(NotFresh::NoLeader);
             }
         }
     }

@@ -36,9 +36,9 @@ pub enum ProposeFailed {
     /// The replicated state rejected the command (nothing was changed).
     #[error("{0}")]
     Refused(Refusal),
-    /// Nothing was changed. Names the managers that are missing.
-    #[error("the cluster has no leader{}", no_leader_advice(.0))]
-    NoLeader(String),
+    /// Nothing was changed. Names the managers that are missing, if any.
+    #[error("the cluster has no leader{}", no_leader_advice(.0.as_deref()))]
+    NoLeader(Option<String>),
     /// Nothing was changed. The other managers cannot reach this one at its advertised address.
     #[error(
         "this manager has no leader, because the other managers cannot reach the address it advertises; if this host's address has \
@@ -51,9 +51,9 @@ pub enum ProposeFailed {
     #[error(
         "the managers did not confirm the change in time, and it is unknown whether it was made; check (`swarmctl network \
          ls`, `node ls`, `ps`) before you repeat it{}",
-        after_semicolon(.0)
+        after_semicolon(.0.as_deref())
     )]
-    Unknown(String),
+    Unknown(Option<String>),
     /// The command is too large, or the leader's disk is full. Nothing was changed.
     #[error("{0}")]
     TooLarge(String),
@@ -71,7 +71,8 @@ pub enum ProposeFailed {
 impl From<NoLeaderReason> for ProposeFailed {
     fn from(why: NoLeaderReason) -> Self {
         match why {
-            NoLeaderReason::NoAnswer(missing) => Self::NoLeader(missing),
+            NoLeaderReason::NoAnswer(missing) => Self::NoLeader(Some(missing)),
+            NoLeaderReason::NotElected => Self::NoLeader(None),
             NoLeaderReason::Demoted(others) => Self::Demoted(others),
             NoLeaderReason::WrongAddress => Self::WrongAddress,
         }
@@ -127,13 +128,8 @@ impl Proposer {
                     Attempt::Unconfirmed => unconfirmed = true,
                 }
                 if !wait_for_leader(&self.raft, deadline).await {
-                    return Err(match (unconfirmed, self.why_no_leader().await) {
-                        (true, NoLeaderReason::NoAnswer(missing)) => ProposeFailed::Unknown(missing),
-                        (true, NoLeaderReason::Demoted(_) | NoLeaderReason::WrongAddress) => {
-                            ProposeFailed::Unknown(String::new())
-                        }
-                        (false, why) => why.into(),
-                    });
+                    let why = self.why_no_leader().await;
+                    return Err(if unconfirmed { unknown_result(why) } else { why.into() });
                 }
             }
         })
@@ -297,6 +293,16 @@ pub enum LeaderProposeFailed {
     LevelTooLow(#[from] LevelTooLow),
 }
 
+/// The error for a command that may have been carried out before the leader was lost.
+fn unknown_result(why: NoLeaderReason) -> ProposeFailed {
+    match why {
+        NoLeaderReason::NoAnswer(missing) => ProposeFailed::Unknown(Some(missing)),
+        NoLeaderReason::NotElected | NoLeaderReason::Demoted(_) | NoLeaderReason::WrongAddress => {
+            ProposeFailed::Unknown(None)
+        }
+    }
+}
+
 fn forwarded(
     permit: &Authorized<Command>,
     request: RequestId,
@@ -318,15 +324,15 @@ fn upgrade_advice(old: &str) -> String {
     }
 }
 
-fn after_semicolon(missing: &str) -> String {
-    if missing.is_empty() { String::new() } else { format!("; {missing}") }
+fn after_semicolon(missing: Option<&str>) -> String {
+    missing.map(|missing| format!("; {missing}")).unwrap_or_default()
 }
 
 /// The end of the message for a missing leader: the reason, and what to do.
-fn no_leader_advice(missing: &str) -> String {
+fn no_leader_advice(missing: Option<&str>) -> String {
     match missing {
-        "" => "; the managers are reachable but have not elected one yet, so try again shortly".to_owned(),
-        missing => format!(
+        None => "; the managers are reachable but have not elected one yet, so try again shortly".to_owned(),
+        Some(missing) => format!(
             ", because more than half of the managers must be connected ({missing}). Restart the missing managers; if addresses \
              have changed, run `swarmctl rejoin`; if managers are permanently lost, `swarmctl init --force-new-cluster` continues \
              with this one alone"

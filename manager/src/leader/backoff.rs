@@ -21,9 +21,9 @@ impl<Inputs> Default for Backoff<Inputs> {
 }
 
 impl<Inputs: PartialEq> Backoff<Inputs> {
-    /// Whether to try now. True counts as an attempt. While `inputs` stay the same, the pauses between attempts grow from
-    /// half a second to ten seconds.
-    pub fn is_due(&mut self, inputs: Inputs, now: Instant) -> bool {
+    /// Records an attempt and returns true, unless it is too early for one. While `inputs` stay the same, the
+    /// pauses between attempts grow from half a second to ten seconds.
+    pub fn try_begin(&mut self, inputs: Inputs, now: Instant) -> bool {
         match &self.last {
             Some((before, at)) if *before == inputs => {
                 if now.saturating_duration_since(*at) < self.pause {
@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn repeated_failures_are_retried_less_often() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
-        let tried = rounds(start, 9_600).filter(|now| backoff.is_due("h3 is old", *now)).count();
+        let tried = rounds(start, 9_600).filter(|now| backoff.try_begin("h3 is old", *now)).count();
         assert!((340..370).contains(&tried), "{tried} attempts in an hour");
     }
 
@@ -58,10 +58,10 @@ mod tests {
     fn a_change_is_tried_immediately() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
         for now in rounds(start, 1_000) {
-            backoff.is_due(1, now);
+            backoff.try_begin(1, now);
         }
-        assert!(backoff.is_due(2, start + Duration::from_secs(375)));
-        assert!(!backoff.is_due(2, start + Duration::from_millis(375_400)));
-        assert!(backoff.is_due(2, start + Duration::from_millis(375_500)));
+        assert!(backoff.try_begin(2, start + Duration::from_secs(375)));
+        assert!(!backoff.try_begin(2, start + Duration::from_millis(375_400)));
+        assert!(backoff.try_begin(2, start + Duration::from_millis(375_500)));
     }
 }

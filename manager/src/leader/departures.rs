@@ -31,17 +31,20 @@ pub fn next_departure(status: &Status, state: &State) -> Option<Departure> {
     if let Some((raft_id, _)) = learner {
         return Some(Departure::Remove { raft_id: *raft_id });
     }
-    let leaving = status.voters.iter().filter(|(_, member)| is_leaving(&member.node));
-    // The leader is removed last, because it cannot remove others after it has handed over (`false` sorts first).
-    let (raft_id, member) = leaving.min_by_key(|(id, _)| **id == status.id)?;
-    let blocked = || Departure::Blocked { raft_id: *raft_id, host: host(&member.node, state) };
-    Some(if *raft_id == status.id {
-        next_leader(status, state).map_or_else(blocked, |to| Departure::HandOver { to })
-    } else if others_have_quorum(status, *raft_id) {
-        Departure::Remove { raft_id: *raft_id }
-    } else {
-        blocked()
-    })
+    let leaving = || status.voters.iter().filter(|(_, member)| is_leaving(&member.node));
+    let blocked = |raft_id: u64, node: &str| Departure::Blocked { raft_id, host: host(node, state) };
+    if let Some((&raft_id, follower)) = leaving().find(|(id, _)| **id != status.id) {
+        if others_have_quorum(status, raft_id) {
+            return Some(Departure::Remove { raft_id });
+        }
+        return Some(blocked(raft_id, &follower.node));
+    }
+    // The leader is removed last, because it cannot remove others after it has handed over.
+    let (&raft_id, leader) = leaving().next()?;
+    match next_leader(status, state) {
+        Some(to) => Some(Departure::HandOver { to }),
+        None => Some(blocked(raft_id, &leader.node)),
+    }
 }
 
 fn host(node: &str, state: &State) -> String {

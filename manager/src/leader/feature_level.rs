@@ -29,7 +29,7 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
     let levels = |state: &State| {
         state.nodes().filter(|node| node.reads_log()).map(|node| (node.id, node.features)).collect()
     };
-    if !backoff.is_due((heard.clone(), ctx.replica.read(levels)), Instant::now()) {
+    if !backoff.try_begin((heard.clone(), ctx.replica.read(levels)), Instant::now()) {
         return;
     }
     let me = ctx.me().node;
@@ -79,13 +79,19 @@ pub fn next_feature_level(
         .collect();
     let level_of = |node: &Node| reported_levels.get(&node.id).copied().unwrap_or(node.features);
     let level = state.nodes().filter(|node| node.reads_log()).map(level_of).min()?.min(own);
-    let later_of = |latest: Lineage, report: &ManagerReport| match latest.relation_to(&report.lineage) {
-        LineageRelation::Later => report.lineage.clone(),
-        LineageRelation::Same | LineageRelation::Past | LineageRelation::OtherBranch => latest,
-    };
-    let Lineage { epoch, past } = reports.iter().fold(cluster.lineage(), later_of);
+    let Lineage { epoch, past } = latest_lineage(cluster.lineage(), reports);
     let features = state.nodes().map(|node| (node.id, level_of(node))).collect();
     (cluster.feature_level < level).then_some((level, LeaderRecords { epoch, features, past }))
+}
+
+fn latest_lineage(own: Lineage, reports: &[ManagerReport]) -> Lineage {
+    let mut latest = own;
+    for report in reports {
+        if latest.relation_to(&report.lineage) == LineageRelation::Later {
+            latest = report.lineage.clone();
+        }
+    }
+    latest
 }
 
 #[cfg(test)]

@@ -17,7 +17,14 @@ pub struct GracePeriods {
 /// every node has its full grace period again.
 #[derive(Debug, Default)]
 pub struct Liveness {
-    unserved: BTreeMap<NodeId, (StateSince, Instant)>,
+    unserved: BTreeMap<NodeId, UnservedNode>,
+}
+
+#[derive(Debug)]
+struct UnservedNode {
+    /// The grace period begins again when this changes.
+    recorded: StateSince,
+    grace_began: Instant,
 }
 
 /// A node's state and when it began.
@@ -34,7 +41,7 @@ pub struct Contacts<'a> {
     /// Nodes that have a session with any manager.
     pub served: &'a BTreeSet<NodeId>,
     /// Nodes that others cannot reach. Without a session they lose their grace period; with one, nothing changes.
-    pub missing: &'a BTreeSet<NodeId>,
+    pub unreachable: &'a BTreeSet<NodeId>,
 }
 
 /// A node that has to change its state.
@@ -49,7 +56,7 @@ impl Liveness {
     pub fn state_changes(
         &mut self,
         nodes: impl Iterator<Item = (NodeId, StateSince)>,
-        Contacts { served, missing }: Contacts<'_>,
+        Contacts { served, unreachable }: Contacts<'_>,
         now: Instant,
         graces: GracePeriods,
     ) -> Vec<StateChange> {
@@ -62,10 +69,10 @@ impl Liveness {
             let Some(next) = next_state(current.state) else { continue };
             let since = self.unserved_since(node, current, now);
             let grace = if next == NodeState::Down { graces.down } else { graces.unknown };
-            if missing.contains(&node) || now.saturating_duration_since(since) >= grace {
+            if unreachable.contains(&node) || now.saturating_duration_since(since) >= grace {
                 changes.push(StateChange { node, state: next });
             }
-            unserved.insert(node, (current, since));
+            unserved.insert(node, UnservedNode { recorded: current, grace_began: since });
         }
         self.unserved = unserved;
         changes
@@ -74,7 +81,7 @@ impl Liveness {
     /// Since when the node has been without a session in its current state.
     fn unserved_since(&self, node: NodeId, current: StateSince, now: Instant) -> Instant {
         match self.unserved.get(&node) {
-            Some((known, since)) if *known == current => *since,
+            Some(known) if known.recorded == current => known.grace_began,
             _ => now,
         }
     }
@@ -107,7 +114,7 @@ mod tests {
             let now = start + Duration::from_secs(seconds);
             liveness.state_changes(
                 [(node(1), current(state, 1))].into_iter(),
-                Contacts { served: &nobody, missing: &nobody },
+                Contacts { served: &nobody, unreachable: &nobody },
                 now,
                 GRACE,
             )
@@ -135,7 +142,7 @@ mod tests {
             liveness
                 .state_changes(
                     [(node(1), unknown)].into_iter(),
-                    Contacts { served: &nobody, missing: &nobody },
+                    Contacts { served: &nobody, unreachable: &nobody },
                     now,
                     GRACE,
                 )
@@ -153,7 +160,7 @@ mod tests {
             let now = start + Duration::from_secs(seconds);
             liveness.state_changes(
                 [(node(1), current(NodeState::Ready, 1))].into_iter(),
-                Contacts { served, missing: &BTreeSet::new() },
+                Contacts { served, unreachable: &BTreeSet::new() },
                 now,
                 GRACE,
             )
@@ -172,7 +179,7 @@ mod tests {
         let first = BTreeSet::from([node(1)]);
         let mut changes = |state, served| {
             let nodes = [(node(1), current(state, 1)), (node(2), current(state, 1))].into_iter();
-            liveness.state_changes(nodes, Contacts { served, missing: &first }, now, GRACE)
+            liveness.state_changes(nodes, Contacts { served, unreachable: &first }, now, GRACE)
         };
         assert_eq!(changes(NodeState::Ready, &first), []);
         let change_to = |state| [StateChange { node: node(1), state }];
@@ -192,7 +199,7 @@ mod tests {
             assert_eq!(
                 liveness.state_changes(
                     nodes.into_iter(),
-                    Contacts { served: &nobody, missing: &nobody },
+                    Contacts { served: &nobody, unreachable: &nobody },
                     now,
                     GRACE
                 ),

@@ -74,25 +74,24 @@ struct Rounds {
     newest_secrets: secret_rotation::NewestGeneration,
     departures: Backoff<DepartureAttempt>,
     levels: Backoff<feature_level::KnownLevels>,
-    /// Whether the last round forwarded any reports.
-    has_forwarded: bool,
+    /// The last round forwarded reports, so the leader must be told when they are gone.
+    leader_has_reports: bool,
 }
 
 impl Rounds {
     async fn run(&mut self, ctx: &ManagerContext) {
         let status = ctx.raft.status();
-        let leads = match leader(&status) {
-            Leader::Here => true,
-            Leader::There(leader) => {
-                self.forward_reports(ctx, &leader).await;
-                false
-            }
+        let current_leader = leader(&status);
+        match &current_leader {
+            Leader::Here => {}
+            Leader::There(member) => self.forward_reports(ctx, member).await,
             // Nothing can be written without a leader. Grace periods begin again when there is one.
             Leader::Nowhere => {
                 self.liveness = Liveness::default();
                 return;
             }
-        };
+        }
+        let leads = current_leader == Leader::Here;
         if leads != self.leads {
             self.liveness = Liveness::default();
         }
@@ -113,7 +112,7 @@ impl Rounds {
     /// or the reports expire.
     async fn forward_reports(&mut self, ctx: &ManagerContext, leader: &Member) {
         let reports = ctx.no_answer_reports.own_reports();
-        if reports.is_empty() && !self.has_forwarded {
+        if reports.is_empty() && !self.leader_has_reports {
             return;
         }
         let request = NoAnswerReport::to_request(&reports);
@@ -122,15 +121,14 @@ impl Rounds {
             client.weigh(request).await.ok()
         };
         let forwarded = tokio::time::timeout(FORWARD_DEADLINE, call).await.ok().flatten().is_some();
-        self.has_forwarded = forwarded && !reports.is_empty();
+        self.leader_has_reports = forwarded && !reports.is_empty();
     }
 
     async fn update_node_states(&mut self, ctx: &ManagerContext, status: &Status) {
         let view = ManagerView { me: ctx.me().node, leads: self.leads, heard: heard_managers(status) };
         let heartbeat = ctx.node_heartbeat();
         let grace_periods = GracePeriods { unknown: heartbeat * UNKNOWN_AFTER, down: heartbeat * DOWN_AFTER };
-        // The nodes that other nodes cannot reach.
-        let missing = ctx.no_answer_reports.unreachable_nodes(Instant::now());
+        let unreachable = ctx.no_answer_reports.unreachable_nodes(Instant::now());
         let changes = ctx.replica.read(|state| {
             let nodes = || state.nodes().filter(|node| view.is_responsible_for(state, node));
             let served: BTreeSet<NodeId> =
@@ -140,14 +138,14 @@ impl Rounds {
             });
             self.liveness.state_changes(
                 states,
-                Contacts { served: &served, missing: &missing },
+                Contacts { served: &served, unreachable: &unreachable },
                 Instant::now(),
                 grace_periods,
             )
         });
         let records = changes
             .into_iter()
-            .map(|change| record_state_change(ctx, change, missing.contains(&change.node)));
+            .map(|change| record_state_change(ctx, change, unreachable.contains(&change.node)));
         futures::stream::iter(records).buffer_unordered(PARALLEL_PROPOSALS).collect::<()>().await;
     }
 }
@@ -216,7 +214,7 @@ async fn remove_departing_managers(ctx: &ManagerContext, backoff: &mut Backoff<D
         let Some(departure) = ctx.replica.read(|state| next_departure(&status, state)) else {
             return;
         };
-        if !backoff.is_due((departure.clone(), status.heard.clone()), Instant::now()) {
+        if !backoff.try_begin((departure.clone(), status.heard.clone()), Instant::now()) {
             return;
         }
         if let Departure::Remove { raft_id } = departure

@@ -45,16 +45,27 @@ impl Schedule {
         let at = self.not_before.map_or(at, |not_before| at.max(not_before));
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
+
+    fn retry_after_rejection(&mut self, id: ServiceId, reason: &str) {
+        self.rejections = self.rejections.saturating_add(1);
+        if self.rejections == QUICK_RETRIES {
+            tracing::warn!(service = %id, reason, "cannot update the tasks of a service");
+        } else {
+            tracing::debug!(service = %id, reason, "could not update the tasks of a service yet");
+        }
+        let doublings = self.rejections.saturating_sub(QUICK_RETRIES).min(8);
+        self.plan_at(Instant::now() + (RETRY * (1 << doublings)).min(RECHECK));
+    }
 }
 
 /// Runs until stopped.
 pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
     let work = async {
         let mut changes = ctx.replica.service_changes().watch();
-        let begun = Instant::now();
+        let clock_origin = Instant::now();
         let mut schedules = BTreeMap::<ServiceId, Schedule>::new();
         let mut leads = false;
-        let mut recheck = begun + RECHECK;
+        let mut recheck = clock_origin + RECHECK;
         loop {
             let next = schedules.values().filter_map(|schedule| schedule.due).fold(recheck, Instant::min);
             // An error means that nothing has changed, but something is due.
@@ -80,7 +91,7 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
             for id in services {
                 schedules.entry(id).or_default().plan_at(now);
             }
-            plan_due_services(&ctx, &mut schedules, now, begun).await;
+            plan_due_services(&ctx, &mut schedules, now, clock_origin).await;
         }
     };
     stop.run_until_cancelled(work).await;
@@ -91,12 +102,12 @@ async fn plan_due_services(
     ctx: &ManagerContext,
     schedules: &mut BTreeMap<ServiceId, Schedule>,
     now: Instant,
-    begun: Instant,
+    clock_origin: Instant,
 ) {
     let mut removed = Vec::new();
     for (id, schedule) in schedules.iter_mut() {
         if schedule.due.is_some_and(|due| due <= now) {
-            let exists = advance(ctx, *id, schedule, begun).await;
+            let exists = advance(ctx, *id, schedule, clock_origin).await;
             if !exists {
                 removed.push(*id);
             }
@@ -107,18 +118,26 @@ async fn plan_due_services(
     }
 }
 
-/// Plans a service once and proposes the commands. Returns false if the service is gone. `begun` is the origin of the monotonic clock.
-async fn advance(ctx: &ManagerContext, id: ServiceId, schedule: &mut Schedule, begun: Instant) -> bool {
+/// Plans a service once and proposes the commands. Returns false if the service is gone.
+async fn advance(
+    ctx: &ManagerContext,
+    id: ServiceId,
+    schedule: &mut Schedule,
+    clock_origin: Instant,
+) -> bool {
     let started = Instant::now();
     let now = Now {
         wall_ms: now_ms(),
-        steady_ms: u64::try_from((started - begun).as_millis()).unwrap_or(u64::MAX),
+        steady_ms: u64::try_from((started - clock_origin).as_millis()).unwrap_or(u64::MAX),
     };
-    let plan = ctx.replica.read(|state| {
-        let service = state.service(&id).filter(|_| state.feature_level() >= SERVICES_LEVEL)?;
+    let planned = ctx.replica.read(|state| {
+        if state.feature_level() < SERVICES_LEVEL {
+            return None;
+        }
+        let service = state.service(&id)?;
         Some(plan(state, service, now, &mut schedule.timers, &mut random::bytes))
     });
-    let Some(plan) = plan else { return false };
+    let Some(plan) = planned else { return false };
     schedule.not_before =
         Some(Instant::now() + (started.elapsed() * PAUSE_PER_PLANNING_TIME).min(MAX_PLANNING_PAUSE));
     schedule.due = None;
@@ -136,17 +155,7 @@ async fn advance(ctx: &ManagerContext, id: ServiceId, schedule: &mut Schedule, b
                 schedule.plan_at(Instant::now());
             }
         }
-        Err(reason) => {
-            schedule.rejections = schedule.rejections.saturating_add(1);
-            match schedule.rejections {
-                QUICK_RETRIES => {
-                    tracing::warn!(service = %id, reason, "cannot update the tasks of a service")
-                }
-                _ => tracing::debug!(service = %id, reason, "could not update the tasks of a service yet"),
-            }
-            let doublings = schedule.rejections.saturating_sub(QUICK_RETRIES).min(8);
-            schedule.plan_at(Instant::now() + (RETRY * (1 << doublings)).min(RECHECK));
-        }
+        Err(reason) => schedule.retry_after_rejection(id, &reason),
     }
     true
 }

@@ -38,7 +38,8 @@ pub async fn end_stale_sessions(ctx: Arc<ManagerContext>, stop: CancellationToke
             let problem = problem(has_quorum, is_disk_full, behind_for >= timeout);
             // `Behind` needs no timer: it is only reported once the lag has lasted for the timeout.
             let has_lasted = timer.update(problem, now) >= timeout || problem == Some(EndReason::Behind);
-            end_sessions(&ctx, problem.filter(|_| has_lasted)).await;
+            let lasting_problem = if has_lasted { problem } else { None };
+            update_sessions(&ctx, lasting_problem).await;
         }
     };
     stop.run_until_cancelled(work).await;
@@ -51,16 +52,20 @@ fn heartbeat(ctx: &ManagerContext) -> Duration {
 }
 
 /// Why this manager does not learn of changes.
-fn problem(has_quorum: bool, full: bool, behind: bool) -> Option<EndReason> {
-    match (has_quorum, full, behind) {
-        (false, _, _) => Some(EndReason::Stale),
-        (true, true, _) => Some(EndReason::Full),
-        (true, false, true) => Some(EndReason::Behind),
-        (true, false, false) => None,
+fn problem(has_quorum: bool, is_disk_full: bool, is_behind: bool) -> Option<EndReason> {
+    if !has_quorum {
+        Some(EndReason::Stale)
+    } else if is_disk_full {
+        Some(EndReason::Full)
+    } else if is_behind {
+        Some(EndReason::Behind)
+    } else {
+        None
     }
 }
 
-async fn end_sessions(ctx: &ManagerContext, problem: Option<EndReason>) {
+/// Ends and rejects sessions while there is a problem, and accepts them again afterwards.
+async fn update_sessions(ctx: &ManagerContext, problem: Option<EndReason>) {
     let sessions = ctx.replica.sessions();
     match problem {
         // New sessions are rejected anyway, because there is no leader.

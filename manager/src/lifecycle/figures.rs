@@ -5,8 +5,9 @@ use crate::rpc::ManagerContext;
 use crate::rpc::health::FindingList;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use swarm_model::NodeState;
+use swarm_model::{NodeId, NodeState};
 use swarm_planner::{count_running, count_wanted};
+use swarm_state::State;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Figures {
@@ -33,26 +34,17 @@ pub struct Figures {
 }
 
 pub fn figures(ctx: &ManagerContext) -> Figures {
-    use NodeState::{Disconnected, Down, Pending, Ready, Unknown};
     let raft = ctx.raft.status();
     let (audit_lines, audit_lines_lost) = ctx.audit.counts();
-    let mut nodes: BTreeMap<_, _> = [Pending, Ready, Unknown, Down, Disconnected].map(|s| (s, 0)).into();
-    let round_trips_by_id = ctx.local_gossip.round_trips();
-    let mut round_trips = BTreeMap::new();
+    let round_trips = ctx.local_gossip.round_trips();
     let now_ms = now_ms();
-    let (networks, endpoints, services) = ctx.replica.read(|state| {
-        for node in state.nodes() {
-            *nodes.entry(node.status.state).or_default() += 1;
-            if let Some(took) = round_trips_by_id.get(&node.id) {
-                let slowest: &mut Duration = round_trips.entry(node.hostname.clone()).or_default();
-                *slowest = (*slowest).max(*took);
-            }
-        }
-        let services = state.services().map(|service| {
-            let containers = [count_running(state, service, now_ms), count_wanted(state, service, now_ms)];
-            (service.spec.name.to_string(), containers)
-        });
-        (state.networks().len(), state.endpoints().len(), services.collect())
+    let of_state = ctx.replica.read(|state| Figures {
+        nodes: nodes_by_state(state),
+        round_trips: slowest_by_hostname(state, &round_trips),
+        networks: state.networks().len(),
+        endpoints: state.endpoints().len(),
+        services: containers_by_service(state, now_ms),
+        ..Figures::default()
     });
     Figures {
         term: raft.term,
@@ -62,13 +54,41 @@ pub fn figures(ctx: &ManagerContext) -> Figures {
         applied: raft.applied,
         last_index: raft.last_index,
         sessions: ctx.replica.sessions().count(),
-        nodes,
-        round_trips,
-        networks,
-        endpoints,
-        services,
         audit_lines,
         audit_lines_lost,
         findings: ctx.health.findings(),
+        ..of_state
     }
+}
+
+fn nodes_by_state(state: &State) -> BTreeMap<NodeState, usize> {
+    use NodeState::{Disconnected, Down, Pending, Ready, Unknown};
+    let mut counts: BTreeMap<NodeState, usize> =
+        [Pending, Ready, Unknown, Down, Disconnected].map(|s| (s, 0)).into();
+    for node in state.nodes() {
+        *counts.entry(node.status.state).or_default() += 1;
+    }
+    counts
+}
+
+fn slowest_by_hostname(
+    state: &State,
+    round_trips: &BTreeMap<NodeId, Duration>,
+) -> BTreeMap<String, Duration> {
+    let mut by_hostname = BTreeMap::new();
+    for node in state.nodes() {
+        if let Some(took) = round_trips.get(&node.id) {
+            let slowest: &mut Duration = by_hostname.entry(node.hostname.clone()).or_default();
+            *slowest = (*slowest).max(*took);
+        }
+    }
+    by_hostname
+}
+
+fn containers_by_service(state: &State, now_ms: u64) -> BTreeMap<String, [usize; 2]> {
+    let services = state.services().map(|service| {
+        let containers = [count_running(state, service, now_ms), count_wanted(state, service, now_ms)];
+        (service.spec.name.to_string(), containers)
+    });
+    services.collect()
 }

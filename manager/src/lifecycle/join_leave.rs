@@ -128,11 +128,12 @@ pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
             Ok(LeaveStep::Done) => return Ok(()),
             Ok(LeaveStep::Again) => {}
             Err(ManagerError::Refused(status)) if !is_final(&status) => last_error = status,
-            // The time until `FORCE_AFTER` begins with the first rejection.
-            Err(_) if force && first_refusal.get_or_insert_with(Instant::now).elapsed() >= FORCE_AFTER => {
-                return Ok(());
+            Err(_) if force => {
+                let refused_since = *first_refusal.get_or_insert_with(Instant::now);
+                if refused_since.elapsed() >= FORCE_AFTER {
+                    return Ok(());
+                }
             }
-            Err(_) if force => {}
             Err(error) => return Err(error),
         }
         if !wait_for_leader(raft, deadline).await {
@@ -165,10 +166,8 @@ async fn ask_all_voters(manager: &Manager, status: &RaftStatus) -> Result<LeaveS
     let others = status.voters.iter().filter(|(id, _)| **id != status.id);
     let calls = others.map(|(_, member)| ask_to_remove(manager, member, ASK_DEADLINE));
     let results = futures::future::join_all(calls).await;
-    match results.iter().any(|result| matches!(result, Ok(LeaveStep::Done))) {
-        true => Ok(LeaveStep::Done),
-        false => Ok(LeaveStep::Again),
-    }
+    let is_removed = results.iter().any(|result| matches!(result, Ok(LeaveStep::Done)));
+    Ok(if is_removed { LeaveStep::Done } else { LeaveStep::Again })
 }
 
 async fn ask_to_remove(

@@ -29,12 +29,11 @@ pub fn stays_manager(node: &str, state: &State) -> bool {
 /// The voter to transfer leadership to, out of those that respond. A voter that is leaving too is chosen only if all
 /// are leaving, because it would transfer leadership again at once, perhaps back to this manager.
 pub fn next_leader(status: &Status, state: &State) -> Option<u64> {
-    let others = || status.voters.iter().filter(|(id, _)| **id != status.id);
-    let stays = |(_, member): &(&u64, &Member)| stays_manager(&member.node, state);
-    let all_are_leaving = !others().any(|voter| stays(&voter));
-    let responds = |(id, _): &(&u64, &Member)| status.heard.contains(*id);
-    let mut candidates = others().filter(|voter| responds(voter) && (all_are_leaving || stays(voter)));
-    candidates.next().map(|(id, _)| *id)
+    let others = status.voters.iter().filter(|(id, _)| **id != status.id);
+    let (staying, leaving): (Vec<(&u64, &Member)>, Vec<_>) =
+        others.partition(|(_, member)| stays_manager(&member.node, state));
+    let candidates = if staying.is_empty() { leaving } else { staying };
+    candidates.into_iter().map(|(id, _)| *id).find(|id| status.heard.contains(id))
 }
 
 /// Lists the managers that do not know this level, as `h3 (level 6)`. `reported`: levels that managers reported

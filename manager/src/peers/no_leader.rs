@@ -9,54 +9,59 @@ use swarm_raft::Member;
 /// Why this manager has no leader, as far as the other managers can tell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NoLeaderReason {
-    /// `2 of 3 managers are not responding: h2 (10.0.0.2:2377), h3 (10.0.0.3:2377)`. Empty if all respond.
+    /// `2 of 3 managers are not responding: h2 (10.0.0.2:2377), h3 (10.0.0.3:2377)`.
     NoAnswer(String),
+    /// All managers respond, but they have not elected a leader yet.
+    NotElected,
     /// This manager was demoted, or soon will be, and the others continue. Names the managers to ask instead.
     Demoted(String),
     /// The others respond, but cannot reach this manager at its advertised address. So no leader can send to it.
     WrongAddress,
 }
 
-/// Asks the managers why there is no leader. Voters that are no longer managers on record count too: they left
-/// before Raft could remove them.
+/// Asks the managers why there is no leader.
 pub async fn explain_missing_leader(
     links: &Links,
     replica: &StateReplica,
     me: NodeId,
     voters: &[Member],
 ) -> NoLeaderReason {
-    let mut managers = replica.read(|state| managers_with_hostnames(state, |_| true));
+    let managers = describe_managers(replica, voters);
+    let answers = survey_all(links, &managers, me).await;
+    let mut others = Vec::new();
+    for ((peer, name), answer) in managers.iter().zip(answers) {
+        if peer.node != me {
+            others.push(OtherManager {
+                name: name.clone(),
+                stays: has_manager_role(replica, peer.node),
+                answers: answer.is_some(),
+                misses_this_one: answer.as_ref().is_some_and(|answer| answer.misses_caller),
+                leads_without_this_one: answer.is_some_and(|answer| answer.leads && answer.caller.is_none()),
+            });
+        }
+    }
+    no_leader_reason(has_manager_role(replica, me), managers.len(), &others)
+}
+
+/// The managers, each with its description for messages. Voters that are no longer managers on record count too: they
+/// left before Raft could remove them.
+fn describe_managers(replica: &StateReplica, voters: &[Member]) -> Vec<(ManagerPeer, String)> {
+    let mut managers: Vec<(ManagerPeer, String)> = Vec::new();
+    for (peer, host) in replica.read(|state| managers_with_hostnames(state, |_| true)) {
+        let description = format!("{host} ({})", peer.addr);
+        managers.push((peer, description));
+    }
     for voter in voters {
         if let Ok(node) = voter.node.parse::<NodeId>()
             && !managers.iter().any(|(peer, _)| peer.node == node)
         {
             let host = replica.read(|state| state.node(&node).map(|node| node.hostname.clone()));
             let host = host.unwrap_or_else(|| node.short().to_string());
-            managers.push((
-                ManagerPeer { node, addr: voter.addr },
-                format!("{host}, which has left, but still has a vote,"),
-            ));
+            let description = format!("{host}, which has left, but still has a vote, ({})", voter.addr);
+            managers.push((ManagerPeer { node, addr: voter.addr }, description));
         }
     }
-    let answers = survey_all(links, &managers, me).await;
-    let is_address_wrong =
-        answers.iter().any(Option::is_some) && answers.iter().flatten().all(|answer| answer.misses_caller);
-    let others: Vec<OtherManager> = managers
-        .iter()
-        .zip(answers)
-        .filter(|((peer, _), _)| peer.node != me)
-        .map(|((peer, host), answer)| OtherManager {
-            name: format!("{host} ({})", peer.addr),
-            stays: has_manager_role(replica, peer.node),
-            answers: answer.is_some(),
-            leads_without_this_one: answer.is_some_and(|answer| answer.leads && answer.caller.is_none()),
-        })
-        .collect();
-    let stays = has_manager_role(replica, me);
-    match no_leader_reason(stays, managers.len(), &others) {
-        NoLeaderReason::NoAnswer(_) if is_address_wrong => NoLeaderReason::WrongAddress,
-        why => why,
-    }
+    managers
 }
 
 fn has_manager_role(replica: &StateReplica, node: NodeId) -> bool {
@@ -69,29 +74,40 @@ struct OtherManager {
     /// The other manager is not being demoted.
     stays: bool,
     answers: bool,
+    /// The other manager says that it cannot reach this one at its advertised address.
+    misses_this_one: bool,
     /// The other manager leads with a majority, and no longer has this manager on record.
     leads_without_this_one: bool,
 }
 
 /// `stays`: this manager is not being demoted, by its own record, which may be out of date.
 fn no_leader_reason(stays: bool, managers: usize, others: &[OtherManager]) -> NoLeaderReason {
-    let names = |predicate: &dyn Fn(&&OtherManager) -> bool| -> Vec<&str> {
-        others.iter().filter(predicate).map(|other| other.name.as_str()).collect()
-    };
-    let leaders = names(&|other| other.leads_without_this_one);
+    let leaders = names_where(others, |other| other.leads_without_this_one);
     if !leaders.is_empty() {
         return NoLeaderReason::Demoted(leaders.join(", "));
     }
     let staying = others.iter().filter(|other| other.stays).count();
-    let answering = names(&|other| other.stays && other.answers);
-    if !stays && answering.len() > staying / 2 {
-        return NoLeaderReason::Demoted(answering.join(", "));
+    let successors = names_where(others, |other| other.stays && other.answers);
+    if !stays && successors.len() > staying / 2 {
+        return NoLeaderReason::Demoted(successors.join(", "));
     }
-    let silent = names(&|other| !other.answers);
-    NoLeaderReason::NoAnswer(match silent.len() {
-        0 => String::new(),
-        count => format!("{count} of {managers} managers are not responding: {}", silent.join(", ")),
-    })
+    let responding: Vec<&OtherManager> = others.iter().filter(|other| other.answers).collect();
+    if !responding.is_empty() && responding.iter().all(|other| other.misses_this_one) {
+        return NoLeaderReason::WrongAddress;
+    }
+    let silent = names_where(others, |other| !other.answers);
+    if silent.is_empty() {
+        return NoLeaderReason::NotElected;
+    }
+    NoLeaderReason::NoAnswer(format!(
+        "{} of {managers} managers are not responding: {}",
+        silent.len(),
+        silent.join(", ")
+    ))
+}
+
+fn names_where(others: &[OtherManager], predicate: impl Fn(&OtherManager) -> bool) -> Vec<&str> {
+    others.iter().filter(|other| predicate(other)).map(|other| other.name.as_str()).collect()
 }
 
 #[cfg(test)]
@@ -99,7 +115,7 @@ mod tests {
     use super::*;
 
     fn other(name: &str, (stays, answers, leads_without_this_one): (bool, bool, bool)) -> OtherManager {
-        OtherManager { name: name.to_owned(), stays, answers, leads_without_this_one }
+        OtherManager { name: name.to_owned(), stays, answers, misses_this_one: false, leads_without_this_one }
     }
 
     /// Regression: a manager that was just demoted reported a lost quorum and advised to force a new cluster.
@@ -119,6 +135,6 @@ mod tests {
         assert!(
             matches!(no_leader_reason(false, 3, &lost), NoLeaderReason::NoAnswer(message) if message.starts_with("2 of 3"))
         );
-        assert_eq!(no_leader_reason(true, 1, &[]), NoLeaderReason::NoAnswer(String::new()));
+        assert_eq!(no_leader_reason(true, 1, &[]), NoLeaderReason::NotElected);
     }
 }

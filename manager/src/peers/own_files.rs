@@ -27,8 +27,10 @@ const LEADER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Lets this manager vote once it is known that it has lost nothing, as far as the other managers can tell.
 pub async fn check_files(peers: Arc<Peers>, stop: CancellationToken) {
-    let is_unchecked = *peers.raft.watch_files().borrow() == FileStatus::Unchecked;
-    if is_unchecked && stop.run_until_cancelled(ask_others(&peers)).await.is_some() {
+    if *peers.raft.watch_files().borrow() != FileStatus::Unchecked {
+        return;
+    }
+    if let Some(()) = stop.run_until_cancelled(ask_others(&peers)).await {
         peers.raft.confirm_files();
     }
 }
@@ -42,8 +44,9 @@ async fn ask_others(peers: &Peers) {
     let mut deadline: Option<Instant> = None;
     loop {
         tokio::select! {
-            leads = calls.next() => {
-                let Some(leads) = leads else { return };
+            response = calls.next() => {
+                // `None`: all managers have responded.
+                let Some(leads) = response else { return };
                 answered += 1;
                 let grace = if leads { GRACE_WITH_LEADER } else { GRACE };
                 if leads || answered >= majority(voters) {

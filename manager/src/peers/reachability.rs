@@ -1,5 +1,6 @@
 //! Finds out which managers respond, from the leader's view and by asking them.
 
+use super::last_answers::Answers;
 use crate::peers::{Leader, Peers, Quorum, leader, majority, survey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -39,21 +40,21 @@ impl ManagerReachability {
     pub fn presence(&self, raft_id: u64) -> Presence {
         let leads = self.leader == Some(raft_id);
         let answers = leads || self.heard.contains(&raft_id);
-        // Raft itself may not respond on an outdated manager, and on one whose disk hangs.
-        let counts_without_answer =
-            |problem: &&Presence| matches!(problem, Presence::Outdated | Presence::DiskHangs);
-        let problem = self.storage_problems.get(&raft_id);
-        match problem.filter(|problem| answers || counts_without_answer(problem)) {
-            Some(problem) => *problem,
-            None if self.wrong_address.contains(&raft_id) => Presence::WrongAddress { leads },
-            None if answers => Presence::Answers,
-            None => Presence::NoAnswer,
+        match self.storage_problems.get(&raft_id) {
+            // Raft itself may not respond on an outdated manager, and on one whose disk hangs.
+            Some(problem @ (Presence::Outdated | Presence::DiskHangs)) => *problem,
+            Some(problem) if answers => *problem,
+            _ if self.wrong_address.contains(&raft_id) => Presence::WrongAddress { leads },
+            _ if answers => Presence::Answers,
+            _ => Presence::NoAnswer,
         }
     }
 
     pub fn of(&self, raft_id: u64) -> Reachability {
+        if self.leader == Some(raft_id) {
+            return Reachability::Leader;
+        }
         match self.presence(raft_id) {
-            _ if self.leader == Some(raft_id) => Reachability::Leader,
             Presence::Answers => Reachability::Reachable,
             Presence::DiskFull
             | Presence::DiskHangs
@@ -103,32 +104,40 @@ async fn survey_reachability(peers: &Peers, status: &Status) -> ManagerReachabil
         // The leader that Raft still names has no majority.
         known.leader = None;
     }
-    let raft_id_of =
-        |node: NodeId| status.voters.iter().find(|(_, m)| m.node == node.to_string()).map(|(id, _)| *id);
-    let is_asked = |node| !has_quorum || raft_id_of(node).is_some_and(|id| known.heard.contains(&id));
+    let is_asked = |node| !has_quorum || raft_id_of(status, node).is_some_and(|id| known.heard.contains(&id));
     let me = peers.own_id();
     // While the quorum stays lost, reuse the last responses instead of waiting for silent managers.
-    let answers = match peers.last_answers.recent().filter(|_| quorum_was_lost && !has_quorum) {
-        Some(answers) => answers,
-        None => survey::survey_managers(peers, |node| node != me && is_asked(node)).await,
+    let answers = match peers.last_answers.recent() {
+        Some(answers) if quorum_was_lost && !has_quorum => answers,
+        _ => survey::survey_managers(peers, |node| node != me && is_asked(node)).await,
     };
     known.wrong_address = wrong_addresses(peers, status, survey::is_own_address_wrong(&answers));
-    let recent = peers.last_answers.recent().into_iter().flatten();
-    known.storage_problems = recent
-        .filter_map(|(peer, survey)| Some((raft_id_of(peer.node)?, survey::storage_problem(&survey)?)))
-        .collect();
-    for (peer, survey) in answers {
-        let Some(id) = raft_id_of(peer.node) else { continue };
-        known.heard.insert(id);
-        // This response is newer than the last round's.
-        known.storage_problems.remove(&id);
-        known.storage_problems.extend(survey::storage_problem(&survey).map(|problem| (id, problem)));
-    }
+    known.heard.extend(answers.iter().filter_map(|(peer, _)| raft_id_of(status, peer.node)));
     // This manager responds, even if a leader has just removed it and no longer hears from it.
     known.heard.insert(status.id);
-    let own_problem = survey::storage_problem(&survey::own_survey(peers));
-    known.storage_problems.extend(own_problem.map(|problem| (status.id, problem)));
+    known.storage_problems = storage_problems(peers, status, answers);
     known
+}
+
+fn raft_id_of(status: &Status, node: NodeId) -> Option<u64> {
+    status.voters.iter().find(|(_, member)| member.node == node.to_string()).map(|(id, _)| *id)
+}
+
+/// The storage problems of the voters, by the newest response of each: from `answers`, or else from the last round.
+fn storage_problems(peers: &Peers, status: &Status, answers: Answers) -> BTreeMap<u64, Presence> {
+    let last_round = peers.last_answers.recent().unwrap_or_default();
+    let mut problems = BTreeMap::new();
+    for (peer, answer) in last_round.into_iter().chain(answers) {
+        let Some(id) = raft_id_of(status, peer.node) else { continue };
+        match survey::storage_problem(&answer) {
+            Some(problem) => problems.insert(id, problem),
+            None => problems.remove(&id),
+        };
+    }
+    if let Some(problem) = survey::storage_problem(&survey::own_survey(peers)) {
+        problems.insert(status.id, problem);
+    }
+    problems
 }
 
 /// The voters with a wrong address. `own`: whether this manager is one of them.
@@ -214,7 +223,7 @@ fn count_quorum(status: &Status, reachable: &ManagerReachability) -> Quorum {
     // A manager with a full disk still votes, so a leader may have a majority with its help. But it stores no
     // entries, so it does not count as reachable.
     let working = count(status.voters.keys().filter(|id| reachable.presence(**id).takes_part()).count());
-    let leader = reachable.leader.filter(|_| heard >= majority(voters));
+    let leader = if heard >= majority(voters) { reachable.leader } else { None };
     let member = leader.and_then(|id| status.voters.get(&id));
     Quorum {
         voters,

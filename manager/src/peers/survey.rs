@@ -131,30 +131,32 @@ pub async fn check_quorum_without(peers: &Peers, leaving: NodeId) -> Result<(), 
     let answers = survey_all(&peers.links, &managers, me).await;
     let (mut silent, mut unwritable) = (Vec::new(), Vec::new());
     for ((peer, host), answer) in managers.iter().zip(answers) {
-        match answer.or_else(|| (peer.node == me).then(|| own_survey(peers))) {
-            None => silent.push(format!("{host} ({})", peer.addr)),
-            Some(answer) => unwritable.extend(
-                storage_problem(&answer).map(|problem| format!("{host} ({})", describe_problem(problem))),
-            ),
+        let answer = if peer.node == me { Some(own_survey(peers)) } else { answer };
+        let Some(answer) = answer else {
+            silent.push(format!("{host} ({})", peer.addr));
+            continue;
+        };
+        if let Some(problem) = storage_problem(&answer) {
+            unwritable.push(format!("{host} ({})", describe_problem(problem)));
         }
     }
-    let left = managers.len();
+    let remaining = managers.len();
+    let working = remaining - silent.len() - unwritable.len();
     // The last manager is not rejected here: the replicated state refuses to remove it.
-    let working = left - silent.len() - unwritable.len();
-    if left == 0 || working > left / 2 {
+    if remaining == 0 || working > remaining / 2 {
         return Ok(());
     }
     let mut why = Vec::new();
     if !silent.is_empty() {
         why.push(format!(
-            "{} of the {left} remaining managers are not responding: {}",
+            "{} of the {remaining} remaining managers are not responding: {}",
             silent.len(),
             silent.join(", ")
         ));
     }
     if !unwritable.is_empty() {
         why.push(format!(
-            "{} of the {left} remaining managers cannot store changes: {}",
+            "{} of the {remaining} remaining managers cannot store changes: {}",
             unwritable.len(),
             unwritable.join(", ")
         ));

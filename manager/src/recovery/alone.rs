@@ -63,29 +63,27 @@ async fn ask_all(links: &Links, managers: &[(ManagerPeer, String)]) -> Vec<Optio
 }
 
 /// The reason why this manager must not continue alone, given the names and responses of the other managers.
-fn find_obstacle(
-    own: &v1::SurveyResponse,
-    named_answers: &[(String, &Option<v1::SurveyResponse>)],
-) -> Option<String> {
-    // The names of the managers for which `matches(their response, own response)` holds.
-    let names_where = |matches: fn(&v1::SurveyResponse, &v1::SurveyResponse) -> bool| {
-        let found = named_answers
-            .iter()
-            .filter(|(_, answer)| answer.as_ref().is_some_and(|answer| matches(answer, own)));
-        let names: Vec<&str> = found.map(|(name, _)| &**name).collect();
-        (!names.is_empty()).then(|| names.join(", "))
-    };
-    if let Some(names) = names_where(|answer, _| answer.going_alone) {
+fn find_obstacle(own: &v1::SurveyResponse, named_answers: &[(String, Answer<'_>)]) -> Option<String> {
+    if let Some(names) = names_where(named_answers, |answer| answer.going_alone) {
         return Some(format!(
             "`--force-new-cluster` is already running on {names}; one manager continues, and the others follow it"
         ));
     }
-    names_where(knows_more).map(|names| {
-        format!(
-            "another reachable manager has newer state than this one: {names}; run `--force-new-cluster` there, or stop \
-             swarmd there to continue from here anyway"
-        )
-    })
+    let names = names_where(named_answers, |answer| knows_more(answer, own))?;
+    Some(format!(
+        "another reachable manager has newer state than this one: {names}; run `--force-new-cluster` there, or stop \
+         swarmd there to continue from here anyway"
+    ))
+}
+
+/// The names of the managers whose response matches, separated by commas. `None` if there are none.
+fn names_where(
+    named_answers: &[(String, Answer<'_>)],
+    predicate: impl Fn(&v1::SurveyResponse) -> bool,
+) -> Option<String> {
+    let found = named_answers.iter().filter(|(_, answer)| answer.as_ref().is_some_and(&predicate));
+    let names: Vec<&str> = found.map(|(name, _)| name.as_str()).collect();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// A manager's response. `None`: it gave none.
@@ -96,7 +94,7 @@ fn find_change(
     own: &v1::SurveyResponse,
     named_answers: &[(String, (Answer<'_>, Answer<'_>))],
 ) -> Option<String> {
-    named_answers.iter().find_map(|(name, answers)| match answers {
+    named_answers.iter().find_map(|(name, (before, now))| match (before, now) {
         (Some(_), None) => Some(format!(
             "{name} has stopped responding and may itself be continuing alone; try again when it responds or is certainly down"
         )),

@@ -137,6 +137,13 @@ impl KnownService {
     }
 }
 
+/// A secret or config.
+struct KnownFile {
+    kind: SecretOrConfigKind,
+    name: String,
+    revision: Revision,
+}
+
 #[derive(Clone, Default)]
 struct KnownEndpoint {
     name: String,
@@ -157,7 +164,7 @@ struct KnownObjects {
     /// `None` while nobody watches.
     endpoints: Option<KnownEndpoints>,
     services: BTreeMap<ServiceId, KnownService>,
-    files: BTreeMap<SecretOrConfigId, (SecretOrConfigKind, String, Revision)>,
+    files: BTreeMap<SecretOrConfigId, KnownFile>,
 }
 
 impl KnownObjects {
@@ -169,7 +176,9 @@ impl KnownObjects {
             services: state.services().map(|service| (service.id, KnownService::of(service))).collect(),
             files: state
                 .files()
-                .map(|file| (file.id, (file.kind, file.name.clone(), file.revision)))
+                .map(|file| {
+                    (file.id, KnownFile { kind: file.kind, name: file.name.clone(), revision: file.revision })
+                })
                 .collect(),
         }
     }
@@ -241,12 +250,13 @@ impl KnownObjects {
 
     fn file_event(&mut self, state: &State, id: SecretOrConfigId) -> Option<ClusterEvent> {
         let Some(now) = state.file(&id) else {
-            let (kind, name, _) = self.files.remove(&id)?;
+            let KnownFile { kind, name, .. } = self.files.remove(&id)?;
             return Some(event(kind.as_str(), "remove", id.as_str(), &name, []));
         };
-        let before = self.files.insert(id, (now.kind, now.name.clone(), now.revision));
+        let known = KnownFile { kind: now.kind, name: now.name.clone(), revision: now.revision };
+        let before = self.files.insert(id, known);
         // Dropping earlier versions keeps the revision, and is internal.
-        if before.as_ref().is_some_and(|(.., revision)| *revision == now.revision) {
+        if before.as_ref().is_some_and(|before| before.revision == now.revision) {
             return None;
         }
         let action = if before.is_some() { "update" } else { "create" };
@@ -366,13 +376,10 @@ fn node_event(before: Option<&Node>, now: &Node) -> Option<ClusterEvent> {
     if before.status.message == now.status.message || now.status.state != NodeState::Ready {
         return None;
     }
-    let message = now.status.message.clone();
-    Some(match message.is_empty() {
-        true => with_action("trouble-over"),
-        false => {
-            ClusterEvent { attributes: [("message".to_owned(), message)].into(), ..with_action("trouble") }
-        }
-    })
+    if now.status.message.is_empty() {
+        return Some(with_action("trouble-over"));
+    }
+    Some(event("node", "trouble", now.id.as_str(), &now.hostname, [("message", now.status.message.clone())]))
 }
 
 fn node_changes(before: &Node, now: &Node) -> BTreeMap<String, String> {
@@ -392,15 +399,18 @@ fn node_changes(before: &Node, now: &Node) -> BTreeMap<String, String> {
     let mut attributes = changed_pairs(attributes_of(before), attributes_of(now));
     // Each changed label also gets an attribute of its own, because in the joined text the one label `note=x,rack=7`
     // looks like two.
-    for (side, labels, others) in [("old", &before.labels, &now.labels), ("new", &now.labels, &before.labels)]
-    {
-        let changed = labels.iter().filter(|label| !others.iter().any(|other| other == *label));
-        attributes.extend(changed.map(|(key, value)| (format!("label.{key}.{side}"), value.to_string())));
-    }
+    attributes.extend(label_attributes("old", &before.labels, &now.labels));
+    attributes.extend(label_attributes("new", &now.labels, &before.labels));
     if attributes.contains_key("state.new") && !now.status.message.is_empty() {
         attributes.insert("message".to_owned(), now.status.message.clone());
     }
     attributes
+}
+
+/// `label.KEY.SIDE` for each of `labels` that is missing in `others`, or has another value there.
+fn label_attributes(side: &str, labels: &Labels, others: &Labels) -> Vec<(String, String)> {
+    let changed = labels.iter().filter(|label| !others.iter().any(|other| other == *label));
+    changed.map(|(key, value)| (format!("label.{key}.{side}"), value.to_string())).collect()
 }
 
 fn labels(labels: &Labels) -> String {

@@ -32,8 +32,8 @@ impl RecentEvents {
     /// Whether later events fill half of the buffer. The events after this revision will then soon be dropped,
     /// and a node at this revision would need a complete assignment if it lost its session.
     pub fn forgets_soon(&self, revision: Revision) -> bool {
-        let half = self.events.len().checked_sub(MAX_EVENTS / 2);
-        half.and_then(|half| self.events.get(half)).is_some_and(|(index, _)| *index > revision)
+        let Some(position) = self.events.len().checked_sub(MAX_EVENTS / 2) else { return false };
+        self.events.get(position).is_some_and(|(index, _)| *index > revision)
     }
 
     /// The events after this revision. `None` if some of them are no longer known.

@@ -224,7 +224,7 @@ impl SessionRegistry {
                 sessions.recent.push(index, *event);
             }
         }
-        let (members, events): (Vec<Event>, Vec<Event>) =
+        let (members, others): (Vec<Event>, Vec<Event>) =
             events.iter().copied().partition(|event| matches!(event, Event::MemberChanged(_)));
         if !members.is_empty() {
             for event in members {
@@ -232,29 +232,7 @@ impl SessionRegistry {
             }
             sessions.wake_for_members(Instant::now());
         }
-        if sessions.open.is_empty() {
-            return;
-        }
-        let queue_changes = |node: &NodeId, outbox: &Arc<Outbox>| {
-            let changes = state.changes_for(node, &events);
-            if !changes.is_empty() {
-                outbox.push(index, changes);
-            }
-        };
-        match state.affected_nodes(&events) {
-            AffectedNodes::All => sessions.open.iter().for_each(|(node, outbox)| queue_changes(node, outbox)),
-            AffectedNodes::Nodes(nodes) => {
-                let open = nodes.iter().filter_map(|node| sessions.open.get_key_value(node));
-                open.for_each(|(node, outbox)| queue_changes(node, outbox));
-            }
-        }
-        for event in events {
-            if let Event::NodeChanged(node) | Event::NodeRemoved(node) = event
-                && let Some(outbox) = sessions.open.get(&node)
-            {
-                outbox.node_changed.notify_one();
-            }
-        }
+        sessions.queue_changes(state, index, &others);
     }
 
     /// The changes that lead from `node`'s assignment at this revision to the current one. `None` if some are no longer known.
@@ -289,6 +267,31 @@ impl SessionRegistry {
 }
 
 impl Sessions {
+    fn queue_changes(&self, state: &State, index: Revision, events: &[Event]) {
+        if self.open.is_empty() {
+            return;
+        }
+        let affected: Vec<(&NodeId, &Arc<Outbox>)> = match state.affected_nodes(events) {
+            AffectedNodes::All => self.open.iter().collect(),
+            AffectedNodes::Nodes(nodes) => {
+                nodes.iter().filter_map(|node| self.open.get_key_value(node)).collect()
+            }
+        };
+        for (node, outbox) in affected {
+            let changes = state.changes_for(node, events);
+            if !changes.is_empty() {
+                outbox.push(index, changes);
+            }
+        }
+        for event in events {
+            if let Event::NodeChanged(node) | Event::NodeRemoved(node) = event
+                && let Some(outbox) = self.open.get(node)
+            {
+                outbox.node_changed.notify_one();
+            }
+        }
+    }
+
     fn wake_for_members(&mut self, now: Instant) {
         if self.open.len() > MAX_WOKEN {
             return;

@@ -67,7 +67,7 @@ impl StateReplica {
         self.service_changes.publish(&state, &outcome.events);
         self.address_refusals.note(&state, &outcome.reply, entry.now_ms);
         let changes_roles = outcome.events.iter().any(|event| concerns_managers(&state, event));
-        let settings = snapshot_settings(&state).filter(|_| outcome.events.contains(&Event::SettingsChanged));
+        let settings = snapshot_settings(&state);
         let has_hand_overs = state.tasks_handing_over().next().is_some();
         // Sending waits for receivers that borrow the old value, and one of them may be waiting for the state.
         drop(state);
@@ -83,7 +83,9 @@ impl StateReplica {
         if outcome.events.contains(&Event::LockChanged) {
             self.locks.send_modify(|count| *count += 1);
         }
-        if let Some(settings) = settings {
+        if outcome.events.contains(&Event::SettingsChanged)
+            && let Some(settings) = settings
+        {
             self.snapshot_settings.send_replace(settings);
         }
         outcome.reply
@@ -145,16 +147,26 @@ impl StateReplica {
         known: Option<(Epoch, Revision)>,
     ) -> (Assignment, Arc<Outbox>) {
         let state = self.state.read();
-        let revision = state.revision();
-        let same_epoch =
-            |epoch: Epoch| state.cluster().is_some_and(|cluster| cluster.lineage().epoch == epoch);
-        let known = known.filter(|(epoch, applies_to)| *applies_to < revision && same_epoch(*epoch));
-        let continued = known.and_then(|(_, applies_to)| {
-            let changes = self.sessions.changes_after(&state, &node, applies_to)?;
-            Some(Assignment::Incremental { applies_to, results_in: revision, changes })
-        });
-        let first = continued.unwrap_or_else(|| Assignment::Complete(state.assigned(&node)));
-        (first, self.sessions.open(node, session, revision))
+        let incremental =
+            known.and_then(|(epoch, revision)| self.changes_since(&state, node, epoch, revision));
+        let first = incremental.unwrap_or_else(|| Assignment::Complete(state.assigned(&node)));
+        (first, self.sessions.open(node, session, state.revision()))
+    }
+
+    /// The incremental assignment for a node that has the revision `applies_to` of `epoch`, if one can be made.
+    fn changes_since(
+        &self,
+        state: &State,
+        node: NodeId,
+        epoch: Epoch,
+        applies_to: Revision,
+    ) -> Option<Assignment> {
+        let results_in = state.revision();
+        if applies_to >= results_in || state.cluster()?.lineage().epoch != epoch {
+            return None;
+        }
+        let changes = self.sessions.changes_after(state, &node, applies_to)?;
+        Some(Assignment::Incremental { applies_to, results_in, changes })
     }
 
     /// Returns the next assignment that a session has to send: the changes since the last one, or a complete assignment if

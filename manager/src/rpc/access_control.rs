@@ -73,12 +73,12 @@ impl AccessControl {
         if caller != Caller::LocalOperator {
             self.linearizer.recovered().await?;
         }
-        match self.authorise_now(&caller, method) {
-            Ok(permit) => return Ok(permit.map(|()| request)),
-            Err(Denied::NotMember { .. } | Denied::NotAUser { .. }) => self.linearizer.barrier().await?,
-            Err(denied) => return Err(denied.into()),
+        let mut result = self.authorise_now(&caller, method);
+        if matches!(result, Err(Denied::NotMember { .. } | Denied::NotAUser { .. })) {
+            self.linearizer.barrier().await?;
+            result = self.authorise_now(&caller, method);
         }
-        Ok(self.authorise_now(&caller, method)?.map(|()| request))
+        Ok(result?.map(|()| request))
     }
 
     /// Authorizes a caller for requests that must work without a quorum. If the caller is not on record and no leader

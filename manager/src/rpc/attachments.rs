@@ -121,12 +121,11 @@ impl Attachments for AttachmentsService {
         let endpoint: EndpointId = parse("endpoint", &endpoint, ID)?;
         let node = self.ctx.replica.read(|state| {
             check_trace_endpoints(state, caller, endpoint, &question)?;
-            Ok::<_, Status>(host_of_neighbour(state, caller, endpoint))
-        })?;
-        let node = node.ok_or_else(|| {
-            Status::failed_precondition(format!(
-                "endpoint {endpoint} is not on any network of the requesting node"
-            ))
+            host_of_neighbour(state, caller, endpoint).ok_or_else(|| {
+                Status::failed_precondition(format!(
+                    "endpoint {endpoint} is not on any network of the requesting node"
+                ))
+            })
         })?;
         let answer = node_requests::ask(&self.ctx, node, question).await?;
         Ok(Response::new(v1::FollowPacketsResponse { answer: Some(v1::Answer::new(0, Ok(answer))) }))
@@ -177,12 +176,10 @@ fn check_trace_endpoints(
     let own_network = state.endpoint(&other).filter(|own| own.node == caller).map(|own| own.network);
     let target_network = state.endpoint(&endpoint).map(|target| target.network);
     let is_same_network = own_network.is_some() && own_network == target_network;
-    match watched == endpoint && is_same_network {
-        true => Ok(()),
-        false => {
-            Err(Status::permission_denied("a node may trace packets only to and from its own endpoints"))
-        }
+    if watched == endpoint && is_same_network {
+        return Ok(());
     }
+    Err(Status::permission_denied("a node may trace packets only to and from its own endpoints"))
 }
 
 fn offered_networks(state: &State) -> v1::OfferNetworksResponse {
@@ -218,11 +215,12 @@ impl AttachmentsService {
     /// and the references are resolved again.
     async fn resolve(&self, requested: &[v1::NewEndpoint]) -> Result<Vec<NewEndpoint>, Status> {
         let resolve_now = || self.ctx.replica.read(|state| resolve_all(state, requested));
-        match resolve_now() {
-            Err(NotResolved::Network(Refusal::NetworkNotFound(_))) => self.ctx.linearizer.barrier().await?,
-            resolved => return resolved.map_err(Status::from),
+        let mut resolved = resolve_now();
+        if matches!(resolved, Err(NotResolved::Network(Refusal::NetworkNotFound(_)))) {
+            self.ctx.linearizer.barrier().await?;
+            resolved = resolve_now();
         }
-        resolve_now().map_err(Status::from)
+        resolved.map_err(Status::from)
     }
 }
 

@@ -13,8 +13,7 @@ use swarm_health::{
     Answers, ClusterCheck, ClusterFacts, ClusterFinding, ClusterReport, Finding, ManagerFacts, NodeFacts,
     NodeRef, QUESTIONS_LEVEL, SharedName, merge,
 };
-use swarm_model::{Node, NodeId, NodeState};
-use swarm_proto::v1::SurveyResponse;
+use swarm_model::{DnsName, Node, NodeId, NodeState};
 use swarm_state::State;
 use swarm_state::losses::Presence;
 use tokio::sync::watch;
@@ -121,16 +120,7 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
                     .map(|node| (node.hostname.as_str(), node.id, node.status.state == NodeState::Ready)),
             ),
             root_until_ms: ctx.peers.credentials.root_until_ms(),
-            full_networks: refused
-                .iter()
-                .filter_map(|name| state.network_named(name))
-                .filter(|network| state.is_full(network))
-                .map(|network| {
-                    let subnets: Vec<String> =
-                        network.subnets.iter().map(|subnet| subnet.cidr.to_string()).collect();
-                    (network.name().to_string(), subnets.join(" and "))
-                })
-                .collect(),
+            full_networks: refused.iter().filter_map(|name| full_network(state, name)).collect(),
             services: unhealthy_services(state, now_ms),
             is_scheduling_paused: state.is_scheduling_paused(),
             managers,
@@ -141,6 +131,13 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
         facts.nodes.iter_mut().for_each(|node| node.is_alive = alive.contains(&node.node.id));
     }
     facts
+}
+
+/// The name and the subnets of this network, if it is still full.
+fn full_network(state: &State, name: &DnsName) -> Option<(String, String)> {
+    let network = state.network_named(name).filter(|network| state.is_full(network))?;
+    let subnets: Vec<String> = network.subnets.iter().map(|subnet| subnet.cidr.to_string()).collect();
+    Some((network.name().to_string(), subnets.join(" and ")))
 }
 
 fn node_facts(state: &State, node: &Node, not_renewed: &BTreeSet<NodeId>) -> NodeFacts {
@@ -167,30 +164,37 @@ fn manager_facts(
     let is_leaderless = ctx.peers.other_epochs.lacks_quorum();
     let last_answers = ctx.peers.last_answers.recent().unwrap_or_default();
     let mut answering: BTreeSet<NodeId> = last_answers.iter().map(|(peer, _)| peer.node).collect();
-    let (me, own_survey) = (ctx.me().node, survey::own_survey(&ctx.peers));
-    let answered = last_answers.iter().map(|(peer, answer)| (peer.node, answer)).chain([(me, &own_survey)]);
-    let with_problem = |problem| {
-        let has_problem =
-            |(_, answer): &(NodeId, &SurveyResponse)| survey::storage_problem(answer) == Some(problem);
-        answered.clone().filter(has_problem).map(|(node, _)| node).collect()
-    };
-    let (hanging, outdated) = (with_problem(Presence::DiskHangs), with_problem(Presence::Outdated));
     if is_leaderless {
         // There is no leader to report on the managers, so this manager has asked them itself. With a quorum, these
         // responses do not count: one may have come over the node's session while its manager port is unreachable.
         answering.extend(&answers.answered);
     }
-    let voters =
-        status.voters.iter().filter_map(|(id, member)| Some((*id, member.node.parse::<NodeId>().ok()?)));
-    let is_away = |id: u64, node: &NodeId| {
+    let mut away = BTreeSet::new();
+    let mut full = BTreeSet::new();
+    for (id, member) in &status.voters {
+        let Ok(node) = member.node.parse::<NodeId>() else { continue };
         // `heard` is empty until this manager has asked the leader once.
-        let is_heard = heard.is_empty() || heard.contains(&id) || answering.contains(node) || id == status.id;
-        !is_heard || answers.silent.contains(node)
-    };
-    let away = voters.clone().filter(|(id, node)| is_away(*id, node)).map(|(_, node)| node).collect();
-    let is_full =
-        |node: &NodeId| reports.get(node).is_some_and(|findings| findings.iter().any(stops_manager));
-    let full = voters.map(|(_, node)| node).filter(is_full).collect();
+        let is_heard =
+            heard.is_empty() || heard.contains(id) || answering.contains(&node) || *id == status.id;
+        if !is_heard || answers.silent.contains(&node) {
+            away.insert(node);
+        }
+        if reports.get(&node).is_some_and(|findings| findings.iter().any(stops_manager)) {
+            full.insert(node);
+        }
+    }
+    let own_survey = survey::own_survey(&ctx.peers);
+    let mut hanging = BTreeSet::new();
+    let mut outdated = BTreeSet::new();
+    let others = last_answers.iter().map(|(peer, answer)| (peer.node, answer));
+    for (node, answer) in others.chain([(ctx.me().node, &own_survey)]) {
+        let problem = survey::storage_problem(answer);
+        if problem == Some(Presence::DiskHangs) {
+            hanging.insert(node);
+        } else if problem == Some(Presence::Outdated) {
+            outdated.insert(node);
+        }
+    }
     ManagerFacts { voters: status.voters.len(), away, full, hanging, outdated, is_leaderless }
 }
 

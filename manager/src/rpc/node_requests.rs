@@ -131,14 +131,18 @@ fn direct_route(ctx: &ManagerContext, node: NodeId) -> Option<DirectRoute> {
 }
 
 fn route_to(ctx: &ManagerContext, state: &State, node: &Node) -> Option<Route> {
-    direct_route(ctx, node.id).map(Route::Direct).or_else(|| {
-        let managers = state.managers();
-        let manager =
-            |id: NodeId| managers.iter().find(|peer| peer.node == id && id != ctx.me().node).cloned();
-        // A manager responds for its own host, even if its worker has no session now.
-        let holder = || manager(state.session(&node.id)?.manager);
-        manager(node.id).or_else(holder).map(Route::Manager)
-    })
+    if let Some(route) = direct_route(ctx, node.id) {
+        return Some(Route::Direct(route));
+    }
+    let managers = state.managers();
+    let other_manager =
+        |id: NodeId| managers.iter().find(|peer| peer.node == id && id != ctx.me().node).cloned();
+    // A manager responds for its own host, even if its worker has no session now.
+    if let Some(peer) = other_manager(node.id) {
+        return Some(Route::Manager(peer));
+    }
+    let session = state.session(&node.id)?;
+    other_manager(session.manager).map(Route::Manager)
 }
 
 async fn ask_directly(

@@ -73,14 +73,16 @@ impl RaftAccess {
     /// date.
     fn may_records_be_old(&self, caller: &Caller, denied: &Denied) -> bool {
         let Caller::Node(identity) = caller else { return false };
-        identity.role == Role::Manager
-            && !matches!(denied, Denied::OtherCluster { .. })
-            && !leads_with_majority(&self.raft.status())
-            && !self.leader_contact.lock().is_other_leader_alive(
-                identity.node,
-                Instant::now(),
-                self.leader_timeout,
-            )
+        if identity.role == Role::Worker || matches!(denied, Denied::OtherCluster { .. }) {
+            return false;
+        }
+        let is_up_to_date =
+            leads_with_majority(&self.raft.status()) || self.hears_other_leader_than(identity.node);
+        !is_up_to_date
+    }
+
+    fn hears_other_leader_than(&self, node: NodeId) -> bool {
+        self.leader_contact.lock().is_other_leader_alive(node, Instant::now(), self.leader_timeout)
     }
 
     /// Returns the check that Raft repeats while a stream lasts: the sender must be a manager, and its certificate must

@@ -64,14 +64,14 @@ impl Recovery for RecoveryService {
         self.ctx.access.authorise_by_records(Method::PassQuestion, &request)?;
         let v1::PassQuestionRequest { node, question } = request.into_inner();
         let node = parse("node", &node, "an id: 25 characters of 0-9a-z")?;
-        // The node's own error is part of the response. Other errors mean that there is no response.
-        let answer =
-            match node_requests::ask_for_manager(&self.ctx, node, required("question", question)?).await {
-                Err(AskFailed::Refused(status)) => Err(status),
-                Err(failed) => return Err(failed.into()),
-                Ok(answer) => Ok(answer),
-            };
-        Ok(Response::new(v1::PassQuestionResponse { answer: Some(v1::Answer::new(0, answer)) }))
+        let result = node_requests::ask_for_manager(&self.ctx, node, required("question", question)?).await;
+        let answer = match result {
+            Ok(kind) => v1::Answer::new(0, Ok(kind)),
+            // The node's own error is part of the response. Other errors mean that there is no response.
+            Err(AskFailed::Refused(status)) => v1::Answer::new(0, Err(status)),
+            Err(failed) => return Err(failed.into()),
+        };
+        Ok(Response::new(v1::PassQuestionResponse { answer: Some(answer) }))
     }
 
     async fn collect_findings(

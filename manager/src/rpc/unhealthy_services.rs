@@ -48,10 +48,13 @@ pub fn details_of_failure(state: &State, service: &Service, now_ms: u64) -> Stri
         return paused.map_or("", |update| update.split_details().1).to_owned();
     };
     // The finding has the failure message without details. The full message is added only if it differs.
-    let full_message = Some(status.failure_message())
-        .filter(|message| *message != status.without_details().failure_message());
-    let details = full_message.into_iter().chain([status.output.as_str()]).filter(|text| !text.is_empty());
-    details.collect::<Vec<_>>().join(": ")
+    let mut details: Vec<&str> = Vec::new();
+    if status.failure_message() != status.without_details().failure_message() {
+        details.push(status.failure_message());
+    }
+    details.push(status.output.as_str());
+    details.retain(|text| !text.is_empty());
+    details.join(": ")
 }
 
 /// The task that has failed most often.

@@ -49,15 +49,13 @@ impl AddressBook {
     /// Stores an address that the manager itself announced. An older one is ignored. True: the address has
     /// changed.
     pub fn set(&mut self, node: NodeId, address: AdvertisedAddress) -> bool {
-        match self.announced.get(&node) {
-            Some(known) if address.moves < known.address.moves => false,
-            known => {
-                let moved = known.is_none_or(|known| known.address.addr != address.addr);
-                self.announced.insert(node, Announced { address, others_first: 0 });
-                self.hints.remove(&node);
-                moved
-            }
+        let known = self.advertised(node);
+        if known.is_some_and(|known| address.moves < known.moves) {
+            return false;
         }
+        self.announced.insert(node, Announced { address, others_first: 0 });
+        self.hints.remove(&node);
+        known.is_none_or(|known| known.addr != address.addr)
     }
 
     /// Stores an address that another manager reported. True: it is new.
@@ -84,9 +82,9 @@ impl AddressBook {
 
     /// All addresses to try at once, because either the record or the book may be outdated.
     pub fn candidates(&self, node: NodeId, recorded: SocketAddr) -> Vec<SocketAddr> {
-        let mut all: Vec<SocketAddr> =
-            self.advertised(node).map(|address| address.addr).into_iter().collect();
-        for addr in [Some(recorded), self.hints.get(&node).copied()].into_iter().flatten() {
+        let announced = self.advertised(node).map(|address| address.addr);
+        let mut all = Vec::new();
+        for addr in [announced, Some(recorded), self.hints.get(&node).copied()].into_iter().flatten() {
             if !all.contains(&addr) {
                 all.push(addr);
             }

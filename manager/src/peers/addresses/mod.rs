@@ -118,11 +118,12 @@ fn to_proto(node: NodeId, address: AdvertisedAddress) -> ManagerAddress {
 /// Stores the address that a manager announced itself. The caller must have received it over a connection that was
 /// checked for that manager's certificate.
 fn note_announced_address(peers: &Peers, node: NodeId, address: Option<ManagerAddress>) {
-    let address = address.and_then(|address| {
-        Some(AdvertisedAddress { addr: address.addr.parse().ok()?, moves: address.moves })
-    });
-    let Some(address) = address.filter(|_| is_other_manager(peers, node)) else { return };
-    if peers.links.book().set(node, address) {
+    let Some(address) = address else { return };
+    let Ok(addr) = address.addr.parse() else { return };
+    if !is_other_manager(peers, node) {
+        return;
+    }
+    if peers.links.book().set(node, AdvertisedAddress { addr, moves: address.moves }) {
         peers.links.forget(node);
     }
 }
@@ -134,8 +135,9 @@ fn note_hints(peers: &Peers, hints: impl IntoIterator<Item = ManagerAddress>) ->
     for hint in hints.into_iter().take(MAX_HINTS) {
         // Entries that cannot be parsed are skipped; the rest is still useful.
         let (Ok(node), Ok(addr)) = (hint.node.parse(), hint.addr.parse()) else { continue };
-        let address = AdvertisedAddress { addr, moves: hint.moves };
-        has_new_hint |= is_other_manager(peers, node) && peers.links.book().add_hint(node, address);
+        if is_other_manager(peers, node) {
+            has_new_hint |= peers.links.book().add_hint(node, AdvertisedAddress { addr, moves: hint.moves });
+        }
     }
     has_new_hint
 }

@@ -39,7 +39,7 @@ pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -
     }
     let own_lineage = epochs::lineage(peers);
     if own_lineage.relation_to(&lineage) != LineageRelation::Same {
-        epochs::note_epoch(peers, &lineage, (Some(node), &addr.to_string()));
+        epochs::note_epoch(peers, &lineage, epochs::Reporter { node: Some(node), addr: &addr.to_string() });
         epochs::confirm_epoch(peers, node, addr).await;
     }
     if let Some(reason) = own_lineage.refusal(&lineage) {
@@ -47,11 +47,6 @@ pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -
     }
     let address = AdvertisedAddress { addr, moves: announced.moves };
     let is_new = peers.links.book().would_change(node, address);
-    if !is_new && peers.links.book().advertised(node).is_some_and(|known| known != address) {
-        // This address is older than the known one. The manager may have been suspended, or another process
-        // has its identity now.
-        refuse_copy(peers, node, address, received.life).await?;
-    }
     if is_new {
         tokio::try_join!(
             refuse_copy(peers, node, address, received.life),
@@ -62,6 +57,10 @@ pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -
             peers.links.forget(node);
             peers.addresses.changed.notify_one();
         }
+    } else if peers.links.book().advertised(node).is_some_and(|known| known != address) {
+        // This address is older than the known one. The manager may have been suspended, or another process
+        // has its identity now.
+        refuse_copy(peers, node, address, received.life).await?;
     }
     if note_hints(peers, received.others) {
         peers.addresses.changed.notify_one();

@@ -126,39 +126,36 @@ async fn greet(peers: &Peers, addr: &str, node: Option<NodeId>, channel: Channel
     }
     let response = match MembershipClient::new(channel).greet(greeting(peers)).await {
         Ok(response) => response.into_inner(),
+        // The other manager's release has no greetings. It reads addresses from the record.
+        Err(status) if status.code() == Code::Unimplemented => return Ok(()),
         Err(status) => {
-            match status.code() {
-                Code::AlreadyExists => {
-                    peers.addresses.duplicate.send_replace(Some(status.message().to_owned()));
-                }
-                // The other manager's release has no greetings. It reads addresses from the record.
-                Code::Unimplemented => return Ok(()),
-                _ => {
-                    tracing::debug!(
-                        reason = status.message(),
-                        "a manager rejected this manager's address announcement"
-                    )
-                }
-            }
+            note_rejection(peers, &status);
             return Err(status);
         }
     };
     // The responder's own address is only a hint, unless the channel was checked for its certificate.
-    let unverified = match node {
-        Some(node) => {
-            note_announced_address(peers, node, response.own);
-            None
-        }
-        None => response.own,
-    };
+    let mut hints = Vec::new();
+    match node {
+        Some(node) => note_announced_address(peers, node, response.own),
+        None => hints.extend(response.own),
+    }
+    hints.extend(response.others);
     // New addresses are tried with the next connection.
-    note_hints(peers, unverified.into_iter().chain(response.others));
+    note_hints(peers, hints);
     Ok(())
+}
+
+fn note_rejection(peers: &Peers, status: &Status) {
+    if status.code() == Code::AlreadyExists {
+        peers.addresses.duplicate.send_replace(Some(status.message().to_owned()));
+    } else {
+        tracing::debug!(reason = status.message(), "a manager rejected this manager's address announcement");
+    }
 }
 
 /// Notes that the manager at this address is in another epoch. `node`: the node that it claims to be.
 async fn note_other_epoch(peers: &Peers, reported: &Lineage, node: Option<NodeId>, addr: &str) {
-    epochs::note_epoch(peers, reported, (node, addr));
+    epochs::note_epoch(peers, reported, epochs::Reporter { node, addr });
     if let (Some(node), Ok(addr)) = (node, addr.parse()) {
         epochs::confirm_epoch(peers, node, addr).await;
     }

@@ -39,15 +39,18 @@ impl SavedEpochs {
     /// A damaged file counts as missing, because the other managers will report their epochs again.
     pub fn load(dir: &Path) -> Self {
         let path = dir.join(FILE_NAME);
-        let read = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Self::default(),
-            Err(error) => Err(error.to_string()),
-            Ok(bytes) => decode("the epoch file", &bytes).map_err(|e| e.to_string()),
-        };
-        read.unwrap_or_else(|reason: String| {
+        Self::read(&path).unwrap_or_else(|reason| {
             tracing::warn!(path = %path.display(), reason, "ignoring an unreadable file");
             Self::default()
         })
+    }
+
+    fn read(path: &Path) -> Result<Self, String> {
+        match fs::read(path) {
+            Ok(bytes) => decode("the epoch file", &bytes).map_err(|e| e.to_string()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) => Err(error.to_string()),
+        }
     }
 
     pub fn store(&self, dir: &Path) -> io::Result<()> {
@@ -56,7 +59,8 @@ impl SavedEpochs {
     }
 
     pub fn follow(&mut self, later: Lineage, follow_source: FollowSource) {
-        (self.follows, self.follow_source) = (Some(later), Some(follow_source));
+        self.follows = Some(later);
+        self.follow_source = Some(follow_source);
     }
 
     /// True if the manager that reported this epoch now contradicts it, or is no longer a manager. Also true if an

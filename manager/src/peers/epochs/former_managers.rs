@@ -1,7 +1,7 @@
 //! After a forced recovery, asks the managers that were left behind for their epoch. If they have continued too, the
 //! operator is warned.
 
-use super::{lineage, note_epoch, note_past_epoch};
+use super::{Reporter, lineage, note_epoch, note_past_epoch};
 use crate::peers::Peers;
 use crate::peers::addresses::identify_manager;
 use std::net::SocketAddr;
@@ -26,7 +26,8 @@ pub async fn watch_former_managers(peers: Arc<Peers>, former: Vec<SocketAddr>, s
             });
             for (addr, response) in futures::future::join_all(calls).await {
                 if let Ok(found) = response {
-                    let reporter = (found.node, &*addr.to_string());
+                    let addr = addr.to_string();
+                    let reporter = Reporter { node: found.node, addr: &addr };
                     note_epoch(&peers, &found.lineage, reporter);
                     note_past_epoch(&peers, &found.lineage, &found.declined_epochs, reporter);
                 }

@@ -35,9 +35,15 @@ pub fn lineage(peers: &Peers) -> Lineage {
     peers.replica.read(|state| state.cluster().map(Cluster::lineage)).unwrap_or_default()
 }
 
-/// Notes an epoch that a node reports without proof. It can only cause a warning. `reporter`: the node's ID, if
-/// known, and its address.
-pub fn note_epoch(peers: &Peers, reported: &Lineage, reporter: (Option<NodeId>, &str)) {
+/// The node that reports an epoch.
+#[derive(Clone, Copy)]
+pub struct Reporter<'a> {
+    pub node: Option<NodeId>,
+    pub addr: &'a str,
+}
+
+/// Notes an epoch that a node reports without proof. It can only cause a warning.
+pub fn note_epoch(peers: &Peers, reported: &Lineage, reporter: Reporter<'_>) {
     if let Some(name) = display_name(peers, reporter) {
         peers.other_epochs.note_unconfirmed(&lineage(peers), reported.clone(), &name);
     }
@@ -45,12 +51,7 @@ pub fn note_epoch(peers: &Peers, reported: &Lineage, reporter: (Option<NodeId>, 
 
 /// Notes the epoch of a manager that this one continued without, and the later epochs that the other manager did not
 /// follow.
-pub fn note_past_epoch(
-    peers: &Peers,
-    reported: &Lineage,
-    declined_epochs: &[Epoch],
-    reporter: (Option<NodeId>, &str),
-) {
+pub fn note_past_epoch(peers: &Peers, reported: &Lineage, declined_epochs: &[Epoch], reporter: Reporter<'_>) {
     if let Some(name) = display_name(peers, reporter) {
         peers.other_epochs.note_past(&lineage(peers), reported.clone(), declined_epochs, &name);
     }
@@ -59,7 +60,7 @@ pub fn note_past_epoch(
 /// Notes an epoch that a manager on record reported with its own certificate. Such a report is believed.
 fn note_confirmed_epoch(peers: &Peers, reported: &Lineage, node: NodeId, addr: SocketAddr) {
     if is_manager(peers, node)
-        && let Some(name) = display_name(peers, (Some(node), &addr.to_string()))
+        && let Some(name) = display_name(peers, Reporter { node: Some(node), addr: &addr.to_string() })
     {
         peers.other_epochs.note_confirmed(&lineage(peers), reported.clone(), node, &name);
     }
@@ -80,7 +81,7 @@ pub async fn confirm_epoch(peers: &Peers, node: NodeId, addr: SocketAddr) {
 }
 
 /// The manager's name in messages. `None` until this manager has the cluster's state.
-fn display_name(peers: &Peers, (node, addr): (Option<NodeId>, &str)) -> Option<String> {
+fn display_name(peers: &Peers, Reporter { node, addr }: Reporter<'_>) -> Option<String> {
     peers.replica.read(|state| {
         state.cluster()?;
         let host = node.and_then(|node| Some(state.node(&node)?.hostname.clone()));
@@ -110,7 +111,8 @@ pub async fn wait_for_later_epoch(peers: Arc<Peers>) -> Lineage {
 
 /// Asks the managers on record once. Returns the later epoch that this manager has to follow, if any.
 pub async fn find_later_epoch(peers: &Peers) -> Option<Lineage> {
-    let (own, mut answers) = (lineage(peers), BTreeMap::new());
+    let own = lineage(peers);
+    let mut answers = BTreeMap::new();
     let surveys = survey_others(peers).await;
     peers.last_answers.note(surveys.clone());
     for (peer, survey) in surveys {
@@ -122,8 +124,11 @@ pub async fn find_later_epoch(peers: &Peers) -> Option<Lineage> {
         note_confirmed_epoch(peers, &reported, peer.node, peer.addr);
         answers.insert(peer.node, reported);
     }
-    peers.other_epochs.choose_epoch_to_follow(&own, &|node| match is_manager(peers, node) {
-        false => EpochAnswer::NotAManager,
-        true => answers.get(&node).cloned().map_or(EpochAnswer::NoAnswer, EpochAnswer::Epoch),
-    })
+    let answer_of = |node: NodeId| {
+        if !is_manager(peers, node) {
+            return EpochAnswer::NotAManager;
+        }
+        answers.get(&node).cloned().map_or(EpochAnswer::NoAnswer, EpochAnswer::Epoch)
+    };
+    peers.other_epochs.choose_epoch_to_follow(&own, &answer_of)
 }

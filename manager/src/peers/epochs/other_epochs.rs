@@ -53,6 +53,7 @@ struct Inner {
 }
 
 /// A later epoch that a manager on record confirmed itself.
+#[derive(Clone)]
 struct LaterEpoch {
     lineage: Lineage,
     node: NodeId,
@@ -180,20 +181,11 @@ impl OtherEpochs {
         if let Some(follows) = &inner.saved.follows {
             return Some(follows.clone());
         }
-        if inner.later.as_ref().is_some_and(|later| current_answer(later.node) == EpochAnswer::NotAManager) {
-            inner.later = None;
-        }
-        let LaterEpoch { lineage: later, node, manager } = inner.later.as_ref()?;
-        if own.relation_to(later) != LineageRelation::Later
-            || inner.saved.declined_epochs.contains(&later.epoch)
-        {
-            return None;
-        }
+        let LaterEpoch { lineage: later, node, manager } = inner.undecided_epoch(own, current_answer)?;
         // The managers may only be electing a leader, so the decision waits.
         if has_surveyed && inner.quorum.is_in_doubt() {
             return None;
         }
-        let (later, node, manager) = (later.clone(), *node, manager.clone());
         match choose_epoch(has_surveyed, quorum_for) {
             EpochChoice::Follow => {
                 inner.saved.follow(later.clone(), FollowSource::Manager(node));
@@ -245,17 +237,21 @@ impl OtherEpochs {
     /// Warnings for the operator.
     pub fn warnings(&self, own: &Lineage) -> Vec<String> {
         let inner = self.inner.lock();
-        let recent = inner.reports.iter().filter(|report| report.last.elapsed() < WARN_FOR);
-        let warning = |EpochReport { lineage, manager, .. }: &EpochReport| match own.relation_to(lineage) {
-            LineageRelation::Later if inner.saved.declined_epochs.contains(&lineage.epoch) => {
-                Some(later_epoch_warning(own, lineage, manager))
+        let mut warnings = Vec::new();
+        let mut past = Vec::new();
+        for report in inner.reports.iter().filter(|report| report.last.elapsed() < WARN_FOR) {
+            let EpochReport { lineage, manager, .. } = report;
+            match own.relation_to(lineage) {
+                LineageRelation::Later if inner.saved.declined_epochs.contains(&lineage.epoch) => {
+                    warnings.push(later_epoch_warning(own, lineage, manager));
+                }
+                LineageRelation::OtherBranch => warnings.push(other_branch_warning(own, lineage, manager)),
+                LineageRelation::Past => past.push(report),
+                LineageRelation::Same | LineageRelation::Later => {}
             }
-            LineageRelation::OtherBranch => Some(other_branch_warning(own, lineage, manager)),
-            LineageRelation::Same | LineageRelation::Past | LineageRelation::Later => None,
-        };
-        let past = recent.clone().filter(|report| own.relation_to(&report.lineage) == LineageRelation::Past);
-        let past: Vec<&EpochReport> = past.collect();
-        recent.filter_map(warning).chain(abandoned_managers_warning(own, &past)).collect()
+        }
+        warnings.extend(abandoned_managers_warning(own, &past));
+        warnings
     }
 }
 
@@ -278,9 +274,26 @@ impl Inner {
         }
     }
 
+    /// The later epoch that is neither followed nor declined yet. Drops it if its reporter is no longer a manager.
+    fn undecided_epoch(
+        &mut self,
+        own: &Lineage,
+        current_answer: &dyn Fn(NodeId) -> EpochAnswer,
+    ) -> Option<LaterEpoch> {
+        let later = self.later.clone()?;
+        if current_answer(later.node) == EpochAnswer::NotAManager {
+            self.later = None;
+            return None;
+        }
+        let is_later = own.relation_to(&later.lineage) == LineageRelation::Later;
+        let is_declined = self.saved.declined_epochs.contains(&later.lineage.epoch);
+        (is_later && !is_declined).then_some(later)
+    }
+
     fn stop_following(&mut self, dir: &std::path::Path) {
         let epoch = self.saved.follows.take().map(|follows| follows.to_string()).unwrap_or_default();
-        (self.saved.follow_source, self.later) = (None, None);
+        self.saved.follow_source = None;
+        self.later = None;
         self.store(dir);
         tracing::warn!(
             epoch,

@@ -146,11 +146,11 @@ impl FindingReports {
         // The version is read first: if the findings change in between, the caller asks again.
         let version = *self.own_version.borrow();
         let reports = self.reports.lock();
-        let mut left = MAX_FORWARDED;
+        let mut room = MAX_FORWARDED;
         let mut nodes = Vec::new();
         for findings in reports.own_sessions.values() {
-            let sent = findings.get(..findings.len().min(left)).unwrap_or_default();
-            left -= sent.len();
+            let sent = findings.get(..room).unwrap_or(findings.as_slice());
+            room -= sent.len();
             nodes.push(v1::Findings::new(sent));
         }
         v1::CollectFindingsResponse { version, nodes }

@@ -71,7 +71,7 @@ async fn send_parts(
     _slot: OwnedSemaphorePermit,
 ) {
     let sealed = tokio::task::spawn_blocking(move || taken.seal(&passphrase)).await;
-    let (summary, sealer) = match sealed.map_err(|_| BackupError::Seal).and_then(|sealed| sealed) {
+    let (summary, sealer) = match sealed.unwrap_or(Err(BackupError::Seal)) {
         Ok(sealed) => sealed,
         Err(error) => {
             let _ = timeout(PART_DEADLINE, parts.send(Err(Status::internal(error.to_string())))).await;

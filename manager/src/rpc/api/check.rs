@@ -60,16 +60,14 @@ struct StateCopy {
 
 impl StateCopy {
     fn check(&mut self, change: v1::PlannedChange) -> v1::ChangeResult {
-        let applied = self.command(change).and_then(|(command, result)| self.apply(command).map(|()| result));
-        applied.unwrap_or_else(|status| v1::ChangeResult {
+        self.try_change(change).unwrap_or_else(|status| v1::ChangeResult {
             code: status.code().into(),
             error: status.message().to_owned(),
             ..Default::default()
         })
     }
 
-    /// Returns the command, and the result that the change has if the command is accepted.
-    fn command(&self, change: v1::PlannedChange) -> Result<(Command, v1::ChangeResult), Status> {
+    fn try_change(&mut self, change: v1::PlannedChange) -> Result<v1::ChangeResult, Status> {
         let state = &self.state;
         let (command, warnings, has_new_data) = match required("request", change.request)? {
             Request::CreateNetwork(params) => {
@@ -105,12 +103,13 @@ impl StateCopy {
                 (Command::RemoveService { service }, Vec::new(), false)
             }
         };
-        Ok((command, v1::ChangeResult { warnings, has_new_data, ..Default::default() }))
+        self.apply(command)?;
+        Ok(v1::ChangeResult { warnings, has_new_data, ..Default::default() })
     }
 
     fn apply(&mut self, command: Command) -> Result<(), Status> {
-        let (needed, level) =
-            (command.level(), self.state.cluster().map_or(0, |cluster| cluster.feature_level));
+        let needed = command.level();
+        let level = self.state.cluster().map_or(0, |cluster| cluster.feature_level);
         if needed > level {
             return Err(Status::failed_precondition(format!(
                 "this request requires feature level {needed}, but the cluster is at level {level}; upgrade all managers first"

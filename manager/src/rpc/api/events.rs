@@ -66,50 +66,65 @@ impl Watch {
         let _ = out.try_send(Err(ended));
     }
 
+    /// Returns the reason why the watch ends.
     async fn serve(&mut self, mut watcher: Watcher) -> Status {
         let mut permission_checks = tokio::time::interval(PERMISSION_CHECK_INTERVAL);
         self.leader = leader_id(&self.status.borrow_and_update());
         let mut known = self.findings.borrow_and_update().clone();
         loop {
-            // A response without an event tells the watcher that it has missed some.
-            let event = tokio::select! {
-                _ = permission_checks.tick() => match self.ctx.access.still_permits(&self.permit) {
-                    true => continue,
-                    false => return Status::permission_denied("you are no longer allowed to watch the cluster's events"),
-                },
-                item = watcher.items.recv() => match item {
-                    Ok(FeedItem::Event(event)) => Some(ClusterEvent::clone(&event)),
-                    Ok(FeedItem::Gap) | Err(RecvError::Lagged(_)) => None,
-                    Err(RecvError::Closed) => return Status::unavailable("this manager is stopping"),
-                },
-                Ok(()) = self.findings.changed() => {
-                    let now = self.findings.borrow_and_update().clone();
-                    for event in finding_events(&known, &now, now_ms()) {
-                        // If the watcher has gone, the next event notices it.
-                        let _ = self.out.send(Ok(WatchEventsResponse { event: Some(event), history: Vec::new() })).await;
-                    }
-                    known = now;
-                    continue;
-                }
-                changed = self.status.changed() => match (changed, self.leader_changed()) {
-                    (Err(_), _) => return Status::unavailable("this manager is stopping"),
-                    (Ok(()), Some(event)) => Some(event),
-                    (Ok(()), None) => continue,
+            let step = tokio::select! {
+                _ = permission_checks.tick() => self.check_permission(),
+                item = watcher.items.recv() => self.send_item(item).await,
+                Ok(()) = self.findings.changed() => self.send_finding_changes(&mut known).await,
+                changed = self.status.changed() => match changed {
+                    Ok(()) => self.send_leader_change().await,
+                    Err(_) => Err(Status::unavailable("this manager is stopping")),
                 },
             };
-            if self.out.send(Ok(WatchEventsResponse { event, history: Vec::new() })).await.is_err() {
-                return Status::cancelled("the event watcher has disconnected");
+            if let Err(reason) = step {
+                return reason;
             }
         }
     }
 
-    fn leader_changed(&mut self) -> Option<ClusterEvent> {
+    fn check_permission(&self) -> Result<(), Status> {
+        if self.ctx.access.still_permits(&self.permit) {
+            return Ok(());
+        }
+        Err(Status::permission_denied("you are no longer allowed to watch the cluster's events"))
+    }
+
+    async fn send_item(&self, item: Result<FeedItem, RecvError>) -> Result<(), Status> {
+        match item {
+            Ok(FeedItem::Event(event)) => self.send(Some(ClusterEvent::clone(&event))).await,
+            // A response without an event tells the watcher that it has missed some.
+            Ok(FeedItem::Gap) | Err(RecvError::Lagged(_)) => self.send(None).await,
+            Err(RecvError::Closed) => Err(Status::unavailable("this manager is stopping")),
+        }
+    }
+
+    async fn send_finding_changes(&mut self, known: &mut FindingList) -> Result<(), Status> {
+        let now = self.findings.borrow_and_update().clone();
+        for event in finding_events(known, &now, now_ms()) {
+            self.send(Some(event)).await?;
+        }
+        *known = now;
+        Ok(())
+    }
+
+    async fn send_leader_change(&mut self) -> Result<(), Status> {
         let leader = leader_id(&self.status.borrow_and_update());
         if leader == self.leader {
-            return None;
+            return Ok(());
         }
         self.leader = leader;
-        Some(self.ctx.replica.read(|state| leader_event(state, self.leader.as_deref(), now_ms())))
+        let event = self.ctx.replica.read(|state| leader_event(state, self.leader.as_deref(), now_ms()));
+        self.send(Some(event)).await
+    }
+
+    async fn send(&self, event: Option<ClusterEvent>) -> Result<(), Status> {
+        let sent = self.out.send(Ok(WatchEventsResponse { event, history: Vec::new() })).await;
+        sent.map_err(|_| Status::cancelled("the event watcher has disconnected"))
     }
 }
 

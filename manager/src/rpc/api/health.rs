@@ -53,27 +53,16 @@ pub async fn examine(
         let to_ref = |node: &Node| NodeRef { id: node.id, hostname: node.hostname.clone() };
         state.nodes().filter(|node| is_asked(&node.id)).map(to_ref).collect()
     });
-    let mut results = Results::default();
-    results.add(ctx, nodes, |node| ctx.health.names_dead(node)).await;
-    let evaluate = |results: &Results| {
-        ctx.health.examined(ctx, results.reports.clone(), results.silent.clone(), is_asked)
-    };
-    let (mut findings, mut dead) = evaluate(&results);
-    // Some nodes counted as dead when they were asked, but no longer do by the new reports. Ask them again.
-    let revived: Vec<NodeRef> = results.dead.extract_if(.., |node| !dead.contains(&node.id)).collect();
-    if !revived.is_empty() {
-        results.add(ctx, revived, |_| false).await;
-        (findings, dead) = evaluate(&results);
-    }
+    let Examination { results, mut findings, dead } = examine_nodes(ctx, nodes, is_asked).await;
     let Results { reports, not_possible, .. } = results;
     let count = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes = Vec::new();
     for (why, mut nodes) in not_possible {
         nodes.retain(|node| is_wanted(&node.id) && !dead.contains(&node.id));
-        match why.finding(nodes.clone(), &findings) {
-            Some(finding) => findings.push(finding),
-            None if nodes.is_empty() => {}
-            None => notes.push(why.sentence(&nodes)),
+        if let Some(finding) = why.finding(nodes.clone(), &findings) {
+            findings.push(finding);
+        } else if !nodes.is_empty() {
+            notes.push(why.sentence(&nodes));
         }
     }
     let is_shown = |merged: &&ClusterFinding| {
@@ -84,6 +73,34 @@ pub async fn examine(
         ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_details(state, finding)));
     }
     Ok(v1::ExamineResponse { findings, examined: count, notes })
+}
+
+/// The responses of the nodes, and what follows from them.
+struct Examination {
+    results: Results,
+    findings: Vec<ClusterFinding>,
+    dead: BTreeSet<NodeId>,
+}
+
+async fn examine_nodes(
+    ctx: &ManagerContext,
+    nodes: Vec<NodeRef>,
+    is_asked: impl Fn(&NodeId) -> bool,
+) -> Examination {
+    let evaluate = |results: &Results| {
+        ctx.health.examined(ctx, results.reports.clone(), results.silent.clone(), &is_asked)
+    };
+    let mut results = Results::default();
+    results.add(ctx, nodes, |node| ctx.health.names_dead(node)).await;
+    let (findings, dead) = evaluate(&results);
+    // Some nodes counted as dead when they were asked, but no longer do by the new reports. Ask them again.
+    let revived: Vec<NodeRef> = results.dead.extract_if(.., |node| !dead.contains(&node.id)).collect();
+    if revived.is_empty() {
+        return Examination { results, findings, dead };
+    }
+    results.add(ctx, revived, |_| false).await;
+    let (findings, dead) = evaluate(&results);
+    Examination { results, findings, dead }
 }
 
 fn add_details(state: &State, finding: &mut v1::Finding) {

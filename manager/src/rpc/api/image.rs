@@ -18,12 +18,10 @@ pub async fn resolve(
     request: v1::ResolveImageRequest,
 ) -> Result<v1::ImageResolution, Status> {
     let v1::ResolveImageRequest { image, registry_login, service } = request;
-    let login = match registry_login.is_empty() {
-        true => ctx.replica.read(|state| {
-            let service = state.service(&service.parse::<ServiceId>().ok()?)?;
-            login_for(&service.spec, &image).cloned()
-        }),
-        false => Some(RegistryLogin(registry_login)),
+    let login = if registry_login.is_empty() {
+        ctx.replica.read(|state| stored_login(state, &service, &image))
+    } else {
+        Some(RegistryLogin(registry_login))
     };
     if let Some(login) = &login {
         check_login(login, &image).map_err(|e| Status::invalid_argument(e.to_string()))?;
@@ -48,15 +46,18 @@ pub async fn resolve(
     Ok(v1::ImageResolution { error, ..Default::default() })
 }
 
+fn stored_login(state: &State, service: &str, image: &str) -> Option<RegistryLogin> {
+    let service = state.service(&service.parse::<ServiceId>().ok()?)?;
+    login_for(&service.spec, image).cloned()
+}
+
 /// Other nodes that can look up an image. Such a node gets the registry login and chooses the digest, so
 /// workers are asked only if no manager has an engine.
 fn other_engines(state: &State, me: NodeId) -> Vec<NodeId> {
     let with_engine = || state.nodes().filter(|node| node.engine.is_some());
     let a_manager_has_engine = with_engine().any(|node| node.manager.is_some());
-    let is_candidate = |node: &&Node| {
-        node.id != me
-            && node.status.state == NodeState::Ready
-            && node.manager.is_some() == a_manager_has_engine
-    };
+    let is_trusted = |node: &Node| node.manager.is_some() || !a_manager_has_engine;
+    let is_candidate =
+        |node: &&Node| node.id != me && node.status.state == NodeState::Ready && is_trusted(node);
     with_engine().filter(is_candidate).map(|node| node.id).take(MAX_OTHER_NODES).collect()
 }

@@ -73,10 +73,10 @@ impl<'a> LivenessView<'a> {
     pub fn of(&self, ctx: &ManagerContext, state: &State, node: &Node) -> v1::Liveness {
         let report = self.gossip_reports.get(&node.id);
         let round_trip = report.and_then(|report| report.round_trip);
-        let gossip = match report {
-            _ if node.id == self.me => v1::Hearing::Itself,
-            Some(report) => report.state,
-            None => v1::Hearing::Unspecified,
+        let gossip = if node.id == self.me {
+            v1::Hearing::Itself
+        } else {
+            report.map_or(v1::Hearing::Unspecified, |report| report.state)
         };
         let manager = state.session(&node.id).map(|session| session.manager);
         let holder = match manager {
@@ -87,7 +87,7 @@ impl<'a> LivenessView<'a> {
             Some(manager) => SessionHolder::There { answers: self.manager_answers(state, manager) },
         };
         let session = session_status(node.status.state, holder);
-        let held_by = manager.filter(|_| session == SessionStanding::Held);
+        let held_by = if session == SessionStanding::Held { manager } else { None };
         v1::Liveness {
             gossip: gossip.into(),
             // 0 means that there was no response, so a shorter time counts as one microsecond.

@@ -87,15 +87,9 @@ impl ControlService {
     async fn barrier(&self) -> Result<(), Status> {
         match self.ctx.linearizer.barrier().await {
             Ok(()) => Ok(()),
-            Err(error) => Err(self.explain(error).await),
-        }
-    }
-
-    /// Converts the error. If there is no leader, the message also names the managers that do not respond.
-    async fn explain(&self, error: NotFresh) -> Status {
-        match error {
-            NotFresh::NoLeader => self.ctx.proposer.no_leader().await.into(),
-            other => other.into(),
+            // This message also names the managers that do not respond.
+            Err(NotFresh::NoLeader) => Err(self.ctx.proposer.no_leader().await.into()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -129,19 +123,17 @@ impl ControlService {
         let accepts_stale =
             request.metadata().contains_key(ACCEPT_STALE) && self.listener == ApiListener::Local;
         let permit = self.admit(method, request).await?;
-        let fresh = match accepts_stale {
-            true => self.ctx.linearizer.barrier_if_led(self.leader_wait()).await,
-            false => self.ctx.linearizer.barrier().await,
-        };
-        match fresh {
+        if !accepts_stale {
+            self.barrier().await?;
+            return Ok((permit, Freshness::Fresh));
+        }
+        match self.ctx.linearizer.barrier_if_led(self.leader_wait()).await {
             Ok(()) => Ok((permit, Freshness::Fresh)),
-            Err(NotFresh::NoLeader | NotFresh::Behind) if accepts_stale => {
-                match self.refusal_if_demoted().await {
-                    Some(refused) => Err(refused),
-                    None => Ok((permit, Freshness::Stale)),
-                }
-            }
-            Err(error) => Err(self.explain(error).await),
+            Err(NotFresh::NoLeader | NotFresh::Behind) => match self.refusal_if_demoted().await {
+                Some(refused) => Err(refused),
+                None => Ok((permit, Freshness::Stale)),
+            },
+            Err(error) => Err(error.into()),
         }
     }
 }
@@ -501,8 +493,8 @@ impl Control for ControlService {
     async fn ask_node(&self, request: Request<AskNodeRequest>) -> Answer<AskNodeResponse> {
         // A trace sends packets in a sandbox's name. Other requests change nothing, and `top` sends them every second.
         let kind = request.get_ref().question.as_ref().and_then(|question| question.kind.as_ref());
-        let audit_record = matches!(kind, Some(question::Kind::Trace(_)))
-            .then(|| self.begin_audit(Method::AskNode, &request));
+        let is_trace = matches!(kind, Some(question::Kind::Trace(_)));
+        let audit_record = if is_trace { Some(self.begin_audit(Method::AskNode, &request)) } else { None };
         let call = async {
             let permit = self.admit(Method::AskNode, request).await?;
             health::ask_node(&self.ctx, permit).await.map(Response::new)

@@ -147,11 +147,12 @@ fn resolve_to_change(
     reference: &str,
     object: &AuditObject,
 ) -> Result<(NodeId, String), Status> {
-    let found = ctx.replica.read(|state| {
-        let node = state.resolve_node(reference, Purpose::Change)?;
-        Ok((node.id, node.hostname.clone()))
-    });
-    found.inspect(|(id, name)| object.set(name, id.as_str())).map_err(|e: Refusal| refusal(&e))
+    let find = |state: &State| {
+        state.resolve_node(reference, Purpose::Change).map(|node| (node.id, node.hostname.clone()))
+    };
+    let (id, hostname) = ctx.replica.read(find).map_err(|e| refusal(&e))?;
+    object.set(&hostname, id.as_str());
+    Ok((id, hostname))
 }
 
 pub fn resolve(ctx: &ManagerContext, reference: &str, purpose: Purpose) -> Result<NodeId, Status> {

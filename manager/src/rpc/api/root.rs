@@ -122,9 +122,10 @@ pub fn exposure(cluster: &Cluster) -> Option<String> {
 
 /// Whether the node's certificate comes from the current root, or from the new one during a rotation.
 pub fn tls_status(state: &State, node: &Node) -> v1::TlsStatus {
-    let rotation = state.cluster().and_then(|cluster| cluster.rotation.as_ref());
-    match rotation {
-        _ if node.status.state == NodeState::Disconnected => v1::TlsStatus::Unspecified,
+    if node.status.state == NodeState::Disconnected {
+        return v1::TlsStatus::Unspecified;
+    }
+    match state.cluster().and_then(|cluster| cluster.rotation.as_ref()) {
         Some(rotation) if !rotation.renewed.contains(&node.id) => v1::TlsStatus::NeedsRotation,
         Some(_) | None => v1::TlsStatus::Ready,
     }
@@ -135,13 +136,14 @@ pub fn rotation(state: &State) -> Option<v1::RootRotation> {
     let rotation = state.cluster()?.rotation.as_ref()?;
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let nodes = state.nodes().filter(|node| node.status.state != NodeState::Disconnected).count();
-    let not_renewed = |is_ready: bool| {
-        let behind = state.not_renewed().filter(|node| (node.status.state == NodeState::Ready) == is_ready);
-        let mut hosts: Vec<String> = behind.map(|node| node.hostname.clone()).collect();
-        hosts.sort();
-        hosts
-    };
-    let (waiting, away) = (not_renewed(true), not_renewed(false));
+    let mut waiting = Vec::new();
+    let mut away = Vec::new();
+    for node in state.not_renewed() {
+        let hosts = if node.status.state == NodeState::Ready { &mut waiting } else { &mut away };
+        hosts.push(node.hostname.clone());
+    }
+    waiting.sort();
+    away.sort();
     Some(v1::RootRotation {
         started_ms: rotation.started_ms,
         nodes: count(nodes),

@@ -55,7 +55,10 @@ fn read_spec(
     let login = Some(login).filter(|login| !login.is_empty()).map(|login| RegistryLogin(login.to_owned()));
     let network = |reference: &str| {
         let found = records.read(|state| Some(state.resolve_network(reference, Purpose::Show).ok()?.id));
-        found.map(FoundNetwork::Cluster).or(is_built_in_network(reference).then_some(FoundNetwork::BuiltIn))
+        match found {
+            Some(id) => Some(FoundNetwork::Cluster(id)),
+            None => is_built_in_network(reference).then_some(FoundNetwork::BuiltIn),
+        }
     };
     let mut accepted = read_service(document, login, name, previous, &network).map_err(|e| match e {
         DocumentError::NoNetwork(_) => Status::not_found(e.to_string()),
@@ -95,34 +98,45 @@ pub fn update_command(
     before: &Service,
     params: &v1::UpdateServiceRequest,
 ) -> Result<(UpdateService, Vec<String>), Status> {
-    if params.rollback && params.is_redeploy {
+    if params.rollback {
+        return Ok((rollback_command(before, params)?, Vec::new()));
+    }
+    // An older client drops the `HostIP` of ports, so it is copied from the current spec.
+    let restored = if params.knows_host_ip { None } else { with_host_ips(&params.document, &before.spec) };
+    let document = restored.as_ref().unwrap_or(&params.document);
+    let AcceptedService { mut spec, mut warnings } =
+        read_spec(records, document, &params.registry_login, &before.spec.name, Some(&before.spec))?;
+    if restored.is_some() {
+        warnings.push("kept HostIP, which this client does not know".to_owned());
+    }
+    warnings.extend(inherit_login(&mut spec, before));
+    let same_container = before
+        .versions()
+        .filter(|(_, known)| is_same_container(known, &spec))
+        .map(|(version, _)| version)
+        .collect();
+    let update = UpdateService {
+        service: before.id,
+        change: ServiceChange::To(Box::new(spec)),
+        if_revision: params.if_revision,
+        same_container,
+        is_redeploy: params.is_redeploy,
+    };
+    Ok((update, warnings))
+}
+
+fn rollback_command(before: &Service, params: &v1::UpdateServiceRequest) -> Result<UpdateService, Status> {
+    if params.is_redeploy {
         return Err(Status::invalid_argument("a rollback cannot be a redeploy"));
     }
-    let (change, warnings) = if params.rollback {
-        (ServiceChange::Back, Vec::new())
-    } else {
-        // An older client drops the `HostIP` of ports, so it is copied from the current spec.
-        let restored =
-            if params.knows_host_ip { None } else { with_host_ips(&params.document, &before.spec) };
-        let document = restored.as_ref().unwrap_or(&params.document);
-        let AcceptedService { mut spec, mut warnings } =
-            read_spec(records, document, &params.registry_login, &before.spec.name, Some(&before.spec))?;
-        warnings.extend(restored.map(|_| "kept HostIP, which this client does not know".to_owned()));
-        warnings.extend(inherit_login(&mut spec, before));
-        (ServiceChange::To(Box::new(spec)), warnings)
-    };
-    // A rollback applies only to the revision that was read here, unless the caller names a revision.
-    let if_revision = params.if_revision.or(params.rollback.then_some(before.revision));
-    let same_container = match &change {
-        ServiceChange::To(spec) => before
-            .versions()
-            .filter(|(_, known)| is_same_container(known, spec))
-            .map(|(version, _)| version)
-            .collect(),
-        ServiceChange::Back => Vec::new(),
-    };
-    let is_redeploy = params.is_redeploy;
-    Ok((UpdateService { service: before.id, change, if_revision, same_container, is_redeploy }, warnings))
+    Ok(UpdateService {
+        service: before.id,
+        change: ServiceChange::Back,
+        // A rollback applies only to the revision that was read here, unless the caller names a revision.
+        if_revision: Some(params.if_revision.unwrap_or(before.revision)),
+        same_container: Vec::new(),
+        is_redeploy: false,
+    })
 }
 
 pub fn find(records: &impl Records, reference: &str) -> Result<Service, Status> {

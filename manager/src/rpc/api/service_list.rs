@@ -42,11 +42,11 @@ struct Listed {
 impl Listed {
     fn new(state: &State, service: &Service, has_details: bool) -> Self {
         let fallback = if state.has_slots() { None } else { service.previous.as_ref() };
-        let previous = service.last_changed.as_ref().or(fallback);
+        let previous = if has_details { service.last_changed.as_ref().or(fallback) } else { None };
         Self {
             message: to_message(state, service, has_details),
             spec: Arc::clone(&service.spec),
-            previous: previous.filter(|_| has_details).map(|previous| Arc::clone(&previous.spec)),
+            previous: previous.map(|previous| Arc::clone(&previous.spec)),
         }
     }
 
@@ -87,7 +87,7 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
         let address = state.virtual_address(&network, &spec.name)?;
         Some(v1::ServiceAddress { network: network.to_string(), address: address.to_string() })
     };
-    let ingress = state.ingress().filter(|_| !service.ports.is_empty()).map(|network| network.id);
+    let ingress = if service.ports.is_empty() { None } else { state.ingress().map(|network| network.id) };
     let networks = ingress.into_iter().chain(spec.networks.iter().map(|attachment| attachment.network));
     v1::Service {
         id: service.id.to_string(),

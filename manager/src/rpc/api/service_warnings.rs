@@ -21,15 +21,18 @@ pub fn spec_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
 
 /// A warning if new tasks cannot start before old ones have stopped, although the service asks for that.
 fn stop_first_warning(spec: &ServiceSpec) -> Option<String> {
-    let port = spec.fixed_host_ports().next().map(|port| {
-        format!("updates stop the old task first unless another node has host port {port} free, because only one task at a time can use that port")
-    });
-    let volume = spec.local_volumes.first().map(|volume| {
-        format!(
+    if spec.update.order != UpdateOrder::StartFirst {
+        return None;
+    }
+    if let Some(volume) = spec.local_volumes.first() {
+        return Some(format!(
             "updates stop the old task first, because only one task at a time can use volume \"{volume}\""
-        )
-    });
-    volume.or(port).filter(|_| spec.update.order == UpdateOrder::StartFirst)
+        ));
+    }
+    let port = spec.fixed_host_ports().next()?;
+    Some(format!(
+        "updates stop the old task first unless another node has host port {port} free, because only one task at a time can use that port"
+    ))
 }
 
 /// A warning if several replicas mount a local volume by the same name, which looks like shared storage.

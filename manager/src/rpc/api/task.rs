@@ -92,24 +92,24 @@ pub fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
 }
 
 /// A task for each completed slot of a job whose own task is gone with its node. Docker's client counts tasks, not slots.
-pub fn completed_without_task<'s>(
-    state: &'s State,
-    service: &'s Service,
-) -> impl Iterator<Item = v1::Task> + 's {
-    let completed = service.spec.mode.is_job().then(|| finished_slots(state, service, SlotResult::Completed));
-    let has_task = |slot: &SlotId| {
-        state
-            .tasks_in(&service.id, *slot)
-            .any(|task| task.status.state == TaskState::Complete && task.version == service.version)
-    };
-    completed.into_iter().flatten().filter(move |slot| !has_task(slot)).map(|slot| {
-        let status = v1::TaskStatus {
-            state: v1::TaskState::Complete.into(),
-            since_ms: service.updated_ms,
-            ..v1::TaskStatus::default()
-        };
-        task_without_record(service, Some(slot), status)
-    })
+pub fn completed_without_task(state: &State, service: &Service) -> Vec<v1::Task> {
+    if !service.spec.mode.is_job() {
+        return Vec::new();
+    }
+    let is_complete =
+        |task: &Task| task.status.state == TaskState::Complete && task.version == service.version;
+    let mut tasks = Vec::new();
+    for slot in finished_slots(state, service, SlotResult::Completed) {
+        if !state.tasks_in(&service.id, slot).any(is_complete) {
+            let status = v1::TaskStatus {
+                state: v1::TaskState::Complete.into(),
+                since_ms: service.updated_ms,
+                ..v1::TaskStatus::default()
+            };
+            tasks.push(task_without_record(service, Some(slot), status));
+        }
+    }
+    tasks
 }
 
 /// Its ID depends only on the service and the slot.

@@ -10,8 +10,8 @@ use prost::Message;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use swarm_model::{NodeId, Purpose, Revision, ServiceId, SlotId, TaskId};
-use swarm_planner::waiting;
+use swarm_model::{NodeId, Purpose, Revision, Service, ServiceId, SlotId, TaskId};
+use swarm_planner::{Waiting, waiting};
 use swarm_proto::v1;
 use swarm_state::{Refusal, State};
 use tonic::Status;
@@ -73,13 +73,38 @@ fn select(
             break;
         }
     }
+    if request.reference.is_empty() {
+        return Ok(page.response);
+    }
     match page.response.tasks.len() {
-        _ if request.reference.is_empty() => Ok(page.response),
         0 => Err(Refusal::TaskNotFound(request.reference.clone())),
         1 => Ok(page.response),
         matches => {
             Err(Refusal::Ambiguous { what: "task".into(), reference: request.reference.clone(), matches })
         }
+    }
+}
+
+/// The tasks of a service that cannot start yet.
+#[derive(Default)]
+struct WaitingTasks {
+    /// Those that have a record, each with the reason.
+    held: BTreeMap<TaskId, String>,
+    /// Those that have no record yet.
+    pending: Vec<Waiting>,
+}
+
+impl WaitingTasks {
+    fn of(state: &State, service: &Service) -> Self {
+        let mut tasks = Self::default();
+        for entry in waiting(state, service, now_ms()) {
+            if let Some(task) = entry.task {
+                tasks.held.insert(task, entry.reason);
+            } else {
+                tasks.pending.push(entry);
+            }
+        }
+        tasks
     }
 }
 
@@ -102,26 +127,26 @@ impl<'a> Page<'a> {
             reference => Some(state.resolve_node(reference, Purpose::Show)?.id),
         };
         // A lookup by reference is not paged, because the reference must be unique in the whole list.
-        let budget = PageBudget::new(request.page.as_deref().filter(|_| request.reference.is_empty()));
-        let (id_prefix, versions, response) =
-            (request.reference.to_ascii_lowercase(), BTreeSet::new(), v1::ListTasksResponse::default());
-        Ok(Self { state, request, has_details, node, id_prefix, budget, versions, response })
+        let page = if request.reference.is_empty() { request.page.as_deref() } else { None };
+        Ok(Self {
+            state,
+            request,
+            has_details,
+            node,
+            id_prefix: request.reference.to_ascii_lowercase(),
+            budget: PageBudget::new(page),
+            versions: BTreeSet::new(),
+            response: v1::ListTasksResponse::default(),
+        })
     }
 
     /// Adds the tasks of one service. If the page is full before their end, returns where the next one begins.
     fn add_service(&mut self, mut at: Position) -> Option<Position> {
-        let (state, node, service) = (self.state, self.node, self.state.service(&at.service));
+        let (state, node) = (self.state, self.node);
+        let service = state.service(&at.service);
+        let WaitingTasks { held, pending } =
+            service.map(|service| WaitingTasks::of(state, service)).unwrap_or_default();
         let is_on_node = |on: Option<NodeId>| node.is_none() || on == node;
-        let (mut held, mut pending) = (BTreeMap::new(), Vec::new());
-        for waiting in service.into_iter().flat_map(|service| waiting(state, service, now_ms())) {
-            match waiting.task {
-                Some(task) => {
-                    held.insert(task, waiting.reason);
-                }
-                None if is_on_node(waiting.slot.and_then(SlotId::node)) => pending.push(waiting),
-                None => {}
-            }
-        }
         let after = at.after;
         let unlisted = state.tasks_of(&at.service).filter(|task| after.is_none_or(|after| task.id > after));
         for task in unlisted.filter(|task| is_on_node(Some(task.node))) {
@@ -139,9 +164,12 @@ impl<'a> Page<'a> {
             at.after = Some(task.id);
         }
         let service = service?;
-        let completed = completed_without_task(state, service).filter(|_| node.is_none());
-        let pending = pending.into_iter().map(|waiting| waiting_task(service, waiting));
-        for task in completed.chain(pending).skip(at.unrecorded) {
+        let completed = if node.is_none() { completed_without_task(state, service) } else { Vec::new() };
+        let pending = pending
+            .into_iter()
+            .filter(|waiting| is_on_node(waiting.slot.and_then(SlotId::node)))
+            .map(|waiting| waiting_task(service, waiting));
+        for task in completed.into_iter().chain(pending).skip(at.unrecorded) {
             if self.budget.is_spent() {
                 return Some(at);
             }
@@ -156,17 +184,25 @@ impl<'a> Page<'a> {
         if !task.id.starts_with(&self.id_prefix) {
             return;
         }
-        if self.has_details
-            && !self.request.without_templates
-            && self.versions.insert((service, task.version))
-            && let Some(spec) = self.state.service(&service).and_then(|service| service.spec_of(task.version))
-        {
-            self.budget.spend(spec.template.len());
-            let (service, version, document) =
-                (task.service.clone(), task.version, spec.template.to_string());
-            self.response.templates.push(v1::TaskTemplate { service, version, document });
+        if self.has_details && !self.request.without_templates {
+            self.add_template(service, task.version);
         }
         self.budget.spend(task.encoded_len());
         self.response.tasks.push(task);
+    }
+
+    fn add_template(&mut self, service: ServiceId, version: Revision) {
+        let is_new = self.versions.insert((service, version));
+        if is_new
+            && let Some(spec) = self.state.service(&service).and_then(|service| service.spec_of(version))
+        {
+            self.budget.spend(spec.template.len());
+            let document = spec.template.to_string();
+            self.response.templates.push(v1::TaskTemplate {
+                service: service.to_string(),
+                version,
+                document,
+            });
+        }
     }
 }

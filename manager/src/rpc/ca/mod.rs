@@ -84,11 +84,11 @@ impl CaService {
 
 /// Issues a new certificate to a node on record. The caller makes sure that the records are current.
 pub fn renew(ctx: &ManagerContext, id: NodeId, csr_der: &[u8]) -> Result<v1::IssueResponse, Status> {
-    let (cluster, node) = ctx.replica.read(|state| {
-        let cluster = state.cluster().cloned().ok_or_else(no_cluster)?;
-        let node = state.node(&id).filter(|node| node.status.state != NodeState::Disconnected).cloned();
-        Ok::<_, Status>((cluster, node.ok_or_else(|| Status::permission_denied("the node was removed"))?))
-    })?;
+    let (cluster, node) = ctx.replica.read(|state| (state.cluster().cloned(), state.node(&id).cloned()));
+    let cluster = cluster.ok_or_else(no_cluster)?;
+    let Some(node) = node.filter(|node| node.status.state != NodeState::Disconnected) else {
+        return Err(Status::permission_denied("the node was removed"));
+    };
     let chain = sign(&cluster, &node, csr_der)?;
     Ok(issue_response(ctx, &node, chain))
 }

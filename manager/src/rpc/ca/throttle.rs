@@ -48,20 +48,24 @@ pub async fn check_with_limit<T>(
     from: IpAddr,
     check: impl Fn() -> Result<T, Status>,
 ) -> Result<T, Status> {
-    let first = check();
+    let is_suspect = check().is_err();
     // Counted before waiting, so that a thousand parallel requests get no more attempts than sequential ones.
-    if first.is_err() && !throttle.lock().take_attempt(from, Instant::now()) {
-        return Err(Status::resource_exhausted(format!(
-            "too many failed attempts to join from {from}; wait a few seconds and try again"
-        )));
+    if is_suspect {
+        let has_attempt = throttle.lock().take_attempt(from, Instant::now());
+        if !has_attempt {
+            return Err(Status::resource_exhausted(format!(
+                "too many failed attempts to join from {from}; wait a few seconds and try again"
+            )));
+        }
     }
     let fresh = ctx.linearizer.barrier().await;
     let result = fresh.map_err(Status::from).and_then(|()| check());
-    match (&first, &result) {
-        (Ok(_), Err(status)) if is_refusal(status) => throttle.lock().count_failure(from, Instant::now()),
-        (Err(_), Ok(_)) => throttle.lock().return_attempt(from),
-        (Err(_), Err(status)) if !is_refusal(status) => throttle.lock().return_attempt(from),
-        _ => {}
+    let is_rejected = result.as_ref().is_err_and(is_refusal);
+    if is_rejected && !is_suspect {
+        throttle.lock().count_failure(from, Instant::now());
+    }
+    if is_suspect && !is_rejected {
+        throttle.lock().return_attempt(from);
     }
     result
 }

@@ -28,11 +28,13 @@ impl IncarnationReport {
         if is_too_early || self.write_task.as_ref().is_some_and(|task| !task.is_finished()) {
             return None;
         }
-        self.reported.filter(|reported| record.is_some_and(|node| node.incarnation != Some(*reported)))
+        let reported = self.reported?;
+        (record?.incarnation != Some(reported)).then_some(reported)
     }
 
     pub fn write_started(&mut self, task: JoinHandle<()>, now: Instant) {
-        (self.write_task, self.next_write) = (Some(task), Some(now + WRITE_INTERVAL));
+        self.write_task = Some(task);
+        self.next_write = Some(now + WRITE_INTERVAL);
     }
 }
 

@@ -39,7 +39,8 @@ impl ProblemReport {
     }
 
     pub fn write_started(&mut self, task: JoinHandle<()>, now: Instant) {
-        (self.write_task, self.next_write) = (Some(task), Some(now + WRITE_INTERVAL));
+        self.write_task = Some(task);
+        self.next_write = Some(now + WRITE_INTERVAL);
     }
 }
 

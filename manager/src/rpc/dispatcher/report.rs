@@ -58,19 +58,10 @@ async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: wa
     while latest.changed().await.is_ok() {
         loop {
             let reported = latest.borrow_and_update().clone();
-            let Some((command, is_readable)) = ctx.replica.read(|state| next_command(state, node, &reported))
-            else {
-                break;
-            };
-            let pause = match is_readable {
-                false => WAIT_FOR_LEVEL,
-                true => match ctx.write_own(command).await {
-                    Ok(_) => continue,
-                    Err(e) => {
-                        tracing::debug!(%node, reason = e, "could not record a node's report yet");
-                        RETRY
-                    }
-                },
+            let pause = match write_next(&ctx, node, &reported).await {
+                Progress::UpToDate => break,
+                Progress::Written => continue,
+                Progress::RetryAfter(pause) => pause,
             };
             // A new report ends the pause. An inner error means that the session has ended.
             if let Ok(Err(_)) = timeout(pause, latest.changed()).await {
@@ -80,12 +71,27 @@ async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: wa
     }
 }
 
-/// The next command, and whether all managers can read it.
-fn next_command(state: &State, node: NodeId, reported: &impl Report) -> Option<(Command, bool)> {
-    let command = reported.next(state, node)?;
-    let level = state.feature_level();
-    let is_readable = level >= command.level();
-    Some((command, is_readable))
+enum Progress {
+    /// The records match the report.
+    UpToDate,
+    /// One command was written. The report may need more.
+    Written,
+    RetryAfter(Duration),
+}
+
+async fn write_next<R: Report>(ctx: &ManagerContext, node: NodeId, reported: &R) -> Progress {
+    let (command, level) = ctx.replica.read(|state| (reported.next(state, node), state.feature_level()));
+    let Some(command) = command else { return Progress::UpToDate };
+    if command.level() > level {
+        return Progress::RetryAfter(WAIT_FOR_LEVEL);
+    }
+    match ctx.write_own(command).await {
+        Ok(_) => Progress::Written,
+        Err(e) => {
+            tracing::debug!(%node, reason = e, "could not record a node's report yet");
+            Progress::RetryAfter(RETRY)
+        }
+    }
 }
 
 /// Which of a node's endpoints should get new connections.

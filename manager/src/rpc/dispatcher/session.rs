@@ -98,8 +98,12 @@ impl LiveSession {
     ) -> Result<Self, Status> {
         let (level, heartbeat) = (ctx.peers.features, ctx.node_heartbeat());
         // The node's assignment can be continued only if a manager of the same feature level has sent it.
-        let known = registration.assigned.filter(|(_, assigned_at)| *assigned_at == level);
-        let known = known.map(|(revision, _)| (registration.lineage.epoch, revision));
+        let known = match registration.assigned {
+            Some((revision, sender_level)) if sender_level == level => {
+                Some((registration.lineage.epoch, revision))
+            }
+            _ => None,
+        };
         let (first, outbox) = ctx.replica.open_session(registration.node, session, known);
         let heartbeat_ms = u64::try_from(heartbeat.as_millis()).unwrap_or(u64::MAX);
         let manager = ctx.me().node.to_string();
@@ -133,16 +137,7 @@ impl LiveSession {
     fn encode(&mut self, mut assignment: Assignment) -> v1::ManagerMessage {
         // An older node would end its session whenever it received a change that it cannot read.
         if let Assignment::Incremental { changes, .. } = &mut assignment {
-            changes.retain(|change| match change {
-                Change::PutTask(_) | Change::DropTask(_) => self.registration.features >= SERVICES_LEVEL,
-                Change::PutRetired(_) | Change::DropRetired(..) => {
-                    self.registration.features >= HAND_OVER_LEVEL
-                }
-                Change::PutStackService(_) | Change::DropStackService(..) => {
-                    self.registration.features >= STACK_NAMES_LEVEL
-                }
-                _ => true,
-            });
+            changes.retain(|change| self.registration.features >= level_to_read(change));
         }
         let ring = self.ctx.replica.read(|state| state.cluster().map(|cluster| cluster.ring.clone()));
         pairs::add_secrets(&mut assignment, self.registration.node, &ring.unwrap_or_default());
@@ -172,7 +167,7 @@ impl LiveSession {
             // If the stream is full or closed, only the reason is lost.
             let _ = self.out.try_send(Err(status));
         }
-        if let Some(message) = end.loss().filter(|_| is_current) {
+        if is_current && let Some(message) = end.loss() {
             self.report_loss(message).await;
         }
     }
@@ -219,21 +214,7 @@ impl LiveSession {
 
     fn handle_message(&mut self, message: v1::WorkerMessage) {
         match message.message {
-            Some(worker_message::Message::Heartbeat(_)) => {
-                self.heartbeat = self.ctx.node_heartbeat();
-                let interval_ms = u64::try_from(self.heartbeat.as_millis()).unwrap_or(u64::MAX);
-                let beat = Message::Heartbeat(v1::Heartbeat { now_ms: now_ms(), interval_ms });
-                // If the stream is full, the waiting messages show the node that this manager is alive.
-                let _ = self.send_now(v1::ManagerMessage { message: Some(beat) });
-                // Changes of gossip members do not always wake the session.
-                self.outbox.wake();
-                if self.validity() == SessionValidity::RegisterAgain {
-                    self.register_again();
-                }
-                self.note_renewed();
-                self.note_problem();
-                self.note_incarnation();
-            }
+            Some(worker_message::Message::Heartbeat(_)) => self.handle_heartbeat(),
             Some(worker_message::Message::Incarnation(message)) => {
                 if let Ok(incarnation) = swarm_proto::incarnation(&message.drawn) {
                     self.incarnation.update(incarnation);
@@ -271,6 +252,23 @@ impl LiveSession {
             }
             Some(_) | None => {}
         }
+    }
+
+    /// Responds to a heartbeat, and retries the writes that are still due.
+    fn handle_heartbeat(&mut self) {
+        self.heartbeat = self.ctx.node_heartbeat();
+        let interval_ms = u64::try_from(self.heartbeat.as_millis()).unwrap_or(u64::MAX);
+        let beat = Message::Heartbeat(v1::Heartbeat { now_ms: now_ms(), interval_ms });
+        // If the stream is full, the waiting messages show the node that this manager is alive.
+        let _ = self.send_now(v1::ManagerMessage { message: Some(beat) });
+        // Changes of gossip members do not always wake the session.
+        self.outbox.wake();
+        if self.validity() == SessionValidity::RegisterAgain {
+            self.register_again();
+        }
+        self.note_renewed();
+        self.note_problem();
+        self.note_incarnation();
     }
 
     /// Notes that the node has renewed its certificate, in a task of its own. Repeated with each heartbeat
@@ -376,6 +374,16 @@ impl LiveSession {
         if let Err(e) = self.ctx.propose_own(command).await {
             tracing::debug!(%node, reason = %e, "could not record the loss of a node yet");
         }
+    }
+}
+
+/// The feature level that a node needs to read this change.
+fn level_to_read(change: &Change) -> u32 {
+    match change {
+        Change::PutTask(_) | Change::DropTask(_) => SERVICES_LEVEL,
+        Change::PutRetired(_) | Change::DropRetired(..) => HAND_OVER_LEVEL,
+        Change::PutStackService(_) | Change::DropStackService(..) => STACK_NAMES_LEVEL,
+        _ => 0,
     }
 }
 

@@ -75,18 +75,7 @@ fn find_sources(mut holders: Vec<Holder>, target: &Node, from: &str) -> Result<V
             "no former node {reference:?} holds volumes; pass `--from` with a node that `swarmctl volume ls` shows"
         )));
     }
-    if let Some((member, state)) = sources.iter().find_map(|source| Some((source, source.state?))) {
-        let (hostname, id) = (&member.hostname, member.id);
-        let help = match state {
-            NodeState::Ready => {
-                "only volumes of a node that has left or was removed can be adopted".to_owned()
-            }
-            _ => format!("if it is gone permanently, remove it first: `swarmctl node rm {id}`"),
-        };
-        let message =
-            format!("node {hostname:?} ({id}) is still a member of the cluster, and is {}", state.as_str());
-        return Err(Status::failed_precondition(format!("{message}; {help}")));
-    }
+    sources.iter().try_for_each(check_has_left)?;
     for volume in sources.iter().flat_map(|source| &source.volumes) {
         let owners: Vec<&Holder> = sources.iter().filter(|source| source.holds(&volume.name)).collect();
         if owners.len() > 1 {
@@ -96,6 +85,18 @@ fn find_sources(mut holders: Vec<Holder>, target: &Node, from: &str) -> Result<V
         }
     }
     Ok(sources)
+}
+
+fn check_has_left(source: &Holder) -> Result<(), Status> {
+    let Some(state) = source.state else { return Ok(()) };
+    let (hostname, id) = (&source.hostname, source.id);
+    let help = match state {
+        NodeState::Ready => "only volumes of a node that has left or was removed can be adopted".to_owned(),
+        _ => format!("if it is gone permanently, remove it first: `swarmctl node rm {id}`"),
+    };
+    let message =
+        format!("node {hostname:?} ({id}) is still a member of the cluster, and is {}", state.as_str());
+    Err(Status::failed_precondition(format!("{message}; {help}")))
 }
 
 /// The name under which a task on `node` mounts a recorded volume. `None` if only the node can fill in its placeholders.

@@ -24,11 +24,10 @@ impl Holder {
 
 /// Sorted by ID.
 pub fn holders(state: &State) -> Vec<Holder> {
-    let volumes: Vec<Volume> = match state.has_slots() {
-        true => state.volumes().cloned().collect(),
-        false => {
-            state.services().flat_map(|service| state.volumes_of(service)).map(Cow::into_owned).collect()
-        }
+    let volumes: Vec<Volume> = if state.has_slots() {
+        state.volumes().cloned().collect()
+    } else {
+        state.services().flat_map(|service| state.volumes_of(service)).map(Cow::into_owned).collect()
     };
     let mut holders: BTreeMap<NodeId, Holder> = BTreeMap::new();
     for volume in volumes {

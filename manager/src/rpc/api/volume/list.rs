@@ -37,9 +37,9 @@ fn to_messages(state: &State, holder: Holder) -> impl Iterator<Item = v1::Volume
 /// The volumes of the node's tasks that have not exited.
 fn used_volumes(state: &State, node: NodeId) -> BTreeSet<String> {
     // Below `SLOTS_LEVEL`, tasks do not list their volumes.
-    let volumes = |task: &Task| match state.service(&task.service).filter(|_| !state.has_slots()) {
-        Some(service) => service.volumes_of(task.version, task.slot),
-        None => task.volumes.clone(),
+    let volumes = |task: &Task| match state.service(&task.service) {
+        Some(service) if !state.has_slots() => service.volumes_of(task.version, task.slot),
+        _ => task.volumes.clone(),
     };
     state.tasks_on(&node).filter(|task| !task.status.state.is_final()).flat_map(volumes).collect()
 }
