@@ -62,7 +62,7 @@ impl LiveSandboxes {
         let shares_own_netns = netns.id() == self.own_netns;
         let mut open = self.open.lock();
         let other = open.iter().find(|(_, live)| live.netns.id() == netns.id());
-        if let Some((other, _)) = other.filter(|_| !shares_own_netns) {
+        if !shares_own_netns && let Some((other, _)) = other {
             return Err(*other);
         }
         let live = Arc::new(Live {
@@ -111,7 +111,8 @@ impl Live {
         }
         for link in &sandbox.links {
             let ip = name_server_for(&link.ifname);
-            if ip == NAME_SERVER || !self.further_servers.lock().insert(ip) {
+            let is_new = ip != NAME_SERVER && self.further_servers.lock().insert(ip);
+            if !is_new {
                 continue;
             }
             if let Err(e) = self.serve(ip, self.dns_context(service, ForwardTo::Host), tasks).await {

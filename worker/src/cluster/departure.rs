@@ -44,7 +44,7 @@ impl DepartureRecord {
         self.current.subscribe()
     }
 
-    /// This cannot be undone. Without tasks, an interrupted `leave` has stopped none, so a restarted daemon need not know about it.
+    /// This cannot be undone. It is written to disk only if the node has tasks, which a restarted daemon must not start again.
     pub(crate) fn note_leaving(&self, has_tasks: bool) {
         self.current.send_modify(|current| {
             *current = Some(Departure::Leaving);

@@ -49,11 +49,13 @@ impl SandboxReadiness {
         let wanted: Outdated = store.read(|contents| {
             let mut known = self.known.lock();
             known.retain(|sandbox, _| contents.sandboxes.contains(sandbox));
-            let endpoints = known.iter().flat_map(|(sandbox, readiness)| {
-                let links = contents.sandboxes.get(sandbox).into_iter().flat_map(|sandbox| &sandbox.links);
-                links.filter_map(move |link| Some((link.cluster_endpoint()?, *readiness)))
-            });
-            endpoints.collect()
+            let mut wanted = Outdated::new();
+            for (id, readiness) in known.iter() {
+                let Some(sandbox) = contents.sandboxes.get(id) else { continue };
+                let endpoints = sandbox.links.iter().filter_map(|link| link.cluster_endpoint());
+                wanted.extend(endpoints.map(|endpoint| (endpoint, *readiness)));
+            }
+            wanted
         });
         assignments.read(|assigned| {
             let is_outdated = |(id, readiness): &(EndpointId, Readiness)| {
@@ -76,13 +78,12 @@ impl SandboxReadiness {
         within: Duration,
     ) {
         let mut revisions = assignments.watch();
-        let is_recorded = || {
+        let is_pending = || {
             let outdated = self.find_outdated(store, assignments);
-            let sandbox = store.get(sandbox);
-            let is_in_sandbox = |id| sandbox.as_ref().is_some_and(|sandbox| sandbox.link(id).is_some());
-            !outdated.into_iter().any(|(id, _)| is_in_sandbox(id))
+            let Some(record) = store.get(sandbox) else { return false };
+            outdated.into_iter().any(|(id, _)| record.link(id).is_some())
         };
-        let recorded = async { while !is_recorded() && revisions.changed().await.is_ok() {} };
+        let recorded = async { while is_pending() && revisions.changed().await.is_ok() {} };
         // If it takes longer, the sandbox may get connections too early. That is no reason to stop its start.
         let _ = tokio::time::timeout(within, recorded).await;
     }

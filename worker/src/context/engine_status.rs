@@ -84,7 +84,9 @@ impl EngineStatus {
     pub(crate) fn set_container_trouble(&self, container: &str, trouble: Option<EngineTrouble>) {
         let mut containers = self.containers.lock();
         let current = &mut containers.entry(container.into()).or_default().trouble;
-        if let Some(problem) = trouble.as_ref().filter(|trouble| current.as_ref() != Some(*trouble)) {
+        if *current != trouble
+            && let Some(problem) = &trouble
+        {
             tracing::warn!("{problem}");
         }
         *current = trouble;

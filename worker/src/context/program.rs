@@ -121,26 +121,33 @@ impl WorkerContext {
     ) {
         let open_or_lent = |s: &Sandbox| open.contains(&s.id) || s.links.iter().any(|link| is_lent(&link));
         let is_here = |s: &&Arc<Sandbox>| s.phase.is_desired() && open_or_lent(s);
-        // Unchanged sandboxes are moved back from `former`. A changed record has a new `Arc`, so comparing pointers is enough.
         let mut former = std::mem::take(described);
         for sandbox in contents.sandboxes.shared().filter(is_here) {
             let is_open = open.contains(&sandbox.id);
-            let entry = match former.remove(&sandbox.id) {
-                Some(previous) if previous.is_open == is_open && Arc::ptr_eq(&previous.record, sandbox) => {
-                    previous
-                }
-                previous => {
-                    let fresh = self.local_sandbox(sandbox, is_open);
-                    // Most changes of the record do not concern the kernel.
-                    let description = match previous {
-                        Some(previous) if *previous.description == fresh => previous.description,
-                        _ => Arc::new(fresh),
-                    };
-                    DescribedSandbox { record: sandbox.clone(), is_open, description }
-                }
-            };
+            let entry = self.describe_sandbox(sandbox, is_open, former.remove(&sandbox.id));
             described.insert(sandbox.id, entry);
         }
+    }
+
+    /// Reuses as much of the `previous` description as is still true.
+    fn describe_sandbox(
+        &self,
+        record: &Arc<Sandbox>,
+        is_open: bool,
+        previous: Option<DescribedSandbox>,
+    ) -> DescribedSandbox {
+        let previous = match previous {
+            // A changed record has a new `Arc`, so comparing pointers is enough.
+            Some(same) if same.is_open == is_open && Arc::ptr_eq(&same.record, record) => return same,
+            other => other,
+        };
+        let fresh = self.local_sandbox(record, is_open);
+        // Most changes of the record do not concern the kernel.
+        let description = match previous {
+            Some(previous) if *previous.description == fresh => previous.description,
+            _ => Arc::new(fresh),
+        };
+        DescribedSandbox { record: record.clone(), is_open, description }
     }
 
     /// Lets the name servers answer for a sandbox's names. Call it once the sandbox can be reached.
@@ -183,28 +190,26 @@ impl WorkerContext {
     pub(crate) async fn program(&self, sandbox: SandboxId) -> Result<(), WorkerError> {
         self.refuse_if_unable_to_encrypt(sandbox).await?;
         self.cluster.assignments.wait_until_kernel_may_change(MAY_CHANGE_DEADLINE).await;
-        match self.submit() {
-            None => {
-                Err(WorkerError::Unavailable("no assignment has been received from a manager yet".into()))
-            }
-            Some(submitted) => {
-                let revision = self.cluster.assignments.revision().unwrap_or_default();
-                let (programmed, saved) = tokio::join!(
-                    submitted.wait_for(sandbox),
-                    self.cluster.assignments.saved(revision, SAVED_DEADLINE)
-                );
-                if !saved {
-                    tracing::warn!("the assignment at revision {revision} is not on disk yet");
-                }
-                programmed.map_err(|e| WorkerError::Internal(e.to_string()))?;
-                self.reveal_own(sandbox);
-                let publishes = self.sandboxes.store.get(sandbox).is_some_and(|sandbox| sandbox.publishes());
-                if publishes || self.balancer.balances_in(sandbox) {
-                    self.balancer.wait_applied().await
-                } else {
-                    Ok(())
-                }
-            }
+        let Some(submitted) = self.submit() else {
+            return Err(WorkerError::Unavailable(
+                "no assignment has been received from a manager yet".into(),
+            ));
+        };
+        let revision = self.cluster.assignments.revision().unwrap_or_default();
+        let (programmed, saved) = tokio::join!(
+            submitted.wait_for(sandbox),
+            self.cluster.assignments.saved(revision, SAVED_DEADLINE)
+        );
+        if !saved {
+            tracing::warn!("the assignment at revision {revision} is not on disk yet");
+        }
+        programmed.map_err(|e| WorkerError::Internal(e.to_string()))?;
+        self.reveal_own(sandbox);
+        let publishes = self.sandboxes.store.get(sandbox).is_some_and(|sandbox| sandbox.publishes());
+        if publishes || self.balancer.balances_in(sandbox) {
+            self.balancer.wait_applied().await
+        } else {
+            Ok(())
         }
     }
 

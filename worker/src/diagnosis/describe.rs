@@ -25,10 +25,10 @@ pub(crate) async fn describe(worker: &WorkerContext) -> v1::Description {
 }
 
 fn shortened(text: String) -> String {
-    match text.char_indices().nth(MAX_CHARACTERS) {
-        None => text,
-        Some(_) => text.chars().take(MAX_CHARACTERS).chain("\n(truncated)\n".chars()).collect(),
+    if text.chars().count() <= MAX_CHARACTERS {
+        return text;
     }
+    text.chars().take(MAX_CHARACTERS).chain("\n(truncated)\n".chars()).collect()
 }
 
 fn node(worker: &WorkerContext) -> String {

@@ -31,20 +31,19 @@ pub(crate) async fn network_figures(host: &WorkerContext) -> Vec<NetworkFigures>
     });
     let (netns_dir, networks) = (host.config.netns_dir(), names.keys().copied().collect::<Vec<_>>());
     let reader = host.kernel.reconciler.counter_reader();
-    let error = match tokio::task::spawn_blocking(move || read_counters(&netns_dir, &reader, networks)).await
-    {
-        Ok(Ok(readings)) => {
-            let figures = |(id, traffic)| {
-                let (name, scope) = names.get(&id)?.clone();
-                Some(NetworkFigures { name, scope, traffic })
-            };
-            return totals.update(readings).into_iter().filter_map(figures).collect();
+    let reading = move || read_counters(&netns_dir, &reader, networks).map_err(|e| e.to_string());
+    let readings = match tokio::task::spawn_blocking(reading).await.unwrap_or_else(|e| Err(e.to_string())) {
+        Ok(readings) => readings,
+        Err(error) => {
+            tracing::warn!("cannot read the traffic counters for the metrics: {error}");
+            return Vec::new();
         }
-        Ok(Err(error)) => error.to_string(),
-        Err(error) => error.to_string(),
     };
-    tracing::warn!("cannot read the traffic counters for the metrics: {error}");
-    Vec::new()
+    let figures = |(id, traffic)| {
+        let (name, scope) = names.get(&id)?.clone();
+        Some(NetworkFigures { name, scope, traffic })
+    };
+    totals.update(readings).into_iter().filter_map(figures).collect()
 }
 
 /// The counters of those networks that have a namespace here.

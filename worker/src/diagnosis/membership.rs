@@ -17,23 +17,26 @@ pub(crate) async fn watch(host: Arc<WorkerContext>) {
     let mut check = host.health.check(Area::Membership);
     let managers = &host.cluster.managers;
     let mut sessions = managers.watch_current();
-    let (mut lost_since, mut is_confirmed): (Option<Instant>, bool) = (None, false);
+    let mut lost_since: Option<Instant> = None;
+    // True once an examination has waited in vain for a session.
+    let mut is_confirmed = false;
     loop {
         let due = tokio::select! {
             () = host.tasks.stop.cancelled() => return,
             Ok(()) = sessions.changed() => Due::Interval,
             due = check.due(INTERVAL) => due,
         };
-        // The loss of the session is confirmed if an examination has waited for one, and none came.
-        // It stays confirmed until there is a session.
-        if due == Due::Examination {
-            is_confirmed |= timeout(SESSION_WAIT, sessions.wait_for(Option::is_some)).await.is_err();
+        if due == Due::Examination && timeout(SESSION_WAIT, sessions.wait_for(Option::is_some)).await.is_err()
+        {
+            is_confirmed = true;
         }
-        lost_since = match sessions.borrow_and_update().is_some() {
-            true => None,
-            false => lost_since.or_else(|| Some(Instant::now())),
-        };
-        is_confirmed &= lost_since.is_some();
+        let has_session = sessions.borrow_and_update().is_some();
+        if has_session {
+            lost_since = None;
+            is_confirmed = false;
+        } else if lost_since.is_none() {
+            lost_since = Some(Instant::now());
+        }
         let reason = managers.no_session_reason();
         let no_session = lost_since.map(|since| NoSession {
             lasts_ms: ms(since.elapsed()),

@@ -56,16 +56,16 @@ impl Answerer {
             0 => DEFAULT_DEADLINE,
             ms => Duration::from_millis(ms).min(LONGEST_DEADLINE),
         };
-        let result = match question.kind {
-            Some(kind) => timeout(within, self.answer_kind(kind, within.saturating_sub(RESERVE))).await,
-            None => Ok(Err(Status::unimplemented(
-                "this node runs an older release, which does not support this request",
-            ))),
+        let Some(kind) = question.kind else {
+            let unknown =
+                Status::unimplemented("this node runs an older release, which does not support this request");
+            return v1::Answer::new(question.number, Err(unknown));
         };
-        let timed_out = || {
+        let answering = self.answer_kind(kind, within.saturating_sub(RESERVE));
+        let result = timeout(within, answering).await.unwrap_or_else(|_| {
             Err(Status::deadline_exceeded(format!("the request took longer than {} ms", within.as_millis())))
-        };
-        v1::Answer::new(question.number, result.unwrap_or_else(|_| timed_out()))
+        });
+        v1::Answer::new(question.number, result)
     }
 
     async fn answer_kind(&self, kind: question::Kind, within: Duration) -> Result<answer::Kind, Status> {

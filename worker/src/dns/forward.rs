@@ -77,7 +77,8 @@ impl Forwarder {
             return failure(query.bytes);
         };
         // One sandbox may not use more than what is left for all others together. So a sandbox that begins to ask always gets a permit.
-        if MAX_QUERIES_PER_SANDBOX - sandbox_slots.available_permits() > self.free_slots.available_permits() {
+        let used_by_sandbox = MAX_QUERIES_PER_SANDBOX - sandbox_slots.available_permits();
+        if used_by_sandbox > self.free_slots.available_permits() {
             return failure(query.bytes);
         }
         match forward_to {
@@ -92,6 +93,7 @@ impl Forwarder {
         let count = upstreams.servers.len().max(1);
         let round = || upstreams.servers.iter().cycle().skip(first % count).take(count);
         let mut lookup = Lookup { waiting: FuturesUnordered::new(), refusal: None };
+        // Servers that get only a short time may work again. So they get the rest of their full time at the end.
         let mut final_deadline = Instant::now();
         for (number, server) in (0..upstreams.attempts).flat_map(|_| round()).enumerate() {
             // Another round is only for servers that did not answer. The client itself may ask again after a refusal.
@@ -101,7 +103,8 @@ impl Forwarder {
             }
             lookup.waiting.push(async move { (number, server.ask(query.bytes, query.transport).await) });
             let (now, patience) = (Instant::now(), patience(&upstreams, server));
-            if patience < server.patience() {
+            let is_cut_short = patience < server.patience();
+            if is_cut_short {
                 final_deadline = now + server.patience();
             }
             if let Some(answer) = lookup.answer_until(now + patience, Some(number)).await {
@@ -109,7 +112,6 @@ impl Forwarder {
                 return Some(answer);
             }
         }
-        // Servers that got only a short time may work again. So they now get the rest of their full time.
         let answer = lookup.answer_until(final_deadline, None).await.or(lookup.refusal);
         self.history.note(answer.is_some());
         answer.or_else(|| failure(query.bytes))

@@ -52,11 +52,10 @@ impl Forwarder {
         });
         let resolvers = join_all(probes).await;
         let was_needed = self.is_unanswered() || self.history.has_answered.load(Ordering::Relaxed);
-        if resolvers.iter().any(|resolver| resolver.answers) {
+        let any_answers = resolvers.iter().any(|resolver| resolver.answers);
+        if any_answers {
             self.history.note(true);
-        } else if !was_needed {
-            return Vec::new();
         }
-        resolvers
+        if any_answers || was_needed { resolvers } else { Vec::new() }
     }
 }

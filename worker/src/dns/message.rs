@@ -61,8 +61,9 @@ pub(crate) fn answer_query(
     }
     let mut text = [0u8; MAX_NAME + 1];
     let is_internet_class = matches!(question.query_class, DNSClass::IN | DNSClass::ANY);
-    let name = lookup_text(&question.name, &mut text).filter(|_| is_internet_class);
-    // No endpoint has a name that is not plain text. `ask` still decides whether it may be forwarded.
+    let name = if is_internet_class { lookup_text(&question.name, &mut text) } else { None };
+    // Other classes, and names that are not plain text, are looked up as the empty name, which no endpoint has.
+    // `ask` still decides whether it may be forwarded.
     match ask(name.unwrap_or_default(), kind(question.query_type)) {
         (Answer::Unknown, true) => QueryAction::Forward,
         (Answer::Unknown, false) => error_reply(&query, ResponseCode::NXDomain, transport),
@@ -153,10 +154,11 @@ fn limit(query: &Message, transport: Transport) -> usize {
 
 /// Encodes the answer. If it is too long, records are left out and TC is set, so that the client asks again over TCP.
 fn encode(mut response: Message, limit: usize) -> QueryAction {
-    match response.to_vec() {
-        Ok(bytes) if bytes.len() <= limit => return QueryAction::Reply(bytes),
-        // An answer that is too long for any transport gives an error here. It is shortened below.
-        Ok(_) | Err(_) => {}
+    // An answer that is too long for any transport gives an error here, and is shortened too.
+    if let Ok(bytes) = response.to_vec()
+        && bytes.len() <= limit
+    {
+        return QueryAction::Reply(bytes);
     }
     let records = std::mem::take(&mut response.answers);
     response.metadata.truncation = true;

@@ -138,9 +138,10 @@ impl Shared {
     fn deliver(&self, answer: &[u8]) {
         let Some(id) = answer.first_chunk::<2>() else { return };
         let mut pending = self.pending.lock();
-        let query = pending.as_mut().and_then(|pending| pending.get_mut(id));
-        let query = query.filter(|query| answers(answer, *id, &query.question));
-        if let Some(waiting) = query.and_then(|query| query.answer.take()) {
+        let Some(query) = pending.as_mut().and_then(|pending| pending.get_mut(id)) else { return };
+        if answers(answer, *id, &query.question)
+            && let Some(waiting) = query.answer.take()
+        {
             // The caller may have given up.
             drop(waiting.send(answer.to_vec()));
         }

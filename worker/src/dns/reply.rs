@@ -1,11 +1,22 @@
 //! Checks the replies of name servers: which query they answer, and whether they are final.
 
+use std::ops::Range;
+
 const HEADER_BYTES: usize = 12;
 /// QR and AA, in the third byte of the header.
 const ANSWER_FLAG: u8 = 0x80;
 const AUTHORITATIVE_FLAG: u8 = 0x04;
 /// RA, in the fourth byte.
 const RECURSION_AVAILABLE_FLAG: u8 = 0x80;
+/// The counts of records in the header.
+const QUESTION_COUNT: Range<usize> = 4..6;
+const ANSWER_COUNT: Range<usize> = 6..8;
+const ADDITIONAL_COUNT: Range<usize> = 10..12;
+/// Response codes.
+const NOERROR: u8 = 0;
+const SERVFAIL: u8 = 2;
+const NOTIMP: u8 = 4;
+const REFUSED: u8 = 5;
 /// A higher length byte begins a compression pointer, or is invalid.
 const MAX_LABEL_BYTES: u8 = 63;
 /// The zero that ends a question's name, and its type and class.
@@ -28,8 +39,8 @@ pub(super) fn id_and_question(message: &[u8]) -> Option<([u8; 2], &[u8])> {
 /// True if this answers the query with this id and question. Ignores letter case, because some servers answer in lower case.
 pub(super) fn answers(answer: &[u8], id: [u8; 2], question: &[u8]) -> bool {
     let is_answer = answer.get(2).is_some_and(|flags| flags & ANSWER_FLAG != 0);
-    // A server may leave the question out of an error (rcode other than 0). Bytes 4 and 5 count the questions.
-    let bare_error = answer.get(4..6) == Some(&[0, 0]) && code(answer).is_some_and(|code| code != 0);
+    // A server may leave the question out of an error.
+    let bare_error = is_zero(answer, QUESTION_COUNT) && code(answer).is_some_and(|code| code != NOERROR);
     let question_matches =
         id_and_question(answer).is_some_and(|(_, echoed)| echoed.eq_ignore_ascii_case(question));
     is_answer && answer.first_chunk() == Some(&id) && (question_matches || bare_error)
@@ -37,18 +48,21 @@ pub(super) fn answers(answer: &[u8], id: [u8; 2], question: &[u8]) -> bool {
 
 /// True if no other server has to be asked, as glibc decides it (`send_dg` in `resolv/res_send.c`).
 ///
-/// SERVFAIL (2), NOTIMP (4) and REFUSED (5) concern the server and not the name. So does an empty answer from a server that is neither
+/// SERVFAIL, NOTIMP and REFUSED concern the server and not the name. So does an empty answer from a server that is neither
 /// authoritative nor recursive.
 pub(super) fn is_final(answer: &[u8]) -> bool {
-    let is_zero = |range| answer.get(range).is_some_and(|bytes: &[u8]| bytes.iter().all(|byte| *byte == 0));
+    let is_empty = is_zero(answer, ANSWER_COUNT) && is_zero(answer, ADDITIONAL_COUNT);
     let authoritative = answer.get(2).is_some_and(|flags| flags & AUTHORITATIVE_FLAG != 0);
     let is_recursive = answer.get(3).is_some_and(|flags| flags & RECURSION_AVAILABLE_FLAG != 0);
     match code(answer) {
-        None | Some(2 | 4 | 5) => false,
-        // The numbers of answers and of additional records.
-        Some(0) => authoritative || is_recursive || !is_zero(6..8) || !is_zero(10..12),
+        None | Some(SERVFAIL | NOTIMP | REFUSED) => false,
+        Some(NOERROR) => authoritative || is_recursive || !is_empty,
         Some(_) => true,
     }
+}
+
+fn is_zero(answer: &[u8], count: Range<usize>) -> bool {
+    answer.get(count) == Some(&[0, 0])
 }
 
 fn code(answer: &[u8]) -> Option<u8> {

@@ -39,8 +39,7 @@ pub(super) struct RedirectKeeper {
 /// Opens the sockets at this loopback address. Must run inside the namespace.
 pub(super) fn open(ip: Ipv4Addr) -> io::Result<Sockets> {
     swarm_netns::set_loopback_up()?;
-    let mut ports = PORTS;
-    let (udp, tcp, port) = ports.find_map(|port| bind_if_free(ip, port)).ok_or_else(none_free)??;
+    let (udp, tcp, port) = bind_first_free(ip)?;
     // The kernel limits the size to `net.core.rmem_max`. With a smaller buffer, queries are only dropped sooner.
     let _ = setsockopt(&udp, RcvBuf, &RECEIVE_BYTES);
     let load_redirect = || {
@@ -56,24 +55,24 @@ pub(super) fn open(ip: Ipv4Addr) -> io::Result<Sockets> {
 
 type Bound = (std::net::UdpSocket, std::net::TcpListener, u16);
 
-/// Binds both sockets to this port; `None` if another program uses it.
-fn bind_if_free(ip: Ipv4Addr, port: u16) -> Option<io::Result<Bound>> {
-    let bind = || -> io::Result<Bound> {
-        let udp = std::net::UdpSocket::bind((ip, port))?;
-        let tcp = std::net::TcpListener::bind((ip, port))?;
-        udp.set_nonblocking(true)?;
-        tcp.set_nonblocking(true)?;
-        Ok((udp, tcp, port))
-    };
-    match bind() {
-        Err(e) if e.kind() == io::ErrorKind::AddrInUse => None,
-        bound => Some(bound),
-    }
+fn bind(ip: Ipv4Addr, port: u16) -> io::Result<Bound> {
+    let udp = std::net::UdpSocket::bind((ip, port))?;
+    let tcp = std::net::TcpListener::bind((ip, port))?;
+    udp.set_nonblocking(true)?;
+    tcp.set_nonblocking(true)?;
+    Ok((udp, tcp, port))
 }
 
-fn none_free() -> io::Error {
+/// Binds both sockets to the first of `PORTS` that no other program uses.
+fn bind_first_free(ip: Ipv4Addr) -> io::Result<Bound> {
+    for port in PORTS {
+        match bind(ip, port) {
+            Err(e) if e.kind() == io::ErrorKind::AddrInUse => {}
+            bound => return bound,
+        }
+    }
     let (first, last) = PORTS.into_inner();
-    io::Error::other(format!("the ports {first} to {last} are all in use in the sandbox"))
+    Err(io::Error::other(format!("the ports {first} to {last} are all in use in the sandbox")))
 }
 
 impl RedirectKeeper {
@@ -93,8 +92,11 @@ impl RedirectKeeper {
                 () = stop.cancelled() => break,
             }
             // The check that follows covers everything that has been reported until now. So these notifications are skipped.
-            let _skipped =
-                (0..MAX_DISCARDED).take_while(|_| self.rules.get_ref().discard(&mut buffer).is_ok()).count();
+            for _ in 0..MAX_DISCARDED {
+                if self.rules.get_ref().discard(&mut buffer).is_err() {
+                    break;
+                }
+            }
             warn_if_failed(netns.run_async(move || redirect.ensure()).await);
         }
         warn_if_failed(netns.run_async(move || redirect.remove()).await);

@@ -66,14 +66,19 @@ impl Upstream {
 
     async fn over_udp(&self, query: &[u8]) -> io::Result<Vec<u8>> {
         let socket = self.sockets.socket(|| connect(self.address()))?;
-        // An earlier query without an answer keeps its time. If the caller gives up during the wait below, the time stays set.
-        {
-            let mut since = self.unanswered_since.lock();
-            *since = since.filter(|since| since.elapsed() < REMEMBERED).or_else(|| Some(Instant::now()));
-        }
+        // If the caller gives up during the wait below, the query stays unanswered.
+        self.note_unanswered();
         let answer = socket.ask(query).await;
         *self.unanswered_since.lock() = None;
         answer
+    }
+
+    /// An earlier query without an answer keeps its time, for as long as it is remembered.
+    fn note_unanswered(&self) {
+        let mut since = self.unanswered_since.lock();
+        if since.is_none_or(|since| since.elapsed() >= REMEMBERED) {
+            *since = Some(Instant::now());
+        }
     }
 
     /// The index of a link-local server's interface is looked up each time, because interfaces come and go.

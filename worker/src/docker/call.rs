@@ -97,7 +97,10 @@ pub(super) fn parse_call(method: &str, body: &[u8]) -> Result<Call, CallError> {
         "IpamDriver.GetDefaultAddressSpaces" => {
             answer(json!({ "LocalDefaultAddressSpace": DRIVER, "GlobalDefaultAddressSpace": DRIVER }))
         }
-        "NetworkDriver.CreateNetwork" => body.cluster_network(Some(GENERIC)).and_then(|_| answer(json!({}))),
+        "NetworkDriver.CreateNetwork" => {
+            cluster_network(body.options.as_ref().and_then(|options| options.get(GENERIC)))?;
+            answer(json!({}))
+        }
         "NetworkDriver.EndpointOperInfo" => answer(json!({ "Value": {} })),
         "NetworkDriver.DeleteNetwork"
         | "NetworkDriver.ProgramExternalConnectivity"
@@ -143,6 +146,19 @@ fn parse_optional<T: std::str::FromStr>(what: &str, given: &str) -> Result<Optio
     if given.is_empty() { Ok(None) } else { parse(what, given).map(Some) }
 }
 
+/// The cluster's id of a network, from the options that the network was created with. A network that was created with
+/// `docker network create` has no such id.
+fn cluster_network(options: Option<&Value>) -> Result<String, CallError> {
+    let id = options.and_then(|options| options.get(NETWORK_OPTION)).and_then(Value::as_str);
+    id.map(str::to_owned).ok_or_else(|| {
+        CallError::Invalid(
+            "create swarmd networks with `swarmctl network create --attachable NAME`; they appear in the Docker \
+             engine of every host automatically"
+                .into(),
+        )
+    })
+}
+
 impl CallBody {
     fn endpoint(&self) -> Result<String, CallError> {
         match self.endpoint_id.as_str() {
@@ -155,25 +171,8 @@ impl CallBody {
         self.options.as_ref()?.get(key)?.as_str()
     }
 
-    /// The cluster's id of a network, from the options that the network was created with. Some calls have these options under a key,
-    /// `within`. A network that was created with `docker network create` has no such id.
-    fn cluster_network(&self, within: Option<&str>) -> Result<String, CallError> {
-        let options = match within {
-            None => self.options.as_ref(),
-            Some(key) => self.options.as_ref().and_then(|options| options.get(key)),
-        };
-        let id = options.and_then(|options| options.get(NETWORK_OPTION)).and_then(Value::as_str);
-        id.map(str::to_owned).ok_or_else(|| {
-            CallError::Invalid(
-                "create swarmd networks with `swarmctl network create --attachable NAME`; they appear in the Docker \
-                 engine of every host automatically"
-                    .into(),
-            )
-        })
-    }
-
     fn request_pool(&self) -> Result<Call, CallError> {
-        let network = parse("network", &self.cluster_network(None)?)?;
+        let network = parse("network", &cluster_network(self.options.as_ref())?)?;
         let pool = Pool { network, subnet: parse("Pool", &self.pool)? };
         answer(json!({ "PoolID": pool.to_string(), "Pool": pool.subnet.to_string(), "Data": {} }))
     }

@@ -73,13 +73,13 @@ impl Containers {
             Some((listed.labels.get(TASK_LABEL)?.parse().ok()?, ContainerOutline::of_listed(listed)))
         };
         self.host.task_board.note_running(&running.iter().filter_map(of_task).collect());
-        let are_named = !sandbox::has_unnamed_containers(&self.host);
+        let has_unnamed = sandbox::has_unnamed_containers(&self.host);
         for listed in running {
-            if !are_named || needs_naming(&listed, self.named.lock().get(&listed.id)) {
+            if has_unnamed || needs_naming(&listed, self.named.lock().get(&listed.id)) {
                 self.spawn_naming(listed.id, None);
             }
         }
-        Ok(removed_by_engine.is_ok() && are_named)
+        Ok(removed_by_engine.is_ok() && !has_unnamed)
     }
 
     /// Starts containers with a restart policy that could not start because the daemon or the managers were
@@ -94,16 +94,15 @@ impl Containers {
             let inspection = timeout(ANSWER_DEADLINE, self.docker.inspect_container(&id)).await;
             let Ok(Ok(found)) = inspection else { continue };
             if found.restarts() && is_plugin_unavailable(&found.state.error) {
-                let started = self.docker.start_container(&id).await;
                 let name = found.name;
-                match &started {
+                match self.docker.start_container(&id).await {
                     Ok(()) => tracing::info!(
                         "started container \"{name}\", which had failed to start without its network"
                     ),
-                    Err(e) => tracing::info!("could not restart container \"{name}\": {e}"),
-                }
-                if started.is_err() {
-                    retry_after = Some(RECHECK);
+                    Err(e) => {
+                        tracing::info!("could not restart container \"{name}\": {e}");
+                        retry_after = Some(RECHECK);
+                    }
                 }
             }
         }
@@ -243,14 +242,17 @@ fn files(container: &ContainerDetails) -> ContainerFiles {
 async fn name_starting(host: &Arc<WorkerContext>, docker: &DockerClient, network: &str, container: &str) {
     let inspection = timeout(ANSWER_DEADLINE, docker.inspect_network(network)).await;
     let Ok(Ok(found)) = inspection else { return };
-    let connected = found.containers.get(container);
-    if let Some((address, container_names)) = connected.and_then(|connected| names_of_starting(container, connected))
-        // These names lack the host name, so they would remove it from the endpoint of a task that restarts.
-        && !sandbox::is_task_address(host, address)
-        // The container's health is not known yet. If other endpoints have its name, only they should get connections for now.
-        && !sandbox::shares_name(host, address, &container_names)
-        && let Err(e) = sandbox::name_container(host, address, container_names).await
-    {
+    let Some(connected) = found.containers.get(container) else { return };
+    let Some((address, container_names)) = names_of_starting(container, connected) else { return };
+    // These names lack the host name, so they would remove it from the endpoint of a task that restarts.
+    if sandbox::is_task_address(host, address) {
+        return;
+    }
+    // The container's health is not known yet. If other endpoints have its name, only they should get connections for now.
+    if sandbox::shares_name(host, address, &container_names) {
+        return;
+    }
+    if let Err(e) = sandbox::name_container(host, address, container_names).await {
         tracing::debug!("the name of container {container} is not registered yet: {e}");
     }
 }

@@ -50,7 +50,7 @@ pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, re
     if timed_out {
         host.task_board.note_no_engine();
     }
-    host.engine.set_troubles(timed_out.then_some(EngineTrouble::NoAnswer).into_iter().collect());
+    host.engine.set_troubles(if timed_out { vec![EngineTrouble::NoAnswer] } else { Vec::new() });
     host.engine.set_served(false);
     restarts.set_engine(None);
 }
@@ -178,7 +178,8 @@ impl Follower<'_> {
         let mut troubles: Vec<EngineTrouble> = taken.chain(unusable).collect();
         let mut is_done = true;
         // Without a manager the list of networks may be incomplete, so none is removed.
-        for id in remove.into_iter().filter(|_| is_complete) {
+        let removable = if is_complete { remove } else { Vec::new() };
+        for id in removable {
             if existing.iter().any(|network| network.id == id && self.is_kept(network, &create)) {
                 is_done = false;
                 continue;
@@ -214,7 +215,7 @@ impl Follower<'_> {
                 let has =
                     |key: &str, value: &str| actor.attributes.get(key).is_some_and(|found| found == value);
                 let (is_ours, is_default) = (has("type", DRIVER), has("name", DEFAULT_NETWORK));
-                if let Some(container) = actor.attributes.remove("container").filter(|_| !is_default) {
+                if !is_default && let Some(container) = actor.attributes.remove("container") {
                     // The endpoints of a task have their names already.
                     let needs_name = is_ours && !self.host.task_board.is_starting_container(&container);
                     self.containers.spawn_naming(container, needs_name.then_some(actor.id));
@@ -271,7 +272,11 @@ async fn withdraw_all(
 ) -> Result<(), DockerError> {
     let docker = DockerClient::connect(engine, DEADLINE).await?;
     // Repeat, because a network may have been created in the meantime.
-    while let ours @ [_, ..] = docker.list_our_networks().await?.as_slice() {
+    loop {
+        let ours = docker.list_our_networks().await?;
+        if ours.is_empty() {
+            return Ok(());
+        }
         for network in ours.iter().map(|network| network.id.as_str()) {
             // Stopped containers are disconnected, too, because they could not start without the network.
             for found in docker.all_containers("network", &[network]).await? {
@@ -283,5 +288,4 @@ async fn withdraw_all(
             docker.remove_network(network).await?;
         }
     }
-    Ok(())
 }

@@ -100,9 +100,9 @@ impl PluginHandler {
         // A starting engine requests addresses for one container after the other, and answers no other requests in the
         // meantime. So refuse at once. The containers are started later.
         let no_session_reason = self.host.cluster.managers.no_session_reason();
-        if !no_session_reason.is_empty()
-            && self.refused.lock().is_some_and(|at| at.elapsed() < REFUSE_AT_ONCE)
-        {
+        let has_session = no_session_reason.is_empty();
+        let has_just_refused = self.refused.lock().is_some_and(|at| at.elapsed() < REFUSE_AT_ONCE);
+        if !has_session && has_just_refused {
             return Err(WorkerError::Unavailable(no_session_reason));
         }
         let wanted = WantedEndpoint { network: pool.network.to_string(), ip, ..WantedEndpoint::default() };

@@ -75,7 +75,8 @@ impl ContainerHealth {
             container.update(requested, HealthEvent::Signal(signal));
         }
         self.host.readiness.set(sandbox, container.readiness());
-        if container.stopping == Some(requested) {
+        let has_just_begun_to_stop = container.stopping == Some(requested);
+        if has_just_begun_to_stop {
             self.forget_stop_later(found.id.clone(), requested);
         }
         known.containers.insert(found.id.clone(), container);
@@ -97,7 +98,8 @@ impl ContainerHealth {
         };
         container.update(now, event);
         self.host.readiness.set(container.sandbox, container.readiness());
-        if container.stopping == Some(now) {
+        let has_just_begun_to_stop = container.stopping == Some(now);
+        if has_just_begun_to_stop {
             self.forget_stop_later(id.to_owned(), now);
         }
     }
@@ -196,8 +198,10 @@ fn signal_number(text: &str) -> Option<i32> {
     /// The first real-time signal that programs can use: glibc keeps two for itself.
     const FIRST_REAL_TIME: i32 = 34;
     let name = text.strip_prefix("SIG").unwrap_or(text);
+    if name.is_empty() {
+        return Some(Signal::SIGTERM as i32);
+    }
     match name.strip_prefix("RTMIN") {
-        _ if name.is_empty() => Some(Signal::SIGTERM as i32),
         Some("") => Some(FIRST_REAL_TIME),
         Some(offset) => Some(FIRST_REAL_TIME + offset.strip_prefix('+')?.parse::<i32>().ok()?),
         None => {

@@ -59,20 +59,19 @@ pub(crate) async fn run(host: Arc<WorkerContext>) {
         }
         let (mut search, mut pause) = (EngineSearch::default(), RetryPause::default());
         loop {
-            let engine = find(&mut search, &config, host.sandboxes.live.own_netns).await;
-            let link =
-                engine.as_ref().map(|_| plugin_link::create(&host.config.plugin_socket(), &config.plugins));
-            match (engine, link) {
-                (Some(engine), Some(Ok(()))) => {
-                    let begun = Instant::now();
-                    follow::follow(&host, &engine, &restarts).await;
-                    if begun.elapsed() > RECHECK {
-                        pause = RetryPause::default();
+            match find(&mut search, &config, host.sandboxes.live.own_netns).await {
+                None => note_no_engine(&host),
+                Some(engine) => match plugin_link::create(&host.config.plugin_socket(), &config.plugins) {
+                    Err(reason) => host.engine.set_troubles(vec![EngineTrouble::NoPlugin { reason }]),
+                    Ok(()) => {
+                        let begun = Instant::now();
+                        follow::follow(&host, &engine, &restarts).await;
+                        if begun.elapsed() > RECHECK {
+                            pause = RetryPause::default();
+                        }
+                        wait_while_it_runs(&engine, &mut pause).await;
                     }
-                    wait_while_it_runs(&engine, &mut pause).await;
-                }
-                (_, Some(Err(reason))) => host.engine.set_troubles(vec![EngineTrouble::NoPlugin { reason }]),
-                _ => note_no_engine(&host),
+                },
             }
             tokio::time::sleep(SEARCH_PAUSE).await;
         }
@@ -93,7 +92,7 @@ fn note_no_engine(host: &WorkerContext) {
             .read(|assigned| assigned.tasks.values().any(|task| !task.status.state.is_final()))
     };
     let is_missed = host.task_board.has_no_engine() && has_tasks();
-    host.engine.set_troubles(is_missed.then_some(EngineTrouble::NoAnswer).into_iter().collect());
+    host.engine.set_troubles(if is_missed { vec![EngineTrouble::NoAnswer] } else { Vec::new() });
 }
 
 /// Waits before an engine that has refused a request is asked again. An engine that was started again is served at once.

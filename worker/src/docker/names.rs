@@ -72,10 +72,11 @@ pub(super) fn names_on_engine_networks(
     let network_and_names = |(name, settings): (&String, &EndpointSettings)| {
         let address = settings.ip_address.parse().ok()?;
         // The engine resolves no names on its default network.
-        let has_names = name != DEFAULT_NETWORK && !is_ours(address);
+        if name == DEFAULT_NETWORK || is_ours(address) {
+            return None;
+        }
         let others = settings.aliases.iter().chain(&settings.dns_names).map(String::as_str);
-        let names = || others.chain(own).map(str::to_owned).collect();
-        has_names.then(|| (settings.network_id.clone(), names()))
+        Some((settings.network_id.clone(), others.chain(own).map(str::to_owned).collect()))
     };
     container.network_settings.networks.iter().filter_map(network_and_names).collect()
 }

@@ -17,22 +17,26 @@ pub(super) struct Plan {
 /// Decides which networks to remove and create. The caller must remove first: a new network may have the name of a removed one.
 pub(super) fn plan(offered: &[&Network], held: &[EngineNetwork]) -> Plan {
     let mut plan = Plan::default();
-    let mut kept_ids = BTreeSet::new();
+    let mut kept_ids: BTreeSet<NetworkId> = BTreeSet::new();
     let mut foreign_names = BTreeSet::new();
     for existing in held {
-        let is_ours = existing.driver == DRIVER;
-        let wanted = id_of(existing).filter(|id| offered.iter().any(|network| network.id == *id));
-        match (is_ours, wanted) {
-            // The engine keeps the first of its networks with this id. `insert` is false for further ones, which are removed.
-            (true, Some(id)) if kept_ids.insert(id) => {}
-            (true, _) => plan.remove.push(existing.id.clone()),
-            (false, _) => drop(foreign_names.insert(existing.name.clone())),
+        if existing.driver != DRIVER {
+            foreign_names.insert(existing.name.clone());
+            continue;
+        }
+        match id_of(existing).filter(|id| offered.iter().any(|network| network.id == *id)) {
+            // The engine keeps only the first of its networks with this id.
+            Some(id) if !kept_ids.contains(&id) => {
+                kept_ids.insert(id);
+            }
+            _ => plan.remove.push(existing.id.clone()),
         }
     }
     for network in offered.iter().filter(|network| !kept_ids.contains(&network.id)) {
-        match foreign_names.contains(network.name().as_str()) {
-            true => plan.taken.push(network.name().to_string()),
-            false => plan.create.push(request(network)),
+        if foreign_names.contains(network.name().as_str()) {
+            plan.taken.push(network.name().to_string());
+        } else {
+            plan.create.push(request(network));
         }
     }
     plan

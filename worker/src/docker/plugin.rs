@@ -29,9 +29,11 @@ const MISSING_BODY: &str = "the engine repeated a request without its body, whic
 pub(super) async fn serve(host: &Arc<WorkerContext>, restarts: &Arc<Restarts>) -> io::Result<()> {
     let path = host.config.plugin_socket();
     // A container engine creates a directory here if a container mounts the socket before it exists.
-    match std::fs::remove_file(&path).or_else(|e| std::fs::remove_dir(&path).map_err(|_| e)) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-        _ => {}
+    if let Err(e) = std::fs::remove_file(&path) {
+        let was_directory = std::fs::remove_dir(&path).is_ok();
+        if !was_directory && e.kind() != io::ErrorKind::NotFound {
+            return Err(e);
+        }
     }
     let listener = UnixListener::bind(&path)?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
@@ -65,10 +67,13 @@ async fn answer(State(handler): State<Arc<PluginHandler>>, uri: Uri, body: Bytes
     let result = handler.finish(call).await;
     json_answer(&result.unwrap_or_else(|e| {
         tracing::info!("rejected {method} request from the Docker engine: {e}");
-        match &e {
-            e if e.is_temporary() => refused_for_now(&handler, &method, RETRY, &e.to_string()),
-            e if e.can_be_resolved() => refused_for_now(&handler, &method, RECHECK, &e.to_string()),
-            e => refused(&method, &e.to_string()),
+        let why = e.to_string();
+        if e.is_temporary() {
+            refused_for_now(&handler, &method, RETRY, &why)
+        } else if e.can_be_resolved() {
+            refused_for_now(&handler, &method, RECHECK, &why)
+        } else {
+            refused(&method, &why)
         }
     }))
 }

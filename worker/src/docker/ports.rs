@@ -52,34 +52,42 @@ fn labelled_ports(container: &ContainerDetails) -> Result<Option<LabelledPorts>,
 /// Splits a list into its publications. Commas separate publications, and also the `key=value` parts of one in the long form. A repeated
 /// key begins the next publication, and so does a semicolon.
 fn publications(list: &str) -> Vec<String> {
-    let key = |part: &str| part.split_once('=').map(|(key, _)| key.trim().to_ascii_lowercase());
     let mut all: Vec<String> = Vec::new();
     for group in list.split(';') {
         let mut current: Vec<&str> = Vec::new();
         for part in group.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-            let continues = key(part).is_some()
-                && current.iter().all(|known| key(known).is_some() && key(known) != key(part));
-            if !continues && !current.is_empty() {
+            if !current.is_empty() && !continues(&current, part) {
                 all.push(std::mem::take(&mut current).join(","));
             }
             current.push(part);
         }
-        all.extend((!current.is_empty()).then(|| current.join(",")));
+        if !current.is_empty() {
+            all.push(current.join(","));
+        }
     }
     // An empty list is returned as one publication, so that parsing it gives an error.
     if all.is_empty() { vec![list.to_owned()] } else { all }
+}
+
+/// True if `part` belongs to the publication that begins with `parts`: all are `key=value`, and its key is new.
+fn continues(parts: &[&str], part: &str) -> bool {
+    let key = |part: &str| part.split_once('=').map(|(key, _)| key.trim().to_ascii_lowercase());
+    let Some(new_key) = key(part) else { return false };
+    parts.iter().all(|known| key(known).is_some_and(|known_key| known_key != new_key))
 }
 
 fn names_on_all_networks(container: &ContainerDetails) -> Option<(Vec<IpAddr>, ContainerNames)> {
     let mut all = names(container);
     all.sort_by_key(|(address, _)| *address);
     let addresses = all.iter().map(|(address, _)| *address).collect();
-    let merged = all.into_iter().map(|(_, on_network)| on_network).reduce(|mut merged, other| {
-        let new: Vec<_> = other.aliases.into_iter().filter(|alias| !merged.aliases.contains(alias)).collect();
-        merged.aliases.extend(new);
-        merged
-    });
-    Some((addresses, merged?))
+    let mut on_networks = all.into_iter().map(|(_, on_network)| on_network);
+    let mut merged = on_networks.next()?;
+    for alias in on_networks.flat_map(|other| other.aliases) {
+        if !merged.aliases.contains(&alias) {
+            merged.aliases.push(alias);
+        }
+    }
+    Some((addresses, merged))
 }
 
 #[cfg(test)]

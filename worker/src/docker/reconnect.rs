@@ -32,14 +32,16 @@ fn outdated<'a>(
     networks: &'a [EngineNetwork],
 ) -> Vec<(&'a ContainerSummary, &'a EngineNetwork)> {
     let exists = |id: &str| networks.iter().any(|network| network.id == id);
-    let ours = || networks.iter().filter(|network| network.driver == DRIVER);
-    let stale_networks = |container: &'a ContainerSummary| {
-        ours().filter_map(move |network| {
-            let stored_id = &container.network_settings.networks.get(&network.name)?.network_id;
-            (!stored_id.is_empty() && !exists(stored_id)).then_some((container, network))
-        })
-    };
-    stopped.iter().flat_map(stale_networks).collect()
+    let mut outdated = Vec::new();
+    for container in stopped {
+        for network in networks.iter().filter(|network| network.driver == DRIVER) {
+            let Some(stored) = container.network_settings.networks.get(&network.name) else { continue };
+            if !stored.network_id.is_empty() && !exists(&stored.network_id) {
+                outdated.push((container, network));
+            }
+        }
+    }
+    outdated
 }
 
 async fn reconnect_one(docker: &DockerClient, id: &str, network: &EngineNetwork) -> Result<(), DockerError> {

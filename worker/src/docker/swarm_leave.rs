@@ -40,7 +40,7 @@ impl SwarmLeave {
 
     /// Call this while the engine is in swarm mode.
     pub(super) async fn remember(&mut self, docker: &DockerClient) -> Result<(), DockerError> {
-        (self.connections, self.left_at) = (Vec::new(), None);
+        *self = Self::default();
         let networks = docker.list_our_networks().await?;
         let attachable: Vec<&EngineNetwork> = networks.iter().filter(|network| network.attachable).collect();
         if attachable.is_empty() {
@@ -139,9 +139,8 @@ pub(super) async fn remove_attachable(
     for network in held {
         let is_old =
             network.driver == DRIVER && network.attachable && network.options.contains_key(NETWORK_OPTION);
-        let is_removed = is_old
-            && docker.all_containers("network", &[&network.id]).await?.is_empty()
-            && docker.remove_network(&network.id).await.is_ok();
+        let is_replaceable = is_old && docker.all_containers("network", &[&network.id]).await?.is_empty();
+        let is_removed = is_replaceable && docker.remove_network(&network.id).await.is_ok();
         if !is_removed {
             remaining.push(network);
         }

@@ -98,7 +98,9 @@ impl TwoSlots {
 
     /// The file has secrets that an earlier release wrote, in either slot. The next write makes a new file, and overwrites the old one.
     pub(crate) fn note_secrets(&mut self) {
-        (self.slot, self.end, self.has_secrets) = (0, None, true);
+        self.slot = 0;
+        self.end = None;
+        self.has_secrets = true;
     }
 
     pub(crate) fn has_secrets(&self) -> bool {
@@ -112,7 +114,8 @@ impl TwoSlots {
         let image = encode_slot(self.newest + 1, contents);
         // A quarter of the slot is left for records.
         let fits = image.len() <= self.slot / 4 * 3;
-        if !fits || !self.write_at(&image, slot_offset(self.newest + 1, self.slot))? {
+        let is_written = fits && self.write_at(&image, slot_offset(self.newest + 1, self.slot))?;
+        if !is_written {
             self.replace(contents)?;
         }
         self.newest += 1;
@@ -136,7 +139,9 @@ impl TwoSlots {
         let checksum = checksum([end.checksum.as_slice(), &length, &record]);
         let image = [length.as_slice(), &checksum, &record].concat();
         let offset = end.offset as u64 + slot_offset(self.newest, self.slot);
-        if end.offset + image.len() > self.slot || !self.write_at(&image, offset)? {
+        let fits = end.offset + image.len() <= self.slot;
+        let is_written = fits && self.write_at(&image, offset)?;
+        if !is_written {
             return Ok(false);
         }
         let offset = (end.offset + image.len()).next_multiple_of(BLOCK);
@@ -203,8 +208,11 @@ struct Slot<'a> {
 
 /// The newer complete slot.
 fn newest(bytes: &[u8]) -> Option<Slot<'_>> {
+    if !bytes.len().is_multiple_of(2 * BLOCK) {
+        return None;
+    }
     let (first, second) = bytes.split_at_checked(bytes.len() / 2)?;
-    let slots = [(0, first), (1, second)].into_iter().filter(|_| bytes.len().is_multiple_of(2 * BLOCK));
+    let slots = [(0, first), (1, second)].into_iter();
     slots
         .filter_map(|(index, slot)| read_slot(slot, index))
         .max_by_key(|slot| (slot.number, slot.is_in_place))

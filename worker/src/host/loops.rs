@@ -113,19 +113,15 @@ async fn report_applied_revisions(
     loop {
         let next = newest.submitted.lock().take();
         let working = async {
-            match next {
-                None => newest.changed.notified().await,
-                Some((goal @ Reconciled { revision, .. }, submitted)) => match submitted.wait_all().await {
-                    Ok(()) => {
-                        host.cluster.assignments.zones.reveal(revision);
-                        reconciled.send_replace(goal);
-                    }
-                    Err(e) => {
-                        // The endpoints may be reachable in spite of this error. So the name servers begin to answer their names.
-                        host.cluster.assignments.zones.reveal(revision);
-                        tracing::warn!("the kernel does not match revision {revision} yet: {e}");
-                    }
-                },
+            let Some((goal, submitted)) = next else { return newest.changed.notified().await };
+            let (revision, result) = (goal.revision, submitted.wait_all().await);
+            // The endpoints may be reachable even after an error, so their names are answered in any case.
+            host.cluster.assignments.zones.reveal(revision);
+            match result {
+                Ok(()) => {
+                    reconciled.send_replace(goal);
+                }
+                Err(e) => tracing::warn!("the kernel does not match revision {revision} yet: {e}"),
             }
         };
         tokio::select! {
@@ -140,6 +136,7 @@ fn take_due_releases(host: &WorkerContext, has_session: bool) -> Vec<EndpointId>
     let unassigned = &host.cluster.unassigned;
     unassigned.forget_until(host.cluster.assignments.revision().unwrap_or_default());
     host.sandboxes.store.read(|contents| {
+        // `take` also forgets these endpoints, so it is called with a session too.
         let never_used = unassigned.take(&contents.releasing, RELEASE_AT_ONCE);
         if has_session {
             contents.releasing.iter().copied().take(RELEASE_AT_ONCE).collect()

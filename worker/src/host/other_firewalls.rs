@@ -52,8 +52,15 @@ pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) 
         tokio::time::sleep_until((Instant::now() + SETTLE).max(checked_at + PACE)).await;
         // The check that follows covers everything that has been reported until now. So these notifications are skipped.
         for socket in [&rule_events, &setting_events] {
-            let _skipped =
-                (0..MAX_DISCARDED).take_while(|_| socket.get_ref().discard(&mut buffer).is_ok()).count();
+            discard_pending(socket.get_ref(), &mut buffer);
+        }
+    }
+}
+
+fn discard_pending(socket: &EventSocket, buffer: &mut [u8]) {
+    for _ in 0..MAX_DISCARDED {
+        if socket.discard(buffer).is_err() {
+            break;
         }
     }
 }
@@ -63,10 +70,12 @@ pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) 
 pub(crate) async fn check(kernel: &HostKernel) {
     let mut outbound = kernel.outbound_interfaces.clone().lock_owned().await;
     // The lock is held until the result is published, so that an older result cannot replace a newer one.
-    let checked =
-        tokio::task::spawn_blocking(move || (add_missing_rules(&mut outbound), Some(outbound))).await;
-    let (obstacles, _lock) =
-        checked.unwrap_or_else(|e| (vec![Obstacle::Unreadable { error: e.to_string() }], None));
+    let checked = tokio::task::spawn_blocking(move || (add_missing_rules(&mut outbound), outbound)).await;
+    let obstacles = match &checked {
+        Ok((Ok(obstacles), _lock)) => obstacles.clone(),
+        Ok((Err(e), _lock)) => vec![Obstacle::Unreadable { error: e.to_string() }],
+        Err(e) => vec![Obstacle::Unreadable { error: e.to_string() }],
+    };
     let before = kernel.obstacles.send_replace(obstacles.clone());
     for new_obstacle in obstacles.iter().filter(|obstacle| !before.contains(*obstacle)) {
         tracing::warn!("{new_obstacle}");
@@ -92,39 +101,32 @@ async fn forwarding_changed(settings: &AsyncFd<EventSocket>, is_blocked: bool) {
 
 /// Checks the tables of other programs and adds missing rules. Returns what still keeps sandboxes from reaching the
 /// external network.
-fn add_missing_rules(outbound: &mut CachedReading<BTreeSet<String>>) -> Vec<Obstacle> {
-    let mut add_rules = || {
-        let chains = Chains::read(&swarm_kernel::list_rules(&["list", "chains"])?);
-        let interfaces = outbound.get(swarm_kernel::outbound_interfaces)?;
-        let unknown = |(table, chain): (&str, &str)| Obstacle::UnknownChain {
-            table: table.into(),
-            chain: chain.into(),
-        };
-        // A table that cannot be read is reported with its chain.
-        let is_open = |(table, chain): &(&str, &str)| {
-            read_table(table).is_ok_and(|listing| listing.accepts_sandboxes(chain, &interfaces))
-        };
-        let closed = chains.unknown().filter(|location| !is_open(location));
-        let mut obstacles: Vec<Obstacle> = closed.map(unknown).collect();
-        let not_forwarding = swarm_kernel::interfaces_not_forwarding(&interfaces).into_iter();
-        obstacles.extend(not_forwarding.map(|name| Obstacle::NotForwarding { interface: name.clone() }));
-        for location in KNOWN_TABLES.into_iter().filter(|location| chains.has(location.table, location.chain))
-        {
-            let listing = read_table(location.table)?;
-            let table = || location.table.to_owned();
-            let unusable = interfaces_without_rule(location, &listing, &interfaces);
-            obstacles.extend(
-                unusable.map(|name| Obstacle::UnusableName { table: table(), interface: name.clone() }),
-            );
-            let Some(text) = missing_rules(location, &listing, &interfaces) else { continue };
-            match swarm_kernel::load_rules(&text) {
-                Ok(()) => tracing::info!("the rules of {} now allow swarm_gwbridge traffic", location.table),
-                Err(e) => obstacles.push(Obstacle::RuleRefused { table: table(), error: e.to_string() }),
-            }
-        }
-        Ok::<_, KernelError>(obstacles)
+fn add_missing_rules(outbound: &mut CachedReading<BTreeSet<String>>) -> Result<Vec<Obstacle>, KernelError> {
+    let chains = Chains::read(&swarm_kernel::list_rules(&["list", "chains"])?);
+    let interfaces = outbound.get(swarm_kernel::outbound_interfaces)?;
+    let unknown =
+        |(table, chain): (&str, &str)| Obstacle::UnknownChain { table: table.into(), chain: chain.into() };
+    // A table that cannot be read is reported with its chain.
+    let is_open = |(table, chain): &(&str, &str)| {
+        read_table(table).is_ok_and(|listing| listing.accepts_sandboxes(chain, &interfaces))
     };
-    add_rules().unwrap_or_else(|e| vec![Obstacle::Unreadable { error: e.to_string() }])
+    let closed = chains.unknown().filter(|location| !is_open(location));
+    let mut obstacles: Vec<Obstacle> = closed.map(unknown).collect();
+    let not_forwarding = swarm_kernel::interfaces_not_forwarding(&interfaces).into_iter();
+    obstacles.extend(not_forwarding.map(|name| Obstacle::NotForwarding { interface: name.clone() }));
+    for location in KNOWN_TABLES.into_iter().filter(|location| chains.has(location.table, location.chain)) {
+        let listing = read_table(location.table)?;
+        let table = || location.table.to_owned();
+        let unusable = interfaces_without_rule(location, &listing, &interfaces);
+        obstacles
+            .extend(unusable.map(|name| Obstacle::UnusableName { table: table(), interface: name.clone() }));
+        let Some(text) = missing_rules(location, &listing, &interfaces) else { continue };
+        match swarm_kernel::load_rules(&text) {
+            Ok(()) => tracing::info!("the rules of {} now allow swarm_gwbridge traffic", location.table),
+            Err(e) => obstacles.push(Obstacle::RuleRefused { table: table(), error: e.to_string() }),
+        }
+    }
+    Ok(obstacles)
 }
 
 /// Lists a table without the elements of its sets, which may be many.

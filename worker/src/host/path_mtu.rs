@@ -107,6 +107,10 @@ async fn mtu_towards(from: IpAddr, node: IpAddr) -> Option<u32> {
 fn known_mtu(node: IpAddr, payload: u32) -> Option<u32> {
     let ip_header_bytes = if node.is_ipv4() { 20 } else { 40 };
     let mtu = payload + ip_header_bytes;
-    // `u32::MAX` means that the node sets no limit that can be seen here.
-    (mtu >= MIN_MTU).then_some(if mtu < MAX_KNOWN_MTU { mtu } else { u32::MAX })
+    match mtu {
+        ..MIN_MTU => None,
+        MIN_MTU..MAX_KNOWN_MTU => Some(mtu),
+        // The node sets no limit that can be seen here.
+        MAX_KNOWN_MTU.. => Some(u32::MAX),
+    }
 }

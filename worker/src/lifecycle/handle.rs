@@ -341,8 +341,8 @@ impl PendingRun {
 
 impl Drop for PendingRun {
     fn drop(&mut self) {
-        let (Some(host), id) = (self.host.take(), self.id) else { return };
-        let task_host = host.clone();
+        let Some(host) = self.host.take() else { return };
+        let (task_host, id) = (host.clone(), self.id);
         host.tasks.spawn(async move { sandbox::remove_without_waiting(&task_host, id).await });
     }
 }

@@ -102,8 +102,9 @@ pub fn in_sandbox(
 ) -> Result<bool, KernelError> {
     let (changed, unanswered) = netns.run(|| {
         // The timeouts do not depend on the targets, which change in every sandbox of a network with each new task.
-        if wanted.zip(previous).is_none_or(|(wanted, previous)| wanted == previous) {
-            ensure_timeouts(wanted.map(|_| timeouts(None, &conntrack_setting)));
+        let is_update = wanted.is_some() && previous.is_some() && wanted != previous;
+        if !is_update {
+            ensure_timeouts(wanted.is_some().then(|| timeouts(None, &conntrack_setting)));
         }
         let changed = ensure_table(INSIDE_TABLE, wanted)?;
         let unanswered = delete_flows_if_changed(wanted, previous, changed)?;

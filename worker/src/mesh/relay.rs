@@ -30,26 +30,25 @@ pub(super) async fn relay(
         let _ = caller.set_zero_linger();
         return;
     };
-    // The steps run in order, and the first that fails ends the relay: set keepalive, wait for the first data, copy in both directions.
-    let finished = set_keepalive(&caller).is_ok()
-        && set_keepalive(&endpoint).is_ok()
-        && tokio::select! {
-            has_data = first_data(&caller, &endpoint) => {
-                slot.spare(has_data);
-                true
-            }
-            () = slot.ended.cancelled() => false,
-            () = stop.cancelled() => false,
-        }
-        && tokio::select! {
-            copied = tokio::io::copy_bidirectional(&mut caller, &mut endpoint) => copied.is_ok(),
-            () = slot.ended.cancelled() => false,
-            () = stop.cancelled() => false,
-        };
-    if !finished {
+    let copying = slot.ended.run_until_cancelled(copy(&mut caller, &mut endpoint, slot));
+    let is_complete = matches!(stop.run_until_cancelled(copying).await, Some(Some(Ok(()))));
+    if !is_complete {
         // Reset both sides, so that a connection that was cut off does not look like a complete answer.
         let _ = (caller.set_zero_linger(), endpoint.set_zero_linger());
     }
+}
+
+/// Copies in both directions until both sides have closed their connections.
+async fn copy(
+    caller: &mut TcpStream,
+    endpoint: &mut TcpStream,
+    slot: &PendingConnection<u16>,
+) -> io::Result<()> {
+    set_keepalive(caller)?;
+    set_keepalive(endpoint)?;
+    let has_data = first_data(caller, endpoint).await;
+    slot.spare(has_data);
+    tokio::io::copy_bidirectional(caller, endpoint).await.map(drop)
 }
 
 /// Waits until one side sends data or closes the connection. Returns true if there is data.

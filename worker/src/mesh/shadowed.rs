@@ -56,7 +56,7 @@ fn ports_in_use(
     // may change in the meantime.
     let before = balancer.ipv6_ports.borrow().clone();
     let OpenSockets { listeners: open, ipv6_only } = OpenSockets::read();
-    let own = &before | &*balancer.ipv6_ports.borrow();
+    let own: BTreeSet<u16> = before.union(&balancer.ipv6_ports.borrow()).copied().collect();
     let is_own = |listener: &Listener| {
         listener.protocol == Protocol::Tcp
             && listener.address.is_ipv6()
@@ -72,8 +72,12 @@ fn ports_in_use(
         };
         open.iter().filter(takes_ipv4).any(|listener| shadows(published, listener.protocol, listener.address))
     };
-    let of_host = of_host.iter().filter(|(published, _)| is_shadowed(published));
-    let of_host = of_host.map(|(published, name)| (published.port.host_port(), Some(name.clone())));
-    let all: BTreeSet<_> = in_use.intersection(ports).map(|port| (*port, None)).chain(of_host).collect();
+    let mut all: BTreeSet<(HostPort, Option<DnsName>)> =
+        in_use.intersection(ports).map(|port| (*port, None)).collect();
+    for (published, sandbox) in of_host {
+        if is_shadowed(published) {
+            all.insert((published.port.host_port(), Some(sandbox.clone())));
+        }
+    }
     all.into_iter().map(|(port, sandbox)| ShadowedPort(port, sandbox)).collect()
 }

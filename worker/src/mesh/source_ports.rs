@@ -64,12 +64,16 @@ impl UsedPorts {
         let Some(gateway_cidr) = mesh.gateway_cidr else { return Ok(()) };
         let now = listening();
         // Many sockets are open for a moment only. So a port counts from the second check on.
-        let lasting = self.listening.as_ref().map_or_else(|| now.clone(), |before| before & &now);
+        let lasting: BTreeSet<HostPort> = match &self.listening {
+            Some(before) => before.intersection(&now).copied().collect(),
+            None => now.clone(),
+        };
         ensure_table(SOURCE_PORTS_TABLE, mesh.source_ports_table(&lasting).as_ref())?;
         let used = mesh.used_ports(&lasting);
         let new = used.difference(&self.applied).filter(|port| port.protocol == Protocol::Udp);
         delete_flows_from(gateway_cidr, &new.map(|port| port.port).collect())?;
-        (self.listening, self.applied) = (Some(now), used);
+        self.listening = Some(now);
+        self.applied = used;
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 //! A table is applied again when the assignment changes, when gossip suspects a node or no longer suspects it, and when another program has
 //! changed it.
 
-use super::{Balancer, MeshStatus, MeshTarget, apply};
+use super::{Balancer, MeshTarget, apply};
 use crate::cluster::gossip::Liveness;
 use crate::live::LiveSandboxes;
 use futures::future::OptionFuture;
@@ -61,6 +61,14 @@ struct LoadedTable {
     since: Instant,
 }
 
+impl LoadedTable {
+    /// The time until which a change to this table has to wait, if it has to: see [`PAUSE_BEFORE_MORE`].
+    fn delays(&self, wanted: &Table) -> Option<Instant> {
+        let due = self.since + PAUSE_BEFORE_MORE;
+        (due > Instant::now() && wanted.only_adds_targets_to(&self.table)).then_some(due)
+    }
+}
+
 /// Runs until the worker stops. The kernel then keeps its tables.
 pub(crate) async fn keep_tables(
     balancer: Arc<Balancer>,
@@ -83,14 +91,10 @@ pub(crate) async fn keep_tables(
             let (host_error, sandbox_error) = applied.apply(&live, &target, &wanted.tables).await;
             let lacks_router = target.mesh.router.is_none() && target.needs_router();
             balancer.status.send_modify(|status| {
-                let router_error = std::mem::take(&mut status.router_error);
-                *status = MeshStatus {
-                    number: target.number,
-                    lacks_router,
-                    host_error,
-                    sandbox_error,
-                    router_error,
-                };
+                status.number = target.number;
+                status.lacks_router = lacks_router;
+                status.host_error = host_error;
+                status.sandbox_error = sandbox_error;
             });
         }
         tokio::select! {
@@ -134,16 +138,7 @@ impl AppliedTables {
             let batch = steps.split_off(steps.len().saturating_sub(MAX_PARALLEL));
             for (step, result) in futures::future::join_all(batch.into_iter().map(apply_in_sandbox)).await {
                 match result {
-                    Ok(()) => {
-                        self.unchecked.remove(&step.id);
-                        match step.wanted {
-                            Some(table) => {
-                                let loaded = LoadedTable { table, netns: step.netns, since: Instant::now() };
-                                self.inside.insert(step.id, loaded);
-                            }
-                            None => drop(self.inside.remove(&step.id)),
-                        }
-                    }
+                    Ok(()) => self.note_applied(step),
                     Err(e) => {
                         sandbox_error =
                             format!("load balancing does not work in sandbox \"{}\": {e}", step.id.short());
@@ -166,6 +161,15 @@ impl AppliedTables {
             Err(e) => host_error = format!("published ports do not work on this host: {e}"),
         }
         (host_error, sandbox_error)
+    }
+
+    fn note_applied(&mut self, step: SandboxTable) {
+        self.unchecked.remove(&step.id);
+        if let Some(table) = step.wanted {
+            self.inside.insert(step.id, LoadedTable { table, netns: step.netns, since: Instant::now() });
+        } else {
+            self.inside.remove(&step.id);
+        }
     }
 
     /// Returns the sandboxes whose table must be changed or checked now. Sets `self.next` to the time of the first change that is delayed.
@@ -197,18 +201,16 @@ impl AppliedTables {
             let (loaded, wanted_table) = (self.inside.get(&id), wanted.get(&id));
             let loaded_table = loaded.map(|loaded| &loaded.table);
             let is_router = target.mesh.router.is_some_and(|(router, _)| router == id);
-            let mut must_change = loaded_table != wanted_table;
-            // The router's table is never delayed, because connections from outside come through it.
-            if must_change
-                && !is_router
-                && let (Some(loaded), Some(table)) = (loaded, wanted_table)
-            {
-                let due = loaded.since + PAUSE_BEFORE_MORE;
-                if due > Instant::now() && table.only_adds_targets_to(&loaded.table) {
-                    self.next = Some(self.next.map_or(due, |earlier| earlier.min(due)));
-                    must_change = false;
-                }
+            let is_different = loaded_table != wanted_table;
+            let delayed_until = match (loaded, wanted_table) {
+                // The router's table is never delayed, because connections from outside come through it.
+                (Some(loaded), Some(table)) if is_different && !is_router => loaded.delays(table),
+                _ => None,
+            };
+            if let Some(due) = delayed_until {
+                self.next = Some(self.next.map_or(due, |earlier| earlier.min(due)));
             }
+            let must_change = is_different && delayed_until.is_none();
             if (must_change || self.unchecked.contains(&id))
                 && let Some(sandbox) = live.get(&id)
             {

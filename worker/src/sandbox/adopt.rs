@@ -162,9 +162,9 @@ fn drop_unallocated(host: &WorkerContext, id: SandboxId) {
     }
     host.sandboxes.store.change(|contents| {
         let Some(sandbox) = contents.sandboxes.get_mut(&id) else { return };
-        let (kept, dropped) = sandbox.links.drain(..).partition(|link| link.network.is_some());
+        let (kept, dropped): (Vec<Link>, Vec<Link>) =
+            sandbox.links.drain(..).partition(|link| link.network.is_some());
         sandbox.links = kept;
-        let dropped: Vec<Link> = dropped;
         contents.releasing.extend(dropped.iter().map(|link| link.endpoint));
     });
 }

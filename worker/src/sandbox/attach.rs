@@ -37,13 +37,14 @@ pub(crate) async fn attach(
         check_already_published(request.publish, &existing)?;
         // Earlier releases derived other names from a runtime's container id, so the same owner is enough.
         let is_same = existing.name == name || (!request.owner.is_empty() && existing.owner == request.owner);
-        return match is_same {
-            true => connect_wanted(host, existing.id, wanted).await.map(|()| existing.id),
-            false => Err(WorkerError::Exists(format!(
-                "this namespace is already attached as sandbox \"{0}\"; use `swarmctl network connect {1} {0}`",
-                existing.name, wanted.network
-            ))),
-        };
+        if is_same {
+            connect_wanted(host, existing.id, wanted).await?;
+            return Ok(existing.id);
+        }
+        return Err(WorkerError::Exists(format!(
+            "this namespace is already attached as sandbox \"{0}\"; use `swarmctl network connect {1} {0}`",
+            existing.name, wanted.network
+        )));
     }
     end_if_replaced(&host, &name, &request.owner).await;
     let mut wanted = vec![wanted];
@@ -61,14 +62,16 @@ pub(crate) async fn attach(
     };
     let id = new_sandbox.id;
     create_sandbox(&host, new_sandbox, Phase::Running(None)).await?;
-    match host.sandboxes.store.get(id).and_then(|sandbox| sandbox.process()).map(Process::reopen) {
-        None => Ok(id),
-        Some(Ok(process)) => {
+    let Some(process) = host.sandboxes.store.get(id).and_then(|sandbox| sandbox.process()) else {
+        return Ok(id);
+    };
+    match Process::reopen(process) {
+        Ok(process) => {
             watch_process(&host, id, process);
             Ok(id)
         }
         // The process exited while it was being attached.
-        Some(Err(e)) => {
+        Err(e) => {
             remove_without_waiting(&host, id).await;
             Err(e.into())
         }
@@ -103,6 +106,7 @@ fn open_requested_netns(
     request: &v1::AttachRequest,
 ) -> Result<(NetNs, Origin), WorkerError> {
     let path = PathBuf::from(&request.netns);
+    // A field that is not set is 0 or empty.
     let (netns, origin) = match (request.pid, request.netns.as_str(), request.netns_fd.as_str()) {
         (0, "", "") => {
             return Err(WorkerError::Invalid(

@@ -63,17 +63,16 @@ pub(super) async fn connect_link(
     wanted: WantedEndpoint,
 ) -> Result<(), WorkerError> {
     let id = sandbox.id;
-    let wanted = [wanted];
+    let requests = [wanted.clone()];
     let used_ifnames: Vec<String> = sandbox.links.iter().map(|link| link.ifname.clone()).collect();
-    let ifname = pick_ifnames(&wanted, &used_ifnames)?.pop().unwrap_or_default();
-    let [only] = wanted.clone();
-    let link = Link::new(only, ifname);
+    let ifname = pick_ifnames(&requests, &used_ifnames)?.pop().unwrap_or_default();
+    let link = Link::new(wanted, ifname);
     let endpoint = link.endpoint;
     host.sandboxes
         .store
         .note(|contents| contents.sandboxes.get_mut(&id).map(|sandbox| sandbox.links.push(link)));
     let connected = async {
-        avoid_taken_ifnames(host, id, &wanted, Some(&live.netns)).await?;
+        avoid_taken_ifnames(host, id, &requests, Some(&live.netns)).await?;
         let allocated = allocate(host, id, sandbox.phase).await?;
         let updated = host.sandboxes.store.get(id).ok_or_else(WorkerError::sandbox_ended)?;
         let network = updated.link(endpoint).and_then(|link| link.network);

@@ -90,7 +90,8 @@ async fn remove_files(host: &WorkerContext, id: SandboxId) {
 async fn return_names_to_engine(host: &WorkerContext, id: SandboxId) {
     let is_container =
         host.sandboxes.store.get(id).is_some_and(|sandbox| sandbox.origin.is_managed_by_engine());
-    if let Some(live) = host.sandboxes.live.get(id).filter(|_| is_container)
+    if is_container
+        && let Some(live) = host.sandboxes.live.get(id)
         && let Err(e) = live.dns_redirect.hand_over(&live.netns).await
     {
         tracing::warn!("container {}: {e}", id.short());
@@ -99,7 +100,9 @@ async fn return_names_to_engine(host: &WorkerContext, id: SandboxId) {
 
 /// The namespace, if swarmd made it for a command. An attached namespace and its processes belong to the program that attached it.
 fn netns_made_here(host: &WorkerContext, id: SandboxId) -> Option<NetNs> {
-    host.sandboxes.store.get(id).filter(|sandbox| sandbox.origin == Origin::Run)?;
+    if host.sandboxes.store.get(id)?.origin != Origin::Run {
+        return None;
+    }
     let netns = host.sandboxes.live.get(id).map(|live| live.netns.clone());
     let netns = netns.or_else(|| NetNs::open(&host.config.netns_of(id)).ok())?;
     (netns.id() != host.sandboxes.live.own_netns).then_some(netns)
@@ -162,24 +165,15 @@ pub(crate) async fn remove(
     let sandbox = host.sandboxes.store.find(&reference, Purpose::Change)?;
     // This is refused with `force`, too: the container would keep running without a network, and its engine would not know.
     sandbox.refuse_if_managed_by_engine()?;
-    match (&sandbox.origin, sandbox.phase, force) {
-        (Origin::Run | Origin::Host, Phase::Running(_), false) => {
-            return Err(WorkerError::Precondition(format!(
-                "sandbox \"{}\" is running; stop its command, or use `swarmctl rm -f {reference}`",
-                sandbox.name
-            )));
-        }
-        (
-            Origin::Path(_) | Origin::Process(_) | Origin::Handle | Origin::Tap | Origin::Router,
-            Phase::Running(_),
-            false,
-        ) => {
-            return Err(WorkerError::Precondition(format!(
-                "sandbox \"{}\" is attached; use `swarmctl detach {reference}` or `swarmctl rm -f {reference}`",
-                sandbox.name
-            )));
-        }
-        (_, Phase::Creating | Phase::Ready | Phase::Running(_) | Phase::Removing, _) => {}
+    if !force && matches!(sandbox.phase, Phase::Running(_)) {
+        let name = &sandbox.name;
+        return Err(WorkerError::Precondition(if sandbox.origin.has_command() {
+            format!("sandbox \"{name}\" is running; stop its command, or use `swarmctl rm -f {reference}`")
+        } else {
+            format!(
+                "sandbox \"{name}\" is attached; use `swarmctl detach {reference}` or `swarmctl rm -f {reference}`"
+            )
+        }));
     }
     kill(&host, &sandbox).await;
     end(&host, sandbox.id).await;
@@ -192,13 +186,10 @@ pub(crate) async fn remove(
 
 /// Kills the command of a sandbox made by `run`. Processes in attached sandboxes are left alone.
 async fn kill(host: &WorkerContext, sandbox: &Sandbox) {
-    let process = match (&sandbox.origin, sandbox.process()) {
-        (Origin::Run | Origin::Host, Some(process)) => Process::reopen(process),
-        (Origin::Run | Origin::Host, None) => return,
-        (Origin::Path(_) | Origin::Process(_) | Origin::Handle, _) => return,
-        (Origin::Tap | Origin::Engine(_) | Origin::Router, _) => return,
-    };
-    let Ok(process) = process else { return };
+    if !sandbox.origin.has_command() {
+        return;
+    }
+    let Some(Ok(process)) = sandbox.process().map(Process::reopen) else { return };
     // The caller ends the sandbox. Otherwise the watch of the process would do that too.
     if let Some(live) = host.sandboxes.live.get(sandbox.id) {
         live.stop.cancel();

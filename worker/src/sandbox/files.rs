@@ -31,18 +31,17 @@ pub(crate) async fn write_files(host: &WorkerContext, sandbox: &Sandbox) -> Resu
     });
     let (dir, conf, sandbox) =
         (host.config.files_of(sandbox.id), host.config.resolv_conf.clone(), sandbox.clone());
-    let write = move || {
+    let task = move || {
         // If the host's `resolv.conf` cannot be read, the sandbox gets no search list. External names may still work, because the
         // forwarder resolves them.
         let host_conf = ResolvConf::parse(&read_beginning(&conf).unwrap_or_default());
         let hostname = nix::unistd::gethostname().unwrap_or_default();
         let host_conf = host_conf.search_domain_of(&hostname.to_string_lossy());
-        write(&dir, &sandbox, &ips, &host_conf).map_err(|e| (dir, e))
+        write(&dir, &sandbox, &ips, &host_conf).map_err(|e| {
+            WorkerError::Internal(format!("could not write the sandbox's files in {}: {e}", dir.display()))
+        })
     };
-    let written = tokio::task::spawn_blocking(write).await;
-    written.map_err(|e| WorkerError::Internal(e.to_string()))?.map_err(|(dir, e)| {
-        WorkerError::Internal(format!("could not write the sandbox's files in {}: {e}", dir.display()))
-    })
+    tokio::task::spawn_blocking(task).await.map_err(|e| WorkerError::Internal(e.to_string()))?
 }
 
 /// Updates the files after the sandbox's networks have changed. Call it while `Live::busy` is locked, so that the newest contents are

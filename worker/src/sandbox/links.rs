@@ -161,16 +161,15 @@ async fn create_endpoints(
 ) -> Result<(Vec<Endpoint>, Revision), WorkerError> {
     let (mut endpoints, mut revision) = (Vec::<Endpoint>::new(), 0);
     for part in requests.chunks(ENDPOINTS_PER_REQUEST) {
-        let (made, part_revision) =
-            host.cluster.calls.create_endpoints(part.to_vec()).await.inspect_err(|e| {
-                // A refused request creates nothing. Only the endpoints of earlier requests have to be released.
-                if matches!(e, WorkerError::Refused(_)) {
-                    let exists = |link: &Link| {
-                        link.network.is_some() || endpoints.iter().any(|created| created.id == link.endpoint)
-                    };
-                    host.sandboxes.store.update(id, |sandbox| sandbox.links.retain(exists));
-                }
-            })?;
+        let result = host.cluster.calls.create_endpoints(part.to_vec()).await;
+        // A refused request creates nothing. Only the endpoints of earlier requests have to be released.
+        if matches!(result, Err(WorkerError::Refused(_))) {
+            let exists = |link: &Link| {
+                link.network.is_some() || endpoints.iter().any(|created| created.id == link.endpoint)
+            };
+            host.sandboxes.store.update(id, |sandbox| sandbox.links.retain(exists));
+        }
+        let (made, part_revision) = result?;
         endpoints.extend(made);
         revision = revision.max(part_revision);
     }

@@ -104,10 +104,10 @@ pub(crate) fn check_other_sandboxes(contents: &Contents, new: &Sandbox) -> Resul
     for other in contents.sandboxes.values().filter(|other| other.phase.is_desired()) {
         let other_ports = publications(other);
         let clash = own.iter().find(|publication| {
-            let is_exclusive = |other: &Publication| {
-                (publication.mode, other.mode) != (PublishMode::Ingress, PublishMode::Ingress)
+            let may_share = |other: &Publication| {
+                publication.mode == PublishMode::Ingress && other.mode == PublishMode::Ingress
             };
-            other_ports.iter().any(|other| is_exclusive(other) && share_port(publication, other))
+            other_ports.iter().any(|other| share_port(publication, other) && !may_share(other))
         });
         if let Some(publication) = clash {
             return Err(WorkerError::Exists(format!(

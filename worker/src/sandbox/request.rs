@@ -60,7 +60,9 @@ impl TryFrom<v1::Attachment> for WantedEndpoint {
             )));
         }
         let ifname = Some(given.ifname).filter(|name| !name.is_empty());
-        ifname.as_deref().map_or(Ok(()), check_ifname)?;
+        if let Some(ifname) = &ifname {
+            check_ifname(ifname)?;
+        }
         let aliases = given.aliases.iter().map(|given| alias(given)).collect::<Result<_, _>>()?;
         let (network, configuration) = (given.network, owner(given.configuration)?);
         let (ports, exposed) = (Vec::new(), given.expose);

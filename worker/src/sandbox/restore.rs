@@ -72,10 +72,14 @@ async fn restore_missing(host: &Arc<WorkerContext>) {
     if results.iter().flat_map(|result| result.as_ref().err()).any(WorkerError::is_temporary) {
         return;
     }
-    let refused = still_missing.iter().zip(results).filter_map(|((id, endpoint), result)| {
-        describe_lost(&host.sandboxes.store.get(*id)?, *endpoint, &result.err()?)
-    });
-    let lost: Vec<LostInterface> = refused.collect();
+    let mut lost: Vec<LostInterface> = Vec::new();
+    for ((id, endpoint), result) in still_missing.iter().zip(results) {
+        if let Err(why) = result
+            && let Some(sandbox) = host.sandboxes.store.get(*id)
+        {
+            lost.extend(describe_lost(&sandbox, *endpoint, &why));
+        }
+    }
     host.sandboxes.lost.missing.send_if_modified(|known| {
         lost.iter()
             .filter(|interface| !known.contains(interface))

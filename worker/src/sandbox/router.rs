@@ -25,21 +25,7 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
         let needed = targets.borrow_and_update().needs_router();
         let existing = router(&host);
         let wait = match (needed, existing) {
-            (true, None) => match host.tasks.finish(make_router(host.clone())).await {
-                Ok(()) => {
-                    host.balancer.set_router_trouble(String::new());
-                    pause = RETRY_FIRST;
-                    None
-                }
-                Err(e) => {
-                    host.balancer.set_router_trouble(format!(
-                        "this node cannot forward connections to published ports on other nodes: {e}"
-                    ));
-                    let wait = pause;
-                    pause = (pause * 2).min(MAX_RETRY_PAUSE);
-                    Some(wait)
-                }
-            },
+            (true, None) => try_make_router(&host, &mut pause).await,
             (false, Some(_)) => Some(LINGER),
             (true, Some(_)) => None,
             (false, None) => {
@@ -47,19 +33,33 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
                 None
             }
         };
-        let changed = async { targets.wait_for(|target| target.needs_router() != needed).await.is_ok() };
-        let has_waited = tokio::select! {
-            has_changed = changed => if has_changed { false } else { return },
-            () = sleep_or_forever(wait) => true,
+        let changed = async { targets.wait_for(|target| target.needs_router() != needed).await.map(drop) };
+        let unneeded_router = if needed { None } else { existing };
+        tokio::select! {
+            changed = changed => if changed.is_err() { return },
+            () = sleep_or_forever(wait) => {
+                if let Some(id) = unneeded_router {
+                    remove_without_waiting(&host, id).await;
+                }
+            }
             () = host.balancer.leaving.cancelled() => return,
-        };
-        if has_waited
-            && !needed
-            && let Some(id) = existing
-        {
-            remove_without_waiting(&host, id).await;
         }
     }
+}
+
+/// After a failure, returns when to try again. `pause` grows with each failure.
+async fn try_make_router(host: &Arc<WorkerContext>, pause: &mut Duration) -> Option<Duration> {
+    let Err(e) = host.tasks.finish(make_router(host.clone())).await else {
+        host.balancer.set_router_trouble(String::new());
+        *pause = RETRY_FIRST;
+        return None;
+    };
+    host.balancer.set_router_trouble(format!(
+        "this node cannot forward connections to published ports on other nodes: {e}"
+    ));
+    let wait = *pause;
+    *pause = (wait * 2).min(MAX_RETRY_PAUSE);
+    Some(wait)
 }
 
 /// Never returns if `wait` is `None`.

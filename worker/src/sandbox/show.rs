@@ -57,7 +57,8 @@ fn show_link(link: &Link, context: &ViewContext<'_>) -> v1::SandboxEndpoint {
     let name = link.network.and_then(|id| context.known.name(id));
     let mac = link.given.as_ref().map(|given| given.mac).or_else(|| endpoint.map(|endpoint| endpoint.mac));
     // An interface in passthru mode has the MAC address of its parent, which may change.
-    let mac = mac.filter(|_| !link.network.is_some_and(|id| context.known.is_passthru(id)));
+    let is_passthru = link.network.is_some_and(|id| context.known.is_passthru(id));
+    let mac = if is_passthru { None } else { mac };
     v1::SandboxEndpoint {
         id: link.endpoint.to_string(),
         network: link.network.map(|id| id.to_string()).unwrap_or_default(),

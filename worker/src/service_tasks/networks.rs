@@ -41,18 +41,24 @@ pub(super) async fn find(
         .filter_map(|network| Some((network.options.get(NETWORK_OPTION)?.parse().ok()?, network.id)))
         .collect();
     Ok(host.cluster.assignments.read(|assigned| {
-        let container_networks = engine_endpoints(assigned, task).map(|id| {
-            let endpoint = assigned.endpoints.get(id).ok_or("its addresses are not assigned yet")?;
-            let name =
-                || assigned.networks.get(&endpoint.network).map_or("", |network| network.name().as_str());
-            let network = engine_ids.get(&endpoint.network).cloned();
-            let network = network.ok_or_else(|| format!("the engine has no network {} yet", name()))?;
-            let ipv4 = endpoint.ips().find_map(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None });
-            let ipv6 = endpoint.ips().find_map(|ip| if let IpAddr::V6(ip) = ip { Some(ip) } else { None });
-            Ok(ContainerNetwork { id: endpoint.network, network, ipv4, ipv6 })
-        });
-        container_networks.collect()
+        engine_endpoints(assigned, task).map(|id| container_network(assigned, id, &engine_ids)).collect()
     }))
+}
+
+/// The error says what is still missing.
+fn container_network(
+    assigned: &NodeAssignment,
+    id: &EndpointId,
+    engine_ids: &BTreeMap<NetworkId, String>,
+) -> Result<ContainerNetwork, String> {
+    let endpoint = assigned.endpoints.get(id).ok_or("its addresses are not assigned yet")?;
+    let Some(network) = engine_ids.get(&endpoint.network).cloned() else {
+        let name = assigned.networks.get(&endpoint.network).map_or("", |network| network.name().as_str());
+        return Err(format!("the engine has no network {name} yet"));
+    };
+    let ipv4 = endpoint.ips().find_map(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None });
+    let ipv6 = endpoint.ips().find_map(|ip| if let IpAddr::V6(ip) = ip { Some(ip) } else { None });
+    Ok(ContainerNetwork { id: endpoint.network, network, ipv4, ipv6 })
 }
 
 /// The name of a network on which the task's running container no longer has the task's address, as after `docker network disconnect`.

@@ -3,6 +3,7 @@
 use super::supervisor::TASK_LABEL;
 use super::{networks, secrets_and_configs};
 use crate::WorkerError;
+use crate::cluster::task_board::EngineOffer;
 use crate::concurrency::turns::in_turn;
 use crate::context::WorkerContext;
 use std::collections::BTreeSet;
@@ -42,6 +43,13 @@ pub(super) struct Runner {
     pub(super) container_changed: Arc<Notify>,
     /// The id of the task's last container, if it is known.
     pub(super) last: Option<String>,
+}
+
+/// What a successful step has achieved.
+enum Achieved {
+    Prepared,
+    /// With the container's id.
+    Started(String),
 }
 
 /// Why a container could not be started.
@@ -129,8 +137,8 @@ impl Runner {
                 self.last = None;
                 let work = async {
                     match action {
-                        Action::Prepare => prepare(&host, &docker, task).await.map(|()| None),
-                        _ => start(&host, &docker, task).await.map(Some),
+                        Action::Prepare => prepare(&host, &docker, task).await.map(|()| Achieved::Prepared),
+                        _ => start(&host, &docker, task).await.map(Achieved::Started),
                     }
                 };
                 let result = tokio::select! {
@@ -143,21 +151,20 @@ impl Runner {
         }
     }
 
-    /// `result` has the id of a started container, or none if the task was only prepared.
     fn note_result(
         &mut self,
         task: &AssignedTask,
         policy: &RestartPolicy,
-        result: Result<Option<String>, StartError>,
+        result: Result<Achieved, StartError>,
     ) -> Result<(), DockerError> {
         let board = &self.host.task_board;
         let now = board.now();
         match result {
-            Ok(Some(container)) => {
+            Ok(Achieved::Started(container)) => {
                 self.last = Some(container);
                 board.with(task.id, |known| known.history.note_start(now));
             }
-            Ok(None) => board.with(task.id, |known| known.history.note_prepared()),
+            Ok(Achieved::Prepared) => board.with(task.id, |known| known.history.note_prepared()),
             Err(StartError::Engine(e)) => return Err(e),
             Err(StartError::NotYet(reason)) => {
                 tracing::debug!("a task of service \"{}\" is waiting: {reason}", task.service_name);
@@ -282,7 +289,8 @@ async fn fetch_image(
     let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
     let image = template.container.image.as_str();
     let other_registry = task.login.as_ref().and_then(|login| check_login(login, image).err());
-    let login = task.login.as_deref().filter(|_| other_registry.is_none());
+    // A login is never sent to a registry that it is not meant for.
+    let login = if other_registry.is_some() { None } else { task.login.as_deref() };
     host.task_board.images.fetch(docker, (image, template.force_update), login).await.map_err(|e| {
         let failure =
             if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
@@ -335,12 +343,16 @@ async fn start_container(
 }
 
 fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
-    let engine = host.task_board.engine.borrow().clone().flatten();
-    let platform = engine.map(|engine| engine.platform);
+    let platform = match &*host.task_board.engine.borrow() {
+        EngineOffer::Offered(engine) => engine.platform.clone(),
+        EngineOffer::Unknown | EngineOffer::NoEngine => {
+            Platform { os: "linux".into(), architecture: String::new() }
+        }
+    };
     Host {
         id: host.config.node,
         hostname: host.config.hostname.clone(),
-        platform: platform.unwrap_or(Platform { os: "linux".into(), architecture: String::new() }),
+        platform,
         docker_socket: host
             .config
             .docker_api_socket
@@ -371,6 +383,7 @@ impl Drop for Starting<'_> {
     }
 }
 
+/// The newest first.
 async fn containers_of(docker: &DockerClient, task: TaskId) -> Result<Vec<ContainerSummary>, DockerError> {
     let mut found = docker.all_containers("label", &[&format!("{TASK_LABEL}={task}")]).await?;
     found.sort_by_key(|container| std::cmp::Reverse(container.created));
@@ -389,10 +402,9 @@ async fn free_container_name(docker: &DockerClient, task: TaskId, name: &str) ->
     for container in unstarted {
         docker.remove_container(&container.id).await?;
     }
-    let (previous, last): (Vec<_>, Vec<_>) = started.into_iter().partition(is_previous);
-    let mut last = last.into_iter();
-    if let Some(kept) = last.next() {
-        for old in previous.into_iter().chain(last) {
+    let (previous, not_renamed): (Vec<_>, Vec<_>) = started.into_iter().partition(is_previous);
+    if let Some((kept, older)) = not_renamed.split_first() {
+        for old in previous.iter().chain(older) {
             docker.remove_container(&old.id).await?;
         }
         docker.rename_container(&kept.id, &format!("{name}{PREVIOUS}")).await?;

@@ -23,11 +23,11 @@ pub(super) async fn provide(
     let dir = host.config.task_files_dir().join(task.id.as_str());
     let path = |number: usize| dir.join(number.to_string());
     let files = task.files.iter().enumerate();
-    if files.clone().any(|(number, _)| !path(number).exists()) {
+    let are_present = (0..task.files.len()).all(|number| path(number).exists());
+    if !are_present {
         let mut fetched = FetchedContents::new();
-        for (file, version) in
-            task.files.iter().map(|used| (used.file, used.version)).collect::<BTreeSet<_>>()
-        {
+        let distinct: BTreeSet<_> = task.files.iter().map(|used| (used.file, used.version)).collect();
+        for (file, version) in distinct {
             fetched.insert((file, version), host.cluster.calls.fetch_file(file, version).await?);
         }
         let contents =
@@ -110,9 +110,8 @@ fn remove_unneeded(host: &WorkerContext) {
     let Ok(task_dirs) = fs::read_dir(host.config.task_files_dir()) else { return };
     for dir in task_dirs.flatten() {
         let task = dir.file_name().to_str().and_then(|name| name.parse().ok());
-        if !task.is_some_and(|task| needs_files(host, task))
-            && let Err(e) = fs::remove_dir_all(dir.path())
-        {
+        let is_needed = task.is_some_and(|task| needs_files(host, task));
+        if !is_needed && let Err(e) = fs::remove_dir_all(dir.path()) {
             tracing::warn!("cannot remove {}: {e}", dir.path().display());
         }
     }

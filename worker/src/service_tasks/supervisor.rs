@@ -73,9 +73,10 @@ fn update_runners(
     });
     running.retain(|id, _| ids.contains(id));
     for task in changed {
-        match running.get(&task.id) {
-            Some((current, _)) => drop(current.send_replace(task)),
-            None => drop(running.insert(task.id, start_runner(host, docker, task))),
+        if let Some((current, _)) = running.get(&task.id) {
+            current.send_replace(task);
+        } else {
+            running.insert(task.id, start_runner(host, docker, task));
         }
     }
     ids

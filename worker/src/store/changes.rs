@@ -131,7 +131,8 @@ impl Changes {
             contents.former = former;
         }
         if let Some(host) = self.host {
-            (contents.networks, contents.gateway) = (host.networks, host.gateway);
+            contents.networks = host.networks;
+            contents.gateway = host.gateway;
         }
     }
 }

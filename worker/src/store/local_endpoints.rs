@@ -33,9 +33,12 @@ pub(crate) fn allocate_local(contents: &mut Contents, id: SandboxId) -> Result<(
         let given = lease(network, requested, &holders)?;
         let links = sandboxes.get_mut(&id).into_iter().flat_map(|sandbox| &mut sandbox.links);
         for link in links.filter(|link| link.endpoint == endpoint) {
-            (link.network, link.given) = (Some(network_id), Some(given.clone()));
+            link.network = Some(network_id);
+            link.given = Some(given.clone());
             // A macvlan interface has no other end that could be exposed.
-            link.exposed &= network.parent.is_none();
+            if network.parent.is_some() {
+                link.exposed = false;
+            }
         }
     }
     Ok(())
@@ -46,7 +49,8 @@ pub(crate) fn allocate_local(contents: &mut Contents, id: SandboxId) -> Result<(
 fn check_aliases(contents: &Contents, id: SandboxId) -> Result<(), LocalRefusal> {
     let links = contents.sandboxes.get(&id).into_iter().flat_map(|sandbox| &sandbox.links);
     let new = links.filter(|link| link.network.is_none()).flat_map(|link| &link.aliases);
-    for (alias, (name, network)) in new.filter_map(|alias| Some((alias, alias.split_network()?))) {
+    for alias in new {
+        let Some((name, network)) = alias.split_network() else { continue };
         let Some(network) = contents.networks.values().find(|own| *own.name() == network) else { continue };
         let is_taken_by =
             |other: &Sandbox| other.id != id && other.name == name && other.networks().contains(&network.id);

@@ -141,7 +141,9 @@ fn decode_saved(saved: &Saved) -> Result<Contents, String> {
     for record in &saved.records {
         let changes: Changes = serde_json::from_slice(record).map_err(|e| e.to_string())?;
         // After a downgrade, an earlier release may have appended records with commands to contents that this release wrote.
-        contents.lacks_commands &= !changes.has_commands();
+        if changes.has_commands() {
+            contents.lacks_commands = false;
+        }
         changes.apply(&mut contents);
     }
     Ok(contents)
@@ -248,22 +250,23 @@ impl Store {
         let mut changed = self.changed.subscribe();
         // There may have been changes before this task started.
         changed.mark_changed();
-        // The records of a daemon that was killed are not left for an older release that may be installed next.
-        let mut full_copy = true;
+        let mut is_first = true;
         loop {
             let stopped = tokio::select! {
                 result = changed.changed() => result.is_err(),
                 () = stop.cancelled() => true,
             };
-            full_copy |= stopped;
+            // No records are left for an older release that may be installed next: neither this daemon's nor those of a killed one.
+            let full_copy = is_first || stopped;
             let newest = *changed.borrow_and_update();
-            if newest > self.written.borrow().change || (full_copy && self.must_write_whole()) {
+            let has_unwritten = newest > self.written.borrow().change;
+            if has_unwritten || (full_copy && self.must_write_whole()) {
                 self.clone().write(newest, full_copy).await;
             }
             if stopped {
                 return;
             }
-            full_copy = false;
+            is_first = false;
         }
     }
 
@@ -278,10 +281,10 @@ impl Store {
         let store = self.clone();
         let write = move || {
             let mut file = store.file.lock();
-            if !full_copy && file.add_record(|| store.encode(false))? {
+            if !full_copy && file.add_record(|| store.encode_changes())? {
                 return Ok(());
             }
-            file.write(&store.encode(true)?)
+            file.write(&store.encode_whole()?)
         };
         let result = tokio::task::spawn_blocking(write).await.unwrap_or_else(|e| Err(io::Error::other(e)));
         self.written.send_modify(|written| match result {
@@ -293,13 +296,16 @@ impl Store {
         });
     }
 
-    /// The whole contents, or what has changed since the last call.
-    fn encode(&self, full_copy: bool) -> io::Result<Vec<u8>> {
+    /// Encodes what has changed since the last write.
+    fn encode_changes(&self) -> io::Result<Vec<u8>> {
         let mut current = self.contents.lock();
         let CurrentContents { contents, written, .. } = &mut *current;
-        if !full_copy {
-            return serde_json::to_vec(&Changes::take(contents, written)).map_err(io::Error::other);
-        }
+        serde_json::to_vec(&Changes::take(contents, written)).map_err(io::Error::other)
+    }
+
+    fn encode_whole(&self) -> io::Result<Vec<u8>> {
+        let mut current = self.contents.lock();
+        let CurrentContents { contents, written, .. } = &mut *current;
         let bytes = serde_json::to_vec(contents).map_err(io::Error::other)?;
         // The whole contents include all changes so far, so the next record need not repeat them.
         drop(Changes::take(contents, written));

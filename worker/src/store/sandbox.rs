@@ -173,10 +173,13 @@ pub(crate) enum Stage {
 }
 
 impl Link {
-    /// The network for a request to a manager or a command. Earlier releases accepted any beginning of an id, which is refused today.
+    /// The network as a request to a manager, or a command, names it. An id prefix is expanded to the full id, because earlier releases
+    /// accepted prefixes that are too short today.
     pub(crate) fn wanted_network(&self) -> String {
-        let id = self.network.filter(|id| id.as_str().starts_with(&self.reference));
-        id.map_or_else(|| self.reference.clone(), |id| id.to_string())
+        match self.network {
+            Some(id) if id.as_str().starts_with(&self.reference) => id.to_string(),
+            _ => self.reference.clone(),
+        }
     }
 
     /// Where the interface is; always `Held` for sandboxes that no engine manages.

@@ -38,7 +38,8 @@ pub(crate) fn select_link<'a>(
     known: KnownNetworks<'_>,
     reference: &str,
 ) -> Result<&'a Link, WorkerError> {
-    let (network_name, wanted) = (|link: &Link| known.name(link.network?), reference.to_ascii_lowercase());
+    let wanted = reference.to_ascii_lowercase();
+    let network_name = |link: &Link| known.name(link.network?);
     let exact = |link: &&Link| {
         link.reference == reference
             || link.network.is_some_and(|id| id.as_str() == wanted)
@@ -47,20 +48,24 @@ pub(crate) fn select_link<'a>(
     if let Some(found) = sandbox.links.iter().find(exact) {
         return Ok(found);
     }
-    let has_prefix = |link: &&Link| link.network.is_some_and(|id| id.as_str().starts_with(&wanted));
-    let mut matching = sandbox.links.iter().filter(has_prefix).filter(|_| !reference.is_empty()).peekable();
-    if matching.peek().is_some() {
-        Purpose::Change.check_prefix(reference)?;
-    }
-    match (matching.next(), matching.count()) {
-        (Some(found), 0) => Ok(found),
-        (Some(_), more) => {
-            Err(WorkerError::Ambiguous { what: "network", reference: reference.into(), matches: more + 1 })
-        }
-        (None, _) => Err(WorkerError::Precondition(format!(
+    let not_connected = || {
+        WorkerError::Precondition(format!(
             "sandbox \"{}\" is not connected to network {reference:?}",
             sandbox.name
-        ))),
+        ))
+    };
+    if reference.is_empty() {
+        return Err(not_connected());
+    }
+    let has_prefix = |link: &&Link| link.network.is_some_and(|id| id.as_str().starts_with(&wanted));
+    let mut matching = sandbox.links.iter().filter(has_prefix);
+    let first = matching.next().ok_or_else(not_connected)?;
+    Purpose::Change.check_prefix(reference)?;
+    match matching.count() {
+        0 => Ok(first),
+        more => {
+            Err(WorkerError::Ambiguous { what: "network", reference: reference.into(), matches: more + 1 })
+        }
     }
 }
 

@@ -102,27 +102,12 @@ impl Assignments {
         };
         held.apply(assignment)?;
         self.unsubmitted.lock().note(own_endpoint);
-        // Once this node has returned to the former epoch, later epochs count again. Do not notify: that would end the session.
-        self.expected.send_if_modified(|pending| {
-            pending.take_if(|expected| {
-                expected.is_return && expected.lineage.epoch == held.settings.lineage.epoch
-            });
-            false
-        });
+        self.finish_return(&held.settings.lineage);
         match &incremental {
             Some(Assignment::Incremental { changes, .. }) => self.zones.follow(held.revision, changes),
             Some(Assignment::Complete(_)) | None => self.zones.reset(&held),
         }
-        let mut unwritten = self.unwritten.lock();
-        // The list becomes `None`, so that the whole assignment is written, after a complete assignment or too many
-        // messages.
-        match (unwritten.as_mut(), incremental) {
-            (Some(messages), Some(incremental)) if messages.len() < MAX_UNWRITTEN => {
-                messages.push(incremental)
-            }
-            _ => *unwritten = None,
-        }
-        drop(unwritten);
+        self.note_unwritten(incremental);
         self.confirmed.send_replace(true);
         self.revision.send_replace(Some(held.revision));
         self.role.send_if_modified(|role| std::mem::replace(role, held.role) != held.role);
@@ -132,6 +117,24 @@ impl Assignments {
             changed
         });
         Ok(())
+    }
+
+    /// Forgets an operator's request to return to a former epoch once this node is in it. Then later epochs count again.
+    fn finish_return(&self, current: &Lineage) {
+        self.expected.send_if_modified(|pending| {
+            pending.take_if(|expected| expected.is_return && expected.lineage.epoch == current.epoch);
+            // A notification would end the session.
+            false
+        });
+    }
+
+    /// Queues an incremental message for the disk. After a complete one, or too many, the whole assignment is written instead.
+    fn note_unwritten(&self, incremental: Option<Assignment>) {
+        let mut unwritten = self.unwritten.lock();
+        match (unwritten.as_mut(), incremental) {
+            (Some(messages), Some(message)) if messages.len() < MAX_UNWRITTEN => messages.push(message),
+            _ => *unwritten = None,
+        }
     }
 
     /// From now on, only managers of this epoch, and of epochs that descend from it, are accepted. A former epoch is ignored: see
@@ -160,11 +163,9 @@ impl Assignments {
     /// The epoch that this host follows.
     pub(crate) fn lineage(&self) -> Lineage {
         let held = self.held.read().settings.lineage.clone();
-        let expected = self.expected.borrow().clone();
-        let overrides_held = |expected: &ExpectedEpoch| {
-            expected.is_return || held.relation_to(&expected.lineage) != LineageRelation::Past
-        };
-        expected.filter(overrides_held).map_or(held, |expected| expected.lineage)
+        let Some(expected) = self.expected.borrow().clone() else { return held };
+        let is_former = held.relation_to(&expected.lineage) == LineageRelation::Past;
+        if is_former && !expected.is_return { held } else { expected.lineage }
     }
 
     pub(crate) fn watch_role(&self) -> watch::Receiver<Option<Role>> {

@@ -43,9 +43,7 @@ pub(crate) fn keep(
         loop {
             let (newest, is_locked) = (*watch.borrow_and_update(), *locked.borrow_and_update());
             file.lock().set_locked(is_locked);
-            // Secrets are removed now and not with the next assignment, because a locked manager gets none.
-            let full_copy =
-                newest.is_some() && (file.lock().is_outdated() || (stopped && file.lock().has_changes()));
+            let full_copy = newest.is_some() && needs_full_copy(&file.lock(), stopped);
             let mut pause = PAUSE;
             if newest != written || full_copy {
                 match save(assignments.clone(), file.clone(), full_copy || stopped).await {
@@ -61,7 +59,8 @@ pub(crate) fn keep(
                     ),
                 }
             }
-            if newest.is_none() || !file.lock().is_outdated() {
+            let awaits_rewrite = newest.is_some() && file.lock().is_outdated();
+            if !awaits_rewrite {
                 assignments.saved_as_locked.send_replace(Some(is_locked));
             }
             if stopped {
@@ -78,6 +77,11 @@ pub(crate) fn keep(
             };
         }
     }
+}
+
+/// True if the file must be rewritten even without a new assignment. Secrets cannot wait for one, because a locked manager gets none.
+fn needs_full_copy(file: &SavedAssignment, is_last_write: bool) -> bool {
+    file.is_outdated() || (is_last_write && file.has_changes())
 }
 
 /// Writes the changes since the last write, or everything if that is not possible or `full_copy`. Returns the number of bytes written.

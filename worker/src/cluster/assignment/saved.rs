@@ -154,9 +154,11 @@ pub(crate) fn load(files: &AssignmentFiles, is_locked: bool) -> (SavedAssignment
         is_outdated: false,
     };
     if let Some(NodeAssignment { settings, tasks, .. }) = &mut assigned {
-        match settings.gossip_keys.is_empty() {
-            true => settings.gossip_keys = saved.gossip_keys.keys(),
-            false => saved.file.note_secrets(),
+        if settings.gossip_keys.is_empty() {
+            settings.gossip_keys = saved.gossip_keys.keys();
+        } else {
+            // An earlier release wrote the keys to disk.
+            saved.file.note_secrets();
         }
         saved.task_specs.restore(tasks);
     }
@@ -174,11 +176,13 @@ impl SavedAssignment {
     }
 
     pub(super) fn set_locked(&mut self, is_locked: bool) {
-        if std::mem::replace(&mut self.encoder.is_locked, is_locked) != is_locked {
-            self.is_outdated = true;
-            if is_locked {
-                self.file.note_secrets();
-            }
+        if self.encoder.is_locked == is_locked {
+            return;
+        }
+        self.encoder.is_locked = is_locked;
+        self.is_outdated = true;
+        if is_locked {
+            self.file.note_secrets();
         }
     }
 
@@ -220,12 +224,10 @@ impl SavedAssignment {
     /// Appends the messages applied since the last write. Returns the number of bytes written, or `None` if the whole assignment must
     /// be written instead.
     pub(super) fn write_changes(&mut self, messages: Vec<Assignment>) -> io::Result<Option<usize>> {
-        let mut length = 0;
-        let encode = || {
-            let record = self.encoder.record(messages);
-            length = record.len();
-            Ok(record)
-        };
-        Ok(self.file.add_record(encode)?.then_some(length))
+        // If the record is not added, the encoder is ahead of the file until `write_whole` resets it.
+        let record = self.encoder.record(messages);
+        let length = record.len();
+        let is_added = self.file.add_record(|| Ok(record))?;
+        Ok(is_added.then_some(length))
     }
 }

@@ -138,11 +138,8 @@ impl Zones {
 
     /// Keeps only these endpoints on the host's local networks, and removes networks that have no endpoint left.
     pub(crate) fn keep_own(&self, endpoints: &BTreeMap<EndpointId, Endpoint>) {
-        let gone_from = |table: &Table| {
-            let ids = table.network_of.keys().filter(|id| !endpoints.contains_key(id));
-            ids.copied().collect::<Vec<EndpointId>>()
-        };
-        let gone = gone_from(&self.own.read());
+        let gone: Vec<EndpointId> =
+            self.own.read().network_of.keys().filter(|id| !endpoints.contains_key(id)).copied().collect();
         if gone.is_empty() {
             return;
         }

@@ -44,9 +44,9 @@ impl Contacts {
         self.nodes.lock().get(node).copied().unwrap_or_default()
     }
 
-    /// Updates the contact times of a node. `change` gets the current time, always as `Some`, ready to assign to a field.
-    pub(super) fn note(&self, node: NodeId, change: impl FnOnce(&mut Contact, Option<Instant>)) {
-        change(self.nodes.lock().entry(node).or_default(), Some(Instant::now()));
+    /// Updates the contact times of a node. `change` gets the current time.
+    pub(super) fn note(&self, node: NodeId, change: impl FnOnce(&mut Contact, Instant)) {
+        change(self.nodes.lock().entry(node).or_default(), Instant::now());
     }
 
     pub(super) fn retain(&self, is_member: impl Fn(&NodeId) -> bool) {
@@ -86,7 +86,7 @@ impl Contacts {
     }
 
     pub(crate) fn note_greeted(&self, node: NodeId) {
-        self.note(node, |contact, now| contact.greeted = now);
+        self.note(node, |contact, now| contact.greeted = Some(now));
     }
 }
 
@@ -102,10 +102,5 @@ fn add<T: Ord>(set: &watch::Sender<BTreeSet<T>>, more: impl IntoIterator<Item = 
 async fn take<T>(set: &watch::Sender<BTreeSet<T>>) -> BTreeSet<T> {
     // The sender is borrowed, so waiting cannot fail.
     drop(set.subscribe().wait_for(|set| !set.is_empty()).await);
-    let mut taken = BTreeSet::new();
-    set.send_if_modified(|set| {
-        taken = std::mem::take(set);
-        false
-    });
-    taken
+    set.send_replace(BTreeSet::new())
 }

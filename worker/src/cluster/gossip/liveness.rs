@@ -61,8 +61,8 @@ impl Liveness {
         };
         let mut node_liveness: BTreeMap<_, _> = self.round_trips.lock().iter().map(alive).collect();
         for (node, verdict) in doubted {
-            let before = node_liveness.get(&node).and_then(|known| known.round_trip);
-            let round_trip = before.filter(|_| verdict != Verdict::Down);
+            let last_round_trip = node_liveness.get(&node).and_then(|known| known.round_trip);
+            let round_trip = if verdict == Verdict::Down { None } else { last_round_trip };
             node_liveness.insert(node, NodeLiveness { verdict, round_trip });
         }
         node_liveness

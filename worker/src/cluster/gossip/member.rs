@@ -92,7 +92,9 @@ impl LocalMember {
     pub(super) fn start_again(&mut self, run: u32, seed: u64, is_relied_on: bool) -> Vec<Outgoing> {
         self.gossip = Gossip::new(self.number, self.addr, run, seed, Settings::default());
         self.outbox = Outbox::new(self.number, run);
-        (self.begun, self.probed, self.later_run) = (Instant::now(), None, None);
+        self.begun = Instant::now();
+        self.probed = None;
+        self.later_run = None;
         self.liveness.retain(|_| false);
         let mut effects = self.gossip.set_roster(self.now(), &self.roster);
         effects.extend(self.gossip.set_relied_on(self.now(), is_relied_on));
@@ -155,11 +157,11 @@ impl LocalMember {
     }
 
     pub(super) fn datagram(&mut self, frame: &[u8]) -> Vec<Outgoing> {
-        let opened = match frame.len() <= MAX_DATAGRAM {
-            true => self.open(frame),
-            false => self.drop_frame(Dropped::BadFormat),
-        };
-        let Some(opened) = opened else { return Vec::new() };
+        if frame.len() > MAX_DATAGRAM {
+            self.drop_frame(Dropped::BadFormat);
+            return Vec::new();
+        }
+        let Some(opened) = self.open(frame) else { return Vec::new() };
         self.count_work(&opened.message);
         let effects = self.gossip.receive(self.now(), opened.sender, &opened.message);
         self.apply_effects(effects.unwrap_or_default())
@@ -198,9 +200,8 @@ impl LocalMember {
 
     /// Counts the work for the notifications in a message.
     fn count_work(&mut self, message: &[u8]) {
-        self.work = self
-            .work
-            .saturating_add(u32::try_from(message.len()).unwrap_or(u32::MAX) / UPDATE_BYTES * FRAME_WORK);
+        let notifications = u32::try_from(message.len()).unwrap_or(u32::MAX) / UPDATE_BYTES;
+        self.work = self.work.saturating_add(notifications * FRAME_WORK);
     }
 
     fn seal(&mut self, to: Number, message: &[u8]) -> Option<Vec<u8>> {
@@ -213,14 +214,16 @@ impl LocalMember {
                 self.work += FRAME_WORK;
                 Some(opened)
             }
-            Err(why) => self.drop_frame(why),
+            Err(why) => {
+                self.drop_frame(why);
+                None
+            }
         }
     }
 
-    fn drop_frame(&mut self, why: Dropped) -> Option<Opened> {
+    fn drop_frame(&mut self, why: Dropped) {
         self.liveness.count_dropped(why);
         self.work += if why == Dropped::NotAuthentic { DECRYPT_WORK } else { FRAME_WORK };
-        None
     }
 
     fn apply_effects(&mut self, effects: Vec<Effect>) -> Vec<Outgoing> {
@@ -229,14 +232,30 @@ impl LocalMember {
 
     fn note_heard(&self, node: NodeId, is_check_probe: bool, is_check_response: bool) {
         self.liveness.contacts.note(node, |contact, now| {
-            contact.heard = now;
-            contact.answered = if is_check_response { now } else { contact.answered };
+            contact.heard = Some(now);
+            if is_check_response {
+                contact.answered = Some(now);
+            }
         });
         // The other node has sent a probe for a check, so it may be missing frames from this one. If this one sends it
         // a hello frame on the data path, both learn which direction is broken.
         if is_check_probe {
             self.liveness.contacts.greet([node]);
         }
+    }
+
+    /// Only one probe is pending at a time, so the previous one counts as missed if it is still unanswered.
+    fn note_probe(&mut self, member: Number) {
+        if let Some((silent, _)) = self.probed.replace((member, Instant::now())) {
+            self.liveness.contacts.note(silent.node(), |contact, now| contact.missed = Some(now));
+        }
+    }
+
+    fn note_answer(&mut self, member: Number) {
+        let Some((_, sent_at)) = self.probed.take_if(|(probed, _)| *probed == member) else { return };
+        let took = sent_at.elapsed();
+        self.liveness.set_round_trip(member.node(), took);
+        self.liveness.contacts.note(member.node(), |contact, now| contact.round_trip = Some((now, took)));
     }
 
     fn apply_effect(&mut self, effect: Effect) -> Option<Outgoing> {
@@ -253,24 +272,12 @@ impl LocalMember {
             Effect::Unanswered { of } => self.liveness.set_unanswered(of.node()),
             Effect::FirstNews { of } => self.liveness.set_heard(of.node()),
             Effect::Started { of } => {
-                self.liveness.contacts.note(of.node(), |contact, now| contact.started = now);
+                self.liveness.contacts.note(of.node(), |contact, now| contact.started = Some(now));
             }
             Effect::Heard { of, asks, answers } => self.note_heard(of.node(), asks, answers),
-            Effect::Probe { of } => {
-                if let Some((silent, _)) = self.probed.replace((of, Instant::now())) {
-                    self.liveness.contacts.note(silent.node(), |contact, now| contact.missed = now);
-                }
-            }
+            Effect::Probe { of } => self.note_probe(of),
             Effect::LaterRun { run } => self.later_run = self.later_run.max(Some(run)),
-            Effect::Answer { of } => {
-                if let Some((_, at)) = self.probed.take_if(|(probed, _)| *probed == of) {
-                    let took = at.elapsed();
-                    self.liveness.set_round_trip(of.node(), took);
-                    self.liveness.contacts.note(of.node(), |contact, now| {
-                        contact.round_trip = now.map(|now| (now, took));
-                    });
-                }
-            }
+            Effect::Answer { of } => self.note_answer(of),
         }
         None
     }

@@ -50,14 +50,17 @@ impl Runs {
     /// The highest number that a run can have by now. Members ignore runs that are numbered further in the future. If the manager's
     /// clock differs from this host's, the later one counts: ignoring a member does more harm than accepting an early number.
     pub(super) fn latest(&self) -> u32 {
-        let (own, ahead_ms) = (now_s(), (self.clock_ahead)().unwrap_or_default());
-        let behind_s = u32::try_from(ahead_ms.saturating_neg() / 1_000).unwrap_or_default();
+        let own = now_s();
+        let behind_ms = (self.clock_ahead)().unwrap_or_default().saturating_neg();
+        // Zero if this host's clock is the later one.
+        let behind_s = u32::try_from(behind_ms / 1_000).unwrap_or(0);
         own.saturating_add(behind_s).saturating_add(MAX_AHEAD_S)
     }
 
     /// True if other members ignore the current run, because this host's clock was too far ahead when the run began.
     pub(super) fn is_ignored(&self) -> bool {
-        (self.clock_ahead)().is_some() && self.current > self.latest()
+        let knows_manager_clock = (self.clock_ahead)().is_some();
+        knows_manager_clock && self.current > self.latest()
     }
 
     /// Begins a run that is later than `other`. `None` if the last call did that less than `PAUSE` ago, if other members would ignore so high a

@@ -126,9 +126,10 @@ impl Streams {
     /// stream exchanges the same notifications.
     async fn exchange_frames(&self, stream: &mut TcpStream, mut turn: StreamReply) {
         let _ = stream.set_nodelay(true);
-        while send(stream, &turn.frames).await.is_ok() && turn.next.is_some() {
+        while send(stream, &turn.frames).await.is_ok() {
+            let Some(expected) = turn.next.take() else { break };
             let Ok(Ok(frame)) = timeout(FRAME_DEADLINE, read(stream, MAX_STREAM_FRAME)).await else { return };
-            let exchange = turn.next.take();
+            let exchange = Some(expected);
             match ask(&self.requests, |reply| StreamRequest::Frame { exchange, frame, reply }).await {
                 Some(next) => turn = next,
                 None => return,

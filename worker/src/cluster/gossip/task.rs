@@ -158,7 +158,8 @@ impl GossipTask {
             }
             work += self.member.take_work();
             if window_start.elapsed() >= Duration::from_secs(1) {
-                (window_start, work) = (Instant::now(), 0);
+                window_start = Instant::now();
+                work = 0;
                 let is_relied_on = assignment.borrow().is_relied_on;
                 self.follow_clock(is_relied_on).await;
             }
@@ -179,8 +180,9 @@ impl GossipTask {
             let outgoing = self.member.start_again(run, seed, is_relied_on);
             self.send(outgoing);
             self.latest = latest;
+        } else {
+            self.latest = latest.max(self.latest);
         }
-        self.latest = latest.max(self.latest);
         self.member.set_latest_run(latest);
     }
 

@@ -12,10 +12,12 @@ impl Attempts {
     /// The first address that was not tried yet; those named by an operator come first. When all were tried, it starts again with the one
     /// tried first. After a session this is the session's manager, which may have restarted in the meantime.
     pub(crate) fn next(&self, candidates: &[String]) -> Option<String> {
-        let mut untried = candidates.iter().filter(|addr| !self.tried.contains(addr));
-        let named_first = untried.clone().find(|addr| self.named.contains(addr));
-        let next = named_first.or_else(|| untried.next()).cloned();
-        next.or_else(|| self.tried.iter().find(|addr| candidates.contains(addr)).cloned())
+        let untried: Vec<&String> = candidates.iter().filter(|addr| !self.tried.contains(addr)).collect();
+        if untried.is_empty() {
+            return self.tried.iter().find(|addr| candidates.contains(addr)).cloned();
+        }
+        let named = untried.iter().copied().find(|addr| self.named.contains(addr));
+        named.or(untried.first().copied()).cloned()
     }
 
     /// Marks an address as tried after a session that worked. All other addresses may then be tried again.
@@ -34,7 +36,8 @@ impl Attempts {
 
     /// Starts again, with these addresses first.
     pub(crate) fn restart_with(&mut self, named: Vec<String>) {
-        (self.tried, self.named) = (Vec::new(), named);
+        self.tried.clear();
+        self.named = named;
     }
 }
 

@@ -180,15 +180,16 @@ impl Calls {
         let (mut unavailable_reason, mut connection_error) = (None, String::new());
         let (mut in_flight, mut rotation) = (FuturesUnordered::new(), Rotation::default());
         while Instant::now() < end {
-            if in_flight.len() < MAX_IN_FLIGHT {
-                in_flight.extend(
-                    rotation.next(self.managers.routes()).map(|route| self.call_manager(route, &send)),
-                );
+            if in_flight.len() < MAX_IN_FLIGHT
+                && let Some(route) = rotation.next(self.managers.routes())
+            {
+                in_flight.push(self.call_manager(route, &send));
             }
-            match timeout_at(end.min(Instant::now() + HEDGE), in_flight.next()).await {
-                Err(_) => continue,
-                Ok(None) => connection_error = "no manager address is known".to_owned(),
-                Ok(Some((addr, response))) => {
+            let hedge_at = end.min(Instant::now() + HEDGE);
+            let Ok(finished) = timeout_at(hedge_at, in_flight.next()).await else { continue };
+            match finished {
+                None => connection_error = "no manager address is known".to_owned(),
+                Some((addr, response)) => {
                     rotation.answered(&addr);
                     match response {
                         Ok(response) => return Ok(response),

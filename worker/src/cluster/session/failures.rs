@@ -1,6 +1,7 @@
 //! Remembers why there is no session, and chooses the reason to show. This is the most serious one, so that the shown reason does not
 //! change with each attempt.
 
+use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 use swarm_proto::ErrorReason;
 
@@ -31,20 +32,28 @@ const MAX_FAILURES: usize = 64;
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionFailures {
-    /// For each address, its failure and the time of that failure.
-    last: Vec<(String, SessionFailure, Instant)>,
+    /// One for each address.
+    last: Vec<NotedFailure>,
+}
+
+#[derive(Debug)]
+struct NotedFailure {
+    addr: String,
+    failure: SessionFailure,
+    at: Instant,
 }
 
 impl SessionFailures {
     pub(crate) fn note(&mut self, addr: &str, failure: SessionFailure, now: Instant) {
-        self.last.retain(|(_, _, at)| now.saturating_duration_since(*at) < RETENTION);
-        if let Some((_, before, at)) = self.last.iter_mut().find(|(known, _, _)| known == addr) {
+        self.last.retain(|noted| now.saturating_duration_since(noted.at) < RETENTION);
+        if let Some(before) = self.last.iter_mut().find(|noted| noted.addr == addr) {
             // After a refusal, the next answer is often that this node asks too often. Keep the refusal, because it says more.
-            if before.severity <= failure.severity {
-                (*before, *at) = (failure, now);
+            if before.failure.severity <= failure.severity {
+                before.failure = failure;
+                before.at = now;
             }
         } else if self.last.len() < MAX_FAILURES {
-            self.last.push((addr.to_owned(), failure, now));
+            self.last.push(NotedFailure { addr: addr.to_owned(), failure, at: now });
         }
     }
 
@@ -54,11 +63,9 @@ impl SessionFailures {
 
     /// The most serious reason; if there are several, that of the first address in alphabetical order.
     pub(crate) fn most_serious(&self) -> Option<&SessionFailure> {
-        let by_severity = |(a_addr, a, _): &&(String, SessionFailure, Instant),
-                           (b_addr, b, _): &&(String, SessionFailure, Instant)| {
-            a.severity.cmp(&b.severity).then_with(|| b_addr.cmp(a_addr))
-        };
-        self.last.iter().max_by(by_severity).map(|(_, failure, _)| failure)
+        let worst =
+            self.last.iter().max_by_key(|noted| (noted.failure.severity, Reverse(noted.addr.as_str())));
+        worst.map(|noted| &noted.failure)
     }
 }
 

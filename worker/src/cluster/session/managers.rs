@@ -201,18 +201,20 @@ impl Managers {
     }
 
     pub(crate) fn reachability(&self) -> ManagerReachability {
-        let last_message = self.session_manager().zip(*self.heard.lock());
-        let heard = last_message.map(|(manager, (at, _))| (manager, at));
-        let overdue = last_message.map(|(manager, (at, beat))| (manager, at + beat * OVERDUE_HEARTBEATS));
+        let session = self.session_manager().zip(*self.heard.lock());
         let failures = self.lost.lock().clone();
-        self.assignments.read(|assigned| {
-            let failed_at =
-                |manager: &ManagerPeer| Some((manager.node, *failures.get(&manager.addr.to_string())?));
-            let mut lost: BTreeMap<NodeId, Instant> =
-                assigned.managers.iter().filter_map(failed_at).collect();
-            lost.extend(overdue.filter(|(_, since)| *since < Instant::now()));
-            ManagerReachability { heard, lost }
-        })
+        let failed_at =
+            |manager: &ManagerPeer| Some((manager.node, *failures.get(&manager.addr.to_string())?));
+        let mut lost: BTreeMap<NodeId, Instant> =
+            self.assignments.read(|assigned| assigned.managers.iter().filter_map(failed_at).collect());
+        let Some((manager, (heard_at, beat))) = session else {
+            return ManagerReachability { heard: None, lost };
+        };
+        let overdue_at = heard_at + beat * OVERDUE_HEARTBEATS;
+        if overdue_at < Instant::now() {
+            lost.insert(manager, overdue_at);
+        }
+        ManagerReachability { heard: Some((manager, heard_at)), lost }
     }
 
     pub(crate) fn watch_current(&self) -> watch::Receiver<Option<Current>> {

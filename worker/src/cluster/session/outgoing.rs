@@ -3,10 +3,10 @@
 use super::failures::{SessionFailure, Severity, failure};
 use super::registration::AnswerQuestion;
 use crate::cluster::readiness::Outdated;
-use crate::cluster::task_board;
+use crate::cluster::task_board::{self, EngineOffer};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_model::{EndpointId, Engine, Incarnation, MAX_REPORTED_SUSPECTS, NodeId, Readiness, Revision};
+use swarm_model::{EndpointId, Incarnation, MAX_REPORTED_SUSPECTS, NodeId, Readiness, Revision};
 use swarm_proto::AssignmentDecoder;
 use swarm_proto::v1;
 use swarm_proto::v1::worker_message;
@@ -28,7 +28,7 @@ pub struct OpenSession {
     pub incarnation: watch::Receiver<Option<Incarnation>>,
     pub readiness: watch::Receiver<Outdated>,
     pub tasks: watch::Receiver<task_board::Outdated>,
-    pub engine: watch::Receiver<Option<Option<Engine>>>,
+    pub engine: watch::Receiver<EngineOffer>,
     pub findings: watch::Receiver<u64>,
     pub questions: PendingRequests,
     pub beat: Duration,
@@ -103,8 +103,11 @@ impl OpenSession {
     }
 
     pub fn send_engine(&mut self) -> Result<(), SessionFailure> {
-        let Some(engine) = self.engine.borrow_and_update().clone() else { return Ok(()) };
-        let engine = engine.as_ref().map(Into::into);
+        let engine = match &*self.engine.borrow_and_update() {
+            EngineOffer::Unknown => return Ok(()),
+            EngineOffer::NoEngine => None,
+            EngineOffer::Offered(engine) => Some(engine.into()),
+        };
         self.send(worker_message::Message::Engine(v1::EngineReport { engine }))
     }
 

@@ -3,13 +3,13 @@
 use crate::WorkerConfig;
 use crate::cluster::departure::DepartureRecord;
 use crate::cluster::readiness::Outdated;
-use crate::cluster::task_board;
+use crate::cluster::task_board::{self, EngineOffer};
 use crate::config::NodeAddresses;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{EndpointId, Engine, Incarnation, NodeId, Revision};
+use swarm_model::{EndpointId, Incarnation, NodeId, Revision};
 use swarm_proto::v1;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -38,8 +38,7 @@ pub(crate) struct Registration {
     pub(crate) readiness: watch::Receiver<Outdated>,
     /// The tasks of this node whose status is not recorded correctly.
     pub(crate) tasks: watch::Receiver<task_board::Outdated>,
-    /// The engine on which this node takes tasks; `Some(None)` if it takes none. `None` until that is known.
-    pub(crate) engine: watch::Receiver<Option<Option<Engine>>>,
+    pub(crate) engine: watch::Receiver<EngineOffer>,
     pub(crate) findings: FindingSource,
     /// Handles a manager's request.
     pub(crate) answer: AnswerQuestion,

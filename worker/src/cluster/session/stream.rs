@@ -12,7 +12,7 @@ use swarm_model::{Assignment, Backoff, NodeAssignment, Silence};
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
 use swarm_proto::v1::{self, manager_message::Message, worker_message};
 use swarm_proto::{AssignmentDecoder, ConvertError, MAX_WHOLE_BYTES, REPORT_ENDPOINTS};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -51,6 +51,13 @@ fn heartbeats(first: Duration, beat: Duration) -> tokio::time::Interval {
     beats
 }
 
+/// A copy of the receiver that sees the current value as a change.
+fn unseen<T>(receiver: &watch::Receiver<T>) -> watch::Receiver<T> {
+    let mut copy = receiver.clone();
+    copy.mark_changed();
+    copy
+}
+
 impl Session<'_> {
     pub async fn hold(&mut self, addr: Option<&str>) -> SessionFailure {
         let Some(addr) = addr else {
@@ -73,26 +80,6 @@ impl Session<'_> {
         let (outgoing, queued) = mpsc::channel(OUTGOING);
         // Responses have their own queue, so that a waiting response does not block heartbeats.
         let (answers, answered) = mpsc::channel(1);
-        // Mark every value as changed, so that the new session reports all of them.
-        let mut findings = self.registration.findings.changes.clone();
-        findings.mark_changed();
-        let mut programmed = self.registration.programmed.clone();
-        programmed.mark_changed();
-        let mut trusted = self.registration.trusted.clone();
-        trusted.mark_changed();
-        // Send an empty text too: the node's record may still name a problem that is over.
-        let mut trouble = self.registration.trouble.clone();
-        trouble.mark_changed();
-        let mut unanswered = self.registration.unanswered.clone();
-        unanswered.mark_changed();
-        let mut incarnation = self.registration.incarnation.clone();
-        incarnation.mark_changed();
-        let mut readiness = self.registration.readiness.clone();
-        readiness.mark_changed();
-        let mut tasks = self.registration.tasks.clone();
-        tasks.mark_changed();
-        let mut engine = self.registration.engine.clone();
-        engine.mark_changed();
         outgoing.try_send(self.register()).map_err(|e| failure(Severity::NotNow, e.to_string()))?;
         let mut client = DispatcherClient::new(channel.clone()).max_decoding_message_size(MAX_WHOLE_BYTES);
         let opening = async {
@@ -101,16 +88,17 @@ impl Session<'_> {
             let first = incoming.message().await?;
             Ok::<_, tonic::Status>((incoming, first))
         };
-        let opened = tokio::time::timeout(WELCOME_DEADLINE, opening).await;
-        let (incoming, first) = opened
-            .map_err(|_| {
-                let late = format!("did not answer within {} s", WELCOME_DEADLINE.as_secs());
-                failure(Severity::Unreachable, late)
-            })?
-            .map_err(|status| {
+        let Ok(opened) = tokio::time::timeout(WELCOME_DEADLINE, opening).await else {
+            let late = format!("did not answer within {} s", WELCOME_DEADLINE.as_secs());
+            return Err(failure(Severity::Unreachable, late));
+        };
+        let (incoming, first) = match opened {
+            Ok(opened) => opened,
+            Err(status) => {
                 self.reports_endpoints = status.metadata().contains_key(REPORT_ENDPOINTS);
-                failure_of(&status)
-            })?;
+                return Err(failure_of(&status));
+            }
+        };
         let Some(Message::Welcome(welcome)) = first.and_then(|m| m.message) else {
             return Err(failure(Severity::NotNow, "did not start with a welcome message"));
         };
@@ -122,21 +110,22 @@ impl Session<'_> {
         let beat = beat(welcome.heartbeat_ms);
         self.managers.set_session(Current { addr: addr.to_owned(), node, channel }, beat);
         tracing::info!("session {} with manager {addr}", welcome.session);
-        let questions = PendingRequests { answers, tasks: JoinSet::new() };
+        let report = self.registration;
+        // Every value is reported to the new session, even an empty `trouble`: the node's record may still name a problem that is over.
         Ok(OpenSession {
             outgoing,
             incoming,
             decoder: AssignmentDecoder::default(),
-            programmed,
-            trusted,
-            trouble,
-            unanswered,
-            incarnation,
-            readiness,
-            tasks,
-            engine,
-            findings,
-            questions,
+            programmed: unseen(&report.programmed),
+            trusted: unseen(&report.trusted),
+            trouble: unseen(&report.trouble),
+            unanswered: unseen(&report.unanswered),
+            incarnation: unseen(&report.incarnation),
+            readiness: unseen(&report.readiness),
+            tasks: unseen(&report.tasks),
+            engine: unseen(&report.engine),
+            findings: unseen(&report.findings.changes),
+            questions: PendingRequests { answers, tasks: JoinSet::new() },
             beat,
         })
     }
@@ -263,20 +252,16 @@ impl Session<'_> {
             return Err(failure(Severity::Refused, reason));
         }
         let held_epoch = self.assignments.read(|held| held.settings.lineage.epoch);
-        let (revision, epoch) = (complete.revision, manager_lineage.epoch);
-        match self.assignments.revision() {
-            // After a recovery the last changes may be lost, so a lower revision of another epoch is accepted.
-            Some(held) if revision < held && epoch == held_epoch && !self.reports_endpoints => {
-                let since = *self.behind.get_or_insert_with(Instant::now);
-                if since.elapsed() < CATCH_UP_WAIT {
-                    let behind = format!("it is behind (at revision {revision}, while this node has {held})");
-                    return Err(failure(Severity::NotNow, behind));
-                }
-                tracing::warn!(
-                    "reverting from revision {held} to {revision} because no manager has a newer one"
-                );
+        let (revision, held) = (complete.revision, self.assignments.revision().unwrap_or_default());
+        // After a recovery the last changes may be lost, so a lower revision of another epoch is accepted.
+        let is_behind = revision < held && manager_lineage.epoch == held_epoch;
+        if is_behind && !self.reports_endpoints {
+            let since = *self.behind.get_or_insert_with(Instant::now);
+            if since.elapsed() < CATCH_UP_WAIT {
+                let behind = format!("it is behind (at revision {revision}, while this node has {held})");
+                return Err(failure(Severity::NotNow, behind));
             }
-            _ => {}
+            tracing::warn!("reverting from revision {held} to {revision} because no manager has a newer one");
         }
         *self.behind = None;
         Ok(())

@@ -69,7 +69,8 @@ impl Images {
     ) -> Result<(), DockerError> {
         let checks = self.checks.lock().entry(image.to_owned()).or_default().clone();
         let mut checks = checks.lock().await;
-        let is_forced = checks.force_updates.insert(force_update) && force_update > 0;
+        let is_new_value = checks.force_updates.insert(force_update);
+        let is_forced = is_new_value && force_update > 0;
         let login = login.map(|login| login.0.as_str());
         if let Some(found) = docker.inspect_image(image).await? {
             let is_fresh = !is_forced && checks.last.is_some_and(|last| last.elapsed() < FRESH);
@@ -118,7 +119,8 @@ impl Images {
     /// Leaves the image alone if a user has given its name to another one.
     async fn remove(&self, docker: &DockerClient, image: &str) -> Result<(), DockerError> {
         let found = docker.inspect_image(image).await?;
-        if found.zip(self.pulled_id(image)).is_some_and(|(found, id)| local(image, &found).is_pulled(&id)) {
+        let (Some(found), Some(pulled_id)) = (found, self.pulled_id(image)) else { return Ok(()) };
+        if local(image, &found).is_pulled(&pulled_id) {
             docker.remove_image(image).await?;
             tracing::info!("removed image \"{image}\", which no task needs");
         }

@@ -30,8 +30,7 @@ pub(crate) struct TaskBoard {
     pub(crate) takes_tasks: bool,
     refuses_host_rights: bool,
     begun: Instant,
-    /// The engine on which this node takes tasks, for the managers; `Some(None)` if it takes none. `None` until that is known.
-    pub(crate) engine: watch::Sender<Option<Option<Engine>>>,
+    pub(crate) engine: watch::Sender<EngineOffer>,
     engine_seen: Mutex<Instant>,
     has_live_restore: AtomicBool,
     /// A client of the engine that runs now, or ran last.
@@ -49,6 +48,17 @@ pub(crate) struct TaskBoard {
     pub(crate) images: Images,
     /// Held while secrets and configs are written or removed.
     pub(crate) files: Mutex<()>,
+}
+
+/// The engine on which this node takes tasks, as the managers are told.
+#[derive(Default, PartialEq)]
+pub(crate) enum EngineOffer {
+    /// Nothing is reported yet.
+    #[default]
+    Unknown,
+    /// This node takes no tasks.
+    NoEngine,
+    Offered(Engine),
 }
 
 /// The state of one task. It outlives the task's runner, so it survives a restart of the engine.
@@ -153,18 +163,24 @@ impl TaskBoard {
 
     /// The fields for which this node rejects a task template. Managers cannot override this.
     pub(crate) fn rejected_host_access(&self, template: &str) -> Option<String> {
-        self.refuses_host_rights.then(|| describe_host_access(template)).flatten()
+        if self.refuses_host_rights { describe_host_access(template) } else { None }
     }
 
     /// Notes that the engine runs.
     pub(crate) fn set_engine(&self, info: &EngineInfo) {
         *self.engine_seen.lock() = Instant::now();
         self.has_live_restore.store(info.live_restore_enabled, Ordering::SeqCst);
-        let engine = (self.takes_tasks && !info.is_in_swarm_mode())
-            .then(|| Engine { refuses_host_rights: self.refuses_host_rights, ..engine_from_info(info) });
+        let offer = if self.takes_tasks && !info.is_in_swarm_mode() {
+            EngineOffer::Offered(Engine {
+                refuses_host_rights: self.refuses_host_rights,
+                ..engine_from_info(info)
+            })
+        } else {
+            EngineOffer::NoEngine
+        };
         self.engine.send_if_modified(|known| {
-            let changed = known.as_ref() != Some(&engine);
-            *known = Some(engine);
+            let changed = *known != offer;
+            *known = offer;
             changed
         });
     }
@@ -173,8 +189,10 @@ impl TaskBoard {
     /// restart.
     pub(crate) fn note_no_engine(&self) {
         self.engine.send_if_modified(|known| {
-            let engine = known.as_mut().and_then(Option::as_mut);
-            engine.is_some_and(|engine| !std::mem::replace(&mut engine.is_away, true))
+            let EngineOffer::Offered(engine) = known else { return false };
+            let changed = !engine.is_away;
+            engine.is_away = true;
+            changed
         });
         if self.engine_seen.lock().elapsed() >= ENGINE_GRACE && !self.has_no_engine() {
             self.set_no_engine();
@@ -183,7 +201,7 @@ impl TaskBoard {
 
     /// True if this node has reported that it has no engine for tasks.
     pub(crate) fn has_no_engine(&self) -> bool {
-        *self.engine.borrow() == Some(None)
+        *self.engine.borrow() == EngineOffer::NoEngine
     }
 
     /// Notes that the engine has just ended, or has just stopped answering.
@@ -193,7 +211,7 @@ impl TaskBoard {
 
     /// Reports that this node has no engine and takes no tasks.
     pub(crate) fn set_no_engine(&self) {
-        self.engine.send_replace(Some(None));
+        self.engine.send_replace(EngineOffer::NoEngine);
     }
 }
 

@@ -89,7 +89,10 @@ impl DataPathTask {
                 biased;
                 frame = receive(&mut self.socket) => match frame {
                     Ok(frame) => self.answer(&frame),
-                    Err(_) => (self.socket, refresh_at) = (None, Instant::now()),
+                    Err(_) => {
+                        self.socket = None;
+                        refresh_at = Instant::now();
+                    }
                 },
                 Some((node, result)) = self.tests.next() => match result {
                     TestResult::Address(result) => self.path.address_tested(&node, result),
@@ -138,9 +141,12 @@ impl DataPathTask {
             });
         }
         // Without a socket no answer can arrive, so no node is checked.
-        let is_open = self.socket.is_some();
-        self.path.follow(now, here, if is_open { peers } else { BTreeMap::new() });
-        if is_open { REVISIT } else { RETRY }
+        if self.socket.is_none() {
+            self.path.follow(now, here, BTreeMap::new());
+            return RETRY;
+        }
+        self.path.follow(now, here, peers);
+        REVISIT
     }
 
     fn answer(&mut self, frame: &[u8]) {

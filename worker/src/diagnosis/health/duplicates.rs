@@ -41,16 +41,16 @@ async fn probe_one(host: &WorkerContext, own: IpAddr, interfaces: &[Interface]) 
     let others: Vec<ProbedNode> =
         doubted.into_iter().take(MAX_DOUBTED).chain(healthy.into_iter().take(COMPARED)).collect();
     let wanted: Vec<Ipv4Addr> = others.iter().map(|other| other.address).chain([own]).collect();
-    let found = tokio::task::spawn_blocking(move || address_holders(own, &wanted)).await.ok();
-    let found = found.and_then(|found| {
-        found.unwrap_or_else(|error| {
+    match tokio::task::spawn_blocking(move || address_holders(own, &wanted)).await {
+        Ok(Ok(Some(AddressHolders { interface, mac, holders }))) => {
+            vec![AddressProbe { interface, mac, own, others, holders }]
+        }
+        Ok(Ok(None)) | Err(_) => Vec::new(),
+        Ok(Err(error)) => {
             tracing::debug!(%error, "cannot tell whether another machine uses this node's address");
-            None
-        })
-    });
-    let probe =
-        |AddressHolders { interface, mac, holders }| AddressProbe { interface, mac, own, others, holders };
-    found.map(probe).into_iter().collect()
+            Vec::new()
+        }
+    }
 }
 
 /// The other nodes by their addresses. This node knows host names only of nodes that share a network with it.

@@ -23,10 +23,13 @@ pub(crate) async fn check_encryption(host: Arc<WorkerContext>) {
 
 /// `None` if the other node is down or suspected to be: then no packet from it arrives, encrypted or not.
 fn finding(host: &WorkerContext, node: &swarm_model::NodeId) -> Option<Finding> {
+    if host.cluster.liveness.is_doubted(node) {
+        return None;
+    }
     let addr = host.kernel.facts.facts.borrow().data_path_addr;
     let of_peer = |assigned: &swarm_overlay::IndexedAssignment| {
         let peer = assigned.peers.get(node)?;
         Some(encrypted_lost(&host.health.node, addr, node_ref(peer), peer.data_path_addr))
     };
-    host.cluster.assignments.read(of_peer).filter(|_| !host.cluster.liveness.is_doubted(node))
+    host.cluster.assignments.read(of_peer)
 }

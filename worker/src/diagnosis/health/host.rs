@@ -45,13 +45,11 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
             probe_at = Instant::now() + PROBE_EVERY;
         }
         let read_and_probe = async || {
-            let reading = read(&host, &interfaces, due, begun).await;
-            let interfaces = reading.interfaces.as_deref().filter(|_| is_probe_due);
-            let probes = match interfaces {
-                Some(interfaces) => Some(duplicates::probe(&host, reading.addresses, interfaces).await),
-                None => None,
-            };
-            HostReading { probes, ..reading }
+            let mut reading = read(&host, &interfaces, due, begun).await;
+            if is_probe_due && let Some(interfaces) = &reading.interfaces {
+                reading.probes = Some(duplicates::probe(&host, reading.addresses, interfaces).await);
+            }
+            reading
         };
         let mut found = confirmation.confirm(state.findings(&host.health.node, &read_and_probe().await));
         if due == Due::Examination && confirmation.is_pending() {
@@ -190,7 +188,7 @@ fn clock(host: &WorkerContext) -> Option<Clock> {
 /// The addresses at which other nodes see this node. Empty if an operator has configured the advertised data-path address.
 fn seen_at(host: &WorkerContext, here: &crate::NodeAddresses) -> Vec<IpAddr> {
     let managers = &host.cluster.managers;
-    let seen_from = managers.session_manager().and_then(|_| managers.seen_from());
+    let seen_from = if managers.session_manager().is_some() { managers.seen_from() } else { None };
     match here.outer_data_path {
         OuterDataPath::Unknown => seen_from.into_iter().chain([here.addr]).collect(),
         OuterDataPath::Same | OuterDataPath::Translated(_) => Vec::new(),

@@ -111,7 +111,7 @@ fn beginning(path: &Path) -> Option<String> {
 
 fn reading(host: &WorkerContext, sandbox: &Sandbox, inside: Inside) -> SandboxReading {
     let held = || sandbox.links.iter().filter(|link| link.stage() == Stage::Held);
-    let now_ms = now_ms();
+    let age_ms = now_ms().saturating_sub(sandbox.created_ms);
     let (given, reached_at, foreign) = host.known(|known| {
         let given = |link: &Link| GivenInterface {
             name: link.ifname.clone(),
@@ -131,7 +131,7 @@ fn reading(host: &WorkerContext, sandbox: &Sandbox, inside: Inside) -> SandboxRe
     });
     SandboxReading {
         now_ms: 0,
-        age_ms: now_ms.saturating_sub(sandbox.created_ms),
+        age_ms,
         name: sandbox.name.to_string(),
         is_container: sandbox.origin.is_managed_by_engine(),
         name_servers: inside.name_servers,
@@ -165,14 +165,19 @@ fn foreign_addresses(
             networks.contains(&endpoint.network) && endpoint.ips().any(|other_ip| other_ip == ip)
         })
     };
-    let configured = interfaces
-        .iter()
-        .flat_map(|interface| interface.addresses.iter().map(|address| (interface.name.clone(), *address)));
-    let unexpected = configured.filter(|(_, address)| {
-        subnets().any(|subnet| subnet.cidr.contains(&address.addr())) && !is_own(address.addr())
-    });
-    let foreign = unexpected.filter_map(|(interface, address)| {
-        Some(ForeignAddress { address, interface, owner: owner(address.addr())?.name.to_string() })
-    });
-    foreign.collect()
+    let mut foreign = Vec::new();
+    for interface in interfaces {
+        for &address in &interface.addresses {
+            let ip = address.addr();
+            let is_unexpected = subnets().any(|subnet| subnet.cidr.contains(&ip)) && !is_own(ip);
+            if is_unexpected && let Some(endpoint) = owner(ip) {
+                foreign.push(ForeignAddress {
+                    address,
+                    interface: interface.name.clone(),
+                    owner: endpoint.name.to_string(),
+                });
+            }
+        }
+    }
+    foreign
 }

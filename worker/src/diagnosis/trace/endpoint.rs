@@ -19,6 +19,20 @@ const ESP_BYTES: u32 = 8 + 8 + 2 + 16;
 /// Enough to lose at least one of them on a path that loses many.
 const PINGS: usize = 20;
 
+/// What an attempt looks for.
+#[derive(Clone, Copy, PartialEq)]
+enum Extent {
+    PacketsOnly,
+    /// Also for a firewall rule that drops the packets.
+    WithRules,
+}
+
+/// One of the two ends of a trace.
+pub(super) enum Side {
+    Sender,
+    Receiver,
+}
+
 /// The result of one [`Tracer::attempt`].
 struct Attempt {
     outcome: Outcome,
@@ -48,11 +62,9 @@ impl Tracer<'_> {
         let ifname = sandbox.and_then(|sandbox| Some(sandbox.link(pair.own.id)?.ifname.clone()));
         let route_out = self.route(to, ifname.as_deref()).await?;
         let tunnel = VxlanTunnel::between(self.host, &pair);
-        let mut finds_rule = false;
-        let mut attempt = self.attempt(&pair, to, tunnel, finds_rule).await?;
+        let mut attempt = self.attempt(&pair, to, tunnel, Extent::PacketsOnly).await?;
         if attempt.may_be_filtered() {
-            finds_rule = true;
-            attempt = self.attempt(&pair, to, tunnel, finds_rule).await?;
+            attempt = self.attempt(&pair, to, tunnel, Extent::WithRules).await?;
         }
         let is_answered = attempt.is_answered();
         let Attempt { outcome, sender, receiver, encrypted } = attempt;
@@ -85,13 +97,13 @@ impl Tracer<'_> {
         self.measure((to, route_out.mtu), &sized, outcome, Some((&pair, tunnel))).await
     }
 
-    /// Sends pings, and looks for a firewall rule that drops some of them. Returns whether the rule is at the other end, and the rule.
+    /// Sends pings, and looks for a firewall rule that drops some of them. A rule at the receiver is preferred.
     pub(super) async fn rule_that_drops_some(
         &self,
         (pair, tunnel): (&Pair, Option<VxlanTunnel>),
         to: IpAddr,
         socket: &mut EchoSocket,
-    ) -> Option<(bool, Rule)> {
+    ) -> Option<(Side, Rule)> {
         let pattern = PacketPattern { ipv4: to.is_ipv4(), from: None, to: Some(to), flow: socket.flow() };
         let observed = ObservedPair { pair: pair.clone(), tunnel, is_sender: true, finds_rule: true };
         let mut sender = Observer::begin(self.host, observed, pattern).await?;
@@ -99,17 +111,18 @@ impl Tracer<'_> {
         socket.answered_sizes(&[0; PINGS]).await;
         let receiver = receiver.report(self.host, (to, None)).await.ok().and_then(|report| report.view.rule);
         let sender = sender.view(self.host).await.rule;
-        receiver.map(|rule| (true, rule)).or(sender.map(|rule| (false, rule)))
+        receiver.map(|rule| (Side::Receiver, rule)).or(sender.map(|rule| (Side::Sender, rule)))
     }
 
-    /// Sends requests, and looks for them at both ends. `finds_rule`: also looks for a firewall rule that drops them.
+    /// Sends requests, and looks for them at both ends.
     async fn attempt(
         &mut self,
         pair: &Pair,
         to: IpAddr,
         tunnel: Option<VxlanTunnel>,
-        finds_rule: bool,
+        extent: Extent,
     ) -> Result<Attempt, Stopped> {
+        let finds_rule = extent == Extent::WithRules;
         let probe = match Probe::prepare(&self.from.netns, to, self.port).await {
             Ok(probe) => probe,
             Err(error) => return self.cannot_send(&error),

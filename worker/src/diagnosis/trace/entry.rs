@@ -120,27 +120,25 @@ impl EntryWatch {
                 let name = interface.and_then(|name| name.into_string().ok());
                 (Some(Caller::Outside(captured.packet.from)), name)
             }
-            None => (requests.first().map(|_| Caller::Here), None),
+            None if requests.is_empty() => (None, None),
+            None => (Some(Caller::Here), None),
         }
     }
 
     /// The endpoint that the connection was passed on to, as far as the packets show it.
     fn target(&mut self, host: &WorkerContext) -> Option<Target> {
         let seen = self.capture.read();
-        let mut sent = seen.iter().filter(|captured| captured.is_outgoing && !captured.packet.is_answer);
+        let sent = || seen.iter().filter(|captured| captured.is_outgoing && !captured.packet.is_answer);
         let router = router(host);
-        if let Some(ip) = sent
-            .clone()
-            .find(|captured| captured.point == CapturePoint::Port)
-            .map(|captured| captured.packet.to)
-        {
+        if let Some(from_router) = sent().find(|captured| captured.point == CapturePoint::Port) {
+            let ip = from_router.packet.to;
             let router = host.sandboxes.store.get(router?)?;
             let endpoints: Vec<_> = router.links.iter().map(|link| link.endpoint).collect();
             let Destination::Endpoint(pair) = destination(host, &endpoints, ip) else { return None };
             return Some(Target::Elsewhere { pair, ip });
         }
         // The name of a sandbox's port on the gateway bridge contains the beginning of the sandbox's id.
-        sent.find_map(|captured| {
+        sent().find_map(|captured| {
             let name = if_indextoname(u32::try_from(captured.interface).ok()?).ok()?.into_string().ok()?;
             let short = name.strip_prefix(GATEWAY_PORT_PREFIX)?.to_owned();
             let owns_port = |id: &SandboxId| id.as_str().starts_with(&short) && Some(*id) != router;
@@ -168,8 +166,8 @@ fn publishers(host: &WorkerContext, port: HostPort) -> Vec<End> {
             .filter(|publisher| publisher.ports.iter().any(|published| published.host_port() == port));
         let named = all.map(|endpoint| {
             let peer = assigned.peers.get(&endpoint.node);
-            let host = peer.map_or_else(|| host.config.hostname.clone(), |peer| peer.hostname.clone());
-            End { name: sandbox_name(endpoint).to_owned(), host, netns: String::new() }
+            let hostname = peer.map_or(&host.config.hostname, |peer| &peer.hostname);
+            End { name: sandbox_name(endpoint).to_owned(), host: hostname.clone(), netns: String::new() }
         });
         named.collect::<Vec<End>>()
     });

@@ -133,11 +133,10 @@ fn keep(
     id: u64,
     search: Search,
 ) -> Result<(), WorkerError> {
-    match searches.put(&host.tasks, id, search) {
-        true => Ok(()),
-        false => {
-            Err(WorkerError::Unavailable("too many concurrent traces; try again in a few seconds".into()))
-        }
+    if searches.put(&host.tasks, id, search) {
+        Ok(())
+    } else {
+        Err(WorkerError::Unavailable("too many concurrent traces; try again in a few seconds".into()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs `swarmctl trace`: sends packets from inside a sandbox and follows them, or follows a connection from outside to a published port.
 //!
 //! `swarm_health::trace` turns what is seen here into steps. The host of the other endpoint is asked through a manager.
-//! `answer` handles these requests on that host.
+//! `handler` handles these requests on that host.
 
 mod capture;
 mod endpoint;
@@ -21,6 +21,7 @@ pub(crate) use searches::TraceSearches;
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::store::{Origin, Sandbox, local_endpoints};
+use endpoint::Side;
 use observer::{VxlanTunnel, listening_in};
 use probe::{EchoSocket, Outcome, Probe};
 use std::net::IpAddr;
@@ -244,7 +245,7 @@ impl Tracer<'_> {
     /// endpoint.
     async fn measure(
         &mut self,
-        (to, mut mtu): (IpAddr, u32),
+        (to, mtu): (IpAddr, u32),
         path: &SizedPath<'_>,
         outcome: Outcome,
         endpoints: Option<(&Pair, Option<VxlanTunnel>)>,
@@ -255,17 +256,10 @@ impl Tracer<'_> {
             Some(socket) => socket.ping().await,
             None => None,
         };
-        if let Some(socket) = socket.as_mut().filter(|_| pinged.is_some()) {
-            // After a change, hosts adopt a smaller MTU one by one, and this host may be doing so right now.
-            let until = Instant::now() + MTU_FOLLOWS_WITHIN;
-            while socket.answered_sizes(&[mtu]).await.is_empty() && Instant::now() < until {
-                let current = self.mtu_towards(to).await.unwrap_or(mtu);
-                let has_followed = path.accepted.is_none_or(|accepted| accepted >= current);
-                if current == mtu && has_followed {
-                    break;
-                }
-                mtu = current;
-            }
+        if pinged.is_some()
+            && let Some(socket) = socket.as_mut()
+        {
+            let mtu = self.settled_mtu(socket, (to, mtu), path.accepted).await;
             let mut search = SizeSearch::new(mtu, to.is_ipv4(), endpoints.is_none());
             loop {
                 let sizes = search.next();
@@ -275,18 +269,40 @@ impl Tracer<'_> {
                 let answered = socket.answered_sizes(&sizes).await;
                 search.note(&sizes, &answered);
             }
-            let rule = match endpoints.filter(|_| search.is_lossy()) {
-                Some(endpoints) => self.rule_that_drops_some(endpoints, to, socket).await,
-                None => None,
+            let rule = match endpoints {
+                Some(endpoints) if search.is_lossy() => {
+                    self.rule_that_drops_some(endpoints, to, socket).await
+                }
+                _ => None,
             };
-            let dropped_by = rule.as_ref().map(|(is_at_receiver, rule)| {
-                let end = path.to.filter(|_| *is_at_receiver).unwrap_or(path.from);
-                (end, rule)
+            let dropped_by = rule.as_ref().map(|(side, rule)| match side {
+                Side::Sender => (path.from, rule),
+                Side::Receiver => (path.to.unwrap_or(path.from), rule),
             });
             self.report.add([search.step(path, dropped_by)])?;
         }
         let times: Vec<Duration> = pinged.into_iter().chain(outcome.round_trip).collect();
         self.report.add(times.into_iter().min().map(round_trip))
+    }
+
+    /// Returns the MTU to test with. After a change, hosts adopt a smaller MTU one by one, so this waits while packets of the full size
+    /// are lost and this host may still follow. `accepted`: the MTU at the other end, if it is known.
+    async fn settled_mtu(
+        &self,
+        socket: &mut EchoSocket,
+        (to, mut mtu): (IpAddr, u32),
+        accepted: Option<u32>,
+    ) -> u32 {
+        let until = Instant::now() + MTU_FOLLOWS_WITHIN;
+        while socket.answered_sizes(&[mtu]).await.is_empty() && Instant::now() < until {
+            let current = self.mtu_towards(to).await.unwrap_or(mtu);
+            let has_followed = accepted.is_none_or(|accepted| accepted >= current);
+            if current == mtu && has_followed {
+                break;
+            }
+            mtu = current;
+        }
+        mtu
     }
 
     /// The MTU of the sandbox's interface to an address.

@@ -62,9 +62,15 @@ pub(super) async fn look_up(netns: &NetNs, server: IpAddr, name: &str) -> NameAn
     if codes.contains(&ResponseCode::NoError) {
         return NameAnswer::NoAddress;
     }
+    if !codes.is_empty() {
+        return NameAnswer::Failed;
+    }
     // If swarmd's own server runs and does not respond, the servers that it forwards to have failed.
-    let is_silent = codes.is_empty() && (server != NAME_SERVER || !is_own_server_running(netns).await);
-    if is_silent { NameAnswer::Silent } else { NameAnswer::Failed }
+    if server == NAME_SERVER && is_own_server_running(netns).await {
+        NameAnswer::Failed
+    } else {
+        NameAnswer::Silent
+    }
 }
 
 /// True if swarmd's name server answers in this namespace.

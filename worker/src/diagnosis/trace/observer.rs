@@ -117,12 +117,11 @@ impl Observer {
         });
         let counted = observed.tunnel.map(|tunnel| tunnel.encrypted_packets()).unwrap_or_default();
         let capture = Capture::begin(pattern, sources).await;
-        let rules = match observed.finds_rule {
-            true => {
-                let inside = netns.as_ref().map(|netns| (netns, link.ifname.as_str()));
-                Some(RuleSearch::begin(pattern, firewalls(inside, observed.tunnel)).await)
-            }
-            false => None,
+        let rules = if observed.finds_rule {
+            let inside = netns.as_ref().map(|netns| (netns, link.ifname.as_str()));
+            Some(RuleSearch::begin(pattern, firewalls(inside, observed.tunnel)).await)
+        } else {
+            None
         };
         Some(Self {
             ifname: link.ifname.clone(),
@@ -184,8 +183,8 @@ impl Observer {
     /// The sandbox's neighbor entry for the other endpoint, if its MAC is wrong.
     async fn wrong_mac_inside(&self) -> Option<Misconfiguration> {
         let (ip, expected) = (self.other_ip()?, self.observed.pair.other.mac);
-        let entry =
-            self.netns.as_ref()?.run_async(move || swarm_kernel::neighbour_mac(ip)).await.ok()?.ok()??;
+        let lookup = self.netns.as_ref()?.run_async(move || swarm_kernel::neighbour_mac(ip));
+        let Ok(Ok(Some(entry))) = lookup.await else { return None };
         (entry.mac != expected).then(|| Misconfiguration::neighbour(ip, &self.ifname, (entry.mac, expected)))
     }
 
@@ -205,14 +204,21 @@ impl Observer {
         let ifname = self.ifname.clone();
         let look = move || {
             let is_silent = other.is_some_and(|ip| swarm_kernel::is_silent(ip).unwrap_or_default());
-            (is_silent, swarm_kernel::mtu_if_up(&ifname).map_or(true, |mtu| mtu.is_some()))
+            let is_down = matches!(swarm_kernel::mtu_if_up(&ifname), Ok(None));
+            (is_silent, is_down)
         };
         let Some(netns) = &self.netns else { return Vec::new() };
-        let Ok((is_silent, is_up)) = netns.run_async(look).await else {
+        let Ok((is_silent, is_down)) = netns.run_async(look).await else {
             return vec![PathProblem::InterfaceDown];
         };
-        let silent = is_silent.then_some(PathProblem::NoNeighbour);
-        silent.into_iter().chain((!is_up).then_some(PathProblem::InterfaceDown)).collect()
+        let mut problems = Vec::new();
+        if is_silent {
+            problems.push(PathProblem::NoNeighbour);
+        }
+        if is_down {
+            problems.push(PathProblem::InterfaceDown);
+        }
+        problems
     }
 
     /// The MTU of the endpoint's interface. `None` for a virtual machine.
@@ -302,9 +308,10 @@ fn firewalls(sandbox: Option<(&NetNs, &str)>, tunnel: Option<VxlanTunnel>) -> Ve
 fn is_source_refused(seen: &[CapturedPacket], observed: &ObservedPair) -> bool {
     let endpoint = &observed.pair.own;
     // The sender's sandbox sends the requests, and the receiver's sends the answers.
-    let mut sent = seen.iter().filter(|captured| {
-        captured.point == CapturePoint::Port && captured.packet.is_answer != observed.is_sender
-    });
+    let is_own = |captured: &CapturedPacket| {
+        if observed.is_sender { !captured.packet.is_answer } else { captured.packet.is_answer }
+    };
+    let mut sent = seen.iter().filter(|captured| captured.point == CapturePoint::Port && is_own(captured));
     let has_own_source = |captured: &CapturedPacket| {
         captured.source_mac.is_none_or(|mac| mac == endpoint.mac)
             && endpoint.ips().any(|ip| ip == captured.packet.from)

@@ -185,7 +185,9 @@ impl EchoSocket {
             let Some((sequence, _)) = self.answer(until).await else { break };
             // An answer to an earlier round may come late.
             let number = sequence.wrapping_sub(first);
-            answered.extend(sizes.get(usize::from(number)).map(|size| (number, *size)));
+            if let Some(size) = sizes.get(usize::from(number)) {
+                answered.insert(number, *size);
+            }
         }
         answered.into_values().collect()
     }

@@ -45,17 +45,21 @@ impl RuleSearch {
             let begin = move || {
                 let trace = RuleTrace::begin(&rules)?;
                 // Not every kernel has these chains.
-                let loaded = ingress.map(|rules| load_rules(&rules));
-                Ok((trace, loaded.is_some_and(|loaded| loaded.is_ok())))
+                let has_ingress = match ingress {
+                    Some(rules) => load_rules(&rules).is_ok(),
+                    None => false,
+                };
+                Ok::<_, KernelError>((trace, has_ingress))
             };
             let begun = netns.run_async(begin).await;
-            match begun.map_err(Into::into).and_then(|begun| begun) {
+            match begun.map_err(KernelError::from).and_then(|begun| begun) {
                 Ok((trace, has_ingress)) => {
                     if let Some(traced) = search.0.back_mut() {
-                        (traced.trace, traced.has_ingress) = (Some(trace), has_ingress);
+                        traced.trace = Some(trace);
+                        traced.has_ingress = has_ingress;
                     }
                 }
-                Err::<_, KernelError>(error) => {
+                Err(error) => {
                     tracing::debug!(%error, "cannot follow packets through the firewall rules");
                 }
             }

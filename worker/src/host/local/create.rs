@@ -21,17 +21,20 @@ pub(crate) async fn create(
     if HOST_NETWORKS.contains(&spec.name.key().as_str()) {
         return Err(LocalRefusal::Reserved(spec.name).into());
     }
-    if let Some(parent) = spec.options.get("parent").filter(|_| spec.driver == Driver::Macvlan) {
+    if spec.driver == Driver::Macvlan
+        && let Some(parent) = spec.options.get("parent")
+    {
         swarm_kernel::check_parent(parent).map_err(|e| WorkerError::Precondition(e.to_string()))?;
     }
     let routes = routes(host)?;
     let network = make(host, swarm_identity::random::new_id(), spec, &routes).await?;
     // A macvlan network has the subnet of its parent, so the host always has a route to it. That needs no warning.
-    let given = network.spec.given_subnets().filter(|_| network.spec.driver != Driver::Macvlan);
-    Ok(v1::CreateLocalNetworkResponse {
-        warnings: routes.warnings(given).collect(),
-        network: Some(show(&network)),
-    })
+    let warnings = if network.spec.driver == Driver::Macvlan {
+        Vec::new()
+    } else {
+        routes.warnings(network.spec.given_subnets()).collect()
+    };
+    Ok(v1::CreateLocalNetworkResponse { warnings, network: Some(show(&network)) })
 }
 
 fn routes(host: &WorkerContext) -> Result<HostRoutes, WorkerError> {

@@ -22,10 +22,10 @@ pub(crate) fn keep_gateway_clear(host: &WorkerContext) {
         *reported = networks;
         changed
     });
-    let Some(subnet) = host.kernel.facts.facts.borrow().gateway_cidr.filter(|subnet| Some(*subnet) != stored)
-    else {
+    let Some(subnet) = host.kernel.facts.facts.borrow().gateway_cidr else { return };
+    if stored == Some(subnet) {
         return;
-    };
+    }
     if let Some(stored) = stored {
         tracing::info!(
             "moving swarm_gwbridge from {} to {} because another network overlaps with its old subnet",

@@ -53,7 +53,8 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
     let mounts = MountChanges::watch().ok();
     while let Some((sandbox, link)) = awaited_link(host, id, endpoint) {
         let arrival = claim_if_arrived(host, &sandbox, &link).await;
-        let awaited_mounts = mounts.as_ref().filter(|_| matches!(arrival, Ok(Arrival::NoNamespace)));
+        let lacks_namespace = matches!(arrival, Ok(Arrival::NoNamespace));
+        let awaited_mounts = if lacks_namespace { mounts.as_ref() } else { None };
         let pause = match arrival {
             Ok(Arrival::Done) => return,
             Ok(_) if Instant::now() >= deadline => {
@@ -66,13 +67,8 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
             }
             // `claim_if_arrived` has waited already.
             Ok(Arrival::NoInterface) => Duration::ZERO,
-            Ok(Arrival::NoNamespace) => {
-                if mounts.is_some() {
-                    CHECK_INTERVAL
-                } else {
-                    POLL
-                }
-            }
+            Ok(Arrival::NoNamespace) if mounts.is_some() => CHECK_INTERVAL,
+            Ok(Arrival::NoNamespace) => POLL,
             Err(e) => {
                 tracing::warn!("container {}: {e}", sandbox.name);
                 ERROR_PAUSE

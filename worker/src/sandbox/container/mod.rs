@@ -200,7 +200,8 @@ fn assign_netns(
         contents.sandboxes.get_mut(&to)?.links.append(&mut emptied.links);
     }
     let sandbox = contents.sandboxes.get_mut(&to)?;
-    (sandbox.origin, sandbox.phase) = (Origin::Engine(Some(netns.to_owned())), Phase::Running(None));
+    sandbox.origin = Origin::Engine(Some(netns.to_owned()));
+    sandbox.phase = Phase::Running(None);
     engine_endpoint(contents, to, endpoint)?.stage = Stage::Lent;
     Some(to)
 }

@@ -149,10 +149,12 @@ fn rename_sandbox(host: &WorkerContext, id: SandboxId, new: &ContainerNames) {
         let name = [&new.name, &new.short_id].into_iter().find(is_free)?;
         (contents.sandboxes.get(&id)?.name != *name).then(|| name.clone())
     };
+    // Read first, because every call of `change` causes a write to disk.
     if host.sandboxes.store.read(changed_name).is_some() {
         host.sandboxes.store.change(|contents| {
             if let (Some(name), Some(sandbox)) = (changed_name(contents), contents.sandboxes.get_mut(&id)) {
-                (sandbox.hostname, sandbox.name) = (name.to_string(), name);
+                sandbox.hostname = name.to_string();
+                sandbox.name = name;
             }
         });
     }
