@@ -52,16 +52,16 @@ fn changed_addresses<'s>(
     segment: &'s Segment,
     other: &'s Segment,
 ) -> impl Iterator<Item = IpAddr> + 's {
-    let changed = changed_ports.iter().filter_map(|name| Some((*name, segment.ports.get(name)?)));
-    let ports = changed.filter(move |(name, port)| {
-        other
-            .ports
-            .get(name)
-            .is_none_or(|held| held.link.mac != port.link.mac || held.allowed != port.allowed)
+    let ports = changed_ports.iter().filter_map(move |name| {
+        let port = segment.ports.get(name)?;
+        let is_same = other.ports.get(name).is_some_and(|counterpart| {
+            counterpart.link.mac == port.link.mac && counterpart.allowed == port.allowed
+        });
+        (!is_same).then_some(port)
     });
     // A link-local address is made from the MAC, so its MAC never changes.
     let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local());
-    ports.flat_map(|(_, port)| port.allowed.iter().copied()).filter(move |ip| !is_link_local(ip))
+    ports.flat_map(|port| port.allowed.iter().copied()).filter(move |ip| !is_link_local(ip))
 }
 
 /// The MAC of each address of these ports.

@@ -65,6 +65,7 @@ const MAIN_PRIORITY: u32 = 32_766;
 /// The rule or route that refuses the packets. `None` if none of these does.
 pub fn refusal(rules: &[RefusingRule], routes: &[RefusingRoute], flow: &VxlanFlow) -> Option<Refusal> {
     let rule = rules.iter().filter(|rule| rule.matches(flow)).min_by_key(|rule| rule.priority);
+    // The longest prefix wins. Among equal ones, a route of another table comes before one of the main table.
     let route = routes
         .iter()
         .filter(|route| route.to.contains(&flow.to))

@@ -7,7 +7,7 @@
 
 use crate::announce::announcements;
 use crate::differences::differences;
-use crate::fast_path::FastPathSteps;
+use crate::fast_path::{FastPathSteps, keeps_device};
 use crate::{Act, Allowed, Desired, Op, Port, PortName, Rules, Scope, Segment, SharedMap};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -52,7 +52,8 @@ pub fn diff_segment(scope: Scope, have: &Segment, want: &Segment) -> Vec<Op> {
     if want.namespace {
         let changed_ports = differences(&have.ports, &want.ports);
         steps.guard(have, want);
-        steps.entries(have, want);
+        steps.forwarding_entries(have, want);
+        steps.neighbours(have, want);
         steps.ports(have, want, &changed_ports);
         steps.announcements(have, want, &changed_ports);
         steps.devices(have, want);
@@ -63,6 +64,11 @@ pub fn diff_segment(scope: Scope, have: &Segment, want: &Segment) -> Vec<Op> {
         steps.remove_all(scope, have);
     }
     steps.in_order().into_iter().map(|act| Op { scope, act }).collect()
+}
+
+/// False if there is no bridge yet, or if the kernel may drop its neighbor entries when its settings are corrected.
+fn keeps_neighbours(have: &Segment, want: &Segment) -> bool {
+    have.bridge.as_ref().is_some_and(|bridge| bridge.keeps_neighbours(want.bridge.as_ref()))
 }
 
 /// The steps by kind. `in_order` puts them in sequence.
@@ -86,16 +92,25 @@ impl Steps {
 
     fn remove_all(&mut self, scope: Scope, have: &Segment) {
         self.removals.extend(have.ports.keys().copied().map(Act::DeletePort));
-        self.removals.extend(have.forwarding.iter().map(|_| Act::StopForwarding));
-        self.device_removals.extend(have.vxlan.iter().map(|_| Act::DeleteVxlan));
+        if have.forwarding.is_some() {
+            self.removals.push(Act::StopForwarding);
+        }
+        if have.vxlan.is_some() {
+            self.device_removals.push(Act::DeleteVxlan);
+        }
         match scope {
             Scope::Gateway => {
-                self.device_removals.extend(have.bridge.iter().map(|_| Act::DeleteBridge));
+                if have.bridge.is_some() {
+                    self.device_removals.push(Act::DeleteBridge);
+                }
                 // A table without rules is not observed. So if there is a bridge, the table is deleted too, in case
                 // it exists.
-                let may_have_rules = have.rules.is_some() || have.bridge.is_some();
-                self.device_removals.extend(may_have_rules.then_some(Act::DeleteRules));
-                self.device_removals.extend(have.guard.iter().map(|_| Act::DeleteGuard));
+                if have.rules.is_some() || have.bridge.is_some() {
+                    self.device_removals.push(Act::DeleteRules);
+                }
+                if have.guard.is_some() {
+                    self.device_removals.push(Act::DeleteGuard);
+                }
             }
             Scope::Overlay(_) if have.namespace => self.device_removals.push(Act::DeleteNamespace),
             Scope::Overlay(_) | Scope::Macvlan => {}
@@ -137,7 +152,9 @@ impl Steps {
                 self.devices.push(Act::SetVxlan(want.clone()))
             }
             (have, want) => {
-                self.device_removals.extend(have.iter().map(|_| Act::DeleteVxlan));
+                if have.is_some() {
+                    self.device_removals.push(Act::DeleteVxlan);
+                }
                 self.devices.extend(want.clone().map(Act::AddVxlan));
             }
         }
@@ -177,23 +194,20 @@ impl Steps {
             .extend(elements_of(want).into_iter().filter(|element| !have.allows(element)).map(Act::Allow));
     }
 
-    fn entries(&mut self, have: &Segment, want: &Segment) {
-        let keeps_device = match (&have.vxlan, &want.vxlan) {
-            (Some(have), Some(want)) => have.same_device(want),
-            _ => false,
-        };
-        // Entries disappear with the device or bridge they belong to.
+    fn forwarding_entries(&mut self, have: &Segment, want: &Segment) {
+        // The entries disappear with their device.
         let none = SharedMap::default();
-        let fdb = if keeps_device { &have.fdb } else { &none };
+        let fdb = if keeps_device(have, want) { &have.fdb } else { &none };
         let (gone, missing) = fdb.difference(&want.fdb);
         self.removals.extend(gone.into_iter().map(|(mac, entry)| Act::DeleteFdb(*mac, *entry)));
         for (mac, entry) in missing {
             self.entries.extend(entry.vtep.map(|vtep| Act::PutFdb(*mac, vtep)));
         }
+    }
+
+    fn neighbours(&mut self, have: &Segment, want: &Segment) {
         let none = SharedMap::default();
-        // The kernel may drop a bridge's neighbor entries when its settings are corrected.
-        let keeps_neighbours =
-            have.bridge.as_ref().is_some_and(|bridge| bridge.keeps_neighbours(want.bridge.as_ref()));
+        let keeps_neighbours = keeps_neighbours(have, want);
         let neighbours = if keeps_neighbours { &have.neighbours } else { &none };
         let (gone, missing) = neighbours.difference(&want.neighbours);
         if keeps_neighbours {
@@ -215,9 +229,7 @@ impl Steps {
 
     /// Nothing is announced on a new bridge, because no sandbox there remembers any address.
     fn announcements(&mut self, have: &Segment, want: &Segment, changed_ports: &BTreeSet<&PortName>) {
-        let keeps_neighbours =
-            have.bridge.as_ref().is_some_and(|bridge| bridge.keeps_neighbours(want.bridge.as_ref()));
-        if keeps_neighbours && want.bridge.is_some() {
+        if keeps_neighbours(have, want) && want.bridge.is_some() {
             let all = announcements(have, want, changed_ports, &self.changed_neighbours);
             self.announcements.extend(all.into_iter().map(|(ip, mac)| Act::Announce(ip, mac)));
         }
@@ -238,10 +250,11 @@ impl Steps {
                 Some(have) if have.link.inside.is_lent() || want.link.inside.is_lent() => {
                     self.port(**name, have, want);
                 }
-                old => {
-                    self.removals.extend(old.map(|_| Act::DeletePort(**name)));
+                Some(_) => {
+                    self.removals.push(Act::DeletePort(**name));
                     self.new_port(**name, want);
                 }
+                None => self.new_port(**name, want),
             }
         }
     }

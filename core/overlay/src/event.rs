@@ -144,20 +144,26 @@ pub fn contradicts(event: &Event, want: &Segment) -> bool {
         Event::Fdb { .. } | Event::BridgeFdb { .. } | Event::Neighbour { .. } => {
             contradicts_entry(event, want)
         }
-        // `wanted == gone` holds if a wanted object is gone, or an unwanted one exists.
-        Event::Element { element, gone } => want.allows(element) == *gone,
-        Event::Admission { element, gone } => {
-            want.admitted.as_ref().is_some_and(|admitted| admitted.contains(element) == *gone)
-        }
-        Event::GuardElement { element, gone } => {
-            want.guard.as_ref().is_some_and(|guard| guard.elements.contains(element) == *gone)
-        }
+        Event::Element { element, gone } => is_missing_or_unwanted(want.allows(element), *gone),
+        Event::Admission { element, gone } => want
+            .admitted
+            .as_ref()
+            .is_some_and(|admitted| is_missing_or_unwanted(admitted.contains(element), *gone)),
+        Event::GuardElement { element, gone } => want
+            .guard
+            .as_ref()
+            .is_some_and(|guard| is_missing_or_unwanted(guard.elements.contains(element), *gone)),
         Event::BridgeAddress { address, gone } => {
             let wanted = want.bridge.as_ref().and_then(|b| b.address).map(IpNet::V4);
-            (wanted == Some(*address)) == *gone
+            is_missing_or_unwanted(wanted == Some(*address), *gone)
         }
         _ => contradicts_port(event, want),
     }
+}
+
+fn is_missing_or_unwanted(is_wanted: bool, is_gone: bool) -> bool {
+    let exists = !is_gone;
+    exists != is_wanted
 }
 
 fn contradicts_entry(event: &Event, want: &Segment) -> bool {
@@ -199,10 +205,10 @@ fn contradicts_port(event: &Event, want: &Segment) -> bool {
             port_of(port).is_some_and(|p| *gone || !up || (port.as_str(), p.link.host_mtu) != (ifname, *mtu))
         }
         Event::Address { port, address, gone } => {
-            port_of(port).is_some_and(|p| p.addresses.contains(address) == *gone)
+            port_of(port).is_some_and(|p| is_missing_or_unwanted(p.addresses.contains(address), *gone))
         }
         Event::Route { port, route, gone } => {
-            port_of(port).is_some_and(|p| p.routes.contains(route) == *gone)
+            port_of(port).is_some_and(|p| is_missing_or_unwanted(p.routes.contains(route), *gone))
         }
         _ => false,
     }

@@ -74,21 +74,26 @@ impl FastPathSteps {
     pub(crate) fn between(have: &Segment, want: &Segment, added: &BTreeSet<PortName>) -> Self {
         let mut steps = Self::default();
         let Some(wanted) = &want.fast_path else {
-            steps.removals.extend(have.fast_path.iter().map(|_| FastPathStep::Unload.into()));
+            if have.fast_path.is_some() {
+                steps.removals.push(FastPathStep::Unload.into());
+            }
             return steps;
         };
         let nothing = FastPath::default();
         let (room, is_filtered) = (wanted.room, wanted.admitted.is_some());
-        let is_kept = |held: &&FastPath| {
+        let is_reusable = |held: &FastPath| {
             held.current
-                && (held.room, held.admitted.is_some()) == (room, is_filtered)
+                && held.room == room
+                && held.admitted.is_some() == is_filtered
                 && keeps_device(have, want)
         };
-        let held = have.fast_path.as_ref().filter(is_kept);
-        if held.is_none() {
-            steps.entries.push(FastPathStep::Load { room, is_filtered }.into());
-        }
-        let held = held.unwrap_or(&nothing);
+        let held = match &have.fast_path {
+            Some(held) if is_reusable(held) => held,
+            _ => {
+                steps.entries.push(FastPathStep::Load { room, is_filtered }.into());
+                &nothing
+            }
+        };
         let mut changed = differences(&held.ports, &wanted.ports);
         changed.extend(added);
         for name in changed {
@@ -119,7 +124,8 @@ fn room_for(macs: usize) -> u32 {
     sizes.into_iter().find(|size| *size as usize >= macs).unwrap_or(u32::MAX)
 }
 
-fn keeps_device(have: &Segment, want: &Segment) -> bool {
+/// True if the VXLAN device exists and need not be created anew.
+pub(crate) fn keeps_device(have: &Segment, want: &Segment) -> bool {
     let same = |(have, want): (&Vxlan, &Vxlan)| have.same_device(want);
     have.vxlan.as_ref().zip(want.vxlan.as_ref()).is_some_and(same)
 }

@@ -65,31 +65,49 @@ impl ForwardingSettings {
     pub fn changes(&self, wanted: Option<&BTreeSet<u32>>, former: &FormerValues) -> BTreeMap<u32, u32> {
         // If the gateway bridge does not forward either, the whole host was switched off, or this is the first time.
         let is_reset = self.gateway.and_then(|index| self.value(index)).is_none_or(|value| value == OFF);
-        let new_value = |index: u32, current: u32| {
-            let is_wanted = wanted.is_some_and(|wanted| wanted.contains(&index));
-            let is_gateway = Some(index) == self.gateway;
-            // After a reset, the former values say nothing about what an administrator wants.
-            let before = former.get(&index).filter(|_| !is_reset);
-            match (current, before) {
-                // The gateway bridge forwards while sandboxes need it. Otherwise it is turned off, unless the host is a router.
-                _ if is_gateway && wanted.is_some() => current.max(ON),
-                _ if is_gateway && self.is_router => current.min(ON),
-                _ if is_gateway => OFF,
-                (FOR_SANDBOXES, _) if self.is_router => ON,
-                (FOR_SANDBOXES, _) if !is_wanted => OFF,
-                (_, _) if self.is_router || !is_wanted => current,
-                (OFF, None) => FOR_SANDBOXES,
-                // An administrator has turned this interface off. swarmd reports that, and suggests a command that sets
-                // it to 1. So here 1 does not mean that the host should become a router.
-                (ON, Some(&OFF)) => FOR_SANDBOXES,
-                (current, _) => current,
+        let mut changes = BTreeMap::new();
+        for (index, setting) in &self.interfaces {
+            let value = if Some(*index) == self.gateway {
+                self.gateway_value(setting.value, wanted.is_some())
+            } else {
+                // After a reset, the former values say nothing about what an administrator wants.
+                let before = if is_reset { None } else { former.get(index).copied() };
+                let is_wanted = wanted.is_some_and(|wanted| wanted.contains(index));
+                self.interface_value(setting.value, before, is_wanted)
+            };
+            if value != setting.value {
+                changes.insert(*index, value);
             }
-        };
-        let changed = |(index, setting): (&u32, &InterfaceSetting)| {
-            let value = new_value(*index, setting.value);
-            (value != setting.value).then_some((*index, value))
-        };
-        self.interfaces.iter().filter_map(changed).collect()
+        }
+        changes
+    }
+
+    /// The gateway bridge forwards while sandboxes need it. Otherwise it is turned off, unless the host is a router.
+    fn gateway_value(&self, current: u32, is_needed: bool) -> u32 {
+        if is_needed {
+            current.max(ON)
+        } else if self.is_router {
+            current.min(ON)
+        } else {
+            OFF
+        }
+    }
+
+    /// The value for any other interface. `before`: its last known value.
+    fn interface_value(&self, current: u32, before: Option<u32>, is_wanted: bool) -> u32 {
+        if self.is_router {
+            return if current == FOR_SANDBOXES { ON } else { current };
+        }
+        if !is_wanted {
+            return if current == FOR_SANDBOXES { OFF } else { current };
+        }
+        match (current, before) {
+            (OFF, None) => FOR_SANDBOXES,
+            // An administrator had turned this interface off. swarmd reports that, and suggests a command that sets
+            // it to 1. So here 1 does not mean that the host should become a router.
+            (ON, Some(OFF)) => FOR_SANDBOXES,
+            _ => current,
+        }
     }
 
     /// The settings after these changes.

@@ -38,7 +38,10 @@ pub fn choose_subnet(held: Option<Ipv4Net>, taken: &[IpNet]) -> Option<Ipv4Net> 
         || CANDIDATES.iter().filter_map(|[a, b]| Ipv4Net::new(Ipv4Addr::new(*a, *b, 0, 1), PREFIX).ok());
     let free = |net: &Ipv4Net| !taken.iter().any(|other| overlaps(&IpNet::V4(net.trunc()), other));
     let held = candidates().find(|net| Some(*net) == held);
-    held.filter(free).or_else(|| candidates().find(free)).or(held)
+    if held.as_ref().is_some_and(free) {
+        return held;
+    }
+    candidates().find(free).or(held)
 }
 
 /// Gives every sandbox an address of its own. A sandbox keeps the address it has. Others get the one that their id

@@ -193,15 +193,16 @@ impl Guard {
         let rules = self.rules();
         let mut out = format!("create table inet {GUARD_TABLE}\ntable inet {GUARD_TABLE} {{\n");
         GuardSet::ALL.into_iter().for_each(|set| self.write_set(set, &mut out));
-        for (chain, hook) in
-            CHAINS.into_iter().filter(|(chain, _)| rules.iter().any(|(rule_chain, _)| rule_chain == chain))
-        {
+        for (chain, hook) in CHAINS {
+            if !rules.iter().any(|(rule_chain, _)| *rule_chain == chain) {
+                continue;
+            }
             // Writing to a String cannot fail.
             let _ = writeln!(out, "  chain {chain} {{\n    {hook}; policy accept;");
-            for (number, (_, rule)) in
-                rules.iter().enumerate().filter(|(_, (rule_chain, _))| *rule_chain == chain)
-            {
-                let _ = writeln!(out, "    {rule} comment \"{}\"", comment(digest, number));
+            for (number, (rule_chain, rule)) in rules.iter().enumerate() {
+                if *rule_chain == chain {
+                    let _ = writeln!(out, "    {rule} comment \"{}\"", comment(digest, number));
+                }
             }
             out.push_str("  }\n");
         }

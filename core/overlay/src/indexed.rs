@@ -90,6 +90,8 @@ impl IndexedAssignment {
         let dropped_network =
             |change: &Change| if let Change::DropNetwork(id) = change { Some(*id) } else { None };
         let dropped: Vec<NetworkId> = changes.iter().filter_map(dropped_network).collect();
+        // The affected endpoints are removed from the index, and added again from the updated assignment. That also
+        // restores them if a gap has left the assignment unchanged.
         let affected = self.remove_affected(changes);
         let applied = self.assigned.apply(assignment);
         if applied.is_ok() {
@@ -249,7 +251,8 @@ impl NetworkIndex {
             }
         }
         let (ipv4, ipv6): (Vec<_>, Vec<_>) = reachable.into_iter().partition(|(_, vtep)| vtep.is_ipv4());
-        (index.ipv4, index.ipv6) = (RemoteEntries::of(&ipv4), RemoteEntries::of(&ipv6));
+        index.ipv4 = RemoteEntries::of(&ipv4);
+        index.ipv6 = RemoteEntries::of(&ipv6);
         index
     }
 
@@ -261,7 +264,9 @@ impl NetworkIndex {
             Location::Here => drop(self.own.insert(endpoint.id)),
             Location::Elsewhere(_) => {
                 *self.others.entry(endpoint.node).or_default() += 1;
-                self.routers.extend(endpoint.is_router().then_some(endpoint.id));
+                if endpoint.is_router() {
+                    self.routers.insert(endpoint.id);
+                }
             }
         }
     }

@@ -39,8 +39,11 @@ pub fn network_mtu(network: &Network, assigned: &NodeAssignment, facts: &HostFac
 pub(crate) fn mtu_towards(others: impl Iterator<Item = IpAddr>, network: &Network, facts: &HostFacts) -> u32 {
     let smaller = &facts.smaller_mtus;
     // Usually no node accepts less than this host. Then `others`, which may be long, is not read.
-    let others = others.take_while(|_| !smaller.is_empty());
-    let underlay = others.filter_map(|vtep| smaller.get(&vtep)).copied().fold(facts.underlay_mtu, u32::min);
+    let underlay = if smaller.is_empty() {
+        facts.underlay_mtu
+    } else {
+        others.filter_map(|vtep| smaller.get(&vtep)).copied().fold(facts.underlay_mtu, u32::min)
+    };
     overlay_mtu(underlay, facts.data_path_addr, MtuOptions::of(&network.spec))
 }
 

@@ -340,15 +340,12 @@ impl Op {
 fn write_tap(f: &mut fmt::Formatter<'_>, tap: &str, inside: &Inside) -> fmt::Result {
     write!(f, " && ip tuntap add mode tap name {tap} && ip link set {tap} up")?;
     let filter = "ingress u32 match u32 0 0 action mirred egress";
-    for (from, how, to, rest) in
-        [(tap, "mirror", &*inside.ifname, " drop"), (&*inside.ifname, "redirect", tap, "")]
-    {
-        write!(
-            f,
-            " && tc qdisc add dev {from} ingress && tc filter add dev {from} {filter} {how} dev {to}{rest}"
-        )?;
-    }
-    Ok(())
+    let inner = &inside.ifname;
+    write!(
+        f,
+        " && tc qdisc add dev {tap} ingress && tc filter add dev {tap} {filter} mirror dev {inner} drop"
+    )?;
+    write!(f, " && tc qdisc add dev {inner} ingress && tc filter add dev {inner} {filter} redirect dev {tap}")
 }
 
 fn write_route(f: &mut fmt::Formatter<'_>, verb: &str, inside: &Inside, route: &Route) -> fmt::Result {

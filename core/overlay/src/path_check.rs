@@ -20,6 +20,9 @@ pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Se
     let entry = |vtep| FdbEntry { vtep: Some(vtep), bridged: true };
     let fdb: SharedMap<_, _> =
         others.map(|peer| (mac_for_node(peer.node), entry(peer.data_path_addr))).collect();
+    if fdb.is_empty() {
+        return None;
+    }
     let mtu = mtu(facts);
     let vxlan = Vxlan {
         vni: Vni::PATH_CHECK,
@@ -30,7 +33,7 @@ pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Se
         up: true,
         on_bridge: true,
     };
-    (!fdb.is_empty()).then(|| Segment {
+    Some(Segment {
         namespace: true,
         bridge: Some(Bridge { mac: mac_for_node(facts.node), ..Bridge::of_network(mtu) }),
         vxlan: Some(vxlan),

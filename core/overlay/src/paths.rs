@@ -66,7 +66,8 @@ impl Paths {
         let due: Vec<IpAddr> = due.into_iter().map(|(_, node)| node).collect();
         for node in &due {
             let path = self.nodes.entry(*node).or_default();
-            (path.last_request, path.due) = (now, again);
+            path.last_request = now;
+            path.due = again;
         }
         due
     }
@@ -75,7 +76,8 @@ impl Paths {
     /// node is asked soon.
     pub fn note_announced(&mut self, node: IpAddr, mtu: u32) {
         let Some(path) = self.nodes.get_mut(&node) else { return };
-        let before = path.announced.replace(mtu).or(path.mtu);
+        let before = path.announced.or(path.mtu);
+        path.announced = Some(mtu);
         if before.is_some_and(|before| before != mtu) {
             path.due = path.due.min(path.last_request + MIN_PAUSE);
         }

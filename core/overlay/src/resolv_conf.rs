@@ -119,7 +119,9 @@ impl ResolvConf {
 
     /// Without a search list, the C library searches the host's own domain.
     pub fn search_domain_of(mut self, hostname: &str) -> Self {
-        if let Some((_, domain)) = hostname.split_once('.').filter(|_| self.search.is_empty()) {
+        if self.search.is_empty()
+            && let Some((_, domain)) = hostname.split_once('.')
+        {
             self.search.push(domain.to_owned());
         }
         self
@@ -149,9 +151,11 @@ impl ResolvConf {
 /// Reads a number like `atoi(3)`, and returns at least 1: with 0 no server would be asked.
 fn number_up_to(text: &str, limit: u64) -> u64 {
     let digits: String = text.chars().take_while(char::is_ascii_digit).collect();
-    // Parsing fails without digits, and for a number that is too large.
-    let overflow = if digits.is_empty() { 0 } else { limit };
-    digits.parse().unwrap_or(overflow).clamp(1, limit)
+    if digits.is_empty() {
+        return 1;
+    }
+    // Parsing fails only for a number that is too large.
+    digits.parse().unwrap_or(limit).clamp(1, limit)
 }
 
 fn parse_server(text: &str) -> Option<NameServer> {
@@ -166,19 +170,15 @@ fn parse_server(text: &str) -> Option<NameServer> {
 /// Reads an address like `inet_aton(3)`: `127.1` is 127.0.0.1, and a part may be octal or hexadecimal.
 fn parse_ipv4(text: &str) -> Option<Ipv4Addr> {
     let parts: Vec<u32> = text.split('.').map(parse_part).collect::<Option<_>>()?;
-    let (last, bytes) = parts.split_last()?;
-    let mut address = 0u32;
-    for byte in bytes {
-        address = (address << 8) | u32::from(u8::try_from(*byte).ok()?);
-    }
-    // The last part fills the remaining bytes.
-    let remaining_bits = 32u32
-        .checked_sub(8 * u32::try_from(bytes.len()).ok()?)
-        .filter(|remaining_bits| *remaining_bits > 0)?;
-    if remaining_bits == 32 {
-        return Some(Ipv4Addr::from(*last));
-    }
-    (last >> remaining_bits == 0).then(|| Ipv4Addr::from((address << remaining_bits) | last))
+    // Each part is one byte, but the last one fills all remaining bytes.
+    let address = match *parts.as_slice() {
+        [all] => all,
+        [a @ 0..=0xff, rest @ 0..=0xff_ffff] => (a << 24) | rest,
+        [a @ 0..=0xff, b @ 0..=0xff, rest @ 0..=0xffff] => (a << 24) | (b << 16) | rest,
+        [a @ 0..=0xff, b @ 0..=0xff, c @ 0..=0xff, d @ 0..=0xff] => (a << 24) | (b << 16) | (c << 8) | d,
+        _ => return None,
+    };
+    Some(Ipv4Addr::from(address))
 }
 
 fn parse_part(text: &str) -> Option<u32> {
@@ -188,8 +188,10 @@ fn parse_part(text: &str) -> Option<u32> {
         _ => (text, 10),
     };
     // `from_str_radix` also accepts a sign.
-    let plain = digits.bytes().all(|digit| digit.is_ascii_alphanumeric());
-    u32::from_str_radix(digits, radix).ok().filter(|_| plain)
+    if !digits.bytes().all(|digit| digit.is_ascii_alphanumeric()) {
+        return None;
+    }
+    u32::from_str_radix(digits, radix).ok()
 }
 
 /// Returns `web` for `web.example` and the domain `example`.

@@ -218,10 +218,12 @@ pub fn creation(
 ) -> String {
     let digest = expected(scope, gateway_settings, admitted.is_some()).digest;
     let mut out = String::new();
+    // Rules are numbered in the order of these calls, which must be the order in the text.
     let mut number = 0;
     let mut commented_line = |rule: String| {
+        let line = format!("    {rule} comment \"{}\"\n", comment(digest, number));
         number += 1;
-        format!("    {rule} comment \"{}\"\n", comment(digest, number - 1))
+        line
     };
     let source: String = source_rules(scope, gateway_settings).map(&mut commented_line).collect();
     // Writing to a String cannot fail.
@@ -248,10 +250,9 @@ pub fn creation(
         let _ = writeln!(out, "create table inet {TABLE}\ntable inet {TABLE} {{\n  {CALLED}");
         for (chain, hook) in CHAINS {
             let _ = writeln!(out, "  chain {chain} {{\n    {hook}; policy accept;");
-            rules
-                .iter()
-                .filter(|(rule_chain, _)| *rule_chain == chain)
-                .for_each(|(_, rule)| out.push_str(rule));
+            for (_, line) in rules.iter().filter(|(rule_chain, _)| *rule_chain == chain) {
+                out.push_str(line);
+            }
             out.push_str("  }\n");
         }
         out.push_str("}\n");

@@ -93,8 +93,11 @@ impl<K: Ord, V> SharedMap<K, V> {
                 Ordering::Less => gone.extend(held.take()),
                 Ordering::Greater => missing.extend(wanted.take()),
                 Ordering::Equal => {
-                    let value = held.take().map(|(_, value)| value);
-                    missing.extend(wanted.take().filter(|(_, wanted)| value != Some(*wanted)));
+                    if let (Some((_, old)), Some((key, new))) = (held.take(), wanted.take())
+                        && old != new
+                    {
+                        missing.push((key, new));
+                    }
                 }
             }
         }
@@ -179,7 +182,8 @@ impl<'a, K, V> Cursor<'a, K, V> {
             (Some((chunk, rest)), Some((other_chunk, other_rest)))
                 if at_chunk_start && Arc::ptr_eq(chunk, other_chunk) =>
             {
-                (self.chunks, other.chunks) = (rest, other_rest);
+                self.chunks = rest;
+                other.chunks = other_rest;
                 true
             }
             _ => false,

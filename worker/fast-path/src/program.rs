@@ -85,23 +85,18 @@ impl Program {
         let mut object = Object::parse(OBJECT).map_err(|e| refused(&e))?;
         let defined = std::mem::take(&mut object.maps);
         let mut maps = BTreeMap::new();
-        for (name, map) in &defined {
+        for (name, definition) in &defined {
             let max_entries = match name.as_str() {
                 "destinations" => room,
                 "admitted" if is_filtered => MAX_ADMITTED,
-                _ => map.max_entries(),
+                _ => definition.max_entries(),
             };
-            let map = MapDefinition::new_from_params(
-                map.map_type(),
-                map.key_size(),
-                map.value_size(),
-                max_entries,
-                map.map_flags(),
-            );
-            maps.insert(name.as_str(), MapData::create(map, name, None).map_err(|e| cannot("create", e))?);
+            maps.insert(name.as_str(), create_map(name, definition, max_entries)?);
         }
-        let created = defined.iter().filter_map(|(name, map)| {
-            Some((name.as_str(), maps.get(name.as_str())?.fd().as_fd().as_raw_fd(), map))
+        // The instructions refer to maps by name. Relocation replaces each name with the new map's descriptor.
+        let created = defined.iter().filter_map(|(name, definition)| {
+            let fd = maps.get(name.as_str())?.fd().as_fd().as_raw_fd();
+            Some((name.as_str(), fd, definition))
         });
         let sections = object.functions.keys().map(|(section, _)| *section).collect();
         object.relocate_maps(created, &sections).map_err(|e| refused(&e))?;
@@ -196,8 +191,12 @@ impl Program {
 
     /// `None` if the program does not filter.
     pub fn admitted(&self) -> Result<Option<Vec<Admitted>>, FastPathError> {
-        let read = || self.admitted.keys().map(|key| key.map(Admitted::from_bytes)).collect();
-        self.is_filtered.then(read).transpose().map_err(|e: MapError| cannot("read", e))
+        if !self.is_filtered {
+            return Ok(None);
+        }
+        let elements: Result<Vec<_>, _> =
+            self.admitted.keys().map(|key| key.map(Admitted::from_bytes)).collect();
+        elements.map(Some).map_err(|e| cannot("read", e))
     }
 
     /// The traffic that the program has forwarded past the bridge until now.
@@ -217,6 +216,18 @@ impl Program {
         let counted = self.received.iter().map(|entry| entry.map(|(index, counted)| (index, sum(&counted))));
         counted.collect::<Result<_, _>>().map_err(|e| cannot("read", e))
     }
+}
+
+/// Creates a map as the object defines it, but with this size.
+fn create_map(name: &str, definition: &MapDefinition, max_entries: u32) -> Result<MapData, FastPathError> {
+    let resized = MapDefinition::new_from_params(
+        definition.map_type(),
+        definition.key_size(),
+        definition.value_size(),
+        max_entries,
+        definition.map_flags(),
+    );
+    MapData::create(resized, name, None).map_err(|e| cannot("create", e))
 }
 
 /// An instruction as the kernel reads it.

@@ -39,12 +39,13 @@ impl FastPathPrograms {
     /// The network's program. `attached` is the id of the program at the network's VXLAN device. An earlier
     /// daemon may have loaded that program.
     pub fn get_or_adopt(&self, scope: Scope, attached: Option<u32>) -> Option<Arc<Mutex<Program>>> {
-        let held = self.get(scope);
-        if held.is_some() {
-            return held;
+        if let Some(known) = self.get(scope) {
+            return Some(known);
         }
-        match self.found.get_or_init(LoadedPrograms::read).open(attached?) {
-            Ok(program) => self.put(scope, program?),
+        let loaded = self.found.get_or_init(LoadedPrograms::read);
+        match loaded.open(attached?) {
+            Ok(Some(program)) => self.put(scope, program),
+            Ok(None) => return None,
             Err(error) => {
                 tracing::debug!(%scope, %error, "replacing the fast path program of a previous daemon")
             }
@@ -147,7 +148,8 @@ pub fn attached_program(route: &mut NetlinkSocket, index: u32) -> Result<Option<
 
 /// The program's id in a message about a filter. The attributes follow the 20 bytes of `tcmsg`.
 pub fn read_program(body: &[u8]) -> Option<u32> {
-    wire::u32_at(wire::attr(wire::attr(body, 20, tc::OPTIONS)?, 0, tc::BPF_ID)?, 0)
+    let options = wire::attr(body, 20, tc::OPTIONS)?;
+    wire::u32_at(wire::attr(options, 0, tc::BPF_ID)?, 0)
 }
 
 #[cfg(test)]

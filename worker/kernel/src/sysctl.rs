@@ -77,8 +77,10 @@ pub fn enable_forwarding_on_all() -> Result<(), KernelError> {
 /// arrive there do not reach the bridge.
 pub fn interfaces_not_forwarding(outs: &BTreeSet<String>) -> Vec<&String> {
     let bridge = Path::new("/proc/sys/net/ipv4/conf").join(GATEWAY_BRIDGE);
-    let is_used = bridge.exists() && is_gateway_forwarding();
-    outs.iter().filter(|out| is_used && !is_forwarding(out)).collect()
+    if !bridge.exists() || !is_gateway_forwarding() {
+        return Vec::new();
+    }
+    outs.iter().filter(|out| !is_forwarding(out)).collect()
 }
 
 /// True if reverse path filtering is strict: the interface drops an IPv4 packet if the route back to its

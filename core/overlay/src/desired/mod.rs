@@ -64,8 +64,9 @@ impl Desired {
                 desired.add_overlay(network, locals, &Context { assigned, facts }, memo);
             }
         }
-        let path_check = path_check::segment(assigned, facts).map(Arc::new);
-        desired.segments.extend(path_check.map(|segment| (Scope::Overlay(OverlayNs::PATH_CHECK), segment)));
+        if let Some(segment) = path_check::segment(assigned, facts) {
+            desired.segments.insert(Scope::Overlay(OverlayNs::PATH_CHECK), Arc::new(segment));
+        }
         let guard = desired.guard(assigned, facts).map(Arc::new);
         let mut gateway = GatewayUsers::of(assigned, sandboxes, &local);
         desired.add_host_networks(here, facts, &mut gateway.outgoing, memo);

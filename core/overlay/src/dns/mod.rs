@@ -259,13 +259,13 @@ pub fn answer<'a>(
         return Answer::Unknown;
     };
     found.retain(|at| wanted(&at.ip));
-    match found.len() {
-        0 => return Answer::Empty,
-        1 => {}
-        address_count => {
-            found.rotate_left(first_in_turn((order.turn)(), address_count as u64) as usize);
-            found.sort_by_key(|at| (order.last)(&at.node));
-        }
+    if found.is_empty() {
+        return Answer::Empty;
+    }
+    if found.len() > 1 {
+        let first = first_in_turn((order.turn)(), found.len() as u64);
+        found.rotate_left(first as usize);
+        found.sort_by_key(|at| (order.last)(&at.node));
     }
     Answer::Addresses(found.into_iter().map(|at| at.ip).collect())
 }
@@ -276,12 +276,20 @@ fn find<'a, 'n>(
     caller: Option<&Caller>,
     is_doubted: &dyn Fn(&NodeId) -> bool,
 ) -> Option<Vec<NamedAddress>> {
-    let mut in_stack =
-        names.clone().filter_map(|(zone, name)| zone.lookup_in_stack(caller?, name, is_doubted)).peekable();
-    match in_stack.peek() {
-        Some(_) => Some(in_stack.find(|found| !found.is_empty()).unwrap_or_default()),
-        None => names.find_map(|(zone, name)| zone.lookup(name, is_doubted)),
+    let mut is_name_of_stack = false;
+    if let Some(caller) = caller {
+        for (zone, name) in names.clone() {
+            match zone.lookup_in_stack(caller, name, is_doubted) {
+                Some(found) if found.is_empty() => is_name_of_stack = true,
+                Some(found) => return Some(found),
+                None => {}
+            }
+        }
     }
+    if is_name_of_stack {
+        return Some(Vec::new());
+    }
+    names.find_map(|(zone, name)| zone.lookup(name, is_doubted))
 }
 
 /// Answers a name to which a resolver may have appended a search domain, so that endpoints come before other
@@ -353,16 +361,16 @@ pub fn reverse_name(name: &str) -> Option<IpAddr> {
         return parts.next().is_none().then(|| Ipv4Addr::from(bytes).into());
     }
     let nibbles = name.strip_suffix(".ip6.arpa")?;
-    let (mut value, mut count) = (0u128, 0u32);
-    for part in nibbles.split('.') {
-        let digit = part.chars().next().filter(|_| part.len() == 1)?.to_digit(16)?;
-        if count == 32 {
-            return None;
-        }
-        value |= u128::from(digit) << (4 * count);
-        count += 1;
+    let nibbles: Vec<&str> = nibbles.split('.').collect();
+    if nibbles.len() != 32 {
+        return None;
     }
-    (count == 32).then(|| Ipv6Addr::from(value).into())
+    let mut value = 0u128;
+    for nibble in nibbles.iter().rev() {
+        let &[digit] = nibble.as_bytes() else { return None };
+        value = (value << 4) | u128::from(char::from(digit).to_digit(16)?);
+    }
+    Some(Ipv6Addr::from(value).into())
 }
 
 /// The reverse name of an address.

@@ -163,25 +163,28 @@ impl Memory {
             let count = self.counts.entry(*id).or_insert(first);
             was_recreated |= *packets < count.packets && self.created.contains(id);
             if *packets != count.packets {
-                (count.packets, count.since_ms) = (*packets, now_ms);
+                count.packets = *packets;
+                count.since_ms = now_ms;
             }
         }
         was_recreated
     }
 
-    /// `Ok` if the association is to be probed now; otherwise the time that is left until then.
-    fn take_probe_turn(&mut self, id: SaId, is_in_use: bool, now_ms: u64) -> Result<(), u64> {
-        let before = self.probed.get(&id).copied();
-        let due = before.map_or(now_ms, |probed| probed.at_ms + probed.pause(is_in_use));
-        if now_ms < due {
-            return Err(due - now_ms);
-        }
-        let (unanswered, since_ms) = match before {
-            Some(probed) if probed.unanswered > 0 => (probed.unanswered, probed.since_ms),
-            _ => (0, now_ms),
+    /// The time until the association's next probe; 0 if that is due.
+    fn ms_until_probe(&self, id: &SaId, is_in_use: bool, now_ms: u64) -> u64 {
+        let Some(probed) = self.probed.get(id) else { return 0 };
+        (probed.at_ms + probed.pause(is_in_use)).saturating_sub(now_ms)
+    }
+
+    fn record_probe(&mut self, id: SaId, now_ms: u64) -> Probed {
+        let probed = match self.probed.get(&id) {
+            Some(before) if before.unanswered > 0 => {
+                Probed { unanswered: before.unanswered + 1, at_ms: now_ms, ..*before }
+            }
+            _ => Probed { unanswered: 1, since_ms: now_ms, at_ms: now_ms },
         };
-        self.probed.insert(id, Probed { unanswered: unanswered + 1, since_ms, at_ms: now_ms });
-        Ok(())
+        self.probed.insert(id, probed);
+        probed
     }
 }
 
@@ -316,7 +319,8 @@ impl Planner<'_> {
     }
 
     fn sa_in_use(&self, peer: &WantedPeer) -> Option<SaId> {
-        let spi = (*self.observed.policies.get(&self.policy_to(Purpose::Data, peer))?)?;
+        let policy = self.policy_to(Purpose::Data, peer);
+        let spi = self.observed.policies.get(&policy).copied().flatten()?;
         Some(SaId { src: self.wanted.vtep, dst: peer.vtep, spi })
     }
 
@@ -336,18 +340,16 @@ impl Planner<'_> {
     /// Plans a probe if one is due, and notes when to plan again. After a regular probe of the key in use, that is only
     /// at the next regular probe, because the caller plans earlier by itself if no answer comes.
     fn probe(&mut self, id: SaId, is_in_use: bool) {
-        let turn = self.memory.take_probe_turn(id, is_in_use, self.now_ms);
-        let probed = self.memory.probed.get(&id);
-        self.is_silent = probed.is_some_and(|probed| probed.is_silent(self.now_ms));
-        match turn {
-            Ok(()) => {
-                let is_regular = is_in_use && probed.is_some_and(|probed| probed.unanswered == 1);
-                let pause = probed.map_or(PROBE_MS, |probed| probed.pause(is_in_use));
+        match self.memory.ms_until_probe(&id, is_in_use, self.now_ms) {
+            0 => {
                 self.out.plan.probes.push(id);
-                self.plan_again_after(if is_regular { PROBE_MS } else { pause });
+                let probed = self.memory.record_probe(id, self.now_ms);
+                let is_regular = is_in_use && probed.unanswered == 1;
+                self.plan_again_after(if is_regular { PROBE_MS } else { probed.pause(is_in_use) });
             }
-            Err(left) => self.plan_again_after(left),
+            left_ms => self.plan_again_after(left_ms),
         }
+        self.is_silent = self.memory.probed.get(&id).is_some_and(|probed| probed.is_silent(self.now_ms));
     }
 
     fn plan_again_after(&mut self, after_ms: u64) {
@@ -407,10 +409,13 @@ impl Planner<'_> {
             let key_switch = self.key_switch(id);
             let inbound = id.dst == self.wanted.vtep;
             let Some(count) = self.memory.counts.get_mut(id) else { continue };
-            let is_former_peer = key_switch == KeySwitch::FormerPeer;
-            count.former_peer_ms = is_former_peer.then_some(count.former_peer_ms.unwrap_or(self.now_ms));
-            if count.former_peer_ms.is_some_and(|then| self.now_ms >= then + TRUSTED_MS) {
-                self.memory.verified.remove(id);
+            if key_switch == KeySwitch::FormerPeer {
+                let former_since_ms = *count.former_peer_ms.get_or_insert(self.now_ms);
+                if self.now_ms >= former_since_ms + TRUSTED_MS {
+                    self.memory.verified.remove(id);
+                }
+            } else {
+                count.former_peer_ms = None;
             }
             if kept {
                 count.stale_ms = None;
@@ -438,10 +443,15 @@ impl Planner<'_> {
 
     /// How far this host has switched keys with the other end of an association.
     fn key_switch(&self, id: &SaId) -> KeySwitch {
-        let other = if id.src == self.wanted.vtep { id.dst } else { id.src };
+        let other = if id.src == self.wanted.vtep {
+            id.dst
+        } else if id.dst == self.wanted.vtep {
+            id.src
+        } else {
+            return KeySwitch::FormerPeer;
+        };
         let peer = self.wanted.peers.iter().find(|(_, peer)| peer.vtep == other);
-        let has_our_address = id.src == self.wanted.vtep || id.dst == self.wanted.vtep;
-        let Some((node, _)) = peer.filter(|_| has_our_address) else { return KeySwitch::FormerPeer };
+        let Some((node, _)) = peer else { return KeySwitch::FormerPeer };
         match self.out.plan.peers.get(node) {
             Some(PeerState::Verified { .. }) => KeySwitch::Done,
             _ => KeySwitch::Pending,

@@ -82,11 +82,13 @@ fn parent(spec: &NetworkSpec) -> Result<Option<Parent>, LocalRefusal> {
     }
     let mode = spec.options.get("macvlan_mode").map_or(Ok(MacvlanMode::Bridge), |mode| mode.parse());
     let mode = mode.map_err(|e| LocalRefusal::Mode(e.to_string()))?;
-    match (spec.internal, spec.ipam.iter().any(|config| config.subnet.is_some())) {
-        (true, _) => Err(LocalRefusal::InternalMacvlan),
-        (false, false) => Err(LocalRefusal::NoSubnet),
-        (false, true) => Ok(Some(Parent { ifname: ifname.clone(), mode })),
+    if spec.internal {
+        return Err(LocalRefusal::InternalMacvlan);
     }
+    if spec.ipam.iter().all(|config| config.subnet.is_none()) {
+        return Err(LocalRefusal::NoSubnet);
+    }
+    Ok(Some(Parent { ifname: ifname.clone(), mode }))
 }
 
 impl ExistingNetworks<'_> {
@@ -97,12 +99,13 @@ impl ExistingNetworks<'_> {
         if is_reserved || check_network_name(&key).is_err() {
             return Err(LocalRefusal::Reserved(name.clone()));
         }
-        let of_host = self.own.values().any(|network| network.name() == name);
-        let of_cluster = !of_host && self.cluster.values().any(|network| network.name() == name);
-        match of_host || of_cluster {
-            true => Err(LocalRefusal::NameTaken { name: name.clone(), of_cluster }),
-            false => Ok(()),
+        if self.own.values().any(|network| network.name() == name) {
+            return Err(LocalRefusal::NameTaken { name: name.clone(), of_cluster: false });
         }
+        if self.cluster.values().any(|network| network.name() == name) {
+            return Err(LocalRefusal::NameTaken { name: name.clone(), of_cluster: true });
+        }
+        Ok(())
     }
 
     /// The requested subnets in their order, then a free one for each family that has none.
@@ -129,16 +132,22 @@ impl ExistingNetworks<'_> {
     /// A requested subnet may overlap with a route of the host: the operator may know better. It may not overlap with
     /// the gateway's subnet, because sandboxes are on that bridge too.
     fn check_given(&self, subnet: IpNet, driver: Driver) -> Result<(), LocalRefusal> {
-        let gateway = self.routes.gateway.filter(|_| driver != Driver::Macvlan).map(|net| (net, None));
-        match self.networks().chain(gateway).find(|(net, _)| overlaps(net, &subnet)) {
-            Some((other, network)) => Err(LocalRefusal::Overlap { subnet, other, network: network.cloned() }),
-            None => Ok(()),
+        if let Some((other, network)) = self.networks().find(|(net, _)| overlaps(net, &subnet)) {
+            return Err(LocalRefusal::Overlap { subnet, other, network: Some(network.clone()) });
         }
+        if driver != Driver::Macvlan
+            && let Some(gateway) = self.routes.gateway
+            && overlaps(&gateway, &subnet)
+        {
+            return Err(LocalRefusal::Overlap { subnet, other: gateway, network: None });
+        }
+        Ok(())
     }
 
-    fn networks(&self) -> impl Iterator<Item = (IpNet, Option<&DnsName>)> {
-        let own = self.own.values().flat_map(|n| n.subnets.iter().map(|s| (s.cidr, Some(n.name()))));
-        own.chain(self.cluster.values().flat_map(|n| n.subnets.iter().map(|s| (s.cidr, Some(n.name())))))
+    /// Every subnet, with the name of its network.
+    fn networks(&self) -> impl Iterator<Item = (IpNet, &DnsName)> {
+        let own = self.own.values().flat_map(|n| n.subnets.iter().map(|s| (s.cidr, n.name())));
+        own.chain(self.cluster.values().flat_map(|n| n.subnets.iter().map(|s| (s.cidr, n.name()))))
     }
 
     fn free_subnet(&self, given: &[IpNet]) -> Result<IpNet, LocalRefusal> {

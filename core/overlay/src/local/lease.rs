@@ -32,14 +32,12 @@ pub fn lease(
     let requested_nets: Vec<IpNet> = requested_nets.collect::<Result<_, _>>()?;
     let mut addresses: Vec<IpNet> = Vec::new();
     for ipv4 in [true, false] {
-        match requested_nets.iter().find(|net| net.addr().is_ipv4() == ipv4) {
-            Some(net) => addresses.push(*net),
-            _ if network.subnets.iter().any(|s| s.cidr.addr().is_ipv4() == ipv4) => {
-                // Unless a MAC is requested, it is derived from the first address.
-                let with_mac = requested.mac.is_none() && addresses.is_empty();
-                addresses.push(next_free(network, ipv4, with_mac, holders)?);
-            }
-            _ => {}
+        if let Some(net) = requested_nets.iter().find(|net| net.addr().is_ipv4() == ipv4) {
+            addresses.push(*net);
+        } else if network.subnets.iter().any(|s| s.cidr.addr().is_ipv4() == ipv4) {
+            // Unless a MAC is requested, it is derived from the first address.
+            let with_mac = requested.mac.is_none() && addresses.is_empty();
+            addresses.push(next_free(network, ipv4, with_mac, holders)?);
         }
     }
     let derived = addresses.first().map(|net| mac_for_ip(net.addr()));

@@ -19,6 +19,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::SocketAddrV4;
 use core::ops::RangeInclusive;
+use ipnet::Ipv4Net;
 use swarm_model::{HostPort, Protocol};
 
 /// Runs before the rule that masquerades all other packets (priority 100).
@@ -38,7 +39,10 @@ impl Mesh {
     ///
     /// `listening`: the ports on which programs of the host listen.
     pub fn source_ports_table(&self, listening: &BTreeSet<HostPort>) -> Option<Table> {
-        let gateway_cidr = self.gateway_cidr.filter(|_| self.has_way_out)?;
+        if !self.has_way_out {
+            return None;
+        }
+        let subnet = self.gateway_cidr?.trunc();
         let used = self.used_ports(listening);
         let mut rules = Vec::new();
         for protocol in [Protocol::Tcp, Protocol::Udp] {
@@ -55,21 +59,9 @@ impl Mesh {
                 rules.push(format!("ip saddr . {protocol} sport {{ {} }} return", exempt_sockets.join(", ")));
             }
             // A privileged port is replaced by a privileged one, any other by a temporary one.
-            for (replaced, replacements) in
-                [(used_in(PRIVILEGED).collect(), PRIVILEGED_FREE), (unprivileged, TEMPORARY)]
-            {
-                if replaced.is_empty() {
-                    continue;
-                }
-                let Some(gap) = widest_gap(&used, replacements) else { continue };
-                rules.push(format!(
-                    "ip saddr {} oifname != \"{GATEWAY_BRIDGE}\" {protocol} sport {{ {} }} masquerade to :{}-{}",
-                    gateway_cidr.trunc(),
-                    replaced.join(", "),
-                    gap.start(),
-                    gap.end()
-                ));
-            }
+            let privileged: Vec<String> = used_in(PRIVILEGED).collect();
+            rules.extend(masquerade_rule(subnet, protocol, &privileged, widest_gap(&used, PRIVILEGED_FREE)));
+            rules.extend(masquerade_rule(subnet, protocol, &unprivileged, widest_gap(&used, TEMPORARY)));
         }
         Some(Table::new(SOURCE_PORTS_TABLE).hooked("leaving", LEAVING, rules))
     }
@@ -96,15 +88,38 @@ impl Mesh {
     }
 }
 
+/// The rule that gives packets from the `replaced` ports one of the `free` ports. `None` if either is empty.
+fn masquerade_rule(
+    subnet: Ipv4Net,
+    protocol: Protocol,
+    replaced: &[String],
+    free: Option<RangeInclusive<u16>>,
+) -> Option<String> {
+    if replaced.is_empty() {
+        return None;
+    }
+    let (first, last) = free?.into_inner();
+    let replaced = replaced.join(", ");
+    Some(format!(
+        "ip saddr {subnet} oifname != \"{GATEWAY_BRIDGE}\" {protocol} sport {{ {replaced} }} masquerade to :{first}-{last}"
+    ))
+}
+
 /// The longest subrange of `within` without any of these ports.
 fn widest_gap(used: &BTreeSet<u16>, within: RangeInclusive<u16>) -> Option<RangeInclusive<u16>> {
-    let (mut begin, end) = (Some(*within.start()), *within.end());
+    let end = *within.end();
+    // The first port of the next gap; `None` after port 65535.
+    let mut next_free = Some(*within.start());
     let mut gaps = Vec::new();
     for port in used.range(within) {
-        gaps.extend(begin.zip(port.checked_sub(1)).map(|(begin, last)| begin..=last));
-        begin = port.checked_add(1);
+        if let (Some(first), Some(last)) = (next_free, port.checked_sub(1)) {
+            gaps.push(first..=last);
+        }
+        next_free = port.checked_add(1);
     }
-    gaps.extend(begin.map(|begin| begin..=end));
+    if let Some(first) = next_free {
+        gaps.push(first..=end);
+    }
     gaps.into_iter().filter(|gap| !gap.is_empty()).max_by_key(ExactSizeIterator::len)
 }
 

@@ -35,31 +35,9 @@ pub fn derive(
     assigned: &IndexedAssignment,
     sandboxes: &[Arc<LocalSandbox>],
 ) -> BTreeMap<SandboxId, Arc<[VirtualService]>> {
-    let mut networks: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, VirtualService>> = BTreeMap::new();
-    let mut by_alias: BTreeMap<(NetworkId, &DnsName), Ipv4Addr> = BTreeMap::new();
-    // Only routers can connect to endpoints on `ingress`, and they use no virtual IPs.
-    let is_on_ingress = |endpoint: &Endpoint| {
-        assigned.networks.get(&endpoint.network).is_some_and(|network| network.predefined)
-    };
-    for endpoint in assigned.balanced_endpoints().filter(|endpoint| !is_on_ingress(endpoint)) {
-        for virtual_ip in &endpoint.virtuals {
-            let all = networks.entry(endpoint.network).or_default();
-            let held = all.entry(virtual_ip.ip).or_insert_with(|| {
-                by_alias.insert((endpoint.network, &virtual_ip.alias), virtual_ip.ip);
-                VirtualService { ip: virtual_ip.ip, endpoints: Vec::new(), retired: Vec::new() }
-            });
-            held.endpoints.extend(balanced_endpoint(assigned, endpoint));
-        }
-    }
+    let networks = services_by_network(assigned);
     if networks.is_empty() {
         return BTreeMap::new();
-    }
-    for (network, all) in &mut networks {
-        for (ip, name) in assigned.retired.get(network).into_iter().flatten() {
-            if let Some(service) = by_alias.get(&(*network, name)).and_then(|ip| all.get_mut(ip)) {
-                service.retired.push(*ip);
-            }
-        }
     }
     let mut lists: BTreeMap<BTreeSet<NetworkId>, Arc<[VirtualService]>> = BTreeMap::new();
     let mut by_sandbox = BTreeMap::new();
@@ -80,6 +58,38 @@ pub fn derive(
     by_sandbox
 }
 
+/// The virtual IPs of each network that has any.
+fn services_by_network(
+    assigned: &IndexedAssignment,
+) -> BTreeMap<NetworkId, BTreeMap<Ipv4Addr, VirtualService>> {
+    let mut networks: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, VirtualService>> = BTreeMap::new();
+    let mut by_alias: BTreeMap<(NetworkId, &DnsName), Ipv4Addr> = BTreeMap::new();
+    // Only routers can connect to endpoints on `ingress`, and they use no virtual IPs.
+    let is_on_ingress = |endpoint: &Endpoint| {
+        assigned.networks.get(&endpoint.network).is_some_and(|network| network.predefined)
+    };
+    for endpoint in assigned.balanced_endpoints().filter(|endpoint| !is_on_ingress(endpoint)) {
+        for virtual_ip in &endpoint.virtuals {
+            let services = networks.entry(endpoint.network).or_default();
+            let ip = virtual_ip.ip;
+            if !services.contains_key(&ip) {
+                by_alias.insert((endpoint.network, &virtual_ip.alias), ip);
+            }
+            let new = VirtualService { ip, endpoints: Vec::new(), retired: Vec::new() };
+            services.entry(ip).or_insert(new).endpoints.extend(balanced_endpoint(assigned, endpoint));
+        }
+    }
+    for (network, services) in &mut networks {
+        for (retired_ip, alias) in assigned.retired.get(network).into_iter().flatten() {
+            let virtual_ip = by_alias.get(&(*network, alias));
+            if let Some(service) = virtual_ip.and_then(|ip| services.get_mut(ip)) {
+                service.retired.push(*retired_ip);
+            }
+        }
+    }
+    networks
+}
+
 fn balanced_endpoint(assigned: &NodeAssignment, endpoint: &Endpoint) -> Option<(Standing, Ipv4Addr)> {
     let ip = endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None });
     ip.map(|ip| (Standing::of(endpoint, assigned), ip))
@@ -90,6 +100,7 @@ pub fn tables(
     balanced: &BTreeMap<SandboxId, Arc<[VirtualService]>>,
     doubted: &dyn Fn(&NodeId) -> bool,
 ) -> BTreeMap<SandboxId, Arc<Table>> {
+    // The key is the address of a list, which is cheaper to compare than its contents.
     let mut built: BTreeMap<*const VirtualService, Arc<Table>> = BTreeMap::new();
     let mut by_sandbox = BTreeMap::new();
     for (sandbox, list) in balanced {

@@ -37,8 +37,10 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn accepts(&self, chain: &str, jumps: usize) -> bool {
-        let chain = self.listing.chain(chain).filter(|_| jumps <= MAX_JUMPS);
-        for rule in chain.into_iter().flat_map(|chain| &chain.rules) {
+        if jumps > MAX_JUMPS {
+            return false;
+        }
+        for rule in self.listing.rules_of(chain) {
             let words = words(&rule.text);
             // A verdict map is not followed. It counts as accepting if any of its verdicts can lead to `accept`.
             if words.contains(&"vmap") {

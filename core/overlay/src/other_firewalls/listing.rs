@@ -49,6 +49,11 @@ impl Listing {
     pub(super) fn chain(&self, name: &str) -> Option<&Chain> {
         self.chains.get(name)
     }
+
+    /// Empty if there is no such chain.
+    pub(super) fn rules_of(&self, chain: &str) -> &[Rule] {
+        self.chain(chain).map(|chain| chain.rules.as_slice()).unwrap_or_default()
+    }
 }
 
 impl Chain {

@@ -61,7 +61,7 @@ pub fn missing_rules(foreign: ForeignTable, listing: &Listing, outs: &BTreeSet<S
         let (matches, verdict) = rule.rsplit_once(' ').unwrap_or_default();
         format!("add rule {table} {CHAIN} {matches} counter {verdict}\n")
     };
-    let others: Vec<&Rule> = rules_of(listing, chain).filter(|rule| !is_ours(rule)).collect();
+    let others: Vec<&Rule> = listing.rules_of(chain).iter().filter(|rule| !is_ours(rule)).collect();
     let command = match positions.insert_before(&others) {
         Some(before) => format!("insert rule {table} {chain} handle {}", before.handle),
         None => format!("add rule {table} {chain}"),
@@ -78,10 +78,6 @@ pub fn missing_rules(foreign: ForeignTable, listing: &Listing, outs: &BTreeSet<S
 fn may_drop(foreign: ForeignTable, listing: &Listing) -> bool {
     let forward = listing.chain(foreign.chain);
     forward.is_some_and(|chain| chain.drops || chain.rules.iter().any(|rule| !is_ours(rule)))
-}
-
-fn rules_of<'l>(listing: &'l Listing, chain: &str) -> impl Iterator<Item = &'l Rule> {
-    listing.chain(chain).into_iter().flat_map(|chain| &chain.rules)
 }
 
 /// True if the rule is the jump to our chain.
@@ -107,11 +103,10 @@ fn has_right_jump(
     chain: &str,
     positions: &PositionFinder<'_>,
 ) -> bool {
-    let all: Vec<&Rule> = rules_of(listing, chain).collect();
+    let all: Vec<&Rule> = listing.rules_of(chain).iter().collect();
     let mut around_jump = all.split(|rule| is_ours(rule));
-    let (ahead, behind) = (around_jump.next().unwrap_or_default(), around_jump.next());
-    jumps(foreign, listing).count() == 1
-        && behind.is_some_and(|behind| positions.is_good_position(ahead, behind))
+    let (Some(ahead), Some(behind)) = (around_jump.next(), around_jump.next()) else { return false };
+    jumps(foreign, listing).count() == 1 && positions.is_good_position(ahead, behind)
 }
 
 /// Interfaces for which no rule can be added, because nft cannot express their names. Packets to them may be dropped.
@@ -141,7 +136,9 @@ fn wanted_rules(outs: &BTreeSet<String>) -> Vec<String> {
 /// All jumps to our chain, each with the chain it is in.
 fn jumps(foreign: ForeignTable, listing: &Listing) -> impl Iterator<Item = (&'static str, &Rule)> {
     let chains = [Some(foreign.chain), foreign.user_chain].into_iter().flatten();
-    chains.flat_map(|name| rules_of(listing, name).filter(|rule| is_ours(rule)).map(move |rule| (name, rule)))
+    chains.flat_map(|name| {
+        listing.rules_of(name).iter().filter(|rule| is_ours(rule)).map(move |rule| (name, rule))
+    })
 }
 
 fn delete_jumps(foreign: ForeignTable, listing: &Listing) -> String {

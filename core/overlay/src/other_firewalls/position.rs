@@ -36,6 +36,12 @@ enum Onward {
 }
 
 impl Effect {
+    /// Turns the effect of a chain into that of the rule that calls it. Packets that return from the chain go to
+    /// `destination`.
+    fn returning_to(self, destination: Onward) -> Self {
+        if self.onward == Onward::Back { Self { onward: destination, ..self } } else { self }
+    }
+
     /// True if at least some packets reach the next rule.
     fn falls_through(&self) -> bool {
         self.onward == Onward::Next
@@ -85,18 +91,12 @@ impl PositionFinder<'_> {
         if !self.can_match(conditions) {
             return none;
         }
-        // `back`: where the packets go that return from the chain `to`.
-        let follow = |to, back| {
-            let effect = self.of_chain(to, jumps);
-            let onward = if effect.onward == Onward::Nowhere { Onward::Nowhere } else { back };
-            Effect { onward, ..effect }
-        };
         let effect = match verdict {
             Verdict::Drop => Effect { drops: true, onward: Onward::Nowhere },
             Verdict::Accept => Effect { drops: false, onward: Onward::Nowhere },
             Verdict::Return => Effect { drops: false, onward: Onward::Back },
-            Verdict::Jump(to) => follow(to, Onward::Next),
-            Verdict::Goto(to) => follow(to, Onward::Back),
+            Verdict::Jump(to) => self.of_chain(to, jumps).returning_to(Onward::Next),
+            Verdict::Goto(to) => self.of_chain(to, jumps).returning_to(Onward::Back),
             Verdict::Continue => none,
         };
         // A rule with conditions may not match all packets, so some continue to the next rule.
@@ -104,9 +104,12 @@ impl PositionFinder<'_> {
     }
 
     fn of_chain(&self, name: &str, jumps: usize) -> Effect {
-        let chain = self.listing.chain(name).filter(|_| jumps < MAX_JUMPS);
+        // Packets that reach the end of a chain return from it.
         let mut chain_effect = Effect { drops: false, onward: Onward::Back };
-        for rule in chain.into_iter().flat_map(|chain| &chain.rules) {
+        if jumps >= MAX_JUMPS {
+            return chain_effect;
+        }
+        for rule in self.listing.rules_of(name) {
             let effect = self.effect(rule, jumps + 1);
             chain_effect.drops |= effect.drops;
             if effect.ends_chain() {

@@ -54,25 +54,29 @@ impl Flow {
         held: Option<&Table>,
         is_local: &dyn Fn(Ipv4Addr) -> bool,
     ) -> bool {
-        // Whether the first redirect that covers this flow has the flow's target. `None` if no redirect covers it.
-        let has_target = |table: Option<&Table>| {
-            let table = table?;
-            let ip = table.retired.get(self.to.ip()).map_or(*self.to.ip(), |retired| retired.service);
-            let port = HostPort { protocol: self.protocol, port: self.to.port() };
-            let covering = table.redirects.iter().find(|redirect| redirect.to.covers(ip, port, is_local));
-            covering.map(|redirect| redirect.has_target(self.answered_by))
-        };
         let retired = wanted.and_then(|table| table.retired.get(self.answered_by.ip()));
         let has_target_exited = retired.is_some_and(|retired| retired.has_exited);
         let may_forget = self.can_be_forgotten() || has_target_exited;
         if !may_forget {
             return false;
         }
-        match has_target(wanted) {
-            Some(is_still_target) => !is_still_target,
-            // If no rule applies anymore, only flows that an earlier rule redirected are outdated.
-            None => has_target(held) == Some(true),
+        if let Some(redirect) = self.redirect_in(wanted, is_local) {
+            return !redirect.has_target(self.answered_by);
         }
+        // If no rule applies anymore, only flows that an earlier rule redirected are outdated.
+        self.redirect_in(held, is_local).is_some_and(|redirect| redirect.has_target(self.answered_by))
+    }
+
+    /// The first redirect of the table that covers this flow. A retired address counts as its service's virtual IP.
+    fn redirect_in<'t>(
+        &self,
+        table: Option<&'t Table>,
+        is_local: &dyn Fn(Ipv4Addr) -> bool,
+    ) -> Option<&'t Redirect> {
+        let table = table?;
+        let ip = table.retired.get(self.to.ip()).map_or(*self.to.ip(), |retired| retired.service);
+        let port = HostPort { protocol: self.protocol, port: self.to.port() };
+        table.redirects.iter().find(|redirect| redirect.to.covers(ip, port, is_local))
     }
 
     /// True if the flow leaves the gateway's subnet with a sandbox's own address, because it began while the

@@ -61,12 +61,9 @@ pub fn answer(request: &[u8], lease: &Lease) -> Option<(Vec<u8>, DatagramEnd)> {
         kind::REQUEST => kind::NAK,
         _ => return None,
     };
-    let (mac, ip) = match current {
-        // The client has no address yet.
-        Ipv4Addr::UNSPECIFIED => (MacAddr([0xff; 6]), Ipv4Addr::BROADCAST),
-        _ if reply == kind::NAK => (MacAddr([0xff; 6]), Ipv4Addr::BROADCAST),
-        current => (from, current),
-    };
+    // A client without an address, or with one that it must give up, is reached only by broadcast.
+    let is_broadcast = current.is_unspecified() || reply == kind::NAK;
+    let (mac, ip) = if is_broadcast { (MacAddr([0xff; 6]), Ipv4Addr::BROADCAST) } else { (from, current) };
     Some((message(request, reply, lease)?, DatagramEnd { mac, socket: SocketAddrV4::new(ip, CLIENT) }))
 }
 

@@ -47,11 +47,16 @@ pub fn read(bytes: &[u8]) -> Option<Frame<'_>> {
             sender: ArpAddress { mac: mac(body, 8)?, ip: ip(body, 14)? },
         }),
         IPV4 => {
+            // The IPv4 header has its length in words in byte 0, flags and fragment offset at byte 6, the protocol at 9, and
+            // the addresses at 12 and 16.
             let header = usize::from(*body.first()? & 0x0f) * 4;
             // A fragment has the flag "more fragments" or an offset.
             let is_unfragmented = u16::from_be_bytes(array(body, 6)?) & 0x3fff == 0;
             let is_udp = header >= 20 && body.get(9) == Some(&UDP);
-            let udp = body.get(header..).filter(|_| is_unfragmented && is_udp)?;
+            if !(is_unfragmented && is_udp) {
+                return None;
+            }
+            let udp = body.get(header..)?;
             let udp_field = |at: usize| array(udp, at).map(u16::from_be_bytes);
             let length = usize::from(udp_field(4)?);
             let addresses = DatagramAddresses {

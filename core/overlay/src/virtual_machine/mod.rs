@@ -73,16 +73,12 @@ pub fn answer_frame(bytes: &[u8], lease: &Lease) -> Option<FrameAction> {
             Some(FrameAction::Reply(frame::datagram(&back, &message, lease.mtu)))
         }
         Frame::Datagram { addresses, payload } => {
-            let is_for_server =
-                *addresses.to.socket.ip() == lease.server && addresses.to.socket.port() == DNS;
-            let query = || DnsQuery {
-                message: payload.into(),
-                addresses: DatagramAddresses {
-                    from: DatagramEnd { mac: own, ..addresses.to },
-                    to: addresses.from,
-                },
-            };
-            is_for_server.then(|| FrameAction::AskNameServer(query()))
+            if addresses.to.socket != SocketAddrV4::new(lease.server, DNS) {
+                return None;
+            }
+            let back =
+                DatagramAddresses { from: DatagramEnd { mac: own, ..addresses.to }, to: addresses.from };
+            Some(FrameAction::AskNameServer(DnsQuery { message: payload.into(), addresses: back }))
         }
     }
 }

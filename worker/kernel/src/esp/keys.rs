@@ -34,10 +34,10 @@ pub fn derive(secret: &PairSecret, tunnel: &Tunnel) -> TunnelKey {
     root.expand(&[&label], Length(bytes.len()))
         .and_then(|okm| okm.fill(&mut bytes))
         .expect("two blocks are expanded");
-    let mut derived = TunnelKey { key: Zeroizing::new([0; KEY_BYTES]), spi: Spi::from_bytes([0; SPI_BYTES]) };
-    let (key, spi) = bytes.split_at(KEY_BYTES);
-    derived.key.copy_from_slice(key);
-    derived.spi = Spi::from_bytes(spi.try_into().unwrap_or_default());
+    let (key_bytes, spi_bytes) = bytes.split_at(KEY_BYTES);
+    let spi = Spi::from_bytes(spi_bytes.try_into().unwrap_or_default());
+    let mut derived = TunnelKey { key: Zeroizing::new([0; KEY_BYTES]), spi };
+    derived.key.copy_from_slice(key_bytes);
     bytes.zeroize();
     derived
 }

@@ -126,6 +126,7 @@ struct Task {
     /// `None` while a pass uses it.
     state: Option<PassState>,
     socket: Option<AsyncFd<ProbeReader>>,
+    /// The probes without a reply, and the association that each one tests.
     waiting: BTreeMap<Nonce, SaId>,
     /// The associations that the last pass has probed.
     probed: Vec<SaId>,
@@ -181,29 +182,32 @@ impl Task {
                 first_error: format!("the encryption task exited unexpectedly: {error}"),
                 ..PassResult::nothing(PassState::new(Memory::new(new_incarnation())))
             });
-        self.incarnations.send_if_modified(|reported| {
-            // An incarnation that was reported is only replaced, never withdrawn.
-            let own = state.incarnation_to_report().or(*reported);
-            let is_changed = *reported != own;
-            *reported = own;
-            is_changed
-        });
+        // An incarnation that was reported is only replaced, never withdrawn.
+        if let Some(incarnation) = state.incarnation_to_report() {
+            self.incarnations.send_if_modified(|reported| reported.replace(incarnation) != Some(incarnation));
+        }
         self.state = Some(state);
         if self.waiting.len() + sent.len() > MAX_WAITING {
             self.waiting.clear();
         }
         self.probed = sent.iter().map(|(_, id)| *id).collect();
         self.waiting.extend(sent);
-        let status = EspStatus { peers, silent, trouble: first_error };
-        self.status.send_if_modified(|held| {
-            let is_changed = *held != status;
-            if is_changed && !status.trouble.is_empty() && held.trouble != status.trouble {
+        self.publish(EspStatus { peers, silent, trouble: first_error });
+        pause
+    }
+
+    /// Publishes the status if it has changed, and logs its error if that is new.
+    fn publish(&self, status: EspStatus) {
+        self.status.send_if_modified(|published| {
+            if *published == status {
+                return false;
+            }
+            if !status.trouble.is_empty() && published.trouble != status.trouble {
                 tracing::warn!("encryption: {}", status.trouble);
             }
-            *held = status;
-            is_changed
+            *published = status;
+            true
         });
-        pause
     }
 
     fn socket_for(&mut self, vtep: IpAddr) -> Option<Arc<ProbeSocket>> {
@@ -237,15 +241,15 @@ async fn wait_for_reply(
         return std::future::pending().await;
     };
     let mut answer_deadline = std::pin::pin!(tokio::time::sleep(Duration::from_millis(ANSWER_MS)));
-    let mut has_checked = probed.is_empty();
+    let mut is_deadline_pending = !probed.is_empty();
     loop {
         let mut ready = tokio::select! {
             Ok(ready) = socket.readable() => ready,
-            () = &mut answer_deadline, if !has_checked => {
+            () = &mut answer_deadline, if is_deadline_pending => {
                 if probed.iter().any(|id| memory.is_unanswered(id)) {
                     return;
                 }
-                has_checked = true;
+                is_deadline_pending = false;
                 continue;
             }
             else => return std::future::pending().await,

@@ -116,25 +116,28 @@ fn run_steps(
     let failed = xfrm::execute(&mut kernel, &planned.steps, context, &|step| key(target, step))?;
     let first_error = failed.first().map(|failed| failed.error.to_string()).unwrap_or_default();
     failed.iter().for_each(|failed| forget_refused_sa(memory, failed));
+    let mut sent = Vec::new();
     if planned.renew {
         memory.renew(new_incarnation(), now_ms);
         planned.again_ms = 0;
-        return Ok(StepsResult { planned, first_error, sent: Vec::new() });
-    }
-    let Some(socket) = socket else { return Ok(StepsResult { planned, first_error, sent: Vec::new() }) };
-    let mut sent = Vec::new();
-    for id in &planned.probes {
-        let policy = Policy::Encrypt { purpose: Purpose::Probe, src: id.src, dst: id.dst };
-        // The kernel looks the policy up when the probe is sent. So the policy first gets the SPI of the association to test.
-        let select = [Step::PutPolicy(policy, Some(id.spi))];
-        if !xfrm::execute(&mut kernel, &select, context, &|_| None)?.is_empty() {
-            continue;
+    } else if let Some(socket) = socket {
+        for id in &planned.probes {
+            if select_for_probe(&mut kernel, id, context)? {
+                let nonce: Nonce = random::bytes();
+                socket.send(id.dst, &nonce);
+                sent.push((nonce, *id));
+            }
         }
-        let nonce: Nonce = random::bytes();
-        socket.send(id.dst, &nonce);
-        sent.push((nonce, *id));
     }
     Ok(StepsResult { planned, first_error, sent })
+}
+
+/// Makes the next probe use this association: the kernel looks the policy up when a probe is sent, so the policy
+/// gets the association's SPI. Returns false if the kernel rejects that.
+fn select_for_probe(kernel: &mut NetlinkSocket, id: &SaId, context: EspContext) -> Result<bool, KernelError> {
+    let policy = Policy::Encrypt { purpose: Purpose::Probe, src: id.src, dst: id.dst };
+    let failed = xfrm::execute(kernel, &[Step::PutPolicy(policy, Some(id.spi))], context, &|_| None)?;
+    Ok(failed.is_empty())
 }
 
 /// Forgets an association that the kernel refused. Its key was never used, so the next pass may try the same key again.

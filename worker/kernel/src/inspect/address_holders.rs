@@ -26,10 +26,8 @@ pub fn address_holders(own: Ipv4Addr, wanted: &[Ipv4Addr]) -> Result<Option<Addr
     let has_own =
         |index| addresses.get(&index).is_some_and(|all| all.iter().any(|net| net.addr() == IpAddr::V4(own)));
     let own_link = links.iter().find(|link| link.up && !link.loopback && !link.no_arp && has_own(link.index));
-    let Some((link, mac)) = own_link.and_then(|link| Some((link, link.mac.filter(|mac| mac.0 != [0; 6])?)))
-    else {
-        return Ok(None);
-    };
+    let Some(link) = own_link else { return Ok(None) };
+    let Some(mac) = link.mac.filter(|mac| mac.0 != [0; 6]) else { return Ok(None) };
     let wanted: Vec<IpAddr> = wanted.iter().copied().map(IpAddr::V4).collect();
     let answers = ask(link.index, (Ipv4Addr::UNSPECIFIED.into(), mac), &wanted)
         .map_err(|error| KernelError::io("probe for duplicates of this node's address", error))?;

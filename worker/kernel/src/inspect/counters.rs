@@ -1,7 +1,7 @@
 //! Reads the traffic counters of a network's interfaces.
 //!
-//! A port's own counters lack the packets that it received over the fast path. The program that forwarded
-//! these packets has counted them.
+//! "Sent" and "received" are seen from the network's namespace: what a port sends, its sandbox receives. A port's
+//! own counters lack the packets that the fast path delivered to its sandbox. The program has counted those.
 
 use crate::KernelError;
 use crate::fast_path::FastPathPrograms;
@@ -15,6 +15,10 @@ use swarm_fast_path::Amount;
 use swarm_netns::NetNs;
 use swarm_overlay::{InterfaceCounters, OverlayNs, Scope, Traffic};
 
+/// The size of `ifinfomsg`, which precedes the attributes of a link message, and the offset of its interface index.
+const LINK_HEADER_BYTES: usize = 16;
+const INDEX_OFFSET: usize = 4;
+
 /// Reads the traffic counters of networks.
 #[derive(Clone)]
 pub struct CounterReader(pub(crate) Arc<FastPathPrograms>);
@@ -22,12 +26,13 @@ pub struct CounterReader(pub(crate) Arc<FastPathPrograms>);
 impl CounterReader {
     /// The counters of a network's ports and its VXLAN device. `netns`: the network's namespace.
     pub fn read(&self, network: OverlayNs, netns: &NetNs) -> Result<Vec<InterfaceCounters>, KernelError> {
-        let past_bridge = self.0.received(Scope::Overlay(network))?;
+        let delivered_to_sandboxes = self.0.received(Scope::Overlay(network))?;
         let mut interfaces = netns.run(bridge_counters)??;
-        for (index, counters) in &mut interfaces {
-            let amount = past_bridge.as_ref().map(|all| all.get(index).copied().unwrap_or_default());
-            counters.sent_past_bridge =
-                amount.map(|Amount { packets, bytes }| Traffic { packets, bytes, dropped: 0 });
+        if let Some(delivered) = delivered_to_sandboxes {
+            for (index, counters) in &mut interfaces {
+                let Amount { packets, bytes } = delivered.get(index).copied().unwrap_or_default();
+                counters.sent_past_bridge = Some(Traffic { packets, bytes, dropped: 0 });
+            }
         }
         Ok(interfaces.into_iter().map(|(_, counters)| counters).collect())
     }
@@ -39,7 +44,8 @@ fn bridge_counters() -> Result<Vec<(u32, InterfaceCounters)>, KernelError> {
         messages.begin(GET_LINK, 0, &link_header(0, 0, 0));
     };
     let answers = NetlinkSocket::route()?.dump(request, "read the traffic counters")?;
-    Ok(answers.iter().filter_map(|answer| Some((u32_at(&answer.body, 4)?, read(&answer.body)?))).collect())
+    let with_index = |body: &[u8]| Some((u32_at(body, INDEX_OFFSET)?, read(body)?));
+    Ok(answers.iter().filter_map(|answer| with_index(&answer.body)).collect())
 }
 
 /// Reads the body of a link message. `None` if the interface is neither a port nor a VXLAN device.
@@ -48,20 +54,22 @@ fn bridge_counters() -> Result<Vec<(u32, InterfaceCounters)>, KernelError> {
 /// and its traffic would be counted again.
 pub(crate) fn read(body: &[u8]) -> Option<InterfaceCounters> {
     let link = link(body).filter(|link| matches!(link.kind.as_str(), "veth" | "macvlan" | "vxlan"))?;
-    let stats = attr(body, 16, IFLA_STATS64)?;
-    let count = |index: usize| u64_at(stats, index * 8);
-    // The counters alternate: received, sent. The pairs are packets, bytes, errors and drops.
-    let traffic = |first: usize| {
-        Some(Traffic {
-            packets: count(first)?,
-            bytes: count(first + 2)?,
-            dropped: count(first + 4)?.saturating_add(count(first + 6)?),
-        })
-    };
+    let stats = attr(body, LINK_HEADER_BYTES, IFLA_STATS64)?;
+    // The first fields of `rtnl_link_stats64`.
+    let [rx_packets, tx_packets, rx_bytes, tx_bytes, rx_errors, tx_errors, rx_dropped, tx_dropped]: [_; 8] =
+        std::array::from_fn(|field| u64_at(stats, field * size_of::<u64>()));
     Some(InterfaceCounters {
         name: link.name,
-        received: traffic(0)?,
-        sent: traffic(1)?,
+        received: Traffic {
+            packets: rx_packets?,
+            bytes: rx_bytes?,
+            dropped: rx_errors?.saturating_add(rx_dropped?),
+        },
+        sent: Traffic {
+            packets: tx_packets?,
+            bytes: tx_bytes?,
+            dropped: tx_errors?.saturating_add(tx_dropped?),
+        },
         sent_past_bridge: None,
     })
 }

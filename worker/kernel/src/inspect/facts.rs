@@ -192,13 +192,8 @@ async fn follow(
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let must_recheck_encryption = tokio::select! {
-            ready = events.readable() => match ready {
-                Ok(mut ready) => match ready.try_io(|socket| Ok(socket.get_ref().receive_foreign_change(&mut buffer)?)) {
-                    // Another program has changed something: read the facts, but do not test encryption again.
-                    Ok(Ok(true)) => false,
-                    Ok(Ok(false)) | Err(_) => continue,
-                    Ok(Err(_)) => return,
-                },
+            changed = wait_for_foreign_change(events, &mut buffer) => match changed {
+                Ok(()) => false,
                 Err(_) => return,
             },
             Ok(()) = inputs.data_path.changed() => true,
@@ -223,6 +218,19 @@ async fn follow(
                 changed
             })),
             Err(error) => tracing::warn!(%error, "cannot read the host's links"),
+        }
+    }
+}
+
+/// Waits until another program has changed a link, address or route. Fails if the socket does.
+async fn wait_for_foreign_change(events: &AsyncFd<EventSocket>, buffer: &mut [u8]) -> std::io::Result<()> {
+    loop {
+        let mut ready = events.readable().await?;
+        match ready.try_io(|socket| Ok(socket.get_ref().receive_foreign_change(buffer)?)) {
+            Ok(Ok(true)) => return Ok(()),
+            Ok(Ok(false)) => {}
+            Ok(Err(error)) => return Err(error),
+            Err(_would_block) => {}
         }
     }
 }
@@ -322,15 +330,14 @@ fn gateway_subnet(
     networks: &[IpNet],
 ) -> Option<Ipv4Net> {
     let ours = links.iter().find(|l| l.name == GATEWAY_BRIDGE).map(|l| l.index);
-    let current = || {
-        ours.and_then(|index| addresses.get(&index)).into_iter().flatten().find_map(|a| match a {
-            IpNet::V4(v4) => Some(*v4),
-            IpNet::V6(_) => None,
-        })
-    };
+    let bridge_addresses = ours.and_then(|index| addresses.get(&index));
+    let current = bridge_addresses.into_iter().flatten().find_map(|address| match address {
+        IpNet::V4(v4) => Some(*v4),
+        IpNet::V6(_) => None,
+    });
     let foreign = destinations(routes).filter(|(index, _)| Some(*index) != ours);
     let taken = [destinations_in_use(foreign), networks.to_vec()].concat();
-    gateway::choose_subnet(last.or_else(current), &taken)
+    gateway::choose_subnet(last.or(current), &taken)
 }
 
 #[cfg(test)]

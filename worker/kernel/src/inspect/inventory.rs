@@ -43,9 +43,10 @@ pub fn interfaces() -> Result<Vec<InterfaceState>, KernelError> {
     let mut routes: BTreeMap<u32, Vec<IpNet>> = BTreeMap::new();
     let mut gateways: BTreeMap<u32, Vec<IpAddr>> = BTreeMap::new();
     for route in read_all(&mut socket)? {
+        let is_default = route.to.prefix_len() == 0;
         for hop in &route.hops {
             routes.entry(hop.interface).or_default().push(route.to);
-            if let Some(gateway) = hop.via.filter(|_| route.to.prefix_len() == 0) {
+            if is_default && let Some(gateway) = hop.via {
                 gateways.entry(hop.interface).or_default().push(gateway);
             }
         }

@@ -3,7 +3,7 @@
 
 use crate::KernelError;
 use crate::netlink::query::link_of;
-use crate::netlink::socket::NetlinkSocket;
+use crate::netlink::socket::{Answer, NetlinkSocket};
 use crate::netlink::uapi::{
     AF_INET, AF_INET6, GET_NEIGH, GET_ROUTE, GET_RULE, NUD_FAILED, NUD_INCOMPLETE, NUD_PERMANENT,
     ROUTE_LOCAL, ROUTE_UNICAST, RTA_OIF, RTA_PREFSRC,
@@ -56,16 +56,25 @@ pub fn outgoing_vxlan(flow: &VxlanFlow) -> Result<RouteTo, KernelError> {
 pub fn refusal_of(flow: &VxlanFlow) -> Result<Option<Refusal>, KernelError> {
     let mut route = NetlinkSocket::route()?;
     let family = if flow.to.is_ipv4() { AF_INET } else { AF_INET6 };
-    let of_family = |kind| {
-        move |messages: &mut Messages| {
-            messages.begin(kind, 0, &[family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
-        }
-    };
-    let rules = route.dump(of_family(GET_RULE), "read the routing rules")?;
-    let routes = route.dump(of_family(GET_ROUTE), "read the routes")?;
+    let rules = dump_family(&mut route, GET_RULE, family, "read the routing rules")?;
+    let routes = dump_family(&mut route, GET_ROUTE, family, "read the routes")?;
     let rules: Vec<_> = rules.iter().filter_map(|answer| read::refusing_rule(&answer.body)).collect();
     let routes: Vec<_> = routes.iter().filter_map(|answer| read::refusing_route(&answer.body)).collect();
     Ok(refusal(&rules, &routes, flow))
+}
+
+/// Dumps the rules, routes or neighbors of one address family. All three requests have a header of 12 bytes that
+/// begins with the family.
+fn dump_family(
+    route: &mut NetlinkSocket,
+    kind: u16,
+    family: u8,
+    act: &str,
+) -> Result<Vec<Answer>, KernelError> {
+    let request = |messages: &mut Messages| {
+        messages.begin(kind, 0, &[family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    };
+    route.dump(request, act)
 }
 
 fn look_up_route(request: Messages) -> Result<RouteTo, KernelError> {
@@ -102,10 +111,7 @@ fn look_up_route(request: Messages) -> Result<RouteTo, KernelError> {
 /// The entries for an address in the neighbor table of this namespace.
 fn neighbour_entries(neighbour: IpAddr) -> Result<Vec<read::Neighbour>, KernelError> {
     let family = if neighbour.is_ipv4() { AF_INET } else { AF_INET6 };
-    let request = |messages: &mut Messages| {
-        messages.begin(GET_NEIGH, 0, &[family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
-    };
-    let answers = NetlinkSocket::route()?.dump(request, "read the neighbor table")?;
+    let answers = dump_family(&mut NetlinkSocket::route()?, GET_NEIGH, family, "read the neighbor table")?;
     let entries = answers.iter().filter_map(|answer| read::neighbour(&answer.body));
     Ok(entries.filter(|entry| entry.to == Some(neighbour)).collect())
 }

@@ -67,12 +67,15 @@ pub fn delete_outdated_flows(
     let own = own_addresses()?;
     let is_local = |ip: Ipv4Addr| own.iter().any(|net| net.contains(&IpAddr::V4(ip)));
     delete_flows(selection, |flow| {
-        let is_outdated = flow.is_outdated(wanted, held, &is_local);
-        let may_be_answered = flow.protocol == Protocol::Tcp && !flow.is_answered;
-        if is_outdated && may_be_answered {
-            unanswered.insert(*flow);
+        if !flow.is_outdated(wanted, held, &is_local) {
+            return false;
         }
-        is_outdated && !may_be_answered
+        if flow.protocol == Protocol::Tcp && !flow.is_answered {
+            // The entry stays for now, because the answer may be on the way.
+            unanswered.insert(*flow);
+            return false;
+        }
+        true
     })?;
     Ok(unanswered)
 }
@@ -117,8 +120,11 @@ fn delete_flows(
     };
     let held = socket.dump(request, "read the connection tracking table")?;
     let mut batch = Messages::default();
-    for entry in held.iter().filter(|entry| flow(&entry.body).is_some_and(|flow| should_delete(&flow))) {
-        if let Some(original) = wire::attr(&entry.body, 4, ORIGINAL) {
+    for entry in &held {
+        let Some(flow) = parse_flow(&entry.body) else { continue };
+        if should_delete(&flow)
+            && let Some(original) = wire::attr(&entry.body, 4, ORIGINAL)
+        {
             batch.begin(DELETE, 0, &IPV4).attr(ORIGINAL | NESTED, original);
         }
     }
@@ -133,7 +139,7 @@ fn own_addresses() -> Result<Vec<IpNet>, KernelError> {
 }
 
 /// `None` unless the entry is about TCP or UDP.
-fn flow(body: &[u8]) -> Option<Flow> {
+fn parse_flow(body: &[u8]) -> Option<Flow> {
     let (protocol, from, to) = parse_tuple(wire::attr(body, 4, ORIGINAL)?)?;
     let (_, answered_by, answered_to) = parse_tuple(wire::attr(body, 4, REPLY)?)?;
     let status = u32::from_be_bytes(wire::attr(body, 4, STATUS)?.try_into().ok()?);
@@ -185,7 +191,7 @@ mod tests {
             messages.attr(STATUS, &status.to_be_bytes());
             let pieces = messages.pieces(1, usize::MAX, 0, 0);
             let body = wire::split(&pieces[0].bytes).next().expect("one message").body.to_vec();
-            flow(&body)
+            parse_flow(&body)
         };
         let expected = |protocol, is_answered| {
             Some(Flow {
@@ -206,7 +212,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn any_bytes_are_read_without_panic(body: Vec<u8>) {
-            let _ = flow(&body);
+            let _ = parse_flow(&body);
         }
     }
 }

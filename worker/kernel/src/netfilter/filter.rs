@@ -99,8 +99,11 @@ pub fn get_elements(messages: &mut Messages, family: u8, table: &str, set: &str)
 
 /// The keys of the elements in an answer to [`get_elements`], or in a notification.
 pub fn element_keys(body: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let elements = wire::attr(body, 4, NFTA_ELEMS_LIST).into_iter().flat_map(|list| wire::attrs(list, 0));
-    elements.filter_map(|(_, element)| wire::attr(wire::attr(element, 0, NFTA_ELEM_KEY)?, 0, NFTA_DATA_VALUE))
+    let list = wire::attr(body, 4, NFTA_ELEMS_LIST).unwrap_or_default();
+    wire::attrs(list, 0).filter_map(|(_, element)| {
+        let key = wire::attr(element, 0, NFTA_ELEM_KEY)?;
+        wire::attr(key, 0, NFTA_DATA_VALUE)
+    })
 }
 
 /// The elements of the port check in answers to [`get_elements`].

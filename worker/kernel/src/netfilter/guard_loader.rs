@@ -106,16 +106,20 @@ impl GuardTable {
     fn load(&mut self, guard: Arc<Guard>) -> Result<(), KernelError> {
         let known = self.known.take();
         let has_rules = self.compare_rules(&guard)? == LoadedRules::Expected;
-        let is_updated_in_place = has_rules
-            && self.change_elements(known.as_deref(), &guard).unwrap_or_else(|error| {
-                tracing::debug!(%error, "cannot change the guard's sets");
-                false
-            });
+        let is_updated_in_place = has_rules && self.update_in_place(known.as_deref(), &guard);
         if !is_updated_in_place {
             nft::replace(&Guard::removal(), &guard.creation())?;
         }
         self.known = Some(guard);
         Ok(())
+    }
+
+    /// Changes only the elements of the sets. Returns false if that fails, so that the table must be replaced.
+    fn update_in_place(&mut self, known: Option<&Guard>, wanted: &Guard) -> bool {
+        self.change_elements(known, wanted).unwrap_or_else(|error| {
+            tracing::debug!(%error, "cannot change the guard's sets");
+            false
+        })
     }
 
     fn change_elements(&mut self, known: Option<&Guard>, wanted: &Guard) -> Result<bool, KernelError> {
@@ -138,13 +142,14 @@ impl GuardTable {
         let wrong = Guard::wrong();
         let wanted = wanted.map_or(&wrong, Arc::as_ref);
         match self.compare_rules(wanted)? {
-            LoadedRules::None => return Ok(None),
-            LoadedRules::Other => return Ok(Some(Arc::new(wrong))),
-            LoadedRules::Expected => {}
+            LoadedRules::None => Ok(None),
+            LoadedRules::Other => Ok(Some(Arc::new(wrong))),
+            LoadedRules::Expected => {
+                let elements = guard_sets::read(self.socket()?)?;
+                self.known = Some(Arc::new(Guard { elements, ..*wanted }));
+                Ok(self.known.clone())
+            }
         }
-        let elements = guard_sets::read(self.socket()?)?;
-        self.known = Some(Arc::new(Guard { elements, ..*wanted }));
-        Ok(self.known.clone())
     }
 
     fn compare_rules(&mut self, guard: &Guard) -> Result<LoadedRules, KernelError> {

@@ -2,6 +2,7 @@
 
 use super::filter;
 use crate::KernelError;
+use crate::netlink::read::ip;
 use crate::netlink::socket::NetlinkSocket;
 use crate::netlink::uapi::*;
 use crate::netlink::wire;
@@ -21,8 +22,8 @@ fn key(element: GuardElement) -> Vec<u8> {
     if let GuardElement::Member(_, address) = element {
         key.push(0);
         match address {
-            IpAddr::V4(ip) => key.extend(ip.octets()),
-            IpAddr::V6(ip) => key.extend(ip.octets()),
+            IpAddr::V4(v4) => key.extend(v4.octets()),
+            IpAddr::V6(v6) => key.extend(v6.octets()),
         }
     }
     key
@@ -34,12 +35,8 @@ fn read_key(set: GuardSet, key: &[u8]) -> Option<GuardElement> {
     match set {
         GuardSet::Plain => Some(GuardElement::Plain(vni)),
         GuardSet::Encrypted => Some(GuardElement::Encrypted(vni)),
-        GuardSet::Members => {
-            let address = key.get(4..)?;
-            let v4 = <[u8; 4]>::try_from(address).map(IpAddr::from);
-            let ip = v4.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
-            Some(GuardElement::Member(vni, ip.ok()?))
-        }
+        // The address follows the VNI and its byte of padding.
+        GuardSet::Members => Some(GuardElement::Member(vni, ip(key.get(4..)?)?)),
     }
 }
 
@@ -69,17 +66,15 @@ pub fn change(
     held: &BTreeSet<GuardElement>,
     wanted: &BTreeSet<GuardElement>,
 ) -> Result<bool, KernelError> {
-    let change = |kind| {
-        move |element: &GuardElement| filter::ElementChange {
-            kind,
-            family: NFT_FAMILY_INET,
-            table: GUARD_TABLE,
-            set: element.set().name(),
-            key: key(*element),
-        }
+    let change = |kind, element: GuardElement| filter::ElementChange {
+        kind,
+        family: NFT_FAMILY_INET,
+        table: GUARD_TABLE,
+        set: element.set().name(),
+        key: key(element),
     };
-    let gone = held.difference(wanted).map(change(NFT_DEL_SETELEM));
-    let new = wanted.difference(held).map(change(NFT_NEW_SETELEM));
+    let gone = held.difference(wanted).map(|element| change(NFT_DEL_SETELEM, *element));
+    let new = wanted.difference(held).map(|element| change(NFT_NEW_SETELEM, *element));
     let changes: Vec<_> = gone.chain(new).take(MAX_CHANGES + 1).collect();
     if changes.is_empty() {
         return Ok(true);

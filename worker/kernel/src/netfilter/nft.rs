@@ -16,15 +16,17 @@ const MAX_LISTING_BYTES: usize = 4 << 20;
 /// Loads a ruleset in the calling thread's namespace, as one transaction.
 pub fn load(text: &str) -> Result<(), KernelError> {
     let mut child = start(nft(&["-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped()))?;
-    let written = child.stdin.take().map(|mut stdin| stdin.write_all(text.as_bytes()));
+    let is_written = child.stdin.take().is_some_and(|mut stdin| stdin.write_all(text.as_bytes()).is_ok());
     let stderr = child.stderr.take();
     let error_output = read_output(&mut child, stderr, MAX_ERROR_BYTES);
     let status = child.wait().map_err(|e| rules_error(format!("cannot get the exit status of nft: {e}")))?;
-    match (error_output, written) {
-        (Some(_), _) if status.success() => Ok(()),
-        (None, _) => Err(timed_out()),
-        (Some(output), Some(Ok(()))) => Err(rules_error(refusal(&output))),
-        (Some(output), _) => Err(rules_error(format!("nft did not read its rules: {}", first_line(&output)))),
+    let output = error_output.ok_or_else(timed_out)?;
+    if status.success() {
+        Ok(())
+    } else if is_written {
+        Err(rules_error(refusal(&output)))
+    } else {
+        Err(rules_error(format!("nft did not read its rules: {}", first_line(&output))))
     }
 }
 

@@ -40,7 +40,8 @@ fn replace(table: &Table) -> Result<(), KernelError> {
 
 /// True if the table `name` equals `wanted`. `None`: there must be no such table.
 pub fn is_loaded(name: &str, wanted: Option<&Table>) -> Result<bool, KernelError> {
-    Ok(compare(name, wanted)? == wanted.map_or(LoadedRules::None, |_| LoadedRules::Expected))
+    let required = if wanted.is_some() { LoadedRules::Expected } else { LoadedRules::None };
+    Ok(compare(name, wanted)? == required)
 }
 
 fn compare(name: &str, wanted: Option<&Table>) -> Result<LoadedRules, KernelError> {

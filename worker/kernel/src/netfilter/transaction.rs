@@ -176,10 +176,9 @@ impl<'t> Transaction<'t> {
         let map = self.set(ANONYMOUS, nf::ANONYMOUS_MAP, for_nft::INTEGER);
         number(&mut self.messages, nf::SET_DATA_TYPE, for_nft::IPV4_ADDRESS);
         number(&mut self.messages, nf::SET_DATA_LENGTH, 4);
-        let orders =
-            [(for_nft::KEY_ORDER, for_nft::HOST_ORDER), (for_nft::DATA_ORDER, for_nft::NETWORK_ORDER)];
-        self.messages
-            .attr(nf::SET_USERDATA, &orders.map(|(of, order)| userdata(of, &order.to_ne_bytes())).concat());
+        let key_order = userdata(for_nft::KEY_ORDER, &for_nft::HOST_ORDER.to_ne_bytes());
+        let data_order = userdata(for_nft::DATA_ORDER, &for_nft::NETWORK_ORDER.to_ne_bytes());
+        self.messages.attr(nf::SET_USERDATA, &[key_order, data_order].concat());
         let numbered = (0_u32..).zip(addresses);
         self.fill_map(map, numbered.map(|(number, ip)| (number.to_ne_bytes(), Data::Address(*ip))))
     }
@@ -217,7 +216,9 @@ impl<'t> Transaction<'t> {
             for (key, data) in chunk {
                 let element = message.open(NFTA_LIST_ELEM);
                 Data::Bytes(key).write(message, NFTA_ELEM_KEY);
-                data.iter().for_each(|data| data.write(message, nf::ELEMENT_DATA));
+                if let Some(data) = data {
+                    data.write(message, nf::ELEMENT_DATA);
+                }
                 message.close(element);
             }
             message.close(list);

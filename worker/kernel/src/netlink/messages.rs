@@ -298,8 +298,9 @@ pub fn gateway_address(messages: &mut Messages, kind: u16, index: u32, net: IpNe
 }
 
 fn flagged_address(messages: &mut Messages, kind: u16, index: u32, net: IpNet, address_flags: u32) {
-    let (ip, flags) = (net.addr(), if kind == NEW_ADDR { CREATE | REPLACE } else { 0 });
-    let link_local = matches!(ip, IpAddr::V6(v6) if v6.segments()[0] & 0xffc0 == 0xfe80);
+    let ip = net.addr();
+    let flags = if kind == NEW_ADDR { CREATE | REPLACE } else { 0 };
+    let link_local = matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local());
     let scope = if link_local { SCOPE_LINK } else { SCOPE_UNIVERSE };
     let mut header = [family(ip), net.prefix_len(), 0, scope, 0, 0, 0, 0];
     header[4..8].copy_from_slice(&index.to_ne_bytes());

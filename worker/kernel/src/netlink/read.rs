@@ -179,17 +179,25 @@ pub fn route(body: &[u8]) -> Option<(u32, Route)> {
     // `rtmsg` has the table at byte 4, the protocol at 5, and the type at 7.
     let ours =
         *body.get(5)? == ROUTE_PROTOCOL && *body.get(4)? == TABLE_MAIN && *body.get(7)? == ROUTE_UNICAST;
-    let read = route_with_hops(body).filter(|_| ours)?;
-    read.hops.first().map(|hop| (hop.interface, Route { to: read.to, via: hop.via }))
+    if !ours {
+        return None;
+    }
+    let RouteWithHops { to, hops, .. } = route_with_hops(body)?;
+    hops.first().map(|hop| (hop.interface, Route { to, via: hop.via }))
 }
 
 fn refusal_kind(number: u8) -> Option<RefusalKind> {
-    let kinds = [RefusalKind::Blackhole, RefusalKind::Unreachable, RefusalKind::Prohibit];
-    REFUSES.into_iter().zip(kinds).find(|(code, _)| *code == number).map(|(_, kind)| kind)
+    match number {
+        ROUTE_BLACKHOLE => Some(RefusalKind::Blackhole),
+        ROUTE_UNREACHABLE => Some(RefusalKind::Unreachable),
+        ROUTE_PROHIBIT => Some(RefusalKind::Prohibit),
+        _ => None,
+    }
 }
 
 /// A route that refuses packets.
 pub fn refusing_route(body: &[u8]) -> Option<RefusingRoute> {
+    // `rtmsg` has the family at byte 0, the prefix length at 1, the table at 4, and the type at 7.
     let (family, length) = (*body.first()?, *body.get(1)?);
     let kind = refusal_kind(*body.get(7)?)?;
     let unspecified = if family == AF_INET { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
@@ -243,7 +251,8 @@ pub fn forwarding(body: &[u8]) -> Option<(u32, u32)> {
 
 /// Like [`forwarding`]. `None` also for the notification about a new interface, which lists all of its settings.
 pub fn changed_forwarding(body: &[u8]) -> Option<(u32, u32)> {
-    forwarding(body).filter(|_| attr(body, 4, SETTINGS_SOURCE_CHECK).is_none())
+    let lists_other_settings = attr(body, 4, SETTINGS_SOURCE_CHECK).is_some();
+    if lists_other_settings { None } else { forwarding(body) }
 }
 
 /// One entry of a neighbor or forwarding table.
@@ -258,6 +267,14 @@ pub struct Neighbour {
     pub mac: Option<MacAddr>,
     /// The entry is in the bridge's table, not in the device's own.
     pub in_bridge: bool,
+}
+
+impl Neighbour {
+    /// True for an entry of a bridge's table like those that swarmd adds. The others are the bridge's own (permanent), or
+    /// were learned.
+    pub fn is_static(&self) -> bool {
+        self.state & NUD_NOARP != 0 && self.state & NUD_PERMANENT == 0
+    }
 }
 
 /// Reads the body of a neighbor message: the 12 bytes of `ndmsg`, then attributes.

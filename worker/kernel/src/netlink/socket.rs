@@ -161,7 +161,7 @@ impl NetlinkSocket {
     /// Requests one object. `None` if it does not exist.
     pub fn get(&mut self, message: Messages, act: &str) -> Result<Option<Answer>, KernelError> {
         let mut answers = Vec::new();
-        match self.exchange(message, 0, &mut |received| answers.push(Answer::of(received)))? {
+        match self.exchange(message, ACK, &mut |received| answers.push(Answer::of(received)))? {
             End::Refused(f) if matches!(f.errno, Errno::ENODEV | Errno::ENOENT) => Ok(None),
             End::Refused(failure) => Err(failure.into_error(act)),
             End::Complete | End::CutOff(_) => Ok(answers.into_iter().next()),
@@ -201,7 +201,8 @@ impl NetlinkSocket {
         }
     }
 
-    /// Sends one request, and passes each answer to `take`. `flags` is `DUMP` for a list, or 0 for one object.
+    /// Sends one request, and passes each answer to `take`. `flags` is `DUMP` for a list, which ends with
+    /// `MESSAGE_DONE`, or `ACK` for one object, whose answer ends with the acknowledgment.
     fn exchange(
         &mut self,
         messages: Messages,
@@ -209,9 +210,7 @@ impl NetlinkSocket {
         take: &mut dyn FnMut(&Received<'_>),
     ) -> Result<End, KernelError> {
         let first = self.advance(1);
-        // A dump ends with `MESSAGE_DONE`. The answer about one object ends with the acknowledgment.
-        let flags = if flags == 0 { REQUEST | ACK } else { REQUEST | flags };
-        for piece in messages.pieces(first, usize::MAX, flags, 0) {
+        for piece in messages.pieces(first, usize::MAX, REQUEST | flags, 0) {
             self.send(&piece.bytes)?;
         }
         let (mut interrupted, mut buffer) = (false, vec![0; DUMP_BYTES]);
@@ -232,7 +231,8 @@ impl NetlinkSocket {
         }
     }
 
-    /// Reads answers up to the one for message `last`, or up to a failure that `is_final`.
+    /// Reads answers up to the one for the message with index `last`, or up to a failure that `is_final`. `first` is the
+    /// sequence number of the message with index 0.
     fn collect(
         &mut self,
         first: u32,
@@ -240,18 +240,18 @@ impl NetlinkSocket {
         failures: &mut Vec<Failure>,
         is_final: fn(&Failure) -> bool,
     ) -> Result<(), KernelError> {
-        let until = first.wrapping_add(u32::try_from(last).unwrap_or_default());
         let mut buffer = vec![0; ANSWER_BYTES];
         loop {
             let bytes = self.receive(&mut buffer)?;
-            let ours =
-                |r: &Received<'_>| r.kind == MESSAGE_ERROR && r.sequence.wrapping_sub(first) <= until - first;
-            let mut done = false;
-            for received in wire::split(bytes).filter(ours) {
-                failures.extend(failure(&received, first));
-                done |= received.sequence == until;
+            let mut is_last_answered = false;
+            for received in wire::split(bytes) {
+                let index = received.sequence.wrapping_sub(first) as usize;
+                if received.kind == MESSAGE_ERROR && index <= last {
+                    failures.extend(failure(&received, first));
+                    is_last_answered |= index == last;
+                }
             }
-            if done || failures.iter().any(is_final) {
+            if is_last_answered || failures.iter().any(is_final) {
                 return Ok(());
             }
         }

@@ -155,7 +155,9 @@ pub const SCOPE_LINK: u8 = 253;
 pub const ROUTE_UNICAST: u8 = 1;
 pub const ROUTE_LOCAL: u8 = 2;
 /// `RTN_BLACKHOLE`, `RTN_UNREACHABLE` and `RTN_PROHIBIT`. The actions of routing rules have the same numbers.
-pub const REFUSES: [u8; 3] = [6, 7, 8];
+pub const ROUTE_BLACKHOLE: u8 = 6;
+pub const ROUTE_UNREACHABLE: u8 = 7;
+pub const ROUTE_PROHIBIT: u8 = 8;
 
 /// Attributes of a routing rule, from linux/fib_rules.h.
 pub const FRA_DST: u16 = 1;

@@ -191,7 +191,10 @@ pub struct Received<'a> {
 pub fn split(mut bytes: &[u8]) -> impl Iterator<Item = Received<'_>> {
     std::iter::from_fn(move || {
         let length = u32_at(bytes, 0)? as usize;
-        let message = bytes.get(..length).filter(|_| length >= HEADER)?;
+        if length < HEADER {
+            return None;
+        }
+        let message = bytes.get(..length)?;
         bytes = bytes.get(length.next_multiple_of(ALIGN)..).unwrap_or_default();
         Some(Received {
             kind: u16_at(message, 4)?,

@@ -175,16 +175,16 @@ fn selector(fields: &mut Fields, policy: &Policy, port: u16) -> u32 {
             purpose.mark().0
         }
         Policy::Encrypt { purpose, src, dst } => {
-            let data = *purpose == Purpose::Data;
-            let (port, mask) = if data { (port, u16::MAX) } else { (0, 0) };
+            // Data is selected by VXLAN's UDP port. For probes, zeros match every protocol and port.
+            let (protocol, port, port_mask) =
+                if *purpose == Purpose::Data { (UDP, port, u16::MAX) } else { (0, 0, 0) };
+            fields.address(*dst).address(*src).u16(port.to_be()).u16(port_mask).zeros(4);
             fields
-                .address(*dst)
-                .address(*src)
-                .u16(port.to_be())
-                .u16(mask)
-                .zeros(4)
-                .u16(u16::from(family(*dst)));
-            fields.u8(host_prefix(*dst)).u8(host_prefix(*src)).u8(if data { UDP } else { 0 }).zeros(11);
+                .u16(u16::from(family(*dst)))
+                .u8(host_prefix(*dst))
+                .u8(host_prefix(*src))
+                .u8(protocol)
+                .zeros(11);
             purpose.mark().0
         }
     }
@@ -268,7 +268,8 @@ pub fn read_policy(body: &[u8], port: u16) -> Option<(Policy, Option<Spi>)> {
         Some(template) => {
             let ours = u32_at(template, 44)? == REQID && action == ALLOW;
             let (dst, src) = (address(body, 0, family)?, address(body, 16, family)?);
-            (Policy::Encrypt { purpose, src, dst }, spi_at(template, 16).filter(|_| ours))
+            let spi = if ours { spi_at(template, 16) } else { None };
+            (Policy::Encrypt { purpose, src, dst }, spi)
         }
     };
     // The selector must be exactly what we would write.
@@ -323,13 +324,14 @@ pub fn execute(
         Step::DeletePolicy(_) => errno == Errno::ENOENT,
         Step::AddSa { .. } | Step::PutPolicy(..) => false,
     };
-    let failures = socket.run(batch)?;
-    let failed = failures.into_iter().filter_map(|failure| {
-        let step = *sent.get(failure.index)?;
-        (!is_already_done(step, failure.errno))
-            .then(|| FailedStep { step: step.clone(), error: failure.into_error(step.to_string()) })
-    });
-    Ok(failed.collect())
+    let mut failed = Vec::new();
+    for failure in socket.run(batch)? {
+        let Some(&step) = sent.get(failure.index) else { continue };
+        if !is_already_done(step, failure.errno) {
+            failed.push(FailedStep { step: step.clone(), error: failure.into_error(step.to_string()) });
+        }
+    }
+    Ok(failed)
 }
 
 /// Finds out what the kernel supports, by creating an association between documentation addresses and deleting it

@@ -126,17 +126,8 @@ impl EventSocket {
     }
 
     fn open(protocol: isize, groups: impl Iterator<Item = u32>) -> Result<Self, KernelError> {
-        let opened = (|| {
-            let mut socket = Socket::new(protocol)?;
-            socket.bind_auto()?;
-            socket.set_non_blocking(true)?;
-            socket::grow_receive_buffer(&socket);
-            for group in groups {
-                socket.add_membership(group)?;
-            }
-            Ok(socket)
-        })();
-        opened.map(Self).map_err(|e| KernelError::io("listen to the kernel's notifications", e))
+        let socket = subscribed_socket(protocol, groups);
+        socket.map(Self).map_err(|e| KernelError::io("listen to the kernel's notifications", e))
     }
 
     /// Makes the socket awaitable. Must be called within a tokio runtime.
@@ -199,6 +190,17 @@ impl EventSocket {
     }
 }
 
+fn subscribed_socket(protocol: isize, groups: impl Iterator<Item = u32>) -> std::io::Result<Socket> {
+    let mut socket = Socket::new(protocol)?;
+    socket.bind_auto()?;
+    socket.set_non_blocking(true)?;
+    socket::grow_receive_buffer(&socket);
+    for group in groups {
+        socket.add_membership(group)?;
+    }
+    Ok(socket)
+}
+
 /// Waits until another program's nftables table has changed.
 pub async fn foreign_table_changed(rules: &AsyncFd<EventSocket>, buffer: &mut [u8]) {
     while let Ok(mut ready) = rules.readable().await {
@@ -243,9 +245,10 @@ pub fn parse_notification(kind: u16, body: &[u8]) -> Option<Notification> {
     match kind {
         NEW_LINK | DEL_LINK => {
             // A bridge reports changes of its ports a second time, as AF_BRIDGE messages.
-            let plain = body.first() == Some(&AF_UNSPEC);
-            let link = read::link(body).filter(|_| plain)?;
-            Some(Notification::Link { link: Box::new(link), gone: kind == DEL_LINK })
+            if body.first() != Some(&AF_UNSPEC) {
+                return None;
+            }
+            Some(Notification::Link { link: Box::new(read::link(body)?), gone: kind == DEL_LINK })
         }
         NEW_ADDR | DEL_ADDR => {
             let (index, address) = read::address(body)?;

@@ -49,7 +49,10 @@ impl SandboxListeners {
         let subscriber = Arc::new(Subscriber { inbox: inbox.clone(), source: Source::Sandbox(path.clone()) });
         let held = running_listener(&self.0.lock(), ns.id());
         let (listener, route) = match held {
-            Some(listener) => (listener.add_subscriber(&subscriber), ns.run(NetlinkSocket::route)??),
+            Some(listener) => {
+                listener.add_subscriber(&subscriber);
+                (listener, ns.run(NetlinkSocket::route)??)
+            }
             None => {
                 let (socket, route) = ns.run(|| (EventSocket::for_interfaces(), NetlinkSocket::route()))?;
                 (self.existing_or_new(ns.id(), socket?, &subscriber), route?)
@@ -62,7 +65,8 @@ impl SandboxListeners {
     fn existing_or_new(&self, ns: NsId, socket: EventSocket, subscriber: &Arc<Subscriber>) -> Arc<Listener> {
         let mut listeners = self.0.lock();
         if let Some(held) = running_listener(&listeners, ns) {
-            return held.add_subscriber(subscriber);
+            held.add_subscriber(subscriber);
+            return held;
         }
         let new = Arc::new(Listener::start(socket, subscriber));
         listeners.retain(|_, listener| listener.strong_count() > 0);
@@ -84,9 +88,8 @@ impl Listener {
         Self { subscribers, task: task.abort_handle() }
     }
 
-    fn add_subscriber(self: Arc<Self>, subscriber: &Arc<Subscriber>) -> Arc<Self> {
+    fn add_subscriber(&self, subscriber: &Arc<Subscriber>) {
         self.subscribers.0.lock().push(subscriber.clone());
-        self
     }
 }
 

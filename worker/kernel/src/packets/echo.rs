@@ -103,8 +103,10 @@ fn nonce_of_reply(packet: &[u8], ipv4: bool) -> Option<Nonce> {
     let skip = if ipv4 { usize::from(packet.first()? & 0xf) * 4 } else { 0 };
     let expected = if ipv4 { REPLY_V4 } else { REPLY_V6 };
     let message = packet.get(skip..)?;
-    let nonce = message.get(HEADER..HEADER + size_of::<Nonce>())?;
-    nonce.try_into().ok().filter(|_| message.first() == Some(&expected))
+    if *message.first()? != expected {
+        return None;
+    }
+    message.get(HEADER..HEADER + size_of::<Nonce>())?.try_into().ok()
 }
 
 /// RFC 1071.

@@ -115,13 +115,18 @@ fn reply_filter(is_ipv4: bool) -> Vec<Instruction> {
     const RETURN: u16 = 0x06;
     let kind = u16::from_be_bytes(if is_ipv4 { ARP } else { IPV6 });
     // The EtherType is at byte 12, IPv6's next header at byte 20. A mismatch jumps to the last instruction, which drops the frame.
-    let skipped = if is_ipv4 { 1 } else { 3 };
-    let mut program = vec![(LOAD_HALF, 0, 0, 12), (IF_EQUAL, 0, skipped, kind.into())];
-    if !is_ipv4 {
-        program.extend([(LOAD_BYTE, 0, 0, 20), (IF_EQUAL, 0, 1, ICMPV6.into())]);
+    let (accept, reject) = ((RETURN, 0, 0, u32::MAX), (RETURN, 0, 0, 0));
+    if is_ipv4 {
+        return vec![(LOAD_HALF, 0, 0, 12), (IF_EQUAL, 0, 1, kind.into()), accept, reject];
     }
-    program.extend([(RETURN, 0, 0, u32::MAX), (RETURN, 0, 0, 0)]);
-    program
+    vec![
+        (LOAD_HALF, 0, 0, 12),
+        (IF_EQUAL, 0, 3, kind.into()),
+        (LOAD_BYTE, 0, 0, 20),
+        (IF_EQUAL, 0, 1, ICMPV6.into()),
+        accept,
+        reject,
+    ]
 }
 
 #[cfg(test)]

@@ -192,9 +192,12 @@ impl Actor {
         self.record(&report, &target, is_repair);
         if report.failures.is_empty() {
             self.config.registry.note_reached(self.config.scope, &target.segment);
+            self.known = Some(target.segment);
+            self.retry = None;
+        } else {
+            self.known = None;
+            self.plan_retry();
         }
-        self.known = report.failures.is_empty().then_some(target.segment);
-        self.plan_retry(!report.failures.is_empty());
         self.config
             .outcomes
             .send_replace(PassOutcome { generation: self.generation, failures: report.failures });
@@ -260,9 +263,9 @@ impl Actor {
         }
     }
 
-    fn plan_retry(&mut self, failed: bool) {
+    fn plan_retry(&mut self) {
         let pause = self.retry.map_or(RETRY_FIRST, |last| (last.pause * 2).min(MAX_RETRY_PAUSE));
-        self.retry = failed.then(|| Retry { at: Instant::now() + pause, pause });
+        self.retry = Some(Retry { at: Instant::now() + pause, pause });
     }
 
     /// Removes this actor from the registry if nothing is desired in its scope, nothing is left of it in the kernel, and there is no newer

@@ -28,7 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// The desired state of one scope.
 #[derive(Debug, Clone)]
 pub struct Target {
-    /// Increases with each target. An actor's first target has 1; `set_target` numbers the later ones itself.
+    /// Counts an actor's targets, from 1.
     pub generation: u64,
     pub segment: Arc<Segment>,
     /// The scope's name in messages.
@@ -116,10 +116,9 @@ impl Registry {
         }
         let segment = state.leaving.cover(&state.gateway);
         self.shared.guard_loader.set_newest(segment.guard.clone());
-        if let Some(actor) = state.actors.remove(&Scope::Gateway) {
+        if let Some(actor) = state.actors.get(&Scope::Gateway) {
             let title = actor.targets.borrow().title.clone();
-            let actor = set_target(actor, Target { generation: 1, segment, title });
-            state.actors.insert(Scope::Gateway, actor);
+            actor.set_target(segment, title);
         }
     }
 
@@ -170,18 +169,9 @@ impl ReconcilerHandle {
         let is_first = !state.has_searched;
         state.has_searched = true;
         let earlier = if is_first { self.scopes_of_earlier_daemon() } else { BTreeSet::new() };
-        let guard_loader = &self.registry.shared.guard_loader;
         let unknown = earlier.iter().filter(|scope| !state.actors.contains_key(scope));
         let leftovers = self.leftover_devices(unknown, &desired);
-        // Leaving networks keep their elements of the newest guard. Right after a start there is no such guard, so the elements for
-        // leftover devices are read from the kernel.
-        let (newest, loaded) = match guard_loader.newest() {
-            None if !leftovers.is_empty() => (None, guard_loader.loaded_elements()),
-            newest => (newest, BTreeSet::new()),
-        };
-        let elements = newest.as_ref().map_or(&loaded, |guard| &guard.elements);
-        let desired = state.cover_leaving(desired, leftovers, elements);
-        guard_loader.set_newest(desired.segment(Scope::Gateway).and_then(|segment| segment.guard.clone()));
+        let desired = self.update_guard(&mut state, desired, leftovers);
         let mut scopes: BTreeSet<Scope> =
             desired.segments.keys().chain(state.actors.keys()).copied().collect();
         if is_first {
@@ -192,20 +182,39 @@ impl ReconcilerHandle {
         }
         let mut waits = Vec::new();
         for scope in scopes {
-            let target = Target {
-                generation: 1,
-                segment: desired.segment(scope).cloned().unwrap_or_default(),
-                title: desired.title(scope),
-            };
+            let segment = desired.segment(scope).cloned().unwrap_or_default();
+            let title = desired.title(scope);
             let actor = match state.actors.remove(&scope) {
-                Some(actor) => set_target(actor, target),
-                None => self.spawn(scope, target),
+                Some(actor) => {
+                    actor.set_target(segment, title);
+                    actor
+                }
+                None => self.spawn(scope, Target { generation: 1, segment, title }),
             };
             let generation = actor.targets.borrow().generation;
             waits.push(Wait { scope, generation, outcomes: actor.outcomes.clone() });
             state.actors.insert(scope, actor);
         }
         Submitted { waits, desired }
+    }
+
+    /// Extends the desired guard to the leaving networks, and makes it the newest. Returns the desired state with that guard.
+    fn update_guard(
+        &self,
+        state: &mut RegistryState,
+        desired: Arc<Desired>,
+        leftovers: Vec<(Scope, Vxlan)>,
+    ) -> Arc<Desired> {
+        let guard_loader = &self.registry.shared.guard_loader;
+        // Leaving networks keep their elements of the previous guard. Right after a start there is no such guard, so the
+        // elements for leftover devices are read from the kernel.
+        let desired = match guard_loader.newest() {
+            Some(previous) => state.cover_leaving(desired, leftovers, &previous.elements),
+            None if leftovers.is_empty() => state.cover_leaving(desired, leftovers, &BTreeSet::new()),
+            None => state.cover_leaving(desired, leftovers, &guard_loader.loaded_elements()),
+        };
+        guard_loader.set_newest(desired.segment(Scope::Gateway).and_then(|segment| segment.guard.clone()));
+        desired
     }
 
     /// Submits the desired state and waits until the kernel matches it.
@@ -292,18 +301,19 @@ impl ReconcilerHandle {
     }
 }
 
-/// Gives an actor a new target if the target differs or the last pass failed.
-fn set_target(actor: ActorHandle, target: Target) -> ActorHandle {
-    let failed = !actor.outcomes.borrow().failures.is_empty();
-    actor.targets.send_if_modified(|current| {
-        let same = Arc::ptr_eq(&current.segment, &target.segment) || current.segment == target.segment;
-        let needs_pass = !same || failed;
-        if needs_pass {
-            *current = Target { generation: current.generation + 1, ..target };
-        }
-        needs_pass
-    });
-    actor
+impl ActorHandle {
+    /// Gives the actor a new target if the segment differs or the last pass failed.
+    fn set_target(&self, segment: Arc<Segment>, title: String) {
+        let failed = !self.outcomes.borrow().failures.is_empty();
+        self.targets.send_if_modified(|current| {
+            let same = Arc::ptr_eq(&current.segment, &segment) || current.segment == segment;
+            if same && !failed {
+                return false;
+            }
+            *current = Target { generation: current.generation + 1, segment, title };
+            true
+        });
+    }
 }
 
 impl Submitted {

@@ -1,7 +1,7 @@
 //! One pass over one scope: reads the scope if necessary, compares it with the desired state, and executes the operations that remove the
 //! differences. Blocks.
 
-use crate::{FailedOp, NetlinkScope};
+use crate::{FailedOp, KernelError, NetlinkScope};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_overlay::{Act, Op, PortName, Segment, diff_segment};
@@ -36,20 +36,16 @@ pub fn pass(netlink: &mut NetlinkScope, known: Option<&Arc<Segment>>, want: &Seg
     let mut report = Report::default();
     let mut known = known;
     for _ in 0..MAX_ATTEMPTS {
-        let ops = match known.take() {
-            Some(have) => diff_segment(netlink.scope, have, want),
-            None => {
-                report.audits += 1;
-                let started = Instant::now();
-                let compared = netlink.observe(want).map(|have| diff_segment(netlink.scope, &have, want));
-                report.read_time += started.elapsed();
-                match compared {
-                    Ok(ops) => ops,
-                    Err(error) => {
-                        report.failures = vec![Failure { port: None, message: error.to_string() }];
-                        return report;
-                    }
-                }
+        // Only the first attempt can rely on the known state.
+        let planned = match known.take() {
+            Some(have) => Ok(diff_segment(netlink.scope, have, want)),
+            None => audit(netlink, want, &mut report),
+        };
+        let ops = match planned {
+            Ok(ops) => ops,
+            Err(error) => {
+                report.failures = vec![Failure { port: None, message: error.to_string() }];
+                return report;
             }
         };
         let failed = netlink.execute(&ops);
@@ -63,6 +59,15 @@ pub fn pass(netlink: &mut NetlinkScope, known: Option<&Arc<Segment>>, want: &Seg
         }
     }
     report
+}
+
+/// Reads the scope and returns the operations that it needs. Counts the reading in `report`.
+fn audit(netlink: &mut NetlinkScope, want: &Segment, report: &mut Report) -> Result<Vec<Op>, KernelError> {
+    report.audits += 1;
+    let started = Instant::now();
+    let ops = netlink.observe(want).map(|have| diff_segment(netlink.scope, &have, want));
+    report.read_time += started.elapsed();
+    ops
 }
 
 fn explain(failed: &FailedOp) -> Failure {

@@ -69,7 +69,8 @@ fn try_entries(netlink: &mut NetlinkScope, ops: &[Op]) -> Result<Failures, Kerne
 
 fn table_flags(entry: FdbEntry) -> u8 {
     let own = if entry.vtep.is_some() { NTF_SELF } else { 0 };
-    own | if entry.bridged { NTF_MASTER } else { 0 }
+    let bridge = if entry.bridged { NTF_MASTER } else { 0 };
+    own | bridge
 }
 
 fn is_already_deleted(act: &Act, errno: Errno) -> bool {
@@ -89,20 +90,27 @@ pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op], kind: u16) -> Fai
         Ok(None) => Vec::new(),
         // Deleting an element that does not exist fails the whole transaction. So the elements are then deleted one at a time.
         Ok(Some(failure)) if kind == NFT_DEL_SETELEM && failure.errno == Errno::ENOENT => {
-            let each =
-                all.chunks(1).enumerate().filter_map(|(index, single)| match transact(netlink, single) {
-                    Ok(None) => None,
-                    Ok(Some(failure)) if failure.errno == Errno::ENOENT => None,
-                    Ok(Some(failure)) => Some((index, failure.into_error("change the port check"))),
-                    Err(error) => Some((index, error)),
-                });
-            each.collect()
+            delete_one_by_one(netlink, &all)
         }
         Ok(Some(failure)) => vec![(0, failure.into_error("change the port check"))],
         Err(error) => vec![(0, error)],
     }
 }
 
+fn delete_one_by_one(netlink: &mut NetlinkScope, deletions: &[ElementChange<'_>]) -> Failures {
+    let mut failures = Vec::new();
+    for (index, deletion) in deletions.iter().enumerate() {
+        match transact(netlink, std::slice::from_ref(deletion)) {
+            Ok(None) => {}
+            Ok(Some(failure)) if failure.errno == Errno::ENOENT => {}
+            Ok(Some(failure)) => failures.push((index, failure.into_error("change the port check"))),
+            Err(error) => failures.push((index, error)),
+        }
+    }
+    failures
+}
+
+/// Sends the changes as one transaction. Returns the first one that the kernel rejected, if any.
 fn transact(netlink: &mut NetlinkScope, all: &[ElementChange<'_>]) -> Result<Option<Failure>, KernelError> {
     let (batch, ack_index) = filter::transaction(all);
     let failures = netlink.here()?.filter.transact(batch, ack_index)?;

@@ -119,8 +119,8 @@ impl NetlinkScope {
             here.ns.run(sysctl::disable_bridge_netfilter)?;
         }
         let current = link_of(&mut here.route, name)?.and_then(|link| link.mac);
-        let mac = Some(bridge.mac).filter(|mac| current != Some(*mac));
-        messages::set_bridge(&mut batch, name, bridge.mtu, mac);
+        let new_mac = (current != Some(bridge.mac)).then_some(bridge.mac);
+        messages::set_bridge(&mut batch, name, bridge.mtu, new_mac);
         here.route.run_all(batch, &format!("configure the bridge {name}"))?;
         self.set_gateway_address(bridge)
     }
@@ -133,10 +133,9 @@ impl NetlinkScope {
         let index = here.bridge_index(scope)?;
         let current = addresses(&mut here.route)?.remove(&index).unwrap_or_default();
         let mut batch = Messages::default();
-        current
-            .iter()
-            .filter(|a| **a != address.into())
-            .for_each(|a| messages::gateway_address(&mut batch, DEL_ADDR, index, *a));
+        for other in current.into_iter().filter(|held| *held != address.into()) {
+            messages::gateway_address(&mut batch, DEL_ADDR, index, other);
+        }
         messages::gateway_address(&mut batch, NEW_ADDR, index, address.into());
         here.route.run_all(batch, &format!("set address {address} on {}", scope.bridge()))
     }

@@ -10,6 +10,7 @@ use crate::KernelError;
 use crate::fast_path::{attach, attached_program, detach, devices_with_programs};
 use crate::netlink::query::index_of;
 use crate::netlink::read::Link;
+use crate::netlink::socket::NetlinkSocket;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use swarm_fast_path::{Admitted, Destination, Program, Source};
@@ -40,8 +41,10 @@ pub fn change(netlink: &mut NetlinkScope, ops: &[Op]) {
 /// Tells the network's program that these MACs are behind the VXLAN device, and empties the list.
 fn put_remote(netlink: &mut NetlinkScope, macs: &mut Vec<MacAddr>) -> Result<(), KernelError> {
     let macs = std::mem::take(macs);
-    let program = netlink.fast_path_programs.get(netlink.scope);
-    let Some(program) = program.filter(|_| !macs.is_empty()) else { return Ok(()) };
+    if macs.is_empty() {
+        return Ok(());
+    }
+    let Some(program) = netlink.fast_path_programs.get(netlink.scope) else { return Ok(()) };
     let vxlan = Destination::Vxlan(netlink.here()?.vxlan_index()?);
     Ok(program.lock().put_destinations(macs.into_iter().map(|mac| (mac, vxlan)))?)
 }
@@ -125,44 +128,63 @@ pub fn observe(
     if devices.is_empty() {
         return Ok(None);
     }
-    // The default state is not `current`, so it stands for programs that must be replaced or removed.
-    let outdated = Ok(Some(FastPath::default()));
-    let vxlan = links.iter().find(|link| link.name == VXLAN).map(|link| link.index);
-    let Some(vxlan) = vxlan.filter(|_| want.fast_path.is_some()) else { return outdated };
+    let vxlan = match links.iter().find(|link| link.name == VXLAN) {
+        Some(link) if want.fast_path.is_some() => link.index,
+        _ => return Ok(Some(outdated_programs())),
+    };
     let attached = attached_program(route, vxlan)?;
-    let Some(program) = programs.get_or_adopt(scope, attached) else { return outdated };
+    let Some(program) = programs.get_or_adopt(scope, attached) else { return Ok(Some(outdated_programs())) };
     let program = program.lock();
     if attached != Some(program.id()) {
-        return outdated;
+        return Ok(Some(outdated_programs()));
     }
-    let mut destinations = program.destinations()?;
-    let mut macs: BTreeMap<u32, MacAddr> =
-        destinations.iter().filter_map(|(mac, to)| Some((port_index(to)?, *mac))).collect();
-    let wanted = |name: &PortName| want.fast_path.as_ref()?.ports.get(name);
-    let mut ports = BTreeMap::new();
-    for link in links.iter().filter(|link| devices.contains(&link.index)) {
-        let Some((name, mac)) = PortName::from_kernel(&link.name).zip(macs.remove(&link.index)) else {
-            continue;
-        };
-        if attached_program(route, link.index)? != attached {
-            continue;
-        }
-        destinations.remove(&mac);
-        let is_right =
-            |port: &&Arc<FastPort>| port.mac == mac && program.has_source(link.index, source_of(port));
-        let wrong = FastPort { mac, addresses: BTreeSet::new() };
-        ports.insert(name, wanted(&name).filter(is_right).cloned().unwrap_or_else(|| Arc::new(wrong)));
-    }
-    // All remaining entries must lead to other hosts. Any other entry is left over from a port that another
-    // program has deleted.
-    let current = destinations.values().all(|to| *to == Destination::Vxlan(vxlan));
+    let destinations = program.destinations()?;
+    let links_with_program = links.iter().filter(|link| devices.contains(&link.index));
+    let ports = observe_ports(route, &program, links_with_program, &destinations, want)?;
+    // Every destination that is not one of these ports must lead to other hosts. Any other entry is left over from a port
+    // that another program has deleted.
+    let port_macs: BTreeSet<MacAddr> = ports.values().map(|port| port.mac).collect();
+    let others = || destinations.iter().filter(|(mac, _)| !port_macs.contains(*mac));
     Ok(Some(FastPath {
-        current,
+        current: others().all(|(_, to)| *to == Destination::Vxlan(vxlan)),
         room: program.room(),
         ports,
-        remote: destinations.into_keys().map(|mac| (mac, ())).collect(),
+        remote: others().map(|(mac, _)| (*mac, ())).collect(),
         admitted: program.admitted()?.map(|all| all.into_iter().map(from_record).collect()),
     }))
+}
+
+/// The state of a network whose devices have programs that must be replaced or removed.
+fn outdated_programs() -> FastPath {
+    FastPath { current: false, ..FastPath::default() }
+}
+
+/// The ports among `links` that have this program attached, and are among its destinations.
+fn observe_ports<'l>(
+    route: &mut NetlinkSocket,
+    program: &Program,
+    links: impl Iterator<Item = &'l Link>,
+    destinations: &BTreeMap<MacAddr, Destination>,
+    want: &Segment,
+) -> Result<BTreeMap<PortName, Arc<FastPort>>, KernelError> {
+    let macs_by_index: BTreeMap<u32, MacAddr> =
+        destinations.iter().filter_map(|(mac, to)| Some((port_index(to)?, *mac))).collect();
+    let mut ports = BTreeMap::new();
+    for link in links {
+        let Some(name) = PortName::from_kernel(&link.name) else { continue };
+        let Some(&mac) = macs_by_index.get(&link.index) else { continue };
+        if attached_program(route, link.index)? != Some(program.id()) {
+            continue;
+        }
+        let wanted = want.fast_path.as_ref().and_then(|fast_path| fast_path.ports.get(&name));
+        let port = match wanted {
+            Some(port) if port.mac == mac && program.has_source(link.index, source_of(port)) => port.clone(),
+            // Addresses are only compared, not read back. So a port that differs is reported without any.
+            _ => Arc::new(FastPort { mac, addresses: BTreeSet::new() }),
+        };
+        ports.insert(name, port);
+    }
+    Ok(ports)
 }
 
 fn port_index(to: &Destination) -> Option<u32> {

@@ -15,7 +15,7 @@ use crate::netlink::socket::NetlinkSocket;
 use crate::netlink::uapi::*;
 use crate::netlink::wire::Messages;
 use crate::{KernelError, sysctl};
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use swarm_model::MacAddr;
@@ -37,7 +37,7 @@ impl NetlinkScope {
         let Some(here) = self.open()? else { return Ok(Segment::default()) };
         let links = links(&mut here.route)?;
         let (rules, allowed) = here.observe_rules(scope, want)?;
-        let admitted = want.admitted.is_some().then(|| here.observe_admitted()).transpose()?;
+        let admitted = if want.admitted.is_some() { Some(here.observe_admitted()?) } else { None };
         let mut segment = Segment { namespace: true, rules, admitted, ..Segment::default() };
         let bridge = links.iter().find(|l| l.name == scope.bridge() && l.bridge.is_some());
         here.bridge = bridge.map(|l| l.index);
@@ -90,32 +90,42 @@ impl NetlinkScope {
             tap: None,
             parent: None,
         };
-        let (mut addresses, mut routes, allowed) = Default::default();
         if let Some(lent) = context.want.ports.get(&name).filter(|port| port.link.inside.is_lent()) {
             // A container engine has the other end, which may be in any namespace. So that end is not checked and counts as correct.
-            let link = PortLink { host_mtu: host_end.mtu, plugged, isolated, ..lent.link.clone() };
-            return Port { link, addresses, routes, allowed };
+            return port_without_addresses(PortLink {
+                host_mtu: host_end.mtu,
+                plugged,
+                isolated,
+                ..lent.link.clone()
+            });
         }
         let Some((path, observed, link)) = context.inner_end(name, exposed.unwrap_or(host_end)) else {
-            return Port { link: host_end_only, addresses, routes, allowed };
+            return port_without_addresses(host_end_only);
         };
         self.inner.insert(name, (path.clone(), link.index));
-        addresses = observed.addresses.get(&link.index).cloned().unwrap_or_default();
-        routes = observed.routes.get(&link.index).cloned().unwrap_or_default();
-        let connected_tap = |netlink: &mut Self| {
-            let route = &mut netlink.sandbox(path).ok()?.route;
-            tap::observe(route, name, &observed.links, link)
+        let addresses = observed.addresses.get(&link.index).cloned().unwrap_or_default();
+        let routes = observed.routes.get(&link.index).cloned().unwrap_or_default();
+        let tap = if name.tap().is_some()
+            && let Ok(sandbox) = self.sandbox(path)
+        {
+            tap::observe(&mut sandbox.route, name, &observed.links, link)
+        } else {
+            None
         };
         let link = PortLink {
-            tap: name.tap().and_then(|_| connected_tap(self)),
+            tap,
             inside: Inside { sandbox: path.clone(), ifname: Arc::from(link.name.as_str()) },
             mac: link.mac.unwrap_or(host_end_only.mac),
             mtu: link.mtu,
             up: link.up && observed.loopback_up,
             ..host_end_only
         };
-        Port { link, addresses, routes, allowed }
+        Port { addresses, routes, ..port_without_addresses(link) }
     }
+}
+
+pub(super) fn port_without_addresses(link: PortLink) -> Port {
+    Port { link, addresses: Default::default(), routes: Default::default(), allowed: Default::default() }
 }
 
 /// The inputs that [`NetlinkScope::observe_port`] shares between ports.
@@ -182,15 +192,7 @@ impl OpenNamespace {
     fn observe_bridge(&mut self, scope: Scope, link: &Link) -> Result<Bridge, KernelError> {
         let has_our_options =
             link.bridge.is_some_and(|b| !b.stp && b.forward_delay == 0 && !b.snooping && !b.nf_call);
-        let address =
-            if scope == Scope::Gateway { addresses(&mut self.route)?.remove(&link.index) } else { None };
-        // The gateway bridge must have exactly one address. Otherwise `address` becomes `None`, which differs from the desired state, so
-        // that the address is set again.
-        let address =
-            address.filter(|a| a.len() == 1).and_then(|a| a.into_iter().next()).and_then(|a| match a {
-                IpNet::V4(v4) => Some(v4),
-                IpNet::V6(_) => None,
-            });
+        let address = if scope == Scope::Gateway { self.only_ipv4_address(link.index)? } else { None };
         let bypasses_ip_firewall = match scope {
             Scope::Gateway | Scope::Macvlan => true,
             // br_netfilter may have been loaded after the namespace was created.
@@ -204,6 +206,16 @@ impl OpenNamespace {
             mac,
             tuned: has_our_options && bypasses_ip_firewall,
         })
+    }
+
+    /// `None` unless the interface has exactly one address, and that is IPv4. For the gateway bridge `None` differs from the
+    /// desired state, so its address is set again.
+    fn only_ipv4_address(&mut self, index: u32) -> Result<Option<Ipv4Net>, KernelError> {
+        let all = addresses(&mut self.route)?.remove(&index).unwrap_or_default();
+        match all.first() {
+            Some(IpNet::V4(address)) if all.len() == 1 => Ok(Some(*address)),
+            _ => Ok(None),
+        }
     }
 
     fn observe_overlay(&mut self, links: &[Link], segment: &mut Segment) -> Result<(), KernelError> {
@@ -234,15 +246,16 @@ impl OpenNamespace {
     fn observe_fdb(&mut self, index: u32, segment: &mut Segment) -> Result<(), KernelError> {
         let request = |m: &mut Messages| messages::dump_fdb(m, index);
         for entry in neighbours(&mut self.route, request, "read the forwarding table")? {
-            let Some(mac) = entry.mac.filter(|_| entry.index == index) else { continue };
+            if entry.index != index {
+                continue;
+            }
+            let Some(mac) = entry.mac else { continue };
+            // A MAC has up to two entries, which are merged: one in the device's own table, and one in the bridge's.
             let held = segment.fdb.get(&mac).copied().unwrap_or(FdbEntry { vtep: None, bridged: false });
-            if entry.in_bridge {
-                // Permanent entries are the bridge's own. Entries that are not static were learned. Neither are ours.
-                if entry.state & NUD_NOARP != 0 && entry.state & NUD_PERMANENT == 0 {
-                    segment.fdb.insert(mac, FdbEntry { bridged: true, ..held });
-                }
-            } else {
+            if !entry.in_bridge {
                 segment.fdb.insert(mac, FdbEntry { vtep: entry.to, ..held });
+            } else if entry.is_static() {
+                segment.fdb.insert(mac, FdbEntry { bridged: true, ..held });
             }
         }
         Ok(())

@@ -176,7 +176,13 @@ impl NetlinkScope {
 
     /// Like [`Self::sandbox`], but opens the sandbox anew if its path leads to another namespace now, or if its notifications have ended.
     pub fn refresh_sandbox(&mut self, path: &NetnsPath) -> Result<&mut SandboxNamespace, KernelError> {
-        let named = NetNs::open(Path::new(&**path)).inspect_err(|_| drop(self.sandboxes.remove(path)))?;
+        let named = match NetNs::open(Path::new(&**path)) {
+            Ok(named) => named,
+            Err(error) => {
+                self.sandboxes.remove(path);
+                return Err(error.into());
+            }
+        };
         let is_outdated =
             |open: &SandboxNamespace| open.ns.id() != named.id() || open.notifications.has_ended();
         if self.sandboxes.get(path).is_some_and(is_outdated) {

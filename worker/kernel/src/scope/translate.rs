@@ -83,8 +83,7 @@ impl NetlinkScope {
         let on_vxlan = self.known_vxlan() == Some(entry.index);
         match (entry.family, entry.mac) {
             (AF_BRIDGE, Some(mac)) if entry.in_bridge => {
-                let is_static = entry.state & NUD_NOARP != 0 && entry.state & NUD_PERMANENT == 0;
-                is_static.then_some(Event::BridgeFdb { mac, remote: on_vxlan, gone })
+                entry.is_static().then_some(Event::BridgeFdb { mac, remote: on_vxlan, gone })
             }
             (AF_BRIDGE, Some(mac)) if on_vxlan => Some(Event::Fdb { mac, vtep: entry.to, gone }),
             (AF_INET | AF_INET6, mac) if self.known_bridge() == Some(entry.index) => {

@@ -88,7 +88,9 @@ fn add_veth(
     let sandbox = netlink.sandbox(&link.inside.sandbox)?.ns.clone();
     let host = &mut netlink.sandbox(&host_netns())?.route;
     let mut batch = Messages::default();
-    existing.iter().for_each(|end| messages::delete_index(&mut batch, end.index));
+    if let Some(end) = existing {
+        messages::delete_index(&mut batch, end.index);
+    }
     // An interface with this name is a leftover: no other endpoint has the name.
     messages::delete_link(&mut batch, port.as_str());
     host.run_ignoring(batch, &[Errno::ENODEV], "delete a conflicting interface")?;
@@ -147,7 +149,9 @@ fn plug_in(
         |existing: &Link| existing.macvlan == Some(MacvlanMode::Passthru) && existing.peer == Some(end.index);
     if !existing.as_ref().is_some_and(is_on_end) {
         let mut batch = Messages::default();
-        existing.iter().for_each(|existing| messages::delete_index(&mut batch, existing.index));
+        if let Some(wrong) = existing {
+            messages::delete_index(&mut batch, wrong.index);
+        }
         here.route.run_ignoring(batch, &[Errno::ENODEV], &act)?;
         let mut batch = Messages::default();
         messages::add_exposed_plug(&mut batch, port, end.index, link.host_mtu, overlay.as_raw_fd());
@@ -175,12 +179,15 @@ pub fn delete(port: PortName) -> Result<(), KernelError> {
 /// bridge.
 pub fn delete_strays(desired: &Desired) -> Result<(), KernelError> {
     let mut route = NetlinkSocket::route()?;
-    let is_stray =
-        |port: &PortName| !desired.segments.values().any(|segment| segment.ports.contains_key(port));
+    let is_desired =
+        |port: PortName| desired.segments.values().any(|segment| segment.ports.contains_key(&port));
     let mut batch = Messages::default();
-    for link in links(&mut route)?.iter().filter(|link| port_of_host_end(link).is_some_and(|p| is_stray(&p)))
-    {
-        messages::delete_index(&mut batch, link.index);
+    for link in links(&mut route)? {
+        if let Some(port) = port_of_host_end(&link)
+            && !is_desired(port)
+        {
+            messages::delete_index(&mut batch, link.index);
+        }
     }
     route.run_ignoring(batch, &[Errno::ENODEV], "delete interfaces of a previous daemon")
 }

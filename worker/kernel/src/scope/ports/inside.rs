@@ -31,17 +31,18 @@ pub fn set_inside(
     messages::set_port_inside(&mut batch, port, link, index, mac);
     messages::set_neighbour_requests(&mut batch, index);
     match sandbox.route.run_ignoring(batch, &IGNORED_INSIDE, &act) {
+        Ok(()) => {}
         // Kernels before 6.2 rename an interface only while it is down.
         Err(e) if e.errno() == Some(Errno::EBUSY) => {
             let mut batch = Messages::default();
             messages::set_down(&mut batch, index);
             messages::set_port_inside(&mut batch, port, link, index, mac);
             messages::set_neighbour_requests(&mut batch, index);
-            sandbox.route.run_ignoring(batch, &IGNORED_INSIDE, &act)
+            sandbox.route.run_ignoring(batch, &IGNORED_INSIDE, &act)?;
         }
-        Err(e) if e.errno() == Some(Errno::EEXIST) => Err(name_taken(&link.inside)),
-        other => other,
-    }?;
+        Err(e) if e.errno() == Some(Errno::EEXIST) => return Err(name_taken(&link.inside)),
+        Err(e) => return Err(e),
+    }
     tap::connect_to_port(&mut sandbox.route, port, link, index)
 }
 
@@ -69,17 +70,11 @@ pub fn change_inside(netlink: &mut NetlinkScope, ops: &[Op]) -> Failures {
 }
 
 fn try_inside(netlink: &mut NetlinkScope, ops: &[Op]) -> Result<Failures, KernelError> {
+    // All operations are about the same port.
+    let Some((port, inside)) = ops.iter().find_map(|op| inner_end_of(&op.act)) else { return Ok(Vec::new()) };
+    let index = inner_index(netlink, port, inside)?;
     let mut batch = Messages::default();
-    let mut inside = None;
     for op in ops {
-        let (Act::AddAddress(port, at, _)
-        | Act::DeleteAddress(port, at, _)
-        | Act::PutRoute(port, at, _)
-        | Act::DeleteRoute(port, at, _)) = &op.act
-        else {
-            continue;
-        };
-        let index = inner_index(netlink, *port, at)?;
         match &op.act {
             Act::AddAddress(_, _, address) => messages::address(&mut batch, NEW_ADDR, index, *address),
             Act::DeleteAddress(_, _, address) => messages::address(&mut batch, DEL_ADDR, index, *address),
@@ -87,9 +82,7 @@ fn try_inside(netlink: &mut NetlinkScope, ops: &[Op]) -> Result<Failures, Kernel
             Act::DeleteRoute(_, _, route) => messages::route(&mut batch, DEL_ROUTE, index, route),
             _ => {}
         }
-        inside = Some((at, index));
     }
-    let Some((inside, index)) = inside else { return Ok(Vec::new()) };
     let scope = netlink.scope;
     let sandbox = netlink.sandbox(&inside.sandbox)?;
     let failures = sandbox.route.run(batch)?;
@@ -102,6 +95,16 @@ fn try_inside(netlink: &mut NetlinkScope, ops: &[Op]) -> Result<Failures, Kernel
     let errors =
         failures.into_iter().filter(|f| !ops.get(f.index).is_some_and(|op| is_done(&op.act, f.errno)));
     Ok(errors.map(|f| (f.index, f.into_error(format!("set up {} in a sandbox", inside.ifname)))).collect())
+}
+
+fn inner_end_of(act: &Act) -> Option<(PortName, &Inside)> {
+    match act {
+        Act::AddAddress(port, inside, _)
+        | Act::DeleteAddress(port, inside, _)
+        | Act::PutRoute(port, inside, _)
+        | Act::DeleteRoute(port, inside, _) => Some((*port, inside)),
+        _ => None,
+    }
 }
 
 fn is_done(act: &Act, errno: Errno) -> bool {

@@ -10,6 +10,7 @@ use crate::netlink::query::{index_of, link_of, links};
 use crate::netlink::read::Link;
 use crate::netlink::socket::{Failure, NetlinkSocket};
 use crate::netlink::wire::Messages;
+use crate::scope::observe::port_without_addresses;
 use crate::scope::observe_sandbox::ObservedSandbox;
 use crate::scope::open::NetlinkScope;
 use nix::errno::Errno;
@@ -37,7 +38,9 @@ pub fn add(
     }
     let inside = &mut netlink.sandbox(&link.inside.sandbox)?.route;
     let index = index_of(inside, &link.inside.ifname)?;
-    netlink.inner.extend(index.map(|index| (port, (link.inside.sandbox.clone(), index))));
+    if let Some(index) = index {
+        netlink.inner.insert(port, (link.inside.sandbox.clone(), index));
+    }
     set_inside(netlink, port, link, None)?;
     wait_until_operational(&mut netlink.sandbox(&link.inside.sandbox)?.route, &link.inside.ifname)
 }
@@ -105,8 +108,7 @@ fn read_links(path: &NetnsPath) -> Result<Vec<Link>, KernelError> {
 /// A port that is not wanted. It will be deleted, so only its existence counts.
 fn unwanted_port(path: &NetnsPath, link: &Link) -> Port {
     let inside = Inside { sandbox: path.clone(), ifname: Arc::from(link.name.as_str()) };
-    let (addresses, routes, allowed) = Default::default();
-    Port { link: link_without_host_end(inside, link), addresses, routes, allowed }
+    port_without_addresses(link_without_host_end(inside, link))
 }
 
 fn link_without_host_end(inside: Inside, link: &Link) -> PortLink {

@@ -42,7 +42,9 @@ pub fn add(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Resul
         add_veth(netlink, port, link)?
     }
     let index = index_of(&mut netlink.sandbox(&link.inside.sandbox)?.route, &link.inside.ifname)?;
-    netlink.inner.extend(index.map(|index| (port, (link.inside.sandbox.clone(), index))));
+    if let Some(index) = index {
+        netlink.inner.insert(port, (link.inside.sandbox.clone(), index));
+    }
     set_inside(netlink, port, link, None)?;
     if port.is_exposed() {
         exposed::wait_until_operational(netlink, port)?;
@@ -114,7 +116,8 @@ pub fn set(
         netlink.inner.remove(&port);
         return Ok(());
     }
-    set_inside(netlink, port, link, Some(link.mac).filter(|mac| *mac != current_mac))
+    let new_mac = (link.mac != current_mac).then_some(link.mac);
+    set_inside(netlink, port, link, new_mac)
 }
 
 /// Deletes ports. After deleting an interface, the kernel waits until no CPU uses it anymore, which takes 10 to 20 ms. For the
@@ -123,8 +126,13 @@ pub fn delete(netlink: &mut NetlinkScope, ops: &[Op]) -> Failures {
     let ports = ops.iter().enumerate().filter_map(|(index, op)| Some((index, op.act.port()?)));
     let ports: Vec<(usize, PortName)> = ports.collect();
     if netlink.scope == Scope::Macvlan {
-        let delete = |(index, port): (usize, PortName)| Some((index, macvlan::delete(netlink, port).err()?));
-        return ports.into_iter().filter_map(delete).collect();
+        let mut failures = Vec::new();
+        for (index, port) in ports {
+            if let Err(error) = macvlan::delete(netlink, port) {
+                failures.push((index, error));
+            }
+        }
+        return failures;
     }
     ports.chunks(MAX_DELETED_TOGETHER).flat_map(|group| delete_together(netlink, group)).collect()
 }
@@ -133,14 +141,20 @@ fn delete_together(netlink: &mut NetlinkScope, ports: &[(usize, PortName)]) -> F
     let mut failures = Vec::new();
     for (index, port) in ports {
         netlink.inner.remove(port);
-        if port.is_exposed() {
-            failures.extend(exposed::delete(*port).err().map(|error| (*index, error)));
+        if port.is_exposed()
+            && let Err(error) = exposed::delete(*port)
+        {
+            failures.push((*index, error));
         }
     }
     if let Err(error) = delete_host_ends(netlink, ports) {
         failures.push((ports.first().map_or(0, |(index, _)| *index), error));
     }
-    failures.extend(ports.iter().filter_map(|(index, port)| Some((*index, tap::delete(*port).err()?))));
+    for (index, port) in ports {
+        if let Err(error) = tap::delete(*port) {
+            failures.push((*index, error));
+        }
+    }
     failures
 }
 

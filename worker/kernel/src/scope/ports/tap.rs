@@ -165,18 +165,22 @@ fn read_redirect(from: u32, body: &[u8]) -> Option<FrameRedirect> {
 pub fn observe(route: &mut NetlinkSocket, port: PortName, links: &[Link], inner: &Link) -> Option<Arc<str>> {
     let alias = port.ifalias();
     let device = links.iter().find(|link| link.alias == alias && port_of_tap(link).is_some())?;
-    let mut is_installed = |redirect: FrameRedirect| {
-        installed_redirect(route, redirect.from).is_ok_and(|held| held == Some(redirect))
-    };
-    let is_configured = device.up && device.mtu == inner.mtu;
-    (is_configured && redirects(device.index, inner.index).into_iter().all(&mut is_installed))
-        .then(|| Arc::from(device.name.as_str()))
+    if !device.up || device.mtu != inner.mtu {
+        return None;
+    }
+    for redirect in redirects(device.index, inner.index) {
+        let installed = installed_redirect(route, redirect.from).ok()?;
+        if installed != Some(redirect) {
+            return None;
+        }
+    }
+    Some(Arc::from(device.name.as_str()))
 }
 
 /// The port that this tap belongs to, if it is one of ours.
 pub fn port_of_tap(link: &Link) -> Option<PortName> {
     let port = PortName::from_kernel(link.alias.strip_prefix("swarmd ")?)?;
-    port.tap().filter(|_| link.kind == "tun").map(|_| port)
+    (link.kind == "tun" && port.tap().is_some()).then_some(port)
 }
 
 /// Deletes the tap, even if a virtual machine has it open. The calling thread must be in the host's namespace.
