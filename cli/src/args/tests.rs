@@ -105,7 +105,7 @@ fn invalid_command_lines_are_usage_errors() {
         "network connect n",
         "run --network n",
         "run --ip 10.0.0.1 -- true",
-        "run -e A -- true",
+        "run -e NOT_SET_ANYWHERE -- true",
         "attach --network n --name a",
         "attach --network n --name a --netns b --pid 1",
         "attach --network n --name a --pid 0",

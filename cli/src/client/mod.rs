@@ -120,10 +120,12 @@ async fn local(socket: &Path) -> Result<Channel, CliError> {
 fn unreachable(socket: &Path, error: &io::Error) -> CliError {
     let at = socket.display();
     match error.kind() {
-        io::ErrorKind::PermissionDenied => CliError::NotPermitted(format!(
-            "not permitted to use swarmd at {at}; run as root or as a member of the \"swarm\" group"
-        )),
-        _ => CliError::Unavailable(format!("cannot reach swarmd at {at}: {error}; is the daemon running?")),
+        io::ErrorKind::PermissionDenied => {
+            CliError::NotPermitted(format!("not permitted to use swarmd at {at}"))
+                .with_help("run as root or as a member of the \"swarm\" group")
+        }
+        _ => CliError::Unavailable(format!("cannot reach swarmd at {at}: {error}"))
+            .with_help("is the daemon running? Start it with `systemctl start swarmd`"),
     }
 }
 
@@ -189,10 +191,8 @@ pub async fn call_if_known<T>(
 }
 
 fn timed_out(deadline: Duration) -> CliError {
-    CliError::Unavailable(format!(
-        "swarmd did not respond within {} s; the result of the request is unknown, so check before you retry",
-        deadline.as_secs()
-    ))
+    CliError::Unavailable(format!("swarmd did not respond within {} s", deadline.as_secs()))
+        .with_help("the request may have been applied, so check before you retry")
 }
 
 /// A new request ID, which makes retries of a change idempotent.

@@ -128,7 +128,7 @@ mod tests {
         // The manager's own record may be out of date. Then the leader's response shows that it was demoted.
         let decided = [other("h1", (true, true, true)), other("h2", (true, false, false))];
         assert_eq!(no_leader_reason(true, 3, &decided), NoLeaderReason::Demoted("h1".to_owned()));
-        let away = "2 of 5 managers do not answer this one: h3, h4";
+        let away = "2 of 5 managers are not responding: h3, h4";
         assert_eq!(no_leader_reason(true, 5, &all), NoLeaderReason::NoAnswer(away.to_owned()));
         // The manager is being demoted, and the others really do not respond.
         let lost = [other("h1", (true, false, false)), other("h2", (true, false, false))];

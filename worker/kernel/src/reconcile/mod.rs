@@ -33,9 +33,16 @@ impl ReconcileConfig {
 
 /// Why the kernel does not match. Each reason is a message for the user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}", .reasons.join("; "))]
+#[error("{}", summarize(.reasons))]
 pub struct ReconcileError {
     pub reasons: Vec<String>,
+}
+
+fn summarize(reasons: &[String]) -> String {
+    match reasons {
+        [only] => only.clone(),
+        several => format!("several kernel changes failed ({})", several.join("; ")),
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
