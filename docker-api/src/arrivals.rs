@@ -41,11 +41,16 @@ impl Incomplete {
         Some(request)
     }
 
-    /// Returns false if there is no such request.
-    fn evict(&mut self, number: Option<u64>) -> bool {
-        let Some(request) = number.and_then(|number| self.remove(number)) else { return false };
-        request.evicted.cancel();
-        true
+    fn evict(&mut self, number: u64) {
+        if let Some(request) = self.remove(number) {
+            request.evicted.cancel();
+        }
+    }
+
+    /// Among the requests that hold bytes, the one that has been silent for longest.
+    fn most_stalled(&self) -> Option<u64> {
+        let with_bytes = self.requests.iter().filter(|(_, request)| request.bytes > 0);
+        with_bytes.min_by_key(|(_, request)| request.at).map(|(number, _)| *number)
     }
 }
 
@@ -63,8 +68,9 @@ impl Arrivals {
     /// Makes room for another connection. False if all requests are complete.
     pub fn evict_oldest(&self) -> bool {
         let mut incomplete = self.0.lock();
-        let oldest = incomplete.requests.keys().next().copied();
-        incomplete.evict(oldest)
+        let Some(oldest) = incomplete.requests.keys().next().copied() else { return false };
+        incomplete.evict(oldest);
+        true
     }
 }
 
@@ -81,11 +87,12 @@ impl Arrival {
     pub fn add_bytes(&self, bytes: usize) {
         let mut incomplete = self.arrivals.0.lock();
         let Some(request) = incomplete.requests.get_mut(&self.number) else { return };
-        (request.bytes, request.at) = (request.bytes + bytes, Instant::now());
+        request.bytes += bytes;
+        request.at = Instant::now();
         incomplete.bytes += bytes;
-        while incomplete.bytes > MAX_BYTES {
-            let with_bytes = incomplete.requests.iter().filter(|(_, request)| request.bytes > 0);
-            let stalled = with_bytes.min_by_key(|(_, request)| request.at).map(|(number, _)| *number);
+        while incomplete.bytes > MAX_BYTES
+            && let Some(stalled) = incomplete.most_stalled()
+        {
             incomplete.evict(stalled);
         }
     }

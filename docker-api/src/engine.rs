@@ -68,11 +68,10 @@ impl HostEngine {
 
     /// Forwards a request, and returns the engine's response whatever its status.
     pub async fn pass(&self, method: Method, path: &str, body: Bytes) -> Result<Response<Bytes>, ApiError> {
-        let request = Request::builder().method(method).uri(path).header(header::HOST, "docker");
-        let request = match body.is_empty() {
-            true => request,
-            false => request.header(header::CONTENT_TYPE, "application/json"),
-        };
+        let mut request = Request::builder().method(method).uri(path).header(header::HOST, "docker");
+        if !body.is_empty() {
+            request = request.header(header::CONTENT_TYPE, "application/json");
+        }
         let request = request.body(Full::new(body));
         let request = request.map_err(|_| ApiError::bad_request(format!("invalid path {path:?}")))?;
         Ok(self.transport()?.exchange(request).await?)
@@ -80,14 +79,12 @@ impl HostEngine {
 
     /// The engine's response as JSON. Times out quickly if the engine hangs.
     pub async fn read(&self, path: &str) -> Result<Value, ApiError> {
-        match self.facts().await.version {
-            Some(_) => self.get(path).await,
-            None => {
-                // If the settings are the cause, this gives the more exact error.
-                self.transport()?;
-                Err(ApiError::unavailable("the Docker engine on this host is not responding"))
-            }
+        if self.facts().await.version.is_none() {
+            // If the settings are the cause, this gives the more exact error.
+            self.transport()?;
+            return Err(ApiError::unavailable("the Docker engine on this host is not responding"));
         }
+        self.get(path).await
     }
 
     async fn get(&self, path: &str) -> Result<Value, ApiError> {

@@ -45,9 +45,10 @@ pub enum EngineEvent {
 pub fn classify(line: &[u8]) -> EngineEvent {
     // Nearly all events are recognized without parsing them.
     let mentions_driver = line.windows(DRIVER.len()).any(|part| part == DRIVER.as_bytes());
-    let Some(event) = mentions_driver.then(|| serde_json::from_slice::<Value>(line).ok()).flatten() else {
+    if !mentions_driver {
         return EngineEvent::Unchanged;
-    };
+    }
+    let Ok(event) = serde_json::from_slice::<Value>(line) else { return EngineEvent::Unchanged };
     let is_ours = at(&event, "/Type") == "network" && at(&event, "/Actor/Attributes/type") == DRIVER;
     match at(&event, "/Action").as_str() {
         Some("create" | "destroy" | "remove") if is_ours => EngineEvent::Hidden,
@@ -110,19 +111,20 @@ pub fn of_cluster(event: &ClusterEvent, filters: &Filters) -> Option<Value> {
         && filters.allows("secret", |value| kind == "secret" && names_object(value))
         && filters.allows("config", |value| kind == "config" && names_object(value))
         && engine_only_filters.iter().all(|key| filters.values(key).is_empty());
+    if !is_wanted {
+        return None;
+    }
     let mut attributes: Map<String, Value> =
         event.attributes.iter().map(|(key, value)| (key.clone(), value.clone().into())).collect();
     attributes.insert("name".into(), event.name.clone().into());
-    is_wanted.then(|| {
-        json!({
-            "Type": kind,
-            "Action": action,
-            "Actor": { "ID": event.id, "Attributes": attributes },
-            "scope": "swarm",
-            "time": event.at_ms / 1000,
-            "timeNano": event.at_ms * NS_PER_MS,
-        })
-    })
+    Some(json!({
+        "Type": kind,
+        "Action": action,
+        "Actor": { "ID": event.id, "Attributes": attributes },
+        "scope": "swarm",
+        "time": event.at_ms / 1000,
+        "timeNano": event.at_ms * NS_PER_MS,
+    }))
 }
 
 #[cfg(test)]

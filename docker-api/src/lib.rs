@@ -82,7 +82,8 @@ pub async fn serve(
                 continue;
             }
         };
-        if slots.available_permits() == 0 && !connections.arrivals.evict_oldest() {
+        let has_room = slots.available_permits() > 0 || connections.arrivals.evict_oldest();
+        if !has_room {
             let full =
                 format!("the Docker API socket has reached its limit of {MAX_CONNECTIONS} open connections");
             reject(client, &ApiError::unavailable(full)).await;

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::str::FromStr;
 use swarm_engine::{DRIVER, NETWORK_OPTION};
 use swarm_model::{Driver, IpamConfig, NetworkSpec};
 use swarm_proto::v1 as pb;
@@ -52,7 +53,10 @@ fn text<'a>(object: &'a Value, key: &str) -> &'a str {
 
 /// The ID that the cluster uses for this network of the engine.
 fn cluster_id(engine: &Value) -> Option<&str> {
-    (text(engine, "Driver") == DRIVER).then(|| engine.get("Options")?.get(NETWORK_OPTION)?.as_str()).flatten()
+    if text(engine, "Driver") != DRIVER {
+        return None;
+    }
+    engine.get("Options")?.get(NETWORK_OPTION)?.as_str()
 }
 
 /// Lists the networks of the cluster and of the engine, each once.
@@ -139,9 +143,10 @@ fn of_swarm(engine: &Value, id: &str) -> Value {
 
 /// Finds a network by the engine's ID, by the ID that clients see, by its name, or by a prefix of the ID that clients see.
 pub fn find<'a>(all: &'a [Listed], reference: &str) -> Result<&'a Listed, ApiError> {
-    let by_engine_id = all.iter().find(|network| network.engine_id.as_deref() == Some(reference));
-    by_engine_id
-        .map_or_else(|| resolve(all, "network", reference, |network| (network.id(), network.name())), Ok)
+    if let Some(network) = all.iter().find(|network| network.engine_id.as_deref() == Some(reference)) {
+        return Ok(network);
+    }
+    resolve(all, "network", reference, |network| (network.id(), network.name()))
 }
 
 /// `dangling` has the engine's IDs of networks that match the filter of that name.
@@ -305,21 +310,23 @@ impl CreateNetwork {
     }
 }
 
+fn parse_unless_empty<T: FromStr>(text: &str) -> Result<Option<T>, T::Err> {
+    if text.is_empty() { Ok(None) } else { text.parse().map(Some) }
+}
+
 impl Subnet {
     fn into_config(self) -> Result<IpamConfig, ApiError> {
-        let cidr = |given: &str| -> Result<Option<IpNet>, ApiError> {
-            let read = (!given.is_empty()).then(|| given.parse()).transpose();
-            read.map_err(|_| {
+        let cidr = |given: &str| {
+            parse_unless_empty::<IpNet>(given).map_err(|_| {
                 ApiError::bad_request(format!(
                     "invalid CIDR address {given:?}: expected a subnet, such as 10.1.0.0/24"
                 ))
             })
         };
-        let gateway = (!self.gateway.is_empty()).then(|| self.gateway.parse()).transpose();
         Ok(IpamConfig {
             subnet: cidr(&self.subnet)?,
             ip_range: cidr(&self.ip_range)?,
-            gateway: gateway
+            gateway: parse_unless_empty(&self.gateway)
                 .map_err(|_| ApiError::bad_request(format!("invalid gateway address {:?}", self.gateway)))?,
             aux_addresses: self.aux.unwrap_or_default(),
         })

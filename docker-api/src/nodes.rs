@@ -147,19 +147,21 @@ pub fn update(node: &pb::Node, version: u64, spec: &[u8]) -> Result<pb::UpdateNo
         chosen => chosen,
     };
     let mut labels = spec.labels.unwrap_or_default();
-    labels.extend(spec.name.filter(|name| !name.is_empty()).map(|name| (NAME_LABEL.to_owned(), name)));
+    if let Some(name) = spec.name
+        && !name.is_empty()
+    {
+        labels.insert(NAME_LABEL.to_owned(), name);
+    }
     let removed_labels = node.labels.keys().filter(|key| !labels.contains_key(*key)).cloned().collect();
     labels.retain(|key, value| node.labels.get(key) != Some(value));
     // `Unspecified` leaves the role or the availability unchanged.
+    let new_role = if role == node.role() { Role::Unspecified } else { role };
+    let new_availability =
+        if availability == node.availability() { Availability::Unspecified } else { availability };
     Ok(pb::UpdateNodeRequest {
         reference: node.id.clone(),
-        role: if role == node.role() { Role::Unspecified } else { role }.into(),
-        availability: if availability == node.availability() {
-            Availability::Unspecified
-        } else {
-            availability
-        }
-        .into(),
+        role: new_role.into(),
+        availability: new_availability.into(),
         labels_add: labels,
         labels_remove: removed_labels,
         if_revision: Some(version),

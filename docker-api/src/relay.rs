@@ -23,7 +23,8 @@ pub async fn relay(
 ) -> io::Result<()> {
     // An engine may answer and close its side without reading anything.
     let _ = engine.write_all(already_read).await;
-    let ((from_client, to_client), (from_engine, to_engine)) = (client.into_split(), engine.into_split());
+    let (from_client, to_client) = client.into_split();
+    let (from_engine, to_engine) = engine.into_split();
     let (from_client, from_engine) = (buffered(from_client), buffered(from_engine));
     tokio::select! {
         () = copy_until_gone(from_client, to_engine) => {}
@@ -84,11 +85,11 @@ async fn copy_until_gone(mut reader: BufReader<OwnedReadHalf>, mut to: OwnedWrit
 /// True if neither direction of the connection is open.
 fn has_closed(peer: &UnixStream) -> bool {
     let mut descriptors = [PollFd::new(peer.as_fd(), PollFlags::empty())];
-    let polled = poll(&mut descriptors, PollTimeout::ZERO);
-    polled.is_err()
-        || descriptors
-            .iter()
-            .any(|descriptor| descriptor.revents().is_none_or(|seen| seen.contains(PollFlags::POLLHUP)))
+    if poll(&mut descriptors, PollTimeout::ZERO).is_err() {
+        return true;
+    }
+    let [descriptor] = descriptors;
+    descriptor.revents().is_none_or(|events| events.contains(PollFlags::POLLHUP))
 }
 
 #[cfg(test)]

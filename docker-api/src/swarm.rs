@@ -116,6 +116,7 @@ impl InitSwarm {
         let (raft, ca) = (spec.raft.unwrap_or_default(), spec.ca.unwrap_or_default());
         let autolock =
             spec.encryption.and_then(|encryption| encryption.auto_lock_managers).unwrap_or_default();
+        let heartbeat_ns = spec.dispatcher.unwrap_or_default().heartbeat_period;
         Ok(pb::InitRequest {
             advertise_addr: self.advertise_addr,
             listen_addr: self.listen_addr,
@@ -125,11 +126,7 @@ impl InitSwarm {
             subnet_prefix: self.subnet_size,
             availability: parse_availability(&self.availability)?.into(),
             cert_expiry_ms: ca.node_cert_expiry.unwrap_or_default() / NS_PER_MS,
-            heartbeat_ms: spec
-                .dispatcher
-                .and_then(|dispatcher| dispatcher.heartbeat_period)
-                .unwrap_or_default()
-                / NS_PER_MS,
+            heartbeat_ms: heartbeat_ns.unwrap_or_default() / NS_PER_MS,
             snapshot_interval: raft.snapshot_interval.unwrap_or_default(),
             max_snapshots: raft.keep_old_snapshots.unwrap_or_default(),
             labels: BTreeMap::new(),

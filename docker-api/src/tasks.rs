@@ -157,9 +157,10 @@ fn name(task: &pb::Task) -> String {
 
 /// `SERVICE.SLOT.TASK`, with the node's ID in place of slot 0. Docker counts the slots of jobs from 0, and the cluster from 1.
 pub fn container_name(task: &pb::Task, is_job: bool) -> String {
-    match task.slot.saturating_sub(u32::from(is_job)) {
+    let slot = if is_job { task.slot.saturating_sub(1) } else { task.slot };
+    match slot {
         0 => format!("{}.{}.{}", task.service_name, task.node, task.id),
-        slot => format!("{}.{slot}.{}", task.service_name, task.id),
+        _ => format!("{}.{slot}.{}", task.service_name, task.id),
     }
 }
 
@@ -172,12 +173,13 @@ pub fn read_filters(text: &str) -> Result<Filters, ApiError> {
 }
 
 fn desired_state(task: &pb::Task, state: TaskState, is_job: bool) -> &'static str {
-    match (task.wanted, state) {
-        (_, TaskState::Complete) if is_job => "complete",
-        (false, _) | (_, TaskState::Complete | TaskState::Failed | TaskState::Shutdown) => "shutdown",
-        (true, _) if task.is_held => "ready",
-        (true, _) if is_job => "complete",
-        (true, _) => "running",
+    match state {
+        TaskState::Complete if is_job => "complete",
+        TaskState::Complete | TaskState::Failed | TaskState::Shutdown => "shutdown",
+        _ if !task.wanted => "shutdown",
+        _ if task.is_held => "ready",
+        _ if is_job => "complete",
+        _ => "running",
     }
 }
 
@@ -189,17 +191,18 @@ fn status_object(status: &pb::TaskStatus) -> Value {
         TaskState::Starting => status.failures > 0 || status.exit_code.is_some(),
         TaskState::Running | TaskState::Complete | TaskState::Shutdown => false,
     };
-    let message = Some(status.message.as_str()).filter(|message| !is_error && !message.is_empty());
+    // An error goes into `Err` instead.
+    let message =
+        if is_error || status.message.is_empty() { default_message } else { status.message.as_str() };
     let mut shown = json!({
         "Timestamp": timestamp::show(status.since_ms),
         "State": state,
-        "Message": message.unwrap_or(default_message),
+        "Message": message,
         "PortStatus": {},
     });
     if is_error && !status.message.is_empty() {
-        let output = Some(status.output.as_str()).filter(|output| !output.is_empty());
-        let error = output.map(|output| format!("{}: {output}", status.message));
-        set(&mut shown, "Err", error.unwrap_or_else(|| status.message.clone()));
+        let separator = if status.output.is_empty() { "" } else { ": " };
+        set(&mut shown, "Err", format!("{}{separator}{}", status.message, status.output));
     }
     if !status.container.is_empty() {
         let exit_code = status.exit_code.unwrap_or_default();

@@ -54,11 +54,14 @@ pub fn text((major, minor): Version) -> String {
 
 /// Separates the version from the rest of a path: `/v1.41/info`.
 pub fn split(path: &str) -> (Option<Version>, &str) {
-    let versioned = || {
-        let (version, rest) = path.strip_prefix("/v")?.split_once('/')?;
-        Some((parse_version(version)?, path.get(path.len() - rest.len() - 1..)?))
-    };
-    versioned().map_or((None, path), |(version, rest)| (Some(version), rest))
+    if let Some(after_v) = path.strip_prefix("/v")
+        && let Some(slash) = after_v.find('/')
+        && let Some((digits, rest)) = after_v.split_at_checked(slash)
+        && let Some(version) = parse_version(digits)
+    {
+        return (Some(version), rest);
+    }
+    (None, path)
 }
 
 #[cfg(test)]

@@ -138,10 +138,11 @@ impl DockerClient {
         let path = self.path(&format!("/containers/{}/stop", checked(id)?));
         let (head, body) =
             self.transport.exchange(with_login(Method::POST, &path, None)?).await?.into_parts();
-        match head.status.is_success() || head.status == StatusCode::NOT_MODIFIED {
-            true => Ok(()),
-            false => Err(DockerError::refused(head.status, &body)),
+        // 304: the container has already stopped.
+        if head.status.is_success() || head.status == StatusCode::NOT_MODIFIED {
+            return Ok(());
         }
+        Err(DockerError::refused(head.status, &body))
     }
 
     pub async fn rename_container(&self, id: &str, name: &str) -> Result<(), DockerError> {

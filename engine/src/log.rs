@@ -38,8 +38,11 @@ impl Splitter {
     /// `None` until more has arrived.
     pub fn next_entry(&mut self) -> Option<(Channel, BytesMut)> {
         if self.is_terminal {
-            let end = self.unread.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
-            let end = end.or_else(|| (self.unread.len() >= MAX_LINE).then_some(MAX_LINE))?;
+            let end = match self.unread.iter().position(|byte| *byte == b'\n') {
+                Some(newline) => newline + 1,
+                None if self.unread.len() >= MAX_LINE => MAX_LINE,
+                None => return None,
+            };
             return Some((Channel::Stdout, self.unread.split_to(end)));
         }
         let [channel, _, _, _, length @ ..] = *self.unread.first_chunk::<HEADER>()?;

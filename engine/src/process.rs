@@ -75,15 +75,17 @@ impl EngineSearch {
     }
 }
 
-/// The sockets that listen at this path. The columns of `/proc/net/unix` are number, references, protocol, flags, type, state, inode, path.
+/// The sockets that listen at this path. `table` is the content of `/proc/net/unix`, whose last column is the path.
 fn listeners(table: &str, path: &Path) -> BTreeSet<PathBuf> {
     /// The flag `__SO_ACCEPTCON`: the socket listens.
     const LISTENS: &str = "00010000";
     let listener = |line: &str| {
         let (columns, bound) = line.split_once(" /")?;
         let bound = Path::new("/").join(bound);
-        let mut columns = columns.split_ascii_whitespace().skip(3);
-        let (flags, inode) = (columns.next()?, columns.nth(2)?);
+        let columns: Vec<&str> = columns.split_ascii_whitespace().collect();
+        let [_number, _references, _protocol, flags, _type, _state, inode, ..] = *columns.as_slice() else {
+            return None;
+        };
         // Directories in the path may be symlinks, such as /var/run.
         let is_match = flags == LISTENS
             && bound.file_name() == path.file_name()

@@ -114,10 +114,10 @@ impl Transport {
     /// Sends a request and returns its response line by line, for as long as the engine sends.
     pub async fn stream_answer(&self, request: Request<Full<Bytes>>) -> Result<Lines, DockerError> {
         let (head, response) = self.begin(request).await?;
-        match head.status.is_success() {
-            true => Ok(Lines::new(response)),
-            false => Err(DockerError::refused(head.status, &response.read().await?)),
+        if !head.status.is_success() {
+            return Err(DockerError::refused(head.status, &response.read().await?));
         }
+        Ok(Lines::new(response))
     }
 
     async fn send(&self, method: Method, path: &str, body: String) -> Result<OpenResponse, DockerError> {

@@ -74,10 +74,10 @@ pub fn read_bounded(source: impl Read) -> Result<Zeroizing<Vec<u8>>, FileError> 
     // All memory is reserved at once, because a growing vector leaves parts of a key in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_BYTES as usize + 1));
     source.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
-    match bytes.len() as u64 > MAX_BYTES {
-        true => Err(FileError::TooLarge),
-        false => Ok(bytes),
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(FileError::TooLarge);
     }
+    Ok(bytes)
 }
 
 /// Reads a text file that contains no secret.

@@ -46,7 +46,7 @@ impl NodeIdentity {
         let chain = certificates(chain_pem, "the certificate chain")?;
         let roots = certificates(root_pem, "the root CA file")?;
         let leaf = chain.first().ok_or(PeerError::Encoding)?;
-        let (peer, validity) = check_consistency(leaf, (&chain, &roots), &key.public_key()?)?;
+        let (peer, validity) = check_consistency(leaf, &chain, &roots, &key.public_key()?)?;
         // Everything except certificates is removed, because both texts are sent to other nodes. Managers of
         // an earlier release may have included the CA's private key.
         let (chain_pem, root_pem) = (certificates_alone(chain_pem), certificates_alone(root_pem));
@@ -137,7 +137,8 @@ pub(crate) fn certificates(
 
 fn check_consistency(
     leaf: &CertificateDer<'_>,
-    (chain, roots): (&[CertificateDer<'_>], &[CertificateDer<'_>]),
+    chain: &[CertificateDer<'_>],
+    roots: &[CertificateDer<'_>],
     public_key: &[u8],
 ) -> Result<(Peer, Validity), IdentityError> {
     let (_, leaf) = X509Certificate::from_der(leaf).map_err(|_| PeerError::Encoding)?;

@@ -91,9 +91,10 @@ pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, P
 
 /// The only certificate of a text.
 pub(crate) fn certificate(pem: &[u8]) -> Result<CertificateDer<'static>, PemError> {
-    let found = certificates(pem)?;
-    let count = found.len();
-    <[_; 1]>::try_from(found).map(|[cert]| cert).map_err(|_| PemError::Several { found: count })
+    match certificates(pem)?.as_slice() {
+        [certificate] => Ok(certificate.clone()),
+        several => Err(PemError::Several { found: several.len() }),
+    }
 }
 
 /// The only certificate of an operator's file, as PEM, without the rest of the file.

@@ -25,7 +25,8 @@ impl Budget {
         if after > MAX_COPIED_BYTES {
             let what = "the volumes, networks, secrets and configs that services use";
             findings.error(at, format!("{what} add up to more than the limit of {MAX_COPIED_BYTES} bytes"));
+            return None;
         }
-        (after <= MAX_COPIED_BYTES).then_some(())
+        Some(())
     }
 }

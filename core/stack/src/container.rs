@@ -1,10 +1,10 @@
 //! Builds Docker's `ContainerSpec` from the fields of a service.
 
-use crate::fields::{self, Fields};
+use crate::fields::{self, Fields, Findings};
 use crate::objects::with_namespace;
 use crate::scope::Scope;
 use crate::yaml::{Entry, Node, Value};
-use crate::{file_uses, keys, mounts, values};
+use crate::{At, file_uses, keys, mounts, values};
 use std::collections::BTreeSet;
 use swarm_spec::{
     AppArmorMode, ContainerSpec, DnsConfig, Healthcheck, Privileges, SeccompMode, Ulimit, capability_name,
@@ -123,27 +123,29 @@ fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
 fn hosts(fields: &Fields<'_>) -> Vec<String> {
     let Some(node) = fields.take("extra_hosts") else { return Vec::new() };
     let mut lines = Vec::new();
-    let mut add = |at, name: &str, addresses: &str| {
-        if !(1..=MAX_HOST_NAME).contains(&name.len()) || addresses.trim().is_empty() {
-            return fields
-                .findings
-                .error(at, "an extra host requires a name and an address, such as `db=10.0.0.5`");
-        }
-        let addresses = addresses.split(',').map(|address| address.trim().trim_matches(['[', ']']));
-        lines.extend(addresses.map(|address| format!("{address} {name}")));
-    };
     if let Value::Map(entries) = &node.value {
         for entry in entries {
-            add(entry.at, &entry.key, &fields::texts(&entry.node, fields.findings).join(","));
+            let addresses = fields::texts(&entry.node, fields.findings).join(",");
+            lines.extend(host_lines(entry.at, &entry.key, &addresses, fields.findings));
         }
     } else {
         for item in node.items() {
             let host = fields::text(item, fields.findings).unwrap_or_default();
             let (name, addresses) = host.split_once('=').or_else(|| host.split_once(':')).unwrap_or_default();
-            add(item.at, name.trim(), addresses);
+            lines.extend(host_lines(item.at, name.trim(), addresses, fields.findings));
         }
     }
     lines
+}
+
+/// One line for each of the comma-separated `addresses`.
+fn host_lines(at: At, name: &str, addresses: &str, findings: &Findings) -> Vec<String> {
+    if name.is_empty() || name.len() > MAX_HOST_NAME || addresses.trim().is_empty() {
+        findings.error(at, "an extra host requires a name and an address, such as `db=10.0.0.5`");
+        return Vec::new();
+    }
+    let addresses = addresses.split(',').map(|address| address.trim().trim_matches(['[', ']']));
+    addresses.map(|address| format!("{address} {name}")).collect()
 }
 
 fn dns(fields: &Fields<'_>) -> DnsConfig {

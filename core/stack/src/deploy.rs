@@ -59,7 +59,9 @@ fn mode(service: &Fields<'_>, deploy: &Fields<'_>) -> ServiceMode {
 /// `None` if the file says nothing about restarts.
 fn restart(service: &Fields<'_>, deploy: &Fields<'_>) -> Option<RestartPolicy> {
     let expected = "\"no\", always, unless-stopped, on-failure or on-failure:ATTEMPTS";
-    let short = service.read("restart", expected, short_restart).flatten();
+    // An empty text is valid, and sets no policy.
+    let parse = |text: &str| if text.is_empty() { Some(None) } else { short_restart(text).map(Some) };
+    let short = service.read("restart", expected, parse).flatten();
     let long = deploy.nested("restart_policy", &keys::RESTART_POLICY, restart_policy);
     if let (Some(short), Some(long)) = (&short, &long) {
         let has_other_limit = short.max_attempts != 0 && short.max_attempts != long.max_attempts;
@@ -70,14 +72,13 @@ fn restart(service: &Fields<'_>, deploy: &Fields<'_>) -> Option<RestartPolicy> {
     long.or(short)
 }
 
-/// Parses the key `restart`. Returns `None` if the text is invalid, and `Some(None)` if it is empty.
-fn short_restart(text: &str) -> Option<Option<RestartPolicy>> {
+/// Parses `CONDITION` or `on-failure:ATTEMPTS`.
+fn short_restart(text: &str) -> Option<RestartPolicy> {
     let (condition, max_attempts) = match text.split_once(':') {
-        _ if text.is_empty() => return Some(None),
         Some(("on-failure", attempts)) => (RestartCondition::OnFailure, attempts.trim().parse().ok()?),
         _ => (condition(text)?, 0),
     };
-    Some(Some(RestartPolicy { condition, max_attempts, ..RestartPolicy::showing(&["Condition"]) }))
+    Some(RestartPolicy { condition, max_attempts, ..RestartPolicy::showing(&["Condition"]) })
 }
 
 /// Compose accepts both container and service restart policy names in either key.
@@ -141,14 +142,16 @@ fn placement(fields: &Fields<'_>) -> Placement {
 /// `OS[/ARCHITECTURE[/VARIANT]]`, or an architecture alone.
 fn platform(service: &Fields<'_>) -> Option<Platform> {
     let text = service.text("platform")?.trim().to_ascii_lowercase();
-    let mut parts = text.splitn(3, '/');
-    let (os, architecture, variant) = match [(); 3].map(|()| parts.next().unwrap_or_default()) {
-        ["", "", ""] => return None,
-        [architecture, "", ""] if !matches!(architecture, "linux" | "windows") => ("linux", architecture, ""),
-        [os, architecture, variant] => (os, architecture, variant),
+    let (first, rest) = text.split_once('/').unwrap_or((&text, ""));
+    let (second, variant) = rest.split_once('/').unwrap_or((rest, ""));
+    let (os, architecture) = match (first, second, variant) {
+        ("", "", "") => return None,
+        (architecture, "", "") if !matches!(architecture, "linux" | "windows") => ("linux", architecture),
+        (os, architecture, _) => (os, architecture),
     };
     // Every arm64 CPU is v8.
-    if !variant.is_empty() && !matches!((architecture, variant), ("arm64" | "aarch64", "v8")) {
+    let is_variant_implied = matches!((architecture, variant), (_, "") | ("arm64" | "aarch64", "v8"));
+    if !is_variant_implied {
         let why = "nodes are chosen by operating system and architecture";
         service
             .findings

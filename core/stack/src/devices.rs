@@ -27,16 +27,16 @@ pub fn read(service: &Fields<'_>, task: &mut TaskTemplate) {
         }
     }
     if let Some(Value::Text(_)) = service.peek("gpus").map(|node| &node.value) {
-        task.resources
-            .reservations
-            .generic
-            .extend(count(service, "gpus").map(|count| discrete(GPU.to_owned(), count)));
+        let gpus = count(service, "gpus").map(|count| discrete(GPU.to_owned(), count));
+        task.resources.reservations.generic.extend(gpus);
     } else {
-        service.items("gpus").iter().for_each(|item| add_request(item, Some(GPU), task, findings));
+        for item in service.items("gpus") {
+            add_request(item, Some(GPU), task, findings);
+        }
     }
 }
 
-/// `HOST[:CONTAINER][:PERMISSIONS]`, or the long form.
+/// Reads an item of `devices`, in the short or the long form.
 fn device(item: &Node, findings: &Findings) -> Option<Device> {
     let [source, target, permissions] = match &item.value {
         Value::Map(_) => Fields::read_all(item, &keys::DEVICE, findings, |fields| {
@@ -44,12 +44,7 @@ fn device(item: &Node, findings: &Findings) -> Option<Device> {
         }),
         _ => {
             let text = fields::text(item, findings)?;
-            let mut parts = text.splitn(3, ':');
-            match [(); 3].map(|()| parts.next().unwrap_or_default()) {
-                [source, second, ""] if is_permissions(second) => [source, "", second],
-                parts => parts,
-            }
-            .map(String::from)
+            split_short_form(&text).map(String::from)
         }
     };
     if source.is_empty() || !is_permissions(&permissions) {
@@ -62,6 +57,19 @@ fn device(item: &Node, findings: &Findings) -> Option<Device> {
         cgroup_permissions: if permissions.is_empty() { "rwm".to_owned() } else { permissions },
         ..Device::default()
     })
+}
+
+/// Splits `HOST[:CONTAINER][:PERMISSIONS]`. Missing parts are empty.
+fn split_short_form(text: &str) -> [&str; 3] {
+    let parts: Vec<&str> = text.splitn(3, ':').collect();
+    match *parts.as_slice() {
+        [source, permissions] | [source, permissions, ""] if is_permissions(permissions) => {
+            [source, "", permissions]
+        }
+        [source, target] => [source, target, ""],
+        [source, target, permissions] => [source, target, permissions],
+        _ => [text, "", ""],
+    }
 }
 
 fn is_permissions(text: &str) -> bool {

@@ -34,16 +34,18 @@ pub fn read_env(
         let inserted_before = expander.inserted.len();
         let lookup = |name: &str| shell(name).or_else(|| variables.values.get(name).cloned());
         let value = statement.evaluate(&mut expander, &lookup)?;
-        let mut used = expander.inserted.iter().skip(inserted_before).map(|(name, _)| name);
-        let is_incomplete =
-            !expander.unset.is_empty() || used.any(|name| variables.incomplete.contains(name));
-        if is_incomplete && shell(&statement.key).is_none() {
+        let uses_unset = !expander.unset.is_empty();
+        let mut used = expander.inserted.iter().skip(inserted_before);
+        let uses_incomplete = used.any(|(name, _)| variables.incomplete.contains(name));
+        if (uses_unset || uses_incomplete) && shell(&statement.key).is_none() {
             variables.incomplete.insert(statement.key.clone());
         } else if value.is_some() {
             variables.incomplete.remove(&statement.key);
         }
         notes.extend(statement.unset_notes(&mut expander));
-        variables.values.extend(value.map(|value| (statement.key.clone(), value)));
+        if let Some(value) = value {
+            variables.values.insert(statement.key.clone(), value);
+        }
     }
     Ok(notes)
 }
@@ -124,10 +126,10 @@ impl EnvFile {
 
     fn parse_statements(&mut self, cursor: &mut Cursor<'_>) -> Result<(), EnvProblem> {
         // The line on which the last quoted value ended.
-        let mut quote_line = 0;
+        let mut quote_line = None;
         while cursor.skip_to_statement() {
             let line = cursor.line;
-            let follows_quote = line == quote_line;
+            let follows_quote = quote_line == Some(line);
             let statement = cursor.statement().map_err(|text| EnvProblem {
                 line,
                 text: if follows_quote { "unexpected text after the closing quote".into() } else { text },
@@ -145,7 +147,7 @@ impl EnvFile {
                 Written::Unquoted(text) => self.check_encoding(text, line)?,
                 Written::SingleQuoted(text) | Written::DoubleQuoted(text) => {
                     self.check_encoding(text, line)?;
-                    quote_line = cursor.line;
+                    quote_line = Some(cursor.line);
                 }
             }
             self.statements.push(statement);
@@ -261,7 +263,11 @@ fn unescaped(text: &str) -> String {
 /// Splits off a zero and three octal digits.
 fn octal(text: &str) -> Option<(char, &str)> {
     let (digits, rest) = text.strip_prefix('0')?.split_at_checked(3)?;
-    let code = u8::from_str_radix(digits, 8).ok().filter(|_| !digits.starts_with('+'))?;
+    // `from_str_radix` would accept a sign.
+    if digits.starts_with('+') {
+        return None;
+    }
+    let code = u8::from_str_radix(digits, 8).ok()?;
     Some((code.into(), rest))
 }
 

@@ -44,8 +44,10 @@ impl Findings {
         let earlier = self.errors.take();
         let result = read();
         let prefix = format!("service \"{key}\"");
-        for Problem { at, text } in self.errors.replace(earlier) {
-            if self.service_errors.borrow_mut().insert(Problem::new(at, &text)) {
+        let new_errors = self.errors.replace(earlier);
+        for Problem { at, text } in new_errors {
+            let is_first_report = self.service_errors.borrow_mut().insert(Problem::new(at, &text));
+            if is_first_report {
                 self.error(at, if text.starts_with(&prefix) { text } else { format!("{prefix}: {text}") });
             }
         }
@@ -182,9 +184,9 @@ impl<'n> Fields<'n> {
     }
 
     fn hint(&self, unknown: &str) -> String {
-        let is_below = |path: &&&str| self.section.paths.iter().any(|parent| path.starts_with(parent));
+        let is_below = |path: &str| self.section.paths.iter().any(|parent| path.starts_with(parent));
         let sections_with_key = MISPLACED.iter().filter(|section| section.row(unknown).is_some());
-        match sections_with_key.flat_map(|section| section.paths).find(is_below) {
+        match sections_with_key.flat_map(|section| section.paths).find(|path| is_below(path)) {
             Some(path) => format!("; it belongs under {}", path.trim_start_matches("services.*.")),
             None => did_you_mean(unknown, self.section.keys()),
         }

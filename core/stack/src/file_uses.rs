@@ -29,7 +29,10 @@ fn uses(
     let read = |item: &Node| {
         let (source, target) = match &item.value {
             Value::Map(_) => Fields::read_all(item, &keys::FILE_USE, findings, long_use),
-            _ => fields::text(item, findings).map(|source| (source.clone(), default_target(source)))?,
+            _ => {
+                let source = fields::text(item, findings)?;
+                (source.clone(), default_target(source))
+            }
         };
         let Some(file) = scope.files.get(&(kind, source.clone())) else {
             findings.error(

@@ -50,13 +50,12 @@ pub enum EnvFileFormat {
 
 /// Files are UTF-8, or UTF-16 with a byte order mark.
 pub fn decode(data: &[u8]) -> Result<String, String> {
-    match decode_lossy(data)? {
-        (text, true) => Ok(text),
-        (text, false) => {
-            let line = text.lines().take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER)).count();
-            Err(format!("line {} is not valid UTF-8", line + 1))
-        }
+    let (text, is_valid) = decode_lossy(data)?;
+    if is_valid {
+        return Ok(text);
     }
+    let valid_lines = text.lines().take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER)).count();
+    Err(format!("line {} is not valid UTF-8", valid_lines + 1))
 }
 
 /// Like `decode`, but replaces invalid UTF-8 with U+FFFD. The flag is true if nothing was replaced.

@@ -12,7 +12,9 @@ pub struct Keyed<T> {
 /// Keeps the last item for each key.
 pub fn keyed<T>(items: Vec<T>, key: impl Fn(&T) -> String) -> Keyed<T> {
     let mut all = Keyed { items: Vec::new(), indexes: BTreeMap::new() };
-    items.into_iter().for_each(|item| all.add(key(&item), item, |_, later| later));
+    for item in items {
+        all.add(key(&item), item, |_, later| later);
+    }
     all
 }
 

@@ -14,18 +14,24 @@ const PROPAGATIONS: [&str; 6] = ["shared", "rshared", "slave", "rslave", "privat
 /// The mounts that `volumes`, `tmpfs` and `shm_size` describe.
 pub fn read(service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Mount> {
     let findings = service.findings;
-    let volumes =
-        service.items("volumes").iter().filter_map(|item| Some((item.at, volume(item, scope, findings)?)));
-    let in_memory = service.take("tmpfs").map(Node::items).unwrap_or_default().iter();
-    let in_memory = in_memory
-        .filter_map(|item| Some((item.at, tmpfs::read(&fields::text(item, findings)?, item.at, findings))));
-    let listed = volumes.chain(in_memory).inspect(|(at, mount)| {
+    let mut listed = Vec::new();
+    for item in service.items("volumes") {
+        if let Some(mount) = volume(item, scope, findings) {
+            listed.push((item.at, mount));
+        }
+    }
+    for item in service.take("tmpfs").map(Node::items).unwrap_or_default() {
+        if let Some(text) = fields::text(item, findings) {
+            listed.push((item.at, tmpfs::read(&text, item.at, findings)));
+        }
+    }
+    for (at, mount) in &listed {
         // A placeholder in braces may expand to the beginning of the path.
         if !mount.target.starts_with(['/', '{']) {
             findings.error(*at, "the mount target must be an absolute path, as in `data:/var/lib/data`");
         }
-    });
-    let mut mounts = last_for_each_target(listed, |mount| &mount.target, findings);
+    }
+    let mut mounts = last_for_each_target(listed.into_iter(), |mount| &mount.target, findings);
     if mounts.iter().any(|mount| mount.target.trim_end_matches('/') == SHM) {
         service.ignore("shm_size", "/dev/shm already has a mount");
     } else if let Some(size_bytes) = service.bytes("shm_size") {
@@ -210,8 +216,9 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
                 );
                 return None;
             };
-            let pairs = options.labels.iter().chain(&options.driver.options).flat_map(<[_; 2]>::from);
-            scope.budget.spend(at, pairs.chain([name, &options.driver.name]).map(String::len), findings)?;
+            let pairs = options.labels.iter().chain(&options.driver.options);
+            let copied = pairs.flat_map(|(key, value)| [key, value]).chain([name, &options.driver.name]);
+            scope.budget.spend(at, copied.map(String::len), findings)?;
             locations.iter().for_each(|at| findings.require_variables(*at));
             mount.source.clone_from(name);
             mount.volume.labels.extend(options.labels.clone());

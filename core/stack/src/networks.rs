@@ -4,7 +4,7 @@ use crate::fields::{self, Fields, Findings};
 use crate::objects::{declared, ignore_for_external, name_of, with_namespace, without_dots};
 use crate::scope::Scope;
 use crate::stack::{StackNetwork, StackService};
-use crate::yaml::{Node, Value};
+use crate::yaml::{Entry, Node, Value};
 use crate::{At, keys};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{Alias, DnsName, Driver, IpamConfig, NetworkSpec, SpecError};
@@ -16,14 +16,22 @@ const INTERFACE_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
 /// Returns the networks by their keys in the file. `default` is always there.
 pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNetwork> {
+    let mut entries: Vec<&Entry> = declared(top, "networks").iter().collect();
+    let implicit_default = Entry::new(DEFAULT, top.at, Value::Null);
+    if entries.iter().all(|entry| entry.key != DEFAULT) {
+        entries.push(&implicit_default);
+    }
     let mut networks = BTreeMap::new();
     // The names as written, by the names in the cluster.
     let mut written = BTreeMap::new();
-    let mut add = |key: &str, at, node: &Node| {
-        let fields = Fields::new(node, &keys::NETWORK, top.findings);
+    for entry in entries {
+        let (key, at) = (&entry.key, entry.at);
+        let fields = Fields::new(&entry.node, &keys::NETWORK, top.findings);
         let (given, is_external) = name_of(&fields, key, stack);
         let name = without_dots(given.clone(), at, top.findings);
-        if let Some(other) = written.insert(name.clone(), given.clone()).filter(|other| *other != given) {
+        if let Some(other) = written.insert(name.clone(), given.clone())
+            && other != given
+        {
             top.findings.error(
                 at,
                 format!("networks \"{other}\" and \"{given}\" would both be named \"{name}\"; rename one"),
@@ -41,12 +49,7 @@ pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNet
             }
         };
         fields.finish();
-        networks.insert(key.to_owned(), StackNetwork { at, name, spec });
-    };
-    let entries = declared(top, "networks");
-    entries.iter().for_each(|entry| add(&entry.key, entry.at, &entry.node));
-    if entries.iter().all(|entry| entry.key != DEFAULT) {
-        add(DEFAULT, top.at, &Node::new(top.at, Value::Null));
+        networks.insert(key.clone(), StackNetwork { at, name, spec });
     }
     networks
 }
@@ -132,7 +135,8 @@ pub fn attachments(key: &str, service: &Fields<'_>, scope: &Scope<'_>) -> Vec<Ne
         }
         if !is_built_in_network(&network.name) {
             attachment.aliases.push(key.to_owned());
-        } else if !std::mem::take(&mut attachment.aliases).is_empty() {
+        } else if !attachment.aliases.is_empty() {
+            attachment.aliases.clear();
             findings.note(
                 at,
                 format!("`aliases` has no effect: network \"{}\" has no service discovery", network.name),

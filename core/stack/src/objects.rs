@@ -85,14 +85,13 @@ fn volume(key: &str, fields: &Fields<'_>, inputs: &Inputs<'_>) -> Volume {
         options: fields.labels("driver_opts"),
         ..Driver::showing(&["Name"])
     };
-    let is_bind = matches!(driver.name.as_str(), "" | "local")
-        && driver
-            .options
-            .get("o")
-            .is_some_and(|flags| flags.split(',').any(|flag| matches!(flag, "bind" | "rbind")));
+    let is_local = matches!(driver.name.as_str(), "" | "local");
+    let flags = driver.options.get("o").map_or("", String::as_str);
+    let is_bind = is_local && flags.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
     // A placeholder in braces may expand to the beginning of the path.
-    if let Some(device) =
-        driver.options.get_mut("device").filter(|path| is_bind && !path.starts_with(['/', '{']))
+    if is_bind
+        && let Some(device) = driver.options.get_mut("device")
+        && !device.starts_with(['/', '{'])
     {
         *device = (inputs.absolute)(device);
     }

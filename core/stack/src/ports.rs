@@ -35,7 +35,9 @@ pub fn read(items: &[Node], findings: &Findings) -> Vec<Port> {
     };
     let is_redundant = |port: &Port| port.host_ip.is_some_and(|ip| ip.is_unspecified()) && has_twin(port);
     ports.retain(|port| !is_redundant(port));
-    if let Some(last) = items.last().filter(|_| ports.len() > MAX_PORTS) {
+    if ports.len() > MAX_PORTS
+        && let Some(last) = items.last()
+    {
         return too_many(last.at, findings);
     }
     ports.sort_by_key(|port| port.published);
@@ -63,6 +65,7 @@ struct Entry {
 
 impl Entry {
     fn ports(&self) -> impl Iterator<Item = Port> {
+        // A published port of 0 lets the cluster choose.
         let published = self.published.clone().into_iter().flatten().chain(std::iter::repeat(0));
         self.targets.clone().zip(published).map(|(target, published)| {
             let port = Port {
@@ -90,13 +93,16 @@ fn address(text: &str) -> Option<Option<IpAddr>> {
 fn read_entry(item: &Node, findings: &Findings) -> Option<Entry> {
     let entry = match &item.value {
         Value::Map(_) => Fields::read_all(item, &keys::PORT, findings, long)?,
-        Value::Text(text) => short(text).or_else(|| {
-            findings.error(
-                item.at,
-                format!("invalid port {text:?}: expected [IP:]HOST:CONTAINER, such as 8080:80"),
-            );
-            None
-        })?,
+        Value::Text(text) => {
+            let Some(entry) = short(text) else {
+                findings.error(
+                    item.at,
+                    format!("invalid port {text:?}: expected [IP:]HOST:CONTAINER, such as 8080:80"),
+                );
+                return None;
+            };
+            entry
+        }
         Value::Null | Value::List(_) => {
             findings.error(item.at, "expected a port, such as 8080:80");
             return None;

@@ -101,8 +101,9 @@ pub fn resolve(
     let has_restart_policy: Vec<bool> =
         relations.iter().map(|relation| relation.has_restart_policy).collect();
     for (index, Relations { depends_on, links, .. }) in relations.into_iter().enumerate() {
-        let mut found = existing(depends_on, &indices, findings);
-        let mut known: BTreeSet<String> = found.iter().map(|dependency| dependency.service.clone()).collect();
+        let mut dependencies = existing(depends_on, &indices, findings);
+        let mut dependency_keys: BTreeSet<String> =
+            dependencies.iter().map(|dependency| dependency.service.clone()).collect();
         for link in links {
             let Some(&linked) = indices.get(&link.service) else {
                 findings.note(
@@ -120,12 +121,12 @@ pub fn resolve(
             }
             if !acyclic.contains(&linked) {
                 findings.note(link.at, "this link does not delay the start: the links form a cycle");
-            } else if known.insert(link.service.clone()) {
-                found.push(started(link.service));
+            } else if dependency_keys.insert(link.service.clone()) {
+                dependencies.push(started(link.service));
             }
         }
         if let Some(service) = services.get_mut(index) {
-            service.depends_on = found;
+            service.depends_on = dependencies;
         }
     }
     for (service, has_restart_policy) in services.iter_mut().zip(has_restart_policy) {
@@ -222,7 +223,8 @@ fn add_link_alias(
     let mut is_added = false;
     for attachment in attachments.filter(|attachment| networks.contains(&attachment.target)) {
         let owners = owners.entry((attachment.target.clone(), alias.to_ascii_lowercase())).or_default();
-        if owners.insert(to) && owners.len() > 1 {
+        let is_new_owner = owners.insert(to);
+        if is_new_owner && owners.len() > 1 {
             let why = "and a link alias applies to the whole network; use the service's own name";
             return findings.error(*at, format!("\"{alias}\" is also the name of another service, {why}"));
         }
@@ -241,14 +243,14 @@ fn add_link_alias(
 /// Only a job completes. The cluster would restart any other service when it exits.
 fn make_job(service: &mut StackService, has_restart_policy: bool, findings: &Findings) {
     let StackService { at, key, spec, .. } = service;
-    spec.mode = match spec.mode.resolve() {
+    let job_mode = match spec.mode.resolve() {
         Some(ServiceMode::Replicated { replicas }) => {
             ServiceMode::ReplicatedJob { concurrent: replicas, completions: replicas }
         }
         Some(ServiceMode::Global) => ServiceMode::GlobalJob,
         _ => return,
-    }
-    .into();
+    };
+    spec.mode = job_mode.into();
     if !has_restart_policy {
         // Compose's default: a failure is reported instead of being retried forever.
         spec.task.restart_policy =
@@ -263,7 +265,8 @@ fn make_job(service: &mut StackService, has_restart_policy: bool, findings: &Fin
         ),
     );
     for (name, config) in [("update_config", &mut spec.update), ("rollback_config", &mut spec.rollback)] {
-        if std::mem::take(config) != UpdateConfig::default() {
+        let removed = std::mem::take(config);
+        if removed != UpdateConfig::default() {
             findings.note(*at, format!("`{name}` has no effect: a job has no rolling updates"));
         }
     }

@@ -48,10 +48,12 @@ pub fn read_secrets_and_configs(
         for entry in declared(top, section_key(kind)) {
             let fields = Fields::new(&entry.node, &keys::SECRET_OR_CONFIG, top.findings);
             let (name, is_external) = name_of(&fields, &entry.key, stack);
-            if is_external {
+            let definition = if is_external {
                 ignore_for_external(&fields, &keys::SECRET_OR_CONFIG);
-            }
-            let definition = if is_external { None } else { definition(&fields, entry.at, stack) };
+                None
+            } else {
+                definition(&fields, entry.at, stack)
+            };
             fields.finish();
             let file = DeclaredSecretOrConfig { at: entry.at, name, definition, is_used: Cell::new(false) };
             files.insert((kind, entry.key.clone()), file);
@@ -61,8 +63,10 @@ pub fn read_secrets_and_configs(
 }
 
 fn definition(fields: &Fields<'_>, at: At, stack: &str) -> Option<Definition> {
-    let is_template = fields.read("template_driver", "golang", |driver| {
-        matches!(driver, "golang" | "").then_some(driver == "golang")
+    let is_template = fields.read("template_driver", "golang", |driver| match driver {
+        "golang" => Some(true),
+        "" => Some(false),
+        _ => None,
     });
     let origin = match (fields.text("file"), fields.text("content"), fields.text("environment")) {
         (Some(path), None, None) => Origin::File(path),

@@ -32,12 +32,18 @@ impl Substitutions {
                 here.iter().map(|(name, value)| (Reverse(value.len()), value.trim(), name)).collect();
             for (_, value, name) in values.into_iter().filter(|(_, value, _)| value.len() >= MIN_HIDDEN_BYTES)
             {
-                let (variable, quoted) = (format!("${{{name}}}"), format!("{value:?}"));
-                let escaped = quoted.get(1..quoted.len() - 1).unwrap_or(value);
-                for Problem { text, .. } in problems.iter_mut() {
-                    *text = text.replace(if text.contains(value) { value } else { escaped }, &variable);
+                for problem in problems.iter_mut() {
+                    problem.text = hide_value(&problem.text, name, value);
                 }
             }
         }
     }
+}
+
+/// Replaces `value` by `${name}`. A message has the value either as it is, or escaped by `{:?}`.
+fn hide_value(text: &str, name: &str, value: &str) -> String {
+    let quoted = format!("{value:?}");
+    let escaped = quoted.get(1..quoted.len() - 1).unwrap_or(value);
+    let shown = if text.contains(value) { value } else { escaped };
+    text.replace(shown, &format!("${{{name}}}"))
 }

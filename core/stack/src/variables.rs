@@ -89,19 +89,24 @@ impl Expander {
             Some(form) => (true, form),
             None => (false, form),
         };
-        let found = self.look_up(name, lookup)?.filter(|value| !has_colon || !value.is_empty());
-        let mut operators = form.chars();
-        match (operators.next(), operators.as_str(), found) {
-            (None, _, None) if !has_colon => {
+        let found = match self.look_up(name, lookup)? {
+            Some(value) if has_colon && value.is_empty() => None,
+            found => found,
+        };
+        let mut characters = form.chars();
+        let operator = characters.next();
+        let argument = characters.as_str();
+        match (operator, found) {
+            (None, None) if !has_colon => {
                 self.unset.insert(name.to_owned());
                 Ok(String::new())
             }
-            (None, _, Some(value)) if !has_colon => Ok(self.insert(name, value)),
-            (Some('-' | '?'), _, Some(value)) => Ok(self.insert(name, value)),
-            (Some('-'), text, None) | (Some('+'), text, Some(_)) => self.expand_nested(text, lookup, depth + 1),
-            (Some('+'), _, None) => Ok(String::new()),
-            (Some('?'), "", None) => Err(format!("required variable \"{name}\" is not set")),
-            (Some('?'), message, None) => Err(format!("required variable \"{name}\" is not set: {message}")),
+            (None, Some(value)) if !has_colon => Ok(self.insert(name, value)),
+            (Some('-' | '?'), Some(value)) => Ok(self.insert(name, value)),
+            (Some('-'), None) | (Some('+'), Some(_)) => self.expand_nested(argument, lookup, depth + 1),
+            (Some('+'), None) => Ok(String::new()),
+            (Some('?'), None) if argument.is_empty() => Err(format!("required variable \"{name}\" is not set")),
+            (Some('?'), None) => Err(format!("required variable \"{name}\" is not set: {argument}")),
             _ => Err("invalid interpolation format; use `${NAME}`, `${NAME:-default}`, `${NAME:?message}` or `${NAME:+other}`".into()),
         }
     }

@@ -15,7 +15,7 @@ use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::transport::Lines;
@@ -39,11 +39,12 @@ pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiRespo
     if is_manager(&api.calls.info().await?) {
         let with_history = period.includes_past();
         let watching = api.calls.control().watch_events(WatchEventsRequest { with_history }).await?;
-        let stream = cluster.insert(watching.into_inner());
+        let mut stream = watching.into_inner();
         if with_history {
             let history = stream.message().await?.unwrap_or_default().history;
             past.extend(history.into_iter().filter(|event| period.contains(event)));
         }
+        cluster = Some(stream);
     }
     let engine = match api.engine.lines(&api_request.target).await {
         Ok(lines) => Some(lines),
@@ -56,6 +57,7 @@ pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiRespo
     Ok(response::stream("application/json", ReceiverStream::new(stream)))
 }
 
+/// The stream of one client. Its methods return `None` once the stream is over or the client has disconnected.
 struct Merging {
     api: Arc<Api>,
     filters: Filters,
@@ -64,41 +66,69 @@ struct Merging {
 }
 
 impl Merging {
-    /// Returns `None` once the client has disconnected.
     async fn run(
         self,
         mut engine: Option<Lines>,
-        mut cluster: Option<Streaming<WatchEventsResponse>>,
-        mut past: VecDeque<ClusterEvent>,
+        cluster: Option<Streaming<WatchEventsResponse>>,
+        past: VecDeque<ClusterEvent>,
     ) -> Option<()> {
-        let mut end = pin!(wait_until(self.period.until.filter(|_| engine.is_none())));
+        // An engine ends its own stream at `until`. Without an engine, a timer does.
+        let deadline = if engine.is_some() { None } else { self.period.until };
+        let mut timer = pin!(wait_until(deadline));
+        self.send_past(&mut engine, past, timer.as_mut()).await?;
+        self.send_new(engine, cluster, timer).await
+    }
+
+    /// Sends the cluster's past events, sorted in among the engine's.
+    async fn send_past(
+        &self,
+        engine: &mut Option<Lines>,
+        mut past: VecDeque<ClusterEvent>,
+        mut timer: Pin<&mut impl Future<Output = ()>>,
+    ) -> Option<()> {
+        while !past.is_empty() {
+            let line = tokio::select! {
+                biased;
+                () = self.events.closed() => return None,
+                line = next_line(engine) => line,
+                () = tokio::time::sleep(END_OF_PAST) => return self.send_of_cluster(past).await,
+                () = &mut timer => None,
+            };
+            let Some(line) = line else {
+                // The period is over, so the remaining events are the last ones.
+                self.send_of_cluster(past).await?;
+                return None;
+            };
+            self.send_of_cluster(take_earlier(&mut past, &line)).await?;
+            self.send_of_engine(line).await?;
+        }
+        Some(())
+    }
+
+    /// Sends events as they happen, until the stream is over.
+    async fn send_new(
+        &self,
+        mut engine: Option<Lines>,
+        mut cluster: Option<Streaming<WatchEventsResponse>>,
+        mut timer: Pin<&mut impl Future<Output = ()>>,
+    ) -> Option<()> {
+        // `since` must not hide a new event from a manager whose clock is behind.
+        let period = Period { since: None, ..self.period };
         loop {
             tokio::select! {
                 biased;
                 () = self.events.closed() => return None,
-                response = next(&mut cluster), if past.is_empty() => match response {
+                response = next(&mut cluster) => match response {
                     Some(response) => {
-                        // `since` must not hide a new event from a manager whose clock is behind.
-                        let period = Period { since: None, ..self.period };
                         self.send_of_cluster(response.event.filter(|event| period.contains(event))).await?;
                     }
                     // This manager has stopped, or was demoted. The engine's events continue.
                     None => cluster = None,
                 },
-                line = next_line(&mut engine) => {
-                    let Some(line) = line else { break };
-                    self.send_of_cluster(take_earlier(&mut past, &line)).await?;
-                    if let Some(line) = self.translate_engine_event(line).await {
-                        self.send(&line).await?;
-                    }
-                }
-                () = tokio::time::sleep(END_OF_PAST), if !past.is_empty() => {
-                    self.send_of_cluster(std::mem::take(&mut past)).await?;
-                }
-                () = &mut end => break,
+                line = next_line(&mut engine) => self.send_of_engine(line?).await?,
+                () = &mut timer => return None,
             }
         }
-        self.send_of_cluster(past).await
     }
 
     async fn send_of_cluster(&self, events: impl IntoIterator<Item = ClusterEvent>) -> Option<()> {
@@ -114,19 +144,20 @@ impl Merging {
         self.events.send(Ok(Frame::data([line, b"\n"].concat().into()))).await.ok()
     }
 
-    async fn translate_engine_event(&self, line: Bytes) -> Option<Bytes> {
+    async fn send_of_engine(&self, line: Bytes) -> Option<()> {
         match classify(&line) {
-            EngineEvent::Unchanged => Some(line),
-            EngineEvent::Hidden => None,
+            EngineEvent::Unchanged => self.send(&line).await,
+            EngineEvent::Hidden => Some(()),
             EngineEvent::NamesNetwork => {
                 let known = all(&self.api).await.unwrap_or_default();
-                Some(show_cluster_ids(&String::from_utf8_lossy(&line), &known).into())
+                let translated = show_cluster_ids(&String::from_utf8_lossy(&line), &known);
+                self.send(translated.as_bytes()).await
             }
         }
     }
 }
 
-/// Waits forever if `end` is `None`. No timer is needed if there is an engine, because the engine ends its own stream at `until`.
+/// Waits forever if `end` is `None`.
 async fn wait_until(end: Option<i64>) {
     match end {
         Some(end) => {

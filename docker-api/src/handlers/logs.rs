@@ -88,9 +88,10 @@ async fn stream(
     reading.options = reading.options.of_later_container();
     let (frames, receiver) = mpsc::channel(QUEUED);
     tokio::spawn(reading.run(frames));
-    let content_type = match is_terminal {
-        true => "application/vnd.docker.raw-stream",
-        false => "application/vnd.docker.multiplexed-stream",
+    let content_type = if is_terminal {
+        "application/vnd.docker.raw-stream"
+    } else {
+        "application/vnd.docker.multiplexed-stream"
     };
     Ok(response::stream(content_type, ReceiverStream::new(receiver)))
 }
@@ -127,7 +128,7 @@ impl<S: LogSource> Reading<S> {
                     // Stop following once the service has been removed.
                     let is_removed = self.open_new().await.is_err_and(|e| e.status == StatusCode::NOT_FOUND);
                     is_following = !is_removed;
-                    None
+                    continue;
                 }
             };
             let Some(line) = line else { continue };

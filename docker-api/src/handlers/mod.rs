@@ -47,12 +47,11 @@ impl Api {
             (Ok(_), Route::Plugin) => {
                 Err(ApiError::new(StatusCode::FORBIDDEN, "only root may call swarmd's network plugin"))
             }
-            // Connecting again gives the reason. If it succeeds now, the engine has just started.
-            (Ok(_), Route::Engine) => self
-                .engine
-                .connect()
-                .await
-                .and(Err(ApiError::unavailable("the Docker engine is starting; try again"))),
+            (Ok(_), Route::Engine) => match self.engine.connect().await {
+                // Connecting again gives the reason. If it succeeds now, the engine has just started.
+                Err(reason) => Err(reason),
+                Ok(_) => Err(ApiError::unavailable("the Docker engine is starting; try again")),
+            },
         };
         let response = result.unwrap_or_else(|error| response::error(&error));
         response::with_server(response, &facts)

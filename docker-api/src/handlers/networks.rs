@@ -105,7 +105,7 @@ pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, 
     if is_taken(&all) {
         return Err(taken());
     }
-    if let Some(present) = all.iter().find(|network| is_ingress && *at(&network.shown, "/Ingress") == true) {
+    if is_ingress && let Some(present) = all.iter().find(|network| *at(&network.shown, "/Ingress") == true) {
         let description = format!("ingress network ({}) is already present", present.id());
         return Err(ApiError::rpc(Code::AlreadyExists, description));
     }
@@ -142,9 +142,9 @@ pub async fn wait_until_offered(api: &Api, id: &str) -> Result<Option<Listed>, A
     let deadline = Instant::now() + OFFERED_WITHIN;
     loop {
         let found = all(api).await?.into_iter().find(|network| network.id() == id);
-        let is_done =
-            found.as_ref().is_none_or(|network| network.engine_id.is_some() || !network.is_attachable());
-        if is_done || Instant::now() >= deadline || api.engine.facts().await.version.is_none() {
+        let is_pending =
+            found.as_ref().is_some_and(|network| network.is_attachable() && network.engine_id.is_none());
+        if !is_pending || Instant::now() >= deadline || api.engine.facts().await.version.is_none() {
             return Ok(found);
         }
         sleep(CHECK_PAUSE).await;
@@ -173,7 +173,8 @@ async fn remove_unused(api: &Api, id: &str) -> Result<(), ApiError> {
         let request =
             pb::RemoveNetworkRequest { reference: id.to_owned(), even_ingress: true, ..Default::default() };
         let Err(status) = api.calls.control().remove_network(request).await else { break };
-        if status.code() != Code::FailedPrecondition || !is_stopping || Instant::now() >= deadline {
+        let may_succeed_later = status.code() == Code::FailedPrecondition && is_stopping;
+        if !may_succeed_later || Instant::now() >= deadline {
             return Err(ApiError::of_change(status));
         }
         sleep(STOP_CHECK_PAUSE).await;
@@ -212,7 +213,8 @@ pub async fn prune(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, A
     for network in all(api).await? {
         let labels = at(&network.shown, "/Labels");
         let is_excluded = !filters.values("label!").is_empty() && filters.allows_labels("label!", labels);
-        if !filters.allows_labels("label", labels) || is_excluded || !is_old(&network) {
+        let is_selected = filters.allows_labels("label", labels) && is_old(&network);
+        if is_excluded || !is_selected {
             continue;
         }
         let is_removed = match (&network.engine_id, network.is_swarm_scoped()) {

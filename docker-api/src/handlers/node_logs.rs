@@ -26,9 +26,10 @@ pub struct NodeLogs {
 
 impl LogSource for NodeLogs {
     async fn read(&self, task: &LoggedTask, query: &str, pieces: Sender<Bytes>) -> Result<(), ApiError> {
-        let read = match task.node == self.own_node {
-            true => self.read_local(task, query, pieces).await,
-            false => self.read_remote(task, query, pieces).await,
+        let read = if task.node == self.own_node {
+            self.read_local(task, query, pieces).await
+        } else {
+            self.read_remote(task, query, pieces).await
         };
         match read {
             // The container of a task that has ended may be gone.
@@ -69,12 +70,14 @@ impl NodeLogs {
                     return Ok(());
                 }
             }
-            match (is_cut, follows && is_running) {
+            if is_cut {
                 // The node has more, so it is asked again at once.
-                (true, _) => {}
-                (false, true) => tokio::time::sleep(POLL_INTERVAL).await,
-                (false, false) => return Ok(()),
+                continue;
             }
+            if !follows || !is_running {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -38,7 +38,10 @@ pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
 
 /// `None` if the filters leave the service out.
 fn list_item(record: &pb::Service, filters: &Filters, with_status: bool) -> Option<Value> {
-    let spec = Some(spec_of(record)).filter(|spec| is_listed(record, spec, filters))?;
+    let spec = spec_of(record);
+    if !is_listed(record, &spec, filters) {
+        return None;
+    }
     let mut shown = service(record, &spec);
     if with_status {
         set(&mut shown, "ServiceStatus", status(record, &spec));
@@ -81,12 +84,12 @@ pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
         let description = format!("service {} does not have a previous spec", current.id);
         return Err(ApiError::rpc(tonic::Code::FailedPrecondition, description));
     }
-    let (document, restored) = if rollback {
-        Default::default()
+    let (document, kept_fields_warning) = if rollback {
+        (String::new(), None)
     } else {
         let mut spec = read_spec(api, api_request).await?;
-        let restored = restore_unknown_fields(&mut spec, &current, api_request);
-        (spec.to_json().to_string(), restored)
+        let warning = restore_unknown_fields(&mut spec, &current, api_request);
+        (spec.to_json().to_string(), warning)
     };
     let request = pb::UpdateServiceRequest {
         reference: current.id,
@@ -99,7 +102,7 @@ pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
     };
     let response =
         api.calls.control().update_service(request).await.map_err(ApiError::of_change)?.into_inner();
-    let warnings: Vec<String> = response.warnings.into_iter().chain(restored).collect();
+    let warnings: Vec<String> = response.warnings.into_iter().chain(kept_fields_warning).collect();
     let warnings = if warnings.is_empty() { Value::Null } else { warnings.into() };
     Ok(response::ok(&json!({ "Warnings": warnings })))
 }

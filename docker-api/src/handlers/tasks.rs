@@ -14,7 +14,8 @@ use swarm_proto::v1 as pb;
 pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let filters = read_filters(api_request.query.get("filters"))?;
     require_manager(&api.calls.info().await?)?;
-    let (wanted, summarize) = (filters.values("service"), |service| ServiceSummary::new(&service, &filters));
+    let wanted = filters.values("service");
+    let summarize = |service| ServiceSummary::new(&service, &filters);
     let services = match only(wanted) {
         "" => api.calls.services(summarize).await?,
         reference => vec![summarize(api.calls.service(reference).await?)],
@@ -40,7 +41,8 @@ struct Listing {
 impl Listing {
     async fn write(self, mut array: ArrayWriter) -> Result<ArrayWriter, ApiError> {
         let (page, networks) = tokio::join!(self.page(String::new()), self.calls.networks());
-        let (mut page, (networks, _)) = (page?, networks?);
+        let mut page = page?;
+        let (networks, _) = networks?;
         let is_one_of = |ids: &[String], id: &String| ids.is_empty() || ids.contains(id);
         loop {
             let context = TaskContext::new(&self.services, &page.templates, &networks);

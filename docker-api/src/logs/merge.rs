@@ -61,14 +61,15 @@ impl Merge {
                 return None;
             }
             let has_line = self.0.iter().any(|source| source.head.is_some());
-            match (has_line, self.0.iter().any(Source::is_awaited)) {
-                (true, false) => return self.take_earliest(),
-                (true, true) => {
-                    if timeout(MAX_WAIT, self.arrival()).await.is_err() {
-                        self.0.iter_mut().for_each(|source| source.is_quiet = source.head.is_none());
-                    }
+            if !has_line {
+                self.arrival().await;
+            } else if self.0.iter().any(Source::is_awaited) {
+                // That task's next line may be earlier than the lines that have arrived.
+                if timeout(MAX_WAIT, self.arrival()).await.is_err() {
+                    self.0.iter_mut().for_each(|source| source.is_quiet = source.head.is_none());
                 }
-                (false, _) => self.arrival().await,
+            } else {
+                return self.take_earliest();
             }
         }
     }

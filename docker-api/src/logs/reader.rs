@@ -55,10 +55,11 @@ async fn read<S: LogSource>(source: &S, task: &LoggedTask, options: &LogOptions,
     let (result, ()) =
         tokio::join!(source.read(task, &query, pieces), pass_lines(received, splitter, &shown, lines));
     if let Err(error) = result {
-        let line = match options.follow {
+        let line = if options.follow {
             // Clients stop reading at a server error. The logs of the other tasks must continue, so this is an ordinary line.
-            true => shown.message(&error.message),
-            false => Line { channel: Channel::Server, time: Vec::new(), text: error.message.into_bytes() },
+            shown.message(&error.message)
+        } else {
+            Line { channel: Channel::Server, time: Vec::new(), text: error.message.into_bytes() }
         };
         // It fails only if the client has disconnected.
         let _ = lines.send(line).await;

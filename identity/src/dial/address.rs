@@ -44,33 +44,35 @@ impl FromStr for Address {
         if text.is_empty() {
             return Err(AddressError::Empty);
         }
+        let parse_port =
+            |digits: &str| port_from(digits).ok_or_else(|| AddressError::Port { given: given() });
         if let Some(rest) = text.strip_prefix('[') {
             let (inside, after) =
                 rest.split_once(']').ok_or_else(|| AddressError::Ipv6 { given: given() })?;
             let ip: Ipv6Addr = inside.parse().map_err(|_| AddressError::Ipv6 { given: given() })?;
-            let port = port(after.strip_prefix(':'), after.is_empty(), &given)?;
+            let port = match after.strip_prefix(':') {
+                Some(digits) => parse_port(digits)?,
+                None if after.is_empty() => DEFAULT_PORT,
+                None => return Err(AddressError::Port { given: given() }),
+            };
             return Ok(Self { host: Host::Ip(ip.into()), port });
         }
-        let (host, number) = match text.split_once(':') {
+        let (host, port) = match text.split_once(':') {
             Some((_, rest)) if rest.contains(':') => return Err(AddressError::Brackets { given: given() }),
-            Some((host, number)) => (host, Some(number)),
-            None => (text, None),
+            Some((host, digits)) => (host, parse_port(digits)?),
+            None => (text, DEFAULT_PORT),
         };
-        let port = port(number, number.is_none(), &given)?;
         let host = host_from(host).ok_or_else(|| AddressError::Host { given: given() })?;
         Ok(Self { host, port })
     }
 }
 
-/// Parses `text`, the part after the colon. The default port applies only if the address `ends_after_host`, which `[::1]2377` does not.
-fn port(text: Option<&str>, ends_after_host: bool, given: &dyn Fn() -> String) -> Result<u16, AddressError> {
-    match text {
-        None if ends_after_host => Ok(DEFAULT_PORT),
-        Some(digits) if digits.bytes().all(|c| c.is_ascii_digit()) => {
-            digits.parse().ok().filter(|port| *port != 0).ok_or_else(|| AddressError::Port { given: given() })
-        }
-        _ => Err(AddressError::Port { given: given() }),
+fn port_from(digits: &str) -> Option<u16> {
+    // `parse` would accept a sign.
+    if !digits.bytes().all(|c| c.is_ascii_digit()) {
+        return None;
     }
+    digits.parse().ok().filter(|port| *port != 0)
 }
 
 fn host_from(text: &str) -> Option<Host> {

@@ -83,13 +83,13 @@ impl DialContext<'_> {
 /// the chain is rejected with a path length error.
 fn describe_certificate_error(why: &CertificateError) -> String {
     let why = why.to_string();
-    match why.contains("PathLenConstraintViolated") {
-        true => "its root CA is not the successor of the one this node trusts, because the root was rotated more than \
-            once while this node was offline; if this persists for more than a minute, run `swarmctl leave --force` \
-            here and join again"
-            .to_owned(),
-        false => why,
+    if !why.contains("PathLenConstraintViolated") {
+        return why;
     }
+    "its root CA is not the successor of the one this node trusts, because the root was rotated more than \
+     once while this node was offline; if this persists for more than a minute, run `swarmctl leave --force` \
+     here and join again"
+        .to_owned()
 }
 
 /// webpki formats a name as `DnsName("n1")`.

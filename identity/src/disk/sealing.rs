@@ -30,8 +30,9 @@ impl NodeKeySealing {
     }
 
     pub(super) fn seal_pem(&self, pem: &str) -> Zeroizing<Vec<u8>> {
-        let Some(key) = self.keys.first().filter(|_| self.is_sealing) else {
-            return Zeroizing::new(pem.as_bytes().to_vec());
+        let key = match self.keys.first() {
+            Some(key) if self.is_sealing => key,
+            _ => return Zeroizing::new(pem.as_bytes().to_vec()),
         };
         let text = BASE64.encode(lock::seal(key, CONTEXT, pem.as_bytes()));
         let mut lines = format!("{BEGIN}\n").into_bytes();

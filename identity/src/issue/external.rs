@@ -30,13 +30,14 @@ fn check_usages(cert: &X509Certificate<'_>) -> Result<(), CaError> {
             KeyUsage(usage) if !usage.key_cert_sign() => {
                 return Err(CaError::Usage { what: "at all: its key usage does not allow it" });
             }
-            ExtendedKeyUsage(usage) if !(usage.any || (usage.server_auth && usage.client_auth)) => {
+            ExtendedKeyUsage(usage) if usage.any || (usage.server_auth && usage.client_auth) => {}
+            ExtendedKeyUsage(_) => {
                 return Err(CaError::Usage {
                     what: "for servers and clients: its extended key usage does not allow both",
                 });
             }
             // Name constraints are checked by `self_check`.
-            BasicConstraints(_) | ExtendedKeyUsage(_) | KeyUsage(_) | NameConstraints(_) => {}
+            BasicConstraints(_) | KeyUsage(_) | NameConstraints(_) => {}
             _ if extension.critical => return Err(CaError::Extension { oid: extension.oid.to_id_string() }),
             _ => {}
         }

@@ -25,7 +25,7 @@ pub(super) fn copy_subject(cert: &CertificateDer<'_>) -> Result<DistinguishedNam
 }
 
 fn read_attribute(attribute: &AttributeTypeAndValue<'_>) -> Result<(DnType, DnValue), CaError> {
-    let kind: Option<Vec<u64>> = attribute.attr_type().iter().map(Iterator::collect);
+    let oid: Vec<u64> = attribute.attr_type().iter().ok_or(CaError::Name)?.collect();
     let text = attribute.as_str().map_err(|_| CaError::Name)?;
     let value = match attribute.attr_value().tag() {
         Tag::Utf8String => DnValue::Utf8String(text.to_owned()),
@@ -33,5 +33,5 @@ fn read_attribute(attribute: &AttributeTypeAndValue<'_>) -> Result<(DnType, DnVa
         Tag::Ia5String => DnValue::Ia5String(text.try_into().map_err(|_| CaError::Name)?),
         _ => return Err(CaError::Name),
     };
-    Ok((DnType::from_oid(&kind.ok_or(CaError::Name)?), value))
+    Ok((DnType::from_oid(&oid), value))
 }

@@ -41,11 +41,11 @@ impl ConnectionDeadline {
     }
 
     pub fn count_received(&mut self, bytes: usize) {
-        if self.received >= PREFACE_BYTES {
+        if self.is_met() {
             return;
         }
         self.received = self.received.saturating_add(bytes);
-        if self.received >= PREFACE_BYTES {
+        if self.is_met() {
             self.timer.as_mut().reset(self.lifetime_end);
         }
     }

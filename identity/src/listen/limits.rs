@@ -103,7 +103,9 @@ impl Drop for ConnectionPermit {
         // Addresses without connections use no memory.
         match counts.by_address.get_mut(&self.address) {
             Some(from_address) if *from_address > 1 => *from_address -= 1,
-            _ => drop(counts.by_address.remove(&self.address)),
+            _ => {
+                counts.by_address.remove(&self.address);
+            }
         }
     }
 }

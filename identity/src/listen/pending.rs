@@ -55,11 +55,20 @@ struct Rank {
     order: u64,
 }
 
+/// A connection that may be evicted. The greatest one is chosen, so `rank` is the first field.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Victim<G> {
+    rank: Rank,
+    group: G,
+    number: u64,
+}
+
 impl Connection {
     fn rank(&self, number: u64) -> Rank {
-        match self.is_spared.load(Ordering::Relaxed) {
-            true => Rank { waits_for_caller: false, order: number },
-            false => Rank { waits_for_caller: true, order: u64::MAX - number },
+        if self.is_spared.load(Ordering::Relaxed) {
+            Rank { waits_for_caller: false, order: number }
+        } else {
+            Rank { waits_for_caller: true, order: u64::MAX - number }
         }
     }
 }
@@ -91,7 +100,10 @@ impl<G: Group> PendingConnections<G> {
     /// Like [`Self::enter`], but returns `None` if a spared connection would have to be ended.
     pub fn enter_unless_spared(self: &Arc<Self>, group: G) -> Option<PendingConnection<G>> {
         let mut slots = self.slots.lock();
-        slots.make_room(group, self.cap, Spared::Stay).then(|| self.occupy(&mut slots, group))
+        if !slots.make_room(group, self.cap, Spared::Stay) {
+            return None;
+        }
+        Some(self.occupy(&mut slots, group))
     }
 
     fn occupy(self: &Arc<Self>, slots: &mut Slots<G>, group: G) -> PendingConnection<G> {
@@ -119,24 +131,24 @@ impl<G: Group> Slots<G> {
         } else {
             return true;
         };
-        let Some((_, group, number)) = victim else { return false };
-        if let Some(ended) = self.remove(group, number) {
+        let Some(victim) = victim else { return false };
+        if let Some(ended) = self.remove(victim.group, victim.number) {
             ended.cancel();
         }
         true
     }
 
-    fn victim_in(&self, group: G, spared: Spared) -> Option<(Rank, G, u64)> {
+    fn victim_in(&self, group: G, spared: Spared) -> Option<Victim<G>> {
         let connections = self.by_group.get(&group)?.iter();
-        let victim =
-            connections.map(|(number, connection)| (connection.rank(*number), group, *number)).max()?;
-        let (rank, ..) = victim;
-        (rank.waits_for_caller || spared == Spared::MayEnd).then_some(victim)
+        let victim = connections
+            .map(|(number, connection)| Victim { rank: connection.rank(*number), group, number: *number })
+            .max()?;
+        (victim.rank.waits_for_caller || spared == Spared::MayEnd).then_some(victim)
     }
 
     /// Chooses the connection to end from the group with the most connections. If several groups are that
     /// large, it chooses their connection with the greatest rank.
-    fn victim_in_largest_group(&self, spared: Spared) -> Option<(Rank, G, u64)> {
+    fn victim_in_largest_group(&self, spared: Spared) -> Option<Victim<G>> {
         let victims = self
             .by_group
             .iter()

@@ -3,7 +3,7 @@
 use http_body::{Frame, SizeHint};
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -99,8 +99,7 @@ impl http_body::Body for BoundedBody {
         if self.until.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Some(Err(self.timed_out())));
         }
-        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else { return Poll::Pending };
-        let Some(frame) = frame else { return Poll::Ready(None) };
+        let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)) else { return Poll::Ready(None) };
         let frame = frame?;
         let bytes = frame.data_ref().map_or(0, bytes::Bytes::len);
         let Some(left) = self.left.checked_sub(bytes) else {

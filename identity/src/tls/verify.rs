@@ -96,13 +96,13 @@ fn verifier_for_digest(
 /// Checks the role, and the cluster if it is known.
 fn check_subject(leaf: &CertificateDer<'_>, expected_cluster: Option<ClusterId>) -> Result<(), PeerMismatch> {
     let peer = Peer::from_der(leaf)?;
-    match expected_cluster {
-        Some(expected_cluster) if expected_cluster != peer.cluster => {
-            Err(PeerMismatch::Cluster { cluster: peer.cluster })
-        }
-        _ if peer.role != Role::Manager => Err(PeerMismatch::Worker { node: peer.node }),
-        _ => Ok(()),
+    if expected_cluster.is_some_and(|expected| expected != peer.cluster) {
+        return Err(PeerMismatch::Cluster { cluster: peer.cluster });
     }
+    if peer.role != Role::Manager {
+        return Err(PeerMismatch::Worker { node: peer.node });
+    }
+    Ok(())
 }
 
 impl ServerCertVerifier for Verifier {

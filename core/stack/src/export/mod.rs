@@ -49,11 +49,12 @@ pub fn export(running: &Running) -> Vec<Exported> {
     for namespace in stacks.keys().filter(|namespace| file_stem(namespace, "-_") == **namespace) {
         stack_names.choose(namespace, namespace);
     }
-    let export_one = |(namespace, specs): (&str, Vec<&ServiceSpec>)| {
+    let mut exported = Vec::new();
+    for (namespace, specs) in stacks {
         let stack = stack_names.choose(namespace, &file_stem(namespace, "-_"));
-        export_stack(stack, &specs, References::new(namespace, running), &mut config_files)
-    };
-    stacks.into_iter().map(export_one).collect()
+        exported.push(export_stack(stack, &specs, References::new(namespace, running), &mut config_files));
+    }
+    exported
 }
 
 fn get<'j>(value: &'j Json, field: &str) -> &'j Json {
@@ -68,6 +69,12 @@ fn user_labels(labels: &BTreeMap<String, String>) -> Json {
 
 fn find_network<'j>(networks: &'j [Json], target: &str) -> Option<&'j Json> {
     networks.iter().find(|network| get(network, "Id") == target || get(network, "Name") == target)
+}
+
+/// Returns the spec of a config, and its data in Base64.
+fn find_config<'j>(configs: &'j [Json], name: &str) -> Option<(&'j Json, &'j str)> {
+    let specs = configs.iter().map(|config| get(config, "Spec"));
+    specs.filter(|spec| get(spec, "Name") == name).find_map(|spec| Some((spec, spec.get("Data")?.as_str()?)))
 }
 
 fn network_name<'j>(networks: &'j [Json], target: &'j str) -> &'j str {
@@ -135,13 +142,12 @@ struct References<'r> {
 
 impl<'r> References<'r> {
     fn new(stack: &'r str, running: &'r Running) -> Self {
-        let (networks, volumes) = Default::default();
         Self {
             stack,
             running,
             keys: BTreeMap::new(),
-            networks,
-            volumes,
+            networks: Keys::default(),
+            volumes: Keys::default(),
             files: BTreeMap::new(),
             notes: Vec::new(),
         }
@@ -164,10 +170,12 @@ impl<'r> References<'r> {
     fn put_files(&mut self, file: &mut Keys, config_files: &mut UniqueNames) -> Vec<(String, String)> {
         let (mut secrets, mut configs, mut files) = (Keys::default(), Keys::default(), Vec::new());
         for ((kind, name), key) in &self.files {
-            let specs = self.running.configs.iter().map(|config| get(config, "Spec"));
-            let mut specs = specs
-                .filter(|spec| *kind == SecretOrConfigKind::Config && get(spec, "Name") == name.as_str());
-            let Some((spec, data)) = specs.find_map(|spec| Some((spec, spec.get("Data")?.as_str()?))) else {
+            let content = match kind {
+                SecretOrConfigKind::Config => find_config(&self.running.configs, name),
+                // Docker's API never returns the data of a secret.
+                SecretOrConfigKind::Secret => None,
+            };
+            let Some((spec, data)) = content else {
                 let list = if *kind == SecretOrConfigKind::Secret { &mut secrets } else { &mut configs };
                 list.put(key, json!({ "name": name, "external": true }));
                 let command = format!("swarmctl {kind} create {} FILE", shell_word(name));
@@ -182,7 +190,9 @@ impl<'r> References<'r> {
             config.put("labels", user_labels(&labels));
             config.put("template_driver", get(get(spec, "Templating"), "Name").clone());
             configs.put(key, config.into_json());
-            files.extend(is_new.then(|| (file_name, data.to_owned())));
+            if is_new {
+                files.push((file_name, data.to_owned()));
+            }
         }
         file.put("secrets", secrets.into_json()).put("configs", configs.into_json());
         files
@@ -207,9 +217,8 @@ impl<'r> References<'r> {
     fn attach(&mut self, service: &str, attached: &[NetworkAttachment], keys: &mut Keys) {
         let mut networks = Map::new();
         for attached_to in attached {
-            let listed = &self.running.networks;
-            let (found, name) =
-                (find_network(listed, &attached_to.target), network_name(listed, &attached_to.target));
+            let found = find_network(&self.running.networks, &attached_to.target);
+            let name = network_name(&self.running.networks, &attached_to.target);
             if is_built_in_network(name) {
                 keys.put("network_mode", name.into());
                 return;
@@ -234,13 +243,9 @@ impl<'r> References<'r> {
         let is_set = |key| *get(found, key) == true;
         let labels = BTreeMap::<String, String>::read(get(found, "Labels")).unwrap_or_default();
         if labels.get(STACK_LABEL).is_none_or(|stack| stack != self.stack) {
-            let flags = [
-                (options.contains_key("encrypted"), " --opt encrypted"),
-                (is_set("Internal"), " --internal"),
-            ];
-            let flags: String =
-                flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
-            let command = format!("swarmctl network create{flags} {}", shell_word(name));
+            let encrypted = if options.contains_key("encrypted") { " --opt encrypted" } else { "" };
+            let internal = if is_set("Internal") { " --internal" } else { "" };
+            let command = format!("swarmctl network create{encrypted}{internal} {}", shell_word(name));
             self.notes.push(format!(
                 "network \"{name}\" does not belong to a single stack; create it with `{command}`"
             ));

@@ -53,6 +53,7 @@ pub fn describe(key: &str, spec: &ServiceSpec, references: &mut References<'_>) 
     let mut service = container_keys(container);
     mounts::describe(&container.mounts, &mut service, references);
     let resources = &spec.task.resources;
+    // `memswap_limit` counts memory and swap together. A negative value means unlimited.
     let with_memory = |swap| {
         if swap < 0 { swap } else { i64::saturating_add_unsigned(swap, resources.limits.memory_bytes) }
     };

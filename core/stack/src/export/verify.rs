@@ -34,32 +34,37 @@ pub fn differences(
                 .collect();
         }
     };
-    let compare = |reread: crate::StackService| {
-        let (before, mut after) = ((*services.get(&reread.key)?).clone(), reread.spec);
-        let name = before.name.clone();
-        if before.task.networks.is_empty() && before.legacy_networks.is_empty() {
+    let mut notes = Vec::new();
+    for reread in read.services {
+        let Some(&original) = services.get(&reread.key) else { continue };
+        let mut reread_spec = reread.spec;
+        if original.task.networks.is_empty() && original.legacy_networks.is_empty() {
             // Every service of a stack file is on a network.
-            after.task.networks.clear();
+            reread_spec.task.networks.clear();
         }
-        let [before, after] = [before, after].map(|spec| comparable(spec, &reread.key, networks));
+        let before = comparable(original.clone(), &reread.key, networks);
+        let after = comparable(reread_spec, &reread.key, networks);
         let mut paths = Vec::new();
         collect_differences("", &before, &after, &mut paths);
-        (!paths.is_empty()).then(|| {
-            format!("service \"{name}\" has settings that a stack file cannot express: {}", paths.join(", "))
-        })
-    };
-    read.services.into_iter().filter_map(compare).collect()
+        if !paths.is_empty() {
+            let (name, paths) = (&original.name, paths.join(", "));
+            notes.push(format!("service \"{name}\" has settings that a stack file cannot express: {paths}"));
+        }
+    }
+    notes
 }
 
 fn collect_differences(path: &str, before: &Json, after: &Json, found: &mut Vec<String>) {
-    let objects = [before, after].map(Json::as_object);
     if before == after {
         return;
     }
-    if objects.iter().all(Option::is_none) {
-        return found.push(path.into());
+    if !before.is_object() && !after.is_object() {
+        found.push(path.into());
+        return;
     }
-    for key in objects.into_iter().flatten().flat_map(|fields| fields.keys()).collect::<BTreeSet<_>>() {
+    let objects = [before, after].into_iter().filter_map(Json::as_object);
+    let keys: BTreeSet<&String> = objects.flat_map(|fields| fields.keys()).collect();
+    for key in keys {
         collect_differences(&join(path, key), super::get(before, key), super::get(after, key), found);
     }
 }
@@ -87,6 +92,7 @@ fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
 fn normalize_container(container: &mut ContainerSpec) {
     container.image = image::with_tag(&container.image);
     remove_stack_labels(&mut container.labels);
+    // The last value of a variable wins.
     let by_name = container.env.iter().map(|entry| (entry.split('=').next(), entry.clone()));
     container.env = by_name.collect::<BTreeMap<_, _>>().into_values().collect();
     container.hosts = container.extra_hosts();
@@ -102,12 +108,22 @@ fn normalize_container(container: &mut ContainerSpec) {
     }
     container.secrets.sort_by(|a, b| a.name.cmp(&b.name));
     container.configs.sort_by(|a, b| a.name.cmp(&b.name));
-    let secrets = container.secrets.iter_mut().map(|secret| (&mut secret.id, &mut secret.file));
-    for (id, SecretOrConfigTarget { uid, gid, .. }) in
-        secrets.chain(container.configs.iter_mut().map(|config| (&mut config.id, &mut config.file)))
-    {
-        id.clear();
-        [uid, gid].into_iter().filter(|owner| *owner == "0").for_each(String::clear);
+    for secret in &mut container.secrets {
+        secret.id.clear();
+        clear_root_owner(&mut secret.file);
+    }
+    for config in &mut container.configs {
+        config.id.clear();
+        clear_root_owner(&mut config.file);
+    }
+}
+
+/// Root is the default owner.
+fn clear_root_owner(file: &mut SecretOrConfigTarget) {
+    for owner in [&mut file.uid, &mut file.gid] {
+        if owner.as_str() == "0" {
+            owner.clear();
+        }
     }
 }
 

@@ -29,27 +29,36 @@ fn lines(value: &Json, is_item: bool) -> Vec<String> {
 /// `is_in_item`: the mapping is an item of a list. Users never choose the keys of those.
 fn field(key: &str, value: &Json, is_in_item: bool) -> Vec<String> {
     // Variables are not replaced in keys, so a `$` stays single.
-    let (mut output, head) = match text(key) {
-        long if long.len() > MAX_IMPLICIT_KEY_BYTES => (Vec::from([format!("? {long}")]), String::new()),
-        short => (Vec::new(), short),
-    };
+    let mut head = text(key);
+    let mut output = Vec::new();
+    if head.len() > MAX_IMPLICIT_KEY_BYTES {
+        // An explicit key has a line of its own, and the next line starts with the colon.
+        output.push(format!("? {head}"));
+        head.clear();
+    }
     let is_block = match value {
         Json::Object(fields) => !fields.is_empty(),
         Json::Array(items) => !items.is_empty(),
         _ => false,
     };
-    let is_octal =
-        |text: &&str| text.starts_with('0') && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
-    match value.as_str().filter(|_| is_in_item && key == "mode").filter(is_octal) {
+    if is_in_item
+        && key == "mode"
+        && let Some(mode) = value.as_str()
+        && is_octal(mode)
+    {
         // Docker's client needs the mode of a secret as an octal number, which JSON can only hold as text.
-        Some(mode) => output.push(format!("{head}: {mode}")),
-        None if is_block => {
-            output.push(format!("{head}:"));
-            output.extend(lines(value, false).into_iter().map(|line| format!("  {line}")));
-        }
-        None => output.push(format!("{head}: {}", scalar(value))),
+        output.push(format!("{head}: {mode}"));
+    } else if is_block {
+        output.push(format!("{head}:"));
+        output.extend(lines(value, false).into_iter().map(|line| format!("  {line}")));
+    } else {
+        output.push(format!("{head}: {}", scalar(value)));
     }
     output
+}
+
+fn is_octal(text: &str) -> bool {
+    text.starts_with('0') && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'))
 }
 
 fn item(value: &Json) -> Vec<String> {

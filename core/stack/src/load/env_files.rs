@@ -56,29 +56,27 @@ impl Loader<'_> {
             reader.inline(&mut service.node, ("label_file", "labels"), Format::Compose);
         }
         for Parsed { file_index, differences, .. } in reader.files.into_values().flatten() {
-            let last = differences.keys().last().copied();
-            for (line, difference) in differences {
-                let help = match Some(line) == last {
-                    true => format!(
+            let last_line = differences.keys().last().copied();
+            for (line, mut note) in differences {
+                if Some(line) == last_line {
+                    note += &format!(
                         ". To read env files as Compose does, {USE_COMPOSE}; the `docker` format keeps the values and hides these notes"
-                    ),
-                    false => String::new(),
-                };
-                self.findings.note(At { file: file_index, line, column: 1 }, difference + &help);
+                    );
+                }
+                self.findings.note(At { file: file_index, line, column: 1 }, note);
             }
         }
         self.spend(root.at, Size::default())
     }
 
     fn default_format(&self, root: &Node) -> Format {
+        let parse = |text: &str| match text {
+            "compose" => Some(EnvFileFormat::Compose),
+            "docker" => Some(EnvFileFormat::Docker),
+            _ => None,
+        };
         let in_file =
-            Fields::new(root, &keys::FILE, &self.findings).read(FORMAT_KEY, "compose or docker", |text| {
-                match text {
-                    "compose" => Some(EnvFileFormat::Compose),
-                    "docker" => Some(EnvFileFormat::Docker),
-                    _ => None,
-                }
-            });
+            Fields::new(root, &keys::FILE, &self.findings).read(FORMAT_KEY, "compose or docker", parse);
         match self.options.env_file_format.or(in_file) {
             None => Format::Unspecified,
             Some(EnvFileFormat::Docker) => Format::Docker,
@@ -96,10 +94,11 @@ impl Loader<'_> {
         let format =
             fields.read("format", "raw", |text| (text == "raw").then_some(Format::Raw)).unwrap_or(format);
         fields.finish();
-        if path.is_none() {
+        let Some(path) = path else {
             self.findings.error(item.at, "an `env_file` entry requires `path`");
-        }
-        Some((path.filter(|path| is_required || (self.inputs.exists)(path))?, format))
+            return None;
+        };
+        (is_required || (self.inputs.exists)(&path)).then_some((path, format))
     }
 }
 
@@ -141,30 +140,31 @@ impl Reader<'_> {
             self.files.entry(path.into()).or_insert_with(parse).as_mut()?;
         loader.spend(at, Size { values: file.statements.len(), bytes: file.text.len(), depth: 0 })?;
         let at_line = |line| At { file: *file_index, line, column: 1 };
+        let inline_value = |name: &str| inline_values.get(name).copied().flatten().map(String::from);
         // The caller's variables take precedence over the service's own entries.
-        let outer = |name: &str| {
-            (loader.inputs.variables)(name).or_else(|| Some((*inline_values.get(name)?)?.into()))
-        };
-        let compose =
-            Reading::by_compose(file, &mut self.expander, &outer, &|name| Some(values.get(name)?.0.clone()));
+        let outer = |name: &str| (loader.inputs.variables)(name).or_else(|| inline_value(name));
+        let earlier_files = |name: &str| values.get(name).map(|(value, _)| value.clone());
+        let compose = Reading::by_compose(file, &mut self.expander, &outer, &earlier_files);
         let read = match format {
             Format::Compose => compose.into_lines(),
             Format::Raw => docker_lines(file, None, loader.inputs.variables),
             Format::Docker => docker_lines(file, Some(&compose), loader.inputs.variables),
             Format::Unspecified => {
-                docker_lines(file, Some(&compose), loader.inputs.variables).inspect(|(lines, _)| {
+                let read = docker_lines(file, Some(&compose), loader.inputs.variables);
+                if let Ok((lines, _)) = &read {
                     differences
                         .extend(compose.differences(file, lines, &|key| inline_values.contains_key(key)));
-                })
+                }
+                read
             }
         };
         let (lines, notes) =
             read.map_err(|error| loader.findings.error(at_line(error.line), error.text)).ok()?;
-        notes.into_iter().for_each(|note| loader.findings.note(at_line(note.line), note.text));
-        loader.spend(
-            at_line(1),
-            Size { bytes: lines.iter().map(|line| line.value.len()).sum(), ..Size::default() },
-        )?;
+        for note in notes {
+            loader.findings.note(at_line(note.line), note.text);
+        }
+        let bytes = lines.iter().map(|line| line.value.len()).sum();
+        loader.spend(at_line(1), Size { bytes, ..Size::default() })?;
         values.extend(lines.into_iter().map(|Line { line, key, value }| (key, (value, at_line(line)))));
         Some(())
     }

@@ -54,7 +54,10 @@ impl Reading {
     }
 
     pub fn into_lines(self) -> Result<Lines, EnvProblem> {
-        self.error.map_or(Ok((self.lines, self.notes)), Err)
+        match self.error {
+            Some(error) => Err(error),
+            None => Ok((self.lines, self.notes)),
+        }
     }
 
     /// Describes each line that Docker's format reads differently, unless the service overrides its variable.
@@ -78,12 +81,17 @@ impl Reading {
                 None if matches!(written(file, *line), Some(Written::Inherited)) => return None,
                 None => format!("this line does not set \"{key}\", but in Compose it would"),
             };
-            Some((*line, text)).filter(|_| !is_overridden(key))
+            Some((*line, text))
         };
         let rejected = self.error.iter().map(|EnvProblem { line, text }| {
             (*line, format!("the file is read literally, but Compose would reject this line: {text}"))
         });
-        self.lines.iter().filter_map(describe).chain(rejected).collect()
+        self.lines
+            .iter()
+            .filter(|line| !is_overridden(&line.key))
+            .filter_map(describe)
+            .chain(rejected)
+            .collect()
     }
 }
 
@@ -101,10 +109,13 @@ fn written(file: &EnvFile, line: usize) -> Option<&Written> {
 fn change(file: &EnvFile, docker: &Line) -> &'static str {
     match written(file, docker.line) {
         Some(Written::SingleQuoted(_) | Written::DoubleQuoted(_)) => "remove the quotes",
-        Some(Written::Unquoted(text)) if text == docker.value.trim() => match text.contains('$') {
-            true => "replace the variables in it",
-            false => "remove the spaces around it",
-        },
+        Some(Written::Unquoted(text)) if text == docker.value.trim() => {
+            if text.contains('$') {
+                "replace the variables in it"
+            } else {
+                "remove the spaces around it"
+            }
+        }
         _ => "remove the comment after it",
     }
 }
@@ -116,10 +127,9 @@ pub fn docker_lines(
     variables: Lookup<'_>,
 ) -> Result<Lines, EnvProblem> {
     let (mut lines, mut from_compose) = (Vec::new(), BTreeSet::new());
-    // Files that were concatenated have a byte order mark at the start of a later line.
-    for (text, line) in
-        file.text.lines().map(|text| text.trim_start_matches('\u{feff}').trim_start()).zip(1..)
-    {
+    for (text, line) in file.text.lines().zip(1..) {
+        // Files that were concatenated have a byte order mark at the start of a later line.
+        let text = text.trim_start_matches('\u{feff}').trim_start();
         if text.is_empty() || text.starts_with('#') {
             continue;
         }
@@ -127,13 +137,7 @@ pub fn docker_lines(
             text.split_once('=').map_or((text.trim_end(), None), |(key, value)| (key, Some(value)));
         if key.is_empty() || key.contains(char::is_whitespace) {
             let Some(read) = compose.and_then(|compose| on_line(&compose.lines, line)) else {
-                let compose_accepts = compose.is_some_and(|compose| compose.error.is_none());
-                let help = if compose_accepts {
-                    format!("; to read the file as Compose does, {USE_COMPOSE}")
-                } else {
-                    String::new()
-                };
-                return Err(EnvProblem { line, text: format!("expected NAME=VALUE{help}") });
+                return Err(not_an_assignment(line, compose));
             };
             lines.push(read.clone());
             from_compose.insert(line);
@@ -146,4 +150,14 @@ pub fn docker_lines(
     let notes =
         compose.iter().flat_map(|compose| &compose.notes).filter(|note| from_compose.contains(&note.line));
     Ok((lines, notes.cloned().collect()))
+}
+
+fn not_an_assignment(line: usize, compose: Option<&Reading>) -> EnvProblem {
+    let compose_accepts = compose.is_some_and(|compose| compose.error.is_none());
+    let help = if compose_accepts {
+        format!("; to read the file as Compose does, {USE_COMPOSE}")
+    } else {
+        String::new()
+    };
+    EnvProblem { line, text: format!("expected NAME=VALUE{help}") }
 }

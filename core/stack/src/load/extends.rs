@@ -40,9 +40,8 @@ impl Loader<'_> {
         }
         let id = |name: &String| ServiceId { file: None, name: name.clone() };
         for entry in services.iter_mut() {
-            bases
-                .services
-                .insert(id(&entry.key), std::mem::replace(&mut entry.node, Node::new(entry.at, Value::Null)));
+            let service = std::mem::replace(&mut entry.node, Node::new(entry.at, Value::Null));
+            bases.services.insert(id(&entry.key), service);
         }
         let earlier = match earlier.and_then(|root| root.get("services")).map(|node| &node.value) {
             Some(Value::Map(entries)) => {
@@ -67,7 +66,8 @@ impl Loader<'_> {
         earlier: &BTreeMap<&str, &Node>,
         variables: Lookup<'_>,
     ) -> Option<()> {
-        let (mut chain, mut seen): (Vec<(ServiceId, At)>, _) = (Vec::new(), BTreeSet::new());
+        let mut chain: Vec<(ServiceId, At)> = Vec::new();
+        let mut seen = BTreeSet::new();
         // Follow `extends` up to a service that extends nothing.
         while let Some(extends) = bases.services.get_mut(&id).and_then(|service| service.remove("extends")) {
             let base = self.base_of(&id, &extends, bases, variables)?;
@@ -80,12 +80,13 @@ impl Loader<'_> {
                 );
                 return None;
             }
-            chain.push((std::mem::replace(&mut id, base), extends.at));
+            chain.push((id, extends.at));
+            id = base;
         }
         // Merge on the way back. `id` is always the base of `child`.
         while let Some((child, at)) = chain.pop() {
-            let in_earlier = || earlier.get(id.name.as_str()).copied().filter(|_| id.file.is_none());
-            let Some(base) = bases.services.get(&id).or_else(in_earlier) else {
+            let in_earlier = if id.file.is_none() { earlier.get(id.name.as_str()).copied() } else { None };
+            let Some(base) = bases.services.get(&id).or(in_earlier) else {
                 let location = id.file.map(|file| format!(" in \"{file}\"")).unwrap_or_default();
                 self.findings
                     .error(at, format!("cannot extend service \"{}\": not found{location}", id.name));
@@ -114,12 +115,9 @@ impl Loader<'_> {
     ) -> Option<ServiceId> {
         let (name, path) = match extends.as_text() {
             Some(name) => (Some(name.into()), None),
-            None => {
-                let fields = Fields::new(extends, &keys::EXTENDS, &self.findings);
-                let found = (fields.text("service"), fields.text("file"));
-                fields.finish();
-                found
-            }
+            None => Fields::read_all(extends, &keys::EXTENDS, &self.findings, |fields| {
+                (fields.text("service"), fields.text("file"))
+            }),
         };
         let Some(name) = name else {
             self.findings
@@ -128,14 +126,14 @@ impl Loader<'_> {
         };
         let Some(path) = path else { return Some(ServiceId { file: child.file.clone(), name }) };
         let file = join("", &path);
-        let BaseFiles { services, is_read } = bases;
-        let is_read = is_read.entry(file.clone()).or_insert_with(|| {
-            let read = self.read_services(extends.at, &path, variables);
-            let id = |name| ServiceId { file: Some(file.clone()), name };
-            let Some(read) = read else { return false };
-            services.extend(read.into_iter().map(|(name, node)| (id(name), node)));
-            true
-        });
+        if !bases.is_read.contains_key(&file) {
+            let services = self.read_services(extends.at, &path, variables);
+            bases.is_read.insert(file.clone(), services.is_some());
+            for (name, node) in services.unwrap_or_default() {
+                bases.services.insert(ServiceId { file: Some(file.clone()), name }, node);
+            }
+        }
+        let is_read = bases.is_read.get(&file) == Some(&true);
         is_read.then_some(ServiceId { file: Some(file), name })
     }
 

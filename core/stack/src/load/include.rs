@@ -54,13 +54,9 @@ impl Loader<'_> {
 
     fn read_include(&self, item: &Node, directory: &str) -> Option<Include> {
         let (paths, project_directory, env_files) = match &item.value {
-            Value::Map(_) => {
-                let fields = Fields::new(item, &keys::INCLUDE, &self.findings);
-                let found =
-                    (fields.texts("path"), fields.text("project_directory"), fields.texts("env_file"));
-                fields.finish();
-                found
-            }
+            Value::Map(_) => Fields::read_all(item, &keys::INCLUDE, &self.findings, |fields| {
+                (fields.texts("path"), fields.text("project_directory"), fields.texts("env_file"))
+            }),
             _ => (texts(item, &self.findings), None, Vec::new()),
         };
         let Some(first) = paths.first().filter(|path| !path.is_empty()) else {
@@ -97,7 +93,7 @@ impl Loader<'_> {
         let mut root =
             self.merged(documents, &Project { directory, variables: &variables, chain: &chain })?;
         self.resolve_contents(&mut root, &variables);
-        Some(root).filter(|_| !self.has_errors())
+        if self.has_errors() { None } else { Some(root) }
     }
 
     fn check_chain(&self, paths: &[String], chain: &[String]) -> Result<(), String> {
@@ -143,21 +139,24 @@ impl Loader<'_> {
             return self.findings.error(node.at, format!("`{section}` must be a mapping"));
         };
         for entry in entries {
-            objects.add(entry.key.clone(), entry, |first, later| {
-                if self.spend(later.at, first.node.size()).is_none()
-                    || fingerprint(&first.node) == fingerprint(&later.node)
-                {
-                    return first;
-                }
-                let (key, file) =
-                    (&first.key, self.sources.borrow().get(first.at.file).cloned().unwrap_or_default());
-                self.findings.note(
-                    later.at,
-                    format!("`{section}.{key}` is merged with its definition in \"{file}\", which takes precedence"),
-                );
-                Entry { node: merge(&[section, key], later.node, first.node), ..first }
-            });
+            objects
+                .add(entry.key.clone(), entry, |first, later| self.merge_definitions(section, first, later));
         }
+    }
+
+    /// Merges two definitions of one object, with a note if they differ.
+    fn merge_definitions(&self, section: &str, first: Entry, later: Entry) -> Entry {
+        let is_over_limit = self.spend(later.at, first.node.size()).is_none();
+        if is_over_limit || fingerprint(&first.node) == fingerprint(&later.node) {
+            return first;
+        }
+        let key = &first.key;
+        let file = self.sources.borrow().get(first.at.file).cloned().unwrap_or_default();
+        self.findings.note(
+            later.at,
+            format!("`{section}.{key}` is merged with its definition in \"{file}\", which takes precedence"),
+        );
+        Entry { node: merge(&[section, key], later.node, first.node), ..first }
     }
 
     /// Reports the top-level keys of an included file that are not added to the stack.

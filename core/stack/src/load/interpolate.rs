@@ -82,7 +82,8 @@ impl Loader<'_> {
                 if let Some(value) =
                     entry.node.as_text().and_then(|name| self.look_up(entry.at, name, variables))
                 {
-                    (entry.key, entry.node.value) = ("content".into(), Value::Text(value));
+                    entry.key = "content".into();
+                    entry.node.value = Value::Text(value);
                 }
             }
         }
@@ -93,6 +94,9 @@ impl Loader<'_> {
         if expander.is_exhausted() {
             return None;
         }
-        expander.look_up(name, variables).map_err(|error| self.findings.error(at, error)).ok()?
+        expander.look_up(name, variables).unwrap_or_else(|error| {
+            self.findings.error(at, error);
+            None
+        })
     }
 }

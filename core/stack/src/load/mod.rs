@@ -73,11 +73,13 @@ pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, 
         size: Cell::default(),
         incomplete_variables: options.incomplete_variables.clone().into(),
     };
-    let stack = loader.load().filter(|_| !loader.has_errors());
+    let stack = loader.load();
     let sources = loader.sources.take();
     match stack {
-        Some(stack) => Ok(Stack { notes: loader.report(loader.findings.notes.take()), sources, ..stack }),
-        None => Err((sources, loader.report(loader.findings.errors.take()))),
+        Some(stack) if !loader.has_errors() => {
+            Ok(Stack { notes: loader.report(loader.findings.notes.take()), sources, ..stack })
+        }
+        _ => Err((sources, loader.report(loader.findings.errors.take()))),
     }
 }
 
@@ -149,7 +151,10 @@ impl Loader<'_> {
 
     /// Returns the documents of a file, with variables replaced, and paths that were relative to `directory` rebased.
     fn parse(&self, source: &Source, directory: &str, variables: Lookup<'_>) -> Vec<Node> {
-        let documents = yaml::read(self.add_source(&source.name), &source.text);
+        let documents = yaml::read(self.add_source(&source.name), &source.text).unwrap_or_else(|problem| {
+            self.findings.error(problem.at, problem.text);
+            Vec::new()
+        });
         let prepare = |document: Node| {
             if !matches!(document.value, Value::Map(_)) {
                 self.findings.error(document.at, "the top level of the file must be a mapping");
@@ -160,15 +165,16 @@ impl Loader<'_> {
             paths::rebase(&mut document, directory);
             Some(document)
         };
-        let documents = documents.map_err(|problem| self.findings.error(problem.at, problem.text));
-        documents.into_iter().flatten().filter_map(prepare).collect()
+        documents.into_iter().filter_map(prepare).collect()
     }
 
     /// Reads a file that is named at `at`.
     fn read(&self, at: At, path: &str) -> Option<Vec<u8>> {
+        // Read no more files once the stack exceeds its limits.
         self.spend(at, Size::default())?;
         let data = self.readable(at, path, (self.inputs.read)(path))?;
-        self.spend(at, Size { bytes: data.len(), ..Size::default() }).map(|()| data)
+        self.spend(at, Size { bytes: data.len(), ..Size::default() })?;
+        Some(data)
     }
 
     fn read_source(&self, at: At, path: &str) -> Option<Source> {

@@ -49,9 +49,14 @@ fn neighbors(edges: &BTreeSet<(usize, usize)>, index: usize) -> impl Iterator<It
 
 /// Every remaining service depends on another remaining one, so each path ends in a cycle.
 fn cycle(waits_for: &BTreeSet<(usize, usize)>, start: usize) -> Vec<usize> {
-    let path = || std::iter::successors(Some(start), |index| neighbors(waits_for, *index).next());
+    let mut path = Vec::new();
     let mut seen = BTreeSet::new();
-    let first_repeated = path().find(|index| !seen.insert(*index));
-    // Drop the services that only lead to the cycle.
-    path().take(seen.len()).skip_while(|index| Some(*index) != first_repeated).collect()
+    let mut current = start;
+    while seen.insert(current) {
+        path.push(current);
+        let Some(next) = neighbors(waits_for, current).next() else { return Vec::new() };
+        current = next;
+    }
+    // `current` is the first repeated service. Those before it only lead to the cycle.
+    path.into_iter().skip_while(|index| *index != current).collect()
 }

@@ -12,16 +12,17 @@ pub fn directory_of(path: &str) -> String {
 
 /// Turns a path relative to `directory` into one relative to the stack's directory. The same file always has the same path.
 pub fn join(directory: &str, path: &str) -> String {
-    let joined = match directory.is_empty() || path.starts_with(['/', '~']) {
-        true => path.to_owned(),
-        false => format!("{directory}/{path}"),
-    };
+    let is_absolute = path.starts_with(['/', '~']);
+    let joined =
+        if is_absolute || directory.is_empty() { path.to_owned() } else { format!("{directory}/{path}") };
     let root = if joined.starts_with('/') { "/" } else { "" };
     let mut parts: Vec<&str> = Vec::new();
     for part in joined.split('/').filter(|part| !part.is_empty() && *part != ".") {
-        match parts.last() {
-            Some(last) if part == ".." && *last != ".." && *last != "~" => drop(parts.pop()),
-            _ => parts.push(part),
+        let can_go_up = parts.last().is_some_and(|last| !matches!(*last, ".." | "~"));
+        if part == ".." && can_go_up {
+            parts.pop();
+        } else {
+            parts.push(part);
         }
     }
     let normalized = format!("{root}{}", parts.join("/"));

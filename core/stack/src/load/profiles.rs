@@ -38,7 +38,8 @@ impl Loader<'_> {
             self.findings.note(start, format!("no service has the profile \"{profile}\""));
         }
         if services.is_empty() {
-            let profiles = Vec::from_iter(BTreeSet::from_iter(inactive.into_values())).join(", ");
+            let profiles: BTreeSet<String> = inactive.into_values().collect();
+            let profiles = Vec::from_iter(profiles).join(", ");
             self.findings.error(
                 start,
                 format!(
@@ -70,7 +71,9 @@ impl Loader<'_> {
             optional.extend(entries.extract_if(.., is_dropped).map(|entry| entry.key));
         }
         for (name, at) in references(&service.node) {
-            if let Some(profile) = inactive.get(name).filter(|_| !optional.contains(name)) {
+            if let Some(profile) = inactive.get(name)
+                && !optional.contains(name)
+            {
                 let key = &service.key;
                 self.findings.error(
                     at,

@@ -62,7 +62,7 @@ pub fn merge_ports(path: &[&str], mut before: Node, mut after: Node) -> Node {
 
 /// Returns the ports of a range such as `80-81:90-91`, unless there are more than `room`.
 fn split_range(item: &Node, room: usize) -> Option<Vec<Node>> {
-    let [target, published, address, protocol] = short_port(item.as_text()?);
+    let PortParts { target, published, address, protocol } = short_port(item.as_text()?);
     let range = |text: &str| {
         let (first, last) = text.split_once('-')?;
         Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
@@ -77,17 +77,32 @@ fn split_range(item: &Node, room: usize) -> Option<Vec<Node>> {
         .then(|| published.zip(target).map(port).collect())
 }
 
-/// The target, published port, address and protocol.
-fn short_port(text: &str) -> [Option<&str>; 4] {
+/// The parts of a port, as written.
+struct PortParts<'t> {
+    target: Option<&'t str>,
+    published: Option<&'t str>,
+    address: Option<&'t str>,
+    protocol: Option<&'t str>,
+}
+
+/// Splits `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`.
+fn short_port(text: &str) -> PortParts<'_> {
     let (numbers, protocol) =
         text.rsplit_once('/').map_or((text, None), |(rest, protocol)| (rest, Some(protocol)));
     let mut parts = numbers.rsplitn(3, ':');
-    [parts.next(), parts.next(), parts.next(), protocol]
+    PortParts { target: parts.next(), published: parts.next(), address: parts.next(), protocol }
 }
 
 fn port_identity(item: &Node) -> String {
-    let long = || ["target", "published", "host_ip", "protocol"].map(|key| text(item, key));
-    let [target, published, address, protocol] = item.as_text().map_or_else(long, short_port);
+    let PortParts { target, published, address, protocol } = match item.as_text() {
+        Some(short) => short_port(short),
+        None => PortParts {
+            target: text(item, "target"),
+            published: text(item, "published"),
+            address: text(item, "host_ip"),
+            protocol: text(item, "protocol"),
+        },
+    };
     let address = address.unwrap_or("0.0.0.0").trim_matches(['[', ']']);
     let protocol = protocol.unwrap_or("tcp").to_ascii_lowercase();
     format!("{address}:{}:{}/{protocol}", published.unwrap_or_default(), target.unwrap_or_default())
@@ -100,7 +115,8 @@ pub fn merge_hosts(path: &[&str], before: Node, mut after: Node) -> Node {
     let mut before = hosts_as_list(before);
     if let Value::List(items) = &mut before.value {
         let host = |item: &Node| Some(item.as_text()?.split_once(['=', ':'])?.0.to_owned());
-        items.retain(|item| host(item).is_none_or(|host| !replaced.contains(&host)));
+        let is_replaced = |item: &Node| host(item).is_some_and(|host| replaced.contains(&host));
+        items.retain(|item| !is_replaced(item));
     }
     merge_lists(path, before, hosts_as_list(after))
 }

@@ -14,6 +14,7 @@ pub fn merge(path: &[&str], before: Node, after: Node) -> Node {
         return after;
     }
     match path {
+        // These are replaced as a whole, even by a key without a value.
         ["services", _, "command" | "entrypoint"]
         | ["services", _, "healthcheck", "test"]
         | ["services", _, "ulimits" | "environment" | "annotations" | "sysctls", _]
@@ -33,11 +34,7 @@ pub fn merge(path: &[&str], before: Node, after: Node) -> Node {
         ["services", _, "ports"] => merge_ports(path, before, after),
         ["services", _, "extra_hosts"] => merge_hosts(path, before, after),
         // The options of one logging driver mean nothing to another.
-        ["services", _, "logging"]
-            if text(&before, "driver").zip(text(&after, "driver")).is_some_and(|(old, new)| old != new) =>
-        {
-            after
-        }
+        ["services", _, "logging"] if changes_driver(&before, &after) => after,
         ["networks", _, "ipam", "config"] => merge_subnets(before, after),
         _ => match (&before.value, &after.value) {
             (Value::List(_), Value::List(_)) => merge_lists(path, before, after),
@@ -78,6 +75,10 @@ pub fn fingerprint(node: &Node) -> String {
     }
 }
 
+fn changes_driver(before: &Node, after: &Node) -> bool {
+    text(before, "driver").zip(text(after, "driver")).is_some_and(|(old, new)| old != new)
+}
+
 fn text<'n>(node: &'n Node, key: &str) -> Option<&'n str> {
     node.get(key)?.as_text()
 }
@@ -100,12 +101,12 @@ type ToEntry = fn(&str, &Node) -> Entry;
 
 /// For keys that take a mapping or a list. A value that is neither is returned, so that it is reported when it is read.
 fn merge_as_maps(path: &[&str], mut before: Node, mut after: Node, entry: ToEntry) -> Node {
-    match (list_to_map(&mut before, entry), list_to_map(&mut after, entry)) {
-        (false, true) => before,
-        _ => merge_maps(path, before, after),
-    }
+    let is_before_valid = list_to_map(&mut before, entry);
+    let is_after_valid = list_to_map(&mut after, entry);
+    if is_after_valid && !is_before_valid { before } else { merge_maps(path, before, after) }
 }
 
+/// Converts a list of texts to a mapping. Returns whether the node is a mapping afterward.
 fn list_to_map(node: &mut Node, entry: ToEntry) -> bool {
     if let Value::List(items) = &node.value
         && let Some(entries) = items.iter().map(|item| Some(entry(item.as_text()?, item))).collect()

@@ -33,18 +33,23 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
     let mut now = comparable(with_existing_values(wanted.clone(), deployed));
     let mut before = comparable(deployed.clone());
     let mut changes = Vec::new();
+    // Each value is taken out of both specs, so that `changed_settings` does not report it again.
     let (from, to) = (take(&mut before.task.container.image), take(&mut now.task.container.image));
     if image::canonical(&from) != image::canonical(&to) {
         changes.push(Change::Image { from, to });
         // The platforms come from the image, so they are not a separate change.
         before.task.placement.platforms.clone_from(&now.task.placement.platforms);
     }
-    if let (Some(from), Some(to)) = (take_replicas(&mut before.mode), take_replicas(&mut now.mode)) {
-        changes.extend((from != to).then_some(Change::Replicas { from, to }));
+    if let (Some(from), Some(to)) = (take_replicas(&mut before.mode), take_replicas(&mut now.mode))
+        && from != to
+    {
+        changes.push(Change::Replicas { from, to });
     }
     let variables =
         changed_variables(&take(&mut before.task.container.env), &take(&mut now.task.container.env));
-    changes.extend((!variables.is_empty()).then_some(Change::Environment(variables)));
+    if !variables.is_empty() {
+        changes.push(Change::Environment(variables));
+    }
     changes.extend(changed_settings(before, now).map(Change::Setting));
     changes
 }
@@ -57,10 +62,10 @@ pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> Se
     // If the path of an existing mount is missing on a node, so is its data. The task should keep failing there.
     let requires_source = |deployed_mount: &&Mount| !deployed_mount.bind.create_mountpoint;
     for deployed_mount in existing.container.mounts.iter().filter(requires_source) {
-        let mut mounts = task.container.mounts.iter_mut();
-        if let Some(mount) = mounts
-            .find(|mount| (&mount.source, &mount.target) == (&deployed_mount.source, &deployed_mount.target))
-        {
+        let is_same = |mount: &&mut Mount| {
+            mount.source == deployed_mount.source && mount.target == deployed_mount.target
+        };
+        if let Some(mount) = task.container.mounts.iter_mut().find(is_same) {
             mount.bind.create_mountpoint = false;
         }
     }

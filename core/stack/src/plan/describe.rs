@@ -78,12 +78,15 @@ fn join(items: &[impl ToString], separator: &str) -> String {
 
 fn image_change(from: &str, to: &str) -> String {
     let (old, new) = (image::with_tag(from), image::with_tag(to));
+    if image::has_same_tag(from, to) {
+        let change =
+            if image::digest(from).is_none() { "is pinned to its digest" } else { "has a new digest" };
+        return format!("{new} {change}");
+    }
     match (old.rsplit_once(':'), new.rsplit_once(':')) {
-        _ if image::has_same_tag(from, to) && image::digest(from).is_none() => {
-            format!("{new} is pinned to its digest")
+        (Some((old_name, old_tag)), Some((new_name, new_tag))) if old_name == new_name => {
+            format!("{old_tag} → {new_tag}")
         }
-        _ if image::has_same_tag(from, to) => format!("{new} has a new digest"),
-        (Some((name, old)), Some((same, new))) if name == same => format!("{old} → {new}"),
         _ => format!("{old} → {new}"),
     }
 }

@@ -18,6 +18,7 @@ pub use deployed::{Comparison, Deployed, DeployedSecretOrConfig, DeployedService
 
 use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};
 use orphans::Pruned;
+use std::collections::BTreeMap;
 use swarm_model::{NetworkSpec, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
 
@@ -118,11 +119,11 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     });
     let files = stack.files.iter().filter_map(|file| file_step(name, file, deployed));
     let mut steps: Vec<Step> = networks.chain(files).collect();
-    // Either all removed services are pruned, or all of them stay as orphans.
-    let (pruned, orphans) = orphans::find(name, stack, deployed).into_iter().partition(|_| prune);
-    let mut pruned = Pruned::new(pruned);
+    let unlisted = orphans::find(name, stack, deployed);
+    let orphans = if prune { Vec::new() } else { unlisted.keys().copied().cloned().collect() };
+    let mut pruned = Pruned::new(if prune { unlisted } else { BTreeMap::new() });
     steps.extend(services::steps(stack, deployed, &mut pruned));
-    let (cleanup, orphans) = (pruned.into_steps(), orphans.into_keys().cloned().collect());
+    let cleanup = pruned.into_steps();
     let inactive = stack
         .inactive_services
         .iter()

@@ -125,9 +125,11 @@ fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<
     let mut by_key: BTreeMap<&str, usize> = BTreeMap::new();
     for (index, service) in services.iter().copied().enumerate() {
         let known = deployed.services.get(&service.name);
-        let (had, wanted) =
-            (known.map(|known| fixed_ports(&known.spec)).unwrap_or_default(), fixed_ports(&service.spec));
-        had.difference(&wanted).for_each(|port| dropped_by.entry(*port).or_default().push(index));
+        let had = known.map(|known| fixed_ports(&known.spec)).unwrap_or_default();
+        let wanted = fixed_ports(&service.spec);
+        for port in had.difference(&wanted) {
+            dropped_by.entry(*port).or_default().push(index);
+        }
         added.extend(wanted.difference(&had).map(|port| (index, *port)));
         let mut dependencies = Vec::new();
         for dependency in &service.depends_on {
@@ -144,20 +146,25 @@ fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<
                 is_required: dependency.is_required,
             });
         }
-        let (holders, given_ports, takers, dependents) = Default::default();
-        let blockers = dependencies.len();
-        nodes.insert(
-            index,
-            Node { service, known, dependencies, holders, given_ports, takers, dependents, blockers },
-        );
+        let node = Node {
+            service,
+            known,
+            blockers: dependencies.len(),
+            dependencies,
+            holders: BTreeSet::new(),
+            given_ports: BTreeSet::new(),
+            takers: BTreeSet::new(),
+            dependents: Vec::new(),
+        };
+        nodes.insert(index, node);
         by_key.insert(&service.key, index);
     }
     for (taker, port) in added {
         for &holder in dropped_by.get(&port).into_iter().flatten() {
-            nodes.entry(holder).and_modify(|node| {
+            if let Some(node) = nodes.get_mut(&holder) {
                 node.given_ports.insert(port);
                 node.takers.insert(taker);
-            });
+            }
             if let Some(node) = nodes.get_mut(&taker)
                 && node.holders.insert(holder)
             {

@@ -62,8 +62,12 @@ impl<'d> Pruned<'d> {
         let wanted = claims(&service.spec);
         let holders = wanted.difference(&had).filter_map(|claim| self.holders.get(claim)).flatten();
         let holders: BTreeSet<&String> = holders.copied().collect();
-        let removals = holders.iter().filter_map(|name| self.remaining.remove_entry(name));
-        let steps = removals.map(|entry| Step { after: after.clone(), ..removal(entry) }).collect();
+        let mut steps = Vec::new();
+        for name in &holders {
+            if let Some(holder) = self.remaining.remove_entry(name) {
+                steps.push(Step { after: after.clone(), ..removal(holder) });
+            }
+        }
         after.extend(holders.into_iter().map(|name| Wait {
             service: name.clone(),
             until: Until::Removed,

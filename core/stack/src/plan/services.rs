@@ -60,21 +60,26 @@ fn update(
     deployed: &Deployed,
 ) -> Action {
     let mut changes = spec_changes(before, &service.spec);
-    for (kind, name) in files(&service.spec).into_iter().filter(|_| deployed.can_redeploy()) {
-        let file = deployed.files.get(&(kind, name.clone())).filter(|file| known.uses(kind, &file.id));
-        if file.is_some_and(|file| file.data != Comparison::Same || known.outdated_files.contains(&file.id)) {
-            changes.push(Change::SecretOrConfigData(kind, name.clone()));
+    if deployed.can_redeploy() {
+        for (kind, name) in files(&service.spec) {
+            let Some(file) = deployed.files.get(&(kind, name.clone())) else { continue };
+            let has_new_data = file.data != Comparison::Same || known.outdated_files.contains(&file.id);
+            if has_new_data && known.uses(kind, &file.id) {
+                changes.push(Change::SecretOrConfigData(kind, name.clone()));
+            }
         }
     }
-    changes.extend((known.registry_login != Comparison::Same).then_some(Change::RegistryLogin));
-    if changes.is_empty() && known.is_rollout_paused {
-        changes.push(Change::RetryRollout);
-    } else if changes.is_empty() && (known.is_backing_off || (known.has_given_up && deployed.can_redeploy()))
-    {
-        changes.push(Change::RetryTasks);
+    if known.registry_login != Comparison::Same {
+        changes.push(Change::RegistryLogin);
     }
     if changes.is_empty() {
-        return Action::KeepService;
+        if known.is_rollout_paused {
+            changes.push(Change::RetryRollout);
+        } else if known.is_backing_off || (known.has_given_up && deployed.can_redeploy()) {
+            changes.push(Change::RetryTasks);
+        } else {
+            return Action::KeepService;
+        }
     }
     let mut spec = Box::new(with_existing_values(service.spec.clone(), before));
     // Only new tasks start without the backoff that the old ones have built up.

@@ -96,13 +96,15 @@ fn named_volumes(mounts: &[Mount]) -> impl Iterator<Item = &Mount> {
 fn changed_volume(mount: &Mount, service: &StackService, deployed: &Deployed) -> Option<String> {
     let (name, wanted) = (&mount.source, &mount.volume.driver);
     // A mount without a driver is an external volume, or takes whatever exists.
-    let copies =
-        deployed.volumes.iter().filter(|volume| volume.name == *name && *wanted != Driver::default());
-    let hosts: Vec<&str> = copies
-        .filter(|copy| !is_same_driver(&copy.driver, wanted))
+    let has_driver = *wanted != Driver::default();
+    let hosts: Vec<&str> = deployed
+        .volumes
+        .iter()
+        .filter(|copy| has_driver && copy.name == *name && !is_same_driver(&copy.driver, wanted))
         .map(|copy| copy.hostname.as_str())
         .collect();
     let location = if hosts.is_empty() {
+        // Not every engine was asked, so the deployed spec stands in for the volumes of the others.
         let mounts = &deployed.services.get(&service.name)?.spec.task.container.mounts;
         let has_changed = named_volumes(mounts)
             .any(|old| old.source == *name && !is_same_driver(&old.volume.driver, wanted));

@@ -95,6 +95,7 @@ impl Node {
     }
 
     pub fn items_mut(&mut self) -> &mut [Node] {
+        // The borrow checker rejects a single `match` that returns either the items or `self`.
         if !matches!(self.value, Value::List(_)) {
             return std::slice::from_mut(self);
         }

@@ -164,7 +164,10 @@ impl<'t> Reader<'t> {
     }
 
     fn entries(&mut self, depth: usize) -> Result<Vec<Entry>, Problem> {
-        let (mut entries, mut merged): (Vec<Entry>, Vec<Node>) = (Vec::new(), Vec::new());
+        let mut entries: Vec<Entry> = Vec::new();
+        // The values of `<<` keys.
+        let mut merged: Vec<Node> = Vec::new();
+        // The line on which each key is defined.
         let mut lines: BTreeMap<String, usize> = BTreeMap::new();
         loop {
             let (key, is_plain, at) = match self.next()? {
