@@ -18,8 +18,9 @@ const MAX_READ: usize = 4096;
 #[repr(C)]
 #[derive(Default)]
 struct Batch {
-    /// Where to continue reading; 0 starts at the beginning.
+    /// The address of the bucket number at which reading continues; 0 (null) starts at the beginning.
     from: u64,
+    /// The address at which the kernel stores the bucket number for the next call.
     next: u64,
     keys: u64,
     values: u64,
@@ -56,18 +57,18 @@ pub fn read_entries<const K: usize, const V: usize>(
     check_sizes::<K, V>(map)?;
     let (mut keys, mut values) = (vec![[0; K]; MAX_READ], vec![[0; V]; MAX_READ]);
     let mut found = Vec::new();
-    // The kernel writes four bytes here, the number of a bucket.
-    let (mut from, mut next) = (0u64, 0u64);
+    // The kernel uses four bytes of each.
+    let (mut bucket, mut next_bucket) = (0u64, 0u64);
     loop {
         let mut batch = Batch {
-            from: if from == 0 { 0 } else { (&raw const from).expose_provenance() as u64 },
-            next: (&raw mut next).expose_provenance() as u64,
+            from: if bucket == 0 { 0 } else { (&raw const bucket).expose_provenance() as u64 },
+            next: (&raw mut next_bucket).expose_provenance() as u64,
             keys: keys.as_mut_ptr().expose_provenance() as u64,
             values: values.as_mut_ptr().expose_provenance() as u64,
             count: MAX_READ as u32,
             ..Batch::default()
         };
-        // SAFETY: both buffers have room for `count` items of the map's sizes, and `next` for more than a bucket's number.
+        // SAFETY: both buffers have room for `count` items of the map's sizes, and `next_bucket` for more than a bucket's number.
         let read = unsafe { call(LOOKUP_BATCH, map, &mut batch) };
         let is_last_batch = match read {
             Ok(()) => false,
@@ -80,7 +81,7 @@ pub fn read_entries<const K: usize, const V: usize>(
         if is_last_batch {
             return Ok(found);
         }
-        from = next;
+        bucket = next_bucket;
     }
 }
 

@@ -14,12 +14,13 @@ use std::path::Path;
 pub(crate) fn bind_file(source: &str, path: &Path) -> Result<(), NsError> {
     let action = || format!("mount a network namespace at {}", path.display());
     let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    match created {
-        Err(e) if e.kind() != ErrorKind::AlreadyExists => return Err(NsError::system(action(), e)),
-        Err(_) if path.is_symlink() => {
+    if let Err(e) = created {
+        if e.kind() != ErrorKind::AlreadyExists {
+            return Err(NsError::system(action(), e));
+        }
+        if path.is_symlink() {
             return Err(NsError::system(action(), std::io::Error::from(ErrorKind::InvalidInput)));
         }
-        Ok(_) | Err(_) => {}
     }
     let bound = mount(Some(source), path, None::<&str>, MsFlags::MS_BIND, None::<&str>);
     bound.map_err(|e| NsError::system(action(), e))

@@ -68,11 +68,11 @@ impl Process {
         let sent = unsafe {
             libc::syscall(libc::SYS_pidfd_send_signal, fd, number, std::ptr::null::<libc::siginfo_t>(), 0)
         };
-        match io::Error::last_os_error() {
-            _ if sent == 0 => Ok(()),
-            e if e.raw_os_error() == Some(libc::ESRCH) => Ok(()),
-            e => Err(e),
+        if sent == 0 {
+            return Ok(());
         }
+        let error = io::Error::last_os_error();
+        if error.raw_os_error() == Some(libc::ESRCH) { Ok(()) } else { Err(error) }
     }
 }
 

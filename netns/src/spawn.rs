@@ -191,19 +191,20 @@ pub(crate) fn start(
     // the command or dies.
     drop(prepared);
     let report = crate::steps::read_report(reader);
-    match (spawned, report) {
-        (Ok(mut direct_child), Some(Report::Pid(pid))) if detached => {
-            // The direct child has forked the command and exits at once.
-            direct_child.wait().map_err(SpawnError::Fork)?;
-            Ok(Spawned { pid, child: None })
-        }
-        (Ok(_), _) if detached => {
-            Err(SpawnError::Fork(io::Error::other("the child process did not report its status")))
-        }
-        (Ok(child), _) => Ok(Spawned { pid: child.id().cast_signed(), child: Some(child) }),
-        (Err(e), Some(Report::Failed(step, _))) => Err(step_error(step, &bind_targets, e)),
-        (Err(e), _) => Err(exec_error(program.into(), e)),
+    let mut child = match (spawned, &report) {
+        (Ok(child), _) => child,
+        (Err(e), Some(Report::Failed(step, _))) => return Err(step_error(*step, &bind_targets, e)),
+        (Err(e), _) => return Err(exec_error(program.into(), e)),
+    };
+    if !detached {
+        return Ok(Spawned { pid: child.id().cast_signed(), child: Some(child) });
     }
+    let Some(Report::Pid(pid)) = report else {
+        return Err(SpawnError::Fork(io::Error::other("the child process did not report its status")));
+    };
+    // The direct child has forked the command and exits at once.
+    child.wait().map_err(SpawnError::Fork)?;
+    Ok(Spawned { pid, child: None })
 }
 
 fn step_error(step: Step, binds: &[CString], source: io::Error) -> SpawnError {

@@ -92,24 +92,24 @@ fn docker_api(
     if is_disabled(given.as_ref()) {
         return Ok(None);
     }
-    let socket = absolute(Some(given.unwrap_or_else(|| run_dir.join("docker.sock"))), "")?;
-    // Directories are compared with their links resolved, because /var/run is a link to /run.
-    let resolve_links = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
-    let is_at = |other: &Path| {
-        socket == other
-            || resolve_links(&socket).is_some_and(|resolved| Some(resolved) == resolve_links(other))
-    };
-    if engine.is_some_and(is_at) {
+    let socket = absolute(given, run_dir.join("docker.sock"))?;
+    if engine.is_some_and(|engine| is_same_path(&socket, engine)) {
         bail!(
             "`docker-socket` and `docker-api-socket` are both {}; `docker-socket` is the Docker engine's socket, and \
              `docker-api-socket` is the one that swarmd serves",
             socket.display()
         );
     }
-    if ["swarmd.sock", PLUGIN_SOCKET].iter().any(|name| is_at(&run_dir.join(name))) {
+    if ["swarmd.sock", PLUGIN_SOCKET].iter().any(|name| is_same_path(&socket, &run_dir.join(name))) {
         bail!("{} is already used by swarmd; choose another path for `docker-api-socket`", socket.display());
     }
     Ok(Some(socket))
+}
+
+/// Directories are compared with their links resolved, because /var/run is a link to /run.
+fn is_same_path(a: &Path, b: &Path) -> bool {
+    let resolve_links = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
+    a == b || resolve_links(a).is_some_and(|resolved| Some(resolved) == resolve_links(b))
 }
 
 /// Turns the system's hostname into a DNS name, and says so on stderr if the two differ. The kernel allows any bytes in a hostname,
@@ -133,7 +133,7 @@ fn is_allowed_in_label(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '-' || c == '_'
 }
 
-fn absolute(given: Option<PathBuf>, default: &str) -> anyhow::Result<PathBuf> {
+fn absolute(given: Option<PathBuf>, default: impl Into<PathBuf>) -> anyhow::Result<PathBuf> {
     let path = given.unwrap_or_else(|| default.into());
     std::path::absolute(&path).with_context(|| format!("invalid path {}", path.display()))
 }

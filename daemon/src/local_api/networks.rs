@@ -17,11 +17,11 @@ pub async fn list(
     let local_only = request.get_ref().own;
     let worker = if local_only { daemon.local_worker()? } else { daemon.worker()? };
     let mut networks = worker.networks();
-    let mut metadata = MetadataMap::new();
     if local_only {
         networks.retain(|network| network.scope == "local");
         return Ok(Response::new(pb::ListLocalNetworksResponse { networks }));
     }
+    let mut metadata = MetadataMap::new();
     if let Ok(control) = daemon.control() {
         // The caller says whether it accepts an outdated response. The manager says whether its response may be outdated.
         let mut control_request = Request::new(pb::ListNetworksRequest {});

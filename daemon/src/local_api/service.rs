@@ -261,9 +261,11 @@ async fn run(
     let audit_entry = daemon.audit.open(caller, pb::RunCreate::METHOD, create.summary());
     let starting = async {
         let worker = daemon.worker()?;
-        Ok((begin(&worker, create, &mut steps, events).await?, worker))
+        let started = begin(&worker, create, &mut steps, events).await?;
+        Ok((worker, started))
     };
-    let (Some(id), worker) = audit_entry.close(starting).await? else { return Ok(()) };
+    let (worker, started) = audit_entry.close(starting).await?;
+    let Some(id) = started else { return Ok(()) };
     // The stream ends only when the sandbox is gone. Its name and address are then free for the caller's next command.
     tokio::select! {
         () = worker.wait_until_ended(&id) => {}
@@ -288,7 +290,7 @@ async fn begin(
         return Ok(None);
     }
     let step = tokio::time::timeout(START_DEADLINE, next(steps)).await;
-    let Ok(Some(Step::Started(started))) = step.unwrap_or(Ok(None)) else {
+    let Ok(Ok(Some(Step::Started(started)))) = step else {
         return Err(Status::cancelled("the command was not started, so the sandbox was removed"));
     };
     let running = pending.started(started.pid).await?;

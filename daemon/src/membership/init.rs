@@ -65,13 +65,16 @@ fn address_flags(request: &pb::InitRequest) -> AddressFlags<'_> {
     }
 }
 
-/// Warns of each address pool that one of this host's routes covers completely. Subnets are taken from it anyway, because the
-/// operator chose it.
+/// Warns of each address pool that the operator chose and that one of this host's routes covers completely. Subnets are taken
+/// from it anyway.
 fn pool_warnings(settings: &ClusterSettings) -> Vec<String> {
     let routes = host::routes();
+    if settings.has_default_pools() {
+        return Vec::new();
+    }
     let covered = |pool: &IpNet| routes.destinations.iter().any(|route| route.contains(pool));
     let pools = settings.default_addr_pools.iter().copied().map(IpNet::V4).filter(covered);
-    if settings.has_default_pools() { Vec::new() } else { routes.warnings(pools).collect() }
+    routes.warnings(pools).collect()
 }
 
 /// Locks the files of a new manager, for an older `swarmctl` that does not send a separate request for that. If the response with the

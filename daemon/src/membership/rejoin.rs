@@ -121,9 +121,7 @@ fn with_requested_addresses(
         advertised_data_path: &request.data_path_advertise_addr,
     };
     if requested == AddressFlags::default() {
-        let next = member
-            .next_addresses(&host::CurrentNetwork::read(), None)
-            .and_then(|next| member.with_next_addresses(next));
+        let next = member.with_next_addresses(&host::CurrentNetwork::read(), None);
         return Ok(next.unwrap_or_else(|| member.clone()));
     }
     let to_status = |error: AddressError| {
@@ -176,7 +174,8 @@ fn check_manager(running: &RunningNode, addr: &str, found: FoundManager) -> Resu
     let Some(reason) = own.refusal(&found.lineage) else { return Ok(found) };
     // A worker has no copy of the replicated state, so an operator may move it to another branch or back to an earlier epoch.
     let is_other_branch = own.relation_to(&found.lineage) == LineageRelation::OtherBranch;
-    if (is_other_branch || may_return_to(&own, &found)) && !running.is_manager() {
+    let worker_may_follow = is_other_branch || may_return_to(&own, &found);
+    if worker_may_follow && !running.is_manager() {
         return Ok(found);
     }
     Err(Status::permission_denied(format!("this node cannot rejoin through {addr}: {reason}")))

@@ -39,15 +39,14 @@ pub async fn samples(daemon: &Daemon) -> Vec<Metric> {
 }
 
 fn memberships(phase: &Phase) -> [(&'static str, u64); 5] {
-    let is_manager = matches!(phase, Phase::Member(running) if running.member().role == Role::Manager);
-    let is_member = matches!(phase, Phase::Member(_));
-    [
-        ("inactive", u64::from(matches!(phase, Phase::Outside { .. }))),
-        ("pending", u64::from(matches!(phase, Phase::Joining(_)))),
-        ("worker", u64::from(is_member && !is_manager)),
-        ("manager", u64::from(is_manager)),
-        ("locked", u64::from(matches!(phase, Phase::Locked(_)))),
-    ]
+    let current = match phase {
+        Phase::Outside { .. } => "inactive",
+        Phase::Joining(_) => "pending",
+        Phase::Member(running) if running.member().role == Role::Manager => "manager",
+        Phase::Member(_) => "worker",
+        Phase::Locked(_) => "locked",
+    };
+    ["inactive", "pending", "worker", "manager", "locked"].map(|state| (state, u64::from(state == current)))
 }
 
 fn of_member(running: &RunningNode) -> Vec<Metric> {
@@ -150,11 +149,11 @@ fn of_worker(worker: &WorkerHandle) -> Vec<Metric> {
         ),
     ];
     if let Some(ahead_ms) = status.clock_ahead_ms {
+        let seconds = Duration::from_millis(ahead_ms.unsigned_abs()).as_secs_f64();
         metrics.push(Metric::gauge(
             "swarmd_clock_ahead_seconds",
             "How far this host's clock is ahead of its manager's.",
-            Duration::from_millis(ahead_ms.unsigned_abs()).as_secs_f64()
-                * if ahead_ms < 0 { -1.0 } else { 1.0 },
+            if ahead_ms < 0 { -seconds } else { seconds },
         ));
     }
     metrics

@@ -4,15 +4,29 @@ use super::text::{Kind, Metric, number};
 use swarm_model::Scope;
 use swarm_worker::{NetworkFigures, Traffic};
 
-/// A network, and what was received and sent on it.
-type Flow<'a> = (&'a NetworkFigures, [Traffic; 2]);
+/// What was received and sent on a network.
+struct Flow<'a> {
+    network: &'a NetworkFigures,
+    received: Traffic,
+    sent: Traffic,
+}
+
+impl<'a> Flow<'a> {
+    /// As the endpoints on this host see it.
+    fn at_endpoints(network: &'a NetworkFigures) -> Self {
+        Self { network, received: network.traffic.to_endpoints, sent: network.traffic.from_endpoints }
+    }
+
+    /// As this host sees it.
+    fn between_hosts(network: &'a NetworkFigures) -> Self {
+        Self { network, received: network.traffic.from_other_hosts, sent: network.traffic.to_other_hosts }
+    }
+}
 
 pub fn of_networks(networks: &[NetworkFigures]) -> Vec<Metric> {
-    let endpoints = |n: &NetworkFigures| [n.traffic.to_endpoints, n.traffic.from_endpoints];
-    let other_hosts = |n: &NetworkFigures| [n.traffic.from_other_hosts, n.traffic.to_other_hosts];
-    let at_endpoints: Vec<Flow<'_>> = networks.iter().map(|network| (network, endpoints(network))).collect();
+    let at_endpoints: Vec<Flow<'_>> = networks.iter().map(Flow::at_endpoints).collect();
     let of_cluster = networks.iter().filter(|network| network.scope == Scope::Swarm);
-    let between_hosts: Vec<Flow<'_>> = of_cluster.map(|network| (network, other_hosts(network))).collect();
+    let between_hosts: Vec<Flow<'_>> = of_cluster.map(Flow::between_hosts).collect();
     let count = |network: &NetworkFigures| (labels(network), number(network.traffic.endpoints as u64));
     vec![
         Metric {
@@ -60,14 +74,15 @@ pub fn of_networks(networks: &[NetworkFigures]) -> Vec<Metric> {
 
 /// A counter with one sample for each network and direction.
 fn counter(name: &'static str, help: &'static str, flows: &[Flow<'_>], value: fn(Traffic) -> u64) -> Metric {
-    let samples = flows.iter().flat_map(|(network, traffic)| {
-        ["received", "sent"].into_iter().zip(*traffic).map(|(direction, traffic)| {
-            let mut labels = labels(network);
+    let mut samples = Vec::new();
+    for flow in flows {
+        for (direction, traffic) in [("received", flow.received), ("sent", flow.sent)] {
+            let mut labels = labels(flow.network);
             labels.push(("direction", direction.to_owned()));
-            (labels, number(value(traffic)))
-        })
-    });
-    Metric { name, kind: Kind::Counter, help, samples: samples.collect() }
+            samples.push((labels, number(value(traffic))));
+        }
+    }
+    Metric { name, kind: Kind::Counter, help, samples }
 }
 
 fn labels(network: &NetworkFigures) -> Vec<(&'static str, String)> {

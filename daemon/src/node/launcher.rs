@@ -122,9 +122,7 @@ impl Launcher {
             Role::Manager => self.refuse_copied_state(member, &credentials).await?,
             Role::Worker => member,
         };
-        let next = member
-            .next_addresses(&CurrentNetwork::read(), None)
-            .and_then(|next| member.with_next_addresses(next));
+        let next = member.with_next_addresses(&CurrentNetwork::read(), None);
         if let Some(next) = &next
             && next.addresses() != before.addresses()
         {

@@ -71,10 +71,12 @@ impl ManagerServer {
     /// `None` while the manager has no state yet. The worker then uses another manager.
     pub fn address_for_worker(&self, member: &Membership) -> Option<SocketAddr> {
         let host_has_advertised = crate::host::addresses().iter().any(|a| a.ip == member.advertise.ip());
-        let address = match member.listen.ip() {
-            _ if host_has_advertised => member.advertise,
-            ip if ip.is_unspecified() => SocketAddr::new(Ipv4Addr::LOCALHOST.into(), member.listen.port()),
-            _ => member.listen,
+        let address = if host_has_advertised {
+            member.advertise
+        } else if member.listen.ip().is_unspecified() {
+            SocketAddr::new(Ipv4Addr::LOCALHOST.into(), member.listen.port())
+        } else {
+            member.listen
         };
         if self.manager.is_blank() { None } else { Some(address) }
     }

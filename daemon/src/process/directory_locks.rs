@@ -56,30 +56,33 @@ fn create_dir(dir: &Path, mode: u32) -> anyhow::Result<()> {
 /// # Errors
 /// A daemon of such a release still runs.
 fn replace_readable_file(run_dir: &Path) -> anyhow::Result<()> {
+    match remove_readable_file(run_dir) {
+        Err(e) if e.kind() == io::ErrorKind::WouldBlock => Err(in_use(run_dir, "run-time")),
+        done => done.with_context(|| format!("cannot replace {}", run_dir.join(FILE).display())),
+    }
+}
+
+/// Fails with `WouldBlock` if a daemon holds the lock.
+fn remove_readable_file(run_dir: &Path) -> io::Result<()> {
     let path = run_dir.join(FILE);
-    let is_open_to_others = || match std::fs::symlink_metadata(&path) {
+    if !is_open_to_others(&path)? {
+        return Ok(());
+    }
+    // Kept until the file is gone, so that no daemon of an earlier release starts in the meantime.
+    let held = Flock::lock(File::open(&path)?, FlockArg::LockExclusiveNonblock);
+    // Any user may hold this lock. It belongs to a daemon only if the socket, which only root can bind, accepts connections.
+    if held.is_err() && UnixStream::connect(run_dir.join(SOCKET)).is_ok() {
+        return Err(Errno::EWOULDBLOCK.into());
+    }
+    // Another daemon may have replaced the file by now.
+    if is_open_to_others(&path)? { std::fs::remove_file(&path) } else { Ok(()) }
+}
+
+fn is_open_to_others(path: &Path) -> io::Result<bool> {
+    match std::fs::symlink_metadata(path) {
         Ok(file) => Ok(file.permissions().mode() & 0o077 != 0),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(e) => Err(e),
-    };
-    let replace = || -> io::Result<()> {
-        if !is_open_to_others()? {
-            return Ok(());
-        }
-        // Kept until the file is gone, so that no such daemon starts in the meantime.
-        let _lock = match Flock::lock(File::open(&path)?, FlockArg::LockExclusiveNonblock) {
-            // Any user may hold this lock. It belongs to a daemon only if the socket, which only root can bind, accepts connections.
-            Err(_) if UnixStream::connect(run_dir.join(SOCKET)).is_ok() => {
-                return Err(Errno::EWOULDBLOCK.into());
-            }
-            lock => lock.ok(),
-        };
-        // Another daemon may have replaced it by now.
-        if is_open_to_others()? { std::fs::remove_file(&path) } else { Ok(()) }
-    };
-    match replace() {
-        Err(e) if e.kind() == io::ErrorKind::WouldBlock => Err(in_use(run_dir, "run-time")),
-        done => done.with_context(|| format!("cannot replace {}", path.display())),
     }
 }
 

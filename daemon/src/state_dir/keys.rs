@@ -128,11 +128,13 @@ fn read(path: &Path) -> io::Result<File> {
 
 fn ring(path: &Path, bytes: &[u8]) -> io::Result<StoreKey> {
     let (keys, rest) = bytes.as_chunks::<KEY>();
-    StoreKey::from_ring(keys).filter(|_| rest.is_empty()).ok_or_else(|| {
-        let found = bytes.len();
-        let text = format!("{} is damaged: expected {KEY} bytes, found {found}", path.display());
-        io::Error::new(io::ErrorKind::InvalidData, text)
-    })
+    if rest.is_empty()
+        && let Some(ring) = StoreKey::from_ring(keys)
+    {
+        return Ok(ring);
+    }
+    let text = format!("{} is damaged: expected {KEY} bytes, found {}", path.display(), bytes.len());
+    Err(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
 fn locked(path: &Path) -> io::Error {

@@ -175,10 +175,7 @@ impl StateDir {
         // in the same way.
         let discarded = self.path.join("raft.new");
         remove_dir(&discarded)?;
-        match std::fs::rename(self.raft(), &discarded) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-            _ => {}
-        }
+        ignore_not_found(std::fs::rename(self.raft(), &discarded))?;
         sync(&self.path)?;
         remove_dir(&discarded)
     }
@@ -248,16 +245,17 @@ fn replace_file(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
 }
 
 fn remove(path: &Path) -> io::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-        _ => Ok(()),
-    }
+    ignore_not_found(std::fs::remove_file(path))
 }
 
 fn remove_dir(path: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-        _ => Ok(()),
+    ignore_not_found(std::fs::remove_dir_all(path))
+}
+
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
     }
 }
 

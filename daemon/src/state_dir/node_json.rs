@@ -116,8 +116,9 @@ impl Membership {
         self.managers.iter().copied().filter(|manager| manager.ip() != self.advertise.ip())
     }
 
-    /// The membership with the next addresses; `None` if that changes nothing.
-    pub fn with_next_addresses(&self, next: NextAddresses) -> Option<Self> {
+    /// The membership with the result of [`Self::next_addresses`]; `None` if that changes nothing.
+    pub fn with_next_addresses(&self, network: &CurrentNetwork, proven: Option<IpAddr>) -> Option<Self> {
+        let next = self.next_addresses(network, proven)?;
         let typed_addresses = self.typed_addresses.clone()?;
         let is_new = next.addresses != self.addresses() || next.history != self.history;
         is_new.then(|| Self { history: next.history, ..self.with_addresses(next.addresses, typed_addresses) })

@@ -49,7 +49,9 @@ async fn update_if_changed(
     network: &CurrentNetwork,
 ) -> Result<(), Status> {
     let proven = proven_address(running, network).await;
-    if with_next_addresses(running, network, proven).is_none() && with_listed_managers(running).is_none() {
+    let has_changed = running.member().with_next_addresses(network, proven).is_some()
+        || with_listed_managers(running).is_some();
+    if !has_changed {
         return Ok(());
     }
     // Everything is checked again below: while this waited, the role may have changed, or an operator may have run `rejoin`.
@@ -59,19 +61,11 @@ async fn update_if_changed(
         running.worker.set_seeds(member.seeds());
         running.set_member(member);
     }
-    match with_next_addresses(running, &CurrentNetwork::read(), proven) {
+    let network_now = CurrentNetwork::read();
+    match running.member().with_next_addresses(&network_now, proven) {
         Some(member) => apply(daemon, running, member).await,
         None => Ok(()),
     }
-}
-
-fn with_next_addresses(
-    running: &RunningNode,
-    network: &CurrentNetwork,
-    proven: Option<IpAddr>,
-) -> Option<Membership> {
-    let member = running.member();
-    member.with_next_addresses(member.next_addresses(network, proven)?)
 }
 
 /// Returns the address that can replace a lost one if only another interface has an address left. A manager must be reachable

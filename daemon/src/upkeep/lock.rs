@@ -103,8 +103,11 @@ async fn apply_wanted_lock(
     // After `leave` and a new `join`, the files belong to another cluster.
     anyhow::ensure!(!running.stop.is_cancelled(), "this manager is stopping");
     // While this waited, the manager may have been demoted, or another task may have done the same work.
-    if !running.is_manager() || is_sealed_as_wanted(daemon, wanted.as_ref()) {
-        return Ok(running.is_manager());
+    if !running.is_manager() {
+        return Ok(false);
+    }
+    if is_sealed_as_wanted(daemon, wanted.as_ref()) {
+        return Ok(true);
     }
     let held = daemon.state.keys().held().context("the encryption keys are not loaded")?;
     let locked = wanted.is_some();

@@ -40,8 +40,8 @@ impl Applier {
         progress: watch::Sender<u64>,
         disk: watch::Receiver<DiskState>,
     ) -> Self {
-        let (applied, membership) = Default::default();
-        Self { machine: Mutex::new(machine), applied, membership, snapshots, progress, disk }
+        let membership = StoredMembership::default();
+        Self { machine: Mutex::new(machine), applied: None, membership, snapshots, progress, disk }
     }
 
     /// Returns `None` if nobody waits for the reply.
@@ -139,9 +139,9 @@ impl RaftStateMachine<Types> for Applier {
             io::Error::other(format!("cannot restore the snapshot at entry {index}: {error}"))
         })?;
         let (snapshots, meta_to_save) = (self.snapshots.clone(), meta.clone());
-        blocking(move || match snapshots.is_newest(meta_to_save.last_log_id.as_ref())? {
-            true => Ok(()),
-            false => snapshots.save(&meta_to_save, &snapshot),
+        blocking(move || {
+            let is_saved = snapshots.is_newest(meta_to_save.last_log_id.as_ref())?;
+            if is_saved { Ok(()) } else { snapshots.save(&meta_to_save, &snapshot) }
         })
         .await?;
         self.applied = meta.last_log_id;

@@ -67,6 +67,7 @@ fn read<M: ReplicatedStateMachine>(config: &RaftConfig, machine: M) -> Result<Ex
     let voter_ids: Vec<u64> = replay.members.voter_ids().collect();
     let members = replay.members.nodes().map(|(id, member)| (*id, member.clone()));
     let (voters, learners) = members.partition(|(id, _)| voter_ids.contains(id));
+    let encode_state = replay.machine.snapshot();
     Ok(Export {
         index: last.index,
         last_term,
@@ -74,7 +75,7 @@ fn read<M: ReplicatedStateMachine>(config: &RaftConfig, machine: M) -> Result<Ex
         committed,
         voters,
         learners,
-        state: replay.machine.snapshot()(),
+        state: encode_state(),
     })
 }
 
@@ -88,7 +89,8 @@ impl<M: ReplicatedStateMachine> Replay<M> {
         self.machine
             .restore(index, &newest.snapshot)
             .map_err(|e| format!("cannot restore the snapshot at entry {index}: {e}"))?;
-        (self.last, self.members) = (newest.meta.last_log_id, newest.meta.last_membership);
+        self.last = newest.meta.last_log_id;
+        self.members = newest.meta.last_membership;
         Ok(())
     }
 

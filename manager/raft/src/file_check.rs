@@ -92,12 +92,12 @@ impl FileCheck {
 
     /// Rejects a candidate whose log ends at `last` and lacks an entry that is known to be committed.
     pub fn check_candidate(&self, last: Option<LogId>) -> Result<(), Status> {
-        match *self.committed.lock() {
-            committed if last < committed => Err(Status::failed_precondition(
+        if last < *self.committed.lock() {
+            return Err(Status::failed_precondition(
                 "the candidate lacks an entry that another manager knows to be committed",
-            )),
-            _ => Ok(()),
+            ));
         }
+        Ok(())
     }
 
     /// Whether this manager, whose log ends at `last`, may become the leader.

@@ -54,7 +54,7 @@ impl MemberReport {
 }
 
 /// True if a member can have the vote `later` after `earlier`. Within one term it votes only once, but it follows the winner of the
-/// election even if it has voted for another candidate.
+/// election (a `committed` vote) even if it has voted for another candidate.
 fn may_follow(later: Vote, earlier: Vote) -> bool {
     (later.leader_id.term, later.committed) > (earlier.leader_id.term, earlier.committed)
 }

@@ -113,13 +113,11 @@ impl RaftNode {
             return Err(ProposeError::TooLarge { bytes: command.len(), limit: MAX_COMMAND_BYTES });
         }
         if self.disk() == DiskState::Full {
-            return Err(match self.inner.is_leader() {
-                true => ProposeError::DiskFull,
-                false => {
-                    let (_, leader) = self.leader();
-                    ProposeError::NotLeader(leader)
-                }
-            });
+            if self.inner.is_leader() {
+                return Err(ProposeError::DiskFull);
+            }
+            let (_, leader) = self.leader();
+            return Err(ProposeError::NotLeader(leader));
         }
         let write = self.inner.raft.client_write(Command(command.into()));
         match timeout(self.inner.request_timeout(), write).await {

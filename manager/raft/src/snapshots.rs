@@ -70,12 +70,12 @@ impl Snapshots {
         let parent = dir.parent().unwrap_or(&dir);
         File::open(parent).and_then(|parent| parent.sync_all()).map_err(io_error("cannot sync", parent))?;
         let temporary = dir.join(TEMPORARY);
-        match fs::remove_file(&temporary) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(io_error("cannot remove", &temporary)(error))
-            }
-            _ => Ok(Self { dir, cipher, snapshot_settings, writing: Mutex::new(()) }),
+        if let Err(error) = fs::remove_file(&temporary)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(io_error("cannot remove", &temporary)(error));
         }
+        Ok(Self { dir, cipher, snapshot_settings, writing: Mutex::new(()) })
     }
 
     /// Saves a snapshot, and removes old ones beyond the number to keep. After a crash the new file is there completely

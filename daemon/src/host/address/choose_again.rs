@@ -58,6 +58,7 @@ pub fn choose_again(
     let advertise = match typed_addresses.advertise.as_str() {
         // The address was taken from `--data-path-advertise-addr`, so it belongs to a NAT gateway.
         "" if current.advertised_data_path == Some(current.advertise.ip()) => fixed(current.advertise.ip()),
+        // A node that listens on a single address advertises that address.
         "" if !listen.ip.is_unspecified() => listen,
         "" => surroundings.follow(None, current.advertise.ip(), &mut history.advertise),
         given => match interface_in(given) {
@@ -66,12 +67,10 @@ pub fn choose_again(
         },
     };
     let can_keep_data_path = advertise.ip == current.advertise.ip() && is_local(current.data_path, host);
+    let default_data_path = if can_keep_data_path { current.data_path } else { advertise.ip };
     let data_path = match typed_addresses.data_path.as_str() {
         "" if current.data_path == advertise.ip => fixed(advertise.ip),
-        // The data path moves to the advertised address, unless that is unchanged and the host still has the data-path address.
-        "" if is_local(advertise.ip, host) => {
-            fixed(if can_keep_data_path { current.data_path } else { advertise.ip })
-        }
+        "" if is_local(advertise.ip, host) => fixed(default_data_path),
         // The advertised address belongs to a NAT gateway.
         "" => surroundings.follow(None, current.data_path, &mut history.data_path),
         given => match interface_in(given) {

@@ -90,7 +90,8 @@ impl Surroundings<'_> {
         let exists = |name: &&str| self.network.has_interface(name);
         let named_interface = interface.filter(exists);
         let towards_managers = self.managers.iter().find_map(|manager| self.source(*manager));
-        let new_lease = match named_interface.or_else(|| used.interface_of(current).filter(exists)) {
+        let expected_interface = named_interface.or_else(|| used.interface_of(current).filter(exists));
+        let new_lease = match expected_interface {
             Some(name) => self.address_on(name, current),
             None if towards_managers.is_none() => self.any_address(current),
             None => None,
@@ -99,10 +100,12 @@ impl Surroundings<'_> {
             return decided(ip);
         }
         // If the operator named an interface, the node never moves to another one.
-        let candidate = if named_interface.is_some() { None } else { towards_managers };
-        match candidate.filter(|ip| self.proven == Some(*ip)) {
-            Some(ip) => decided(ip),
-            None => Followed { ip: current, candidate },
+        if named_interface.is_some() {
+            return decided(current);
+        }
+        match towards_managers {
+            Some(ip) if self.proven == Some(ip) => decided(ip),
+            candidate => Followed { ip: current, candidate },
         }
     }
 

@@ -198,12 +198,7 @@ pub fn choose(typed: AddressFlags<'_>, host: &[HostAddress]) -> Result<ChosenAdd
     };
     let data_path = match typed.data_path {
         "" => choose_data_path(advertise.ip(), host)?,
-        given => match resolve("--data-path-addr", given, host)? {
-            (_, Some(_)) => {
-                return Err(AddressError::PortNotTaken { flag: "--data-path-addr", given: given.into() });
-            }
-            (ip, None) => check_local("--data-path-addr", given, ip, host)?,
-        },
+        given => data_path_address(given, host)?,
     };
     if translated.is_some_and(|ip| ip.is_ipv4() != data_path.is_ipv4()) {
         let given = typed.advertised_data_path.into();
@@ -245,6 +240,16 @@ fn listen_address(given: &str, host: &[HostAddress]) -> Result<SocketAddr, Addre
         Err(_) => interface_address(FLAG, given, name, host)?,
     };
     Ok(SocketAddr::new(ip, port.unwrap_or(DEFAULT_PORT)))
+}
+
+/// Reads `--data-path-addr`, which must name an address of this host, without a port.
+fn data_path_address(given: &str, host: &[HostAddress]) -> Result<IpAddr, AddressError> {
+    const FLAG: &str = "--data-path-addr";
+    let (ip, port) = resolve(FLAG, given, host)?;
+    if port.is_some() {
+        return Err(AddressError::PortNotTaken { flag: FLAG, given: given.into() });
+    }
+    check_local(FLAG, given, ip, host)
 }
 
 /// The default data-path address. VXLAN packets must leave from an address of this host, so an advertised address of a NAT gateway
@@ -323,20 +328,8 @@ fn interface_address(
     interface: &str,
     host: &[HostAddress],
 ) -> Result<IpAddr, AddressError> {
-    let interface_exists = host.iter().any(|a| a.interface == interface);
-    // Linux allows at most 15 bytes in the name of an interface. A text with dots is more likely a mistyped address.
-    let looks_like_interface =
-        !interface.is_empty() && interface.len() < 16 && !interface.contains(['/', ' ', '.']);
-    if !interface_exists {
-        let has_no_port = interface == given;
-        return Err(match looks_like_interface && flag != "--data-path-addr" && has_no_port {
-            true => AddressError::InterfaceWithout { flag, interface: interface.into(), has: host.to_vec() },
-            false => AddressError::NotAnAddress {
-                flag,
-                given: given.into(),
-                port: if flag == "--data-path-addr" { "" } else { ", optionally with :PORT" },
-            },
-        });
+    if !host.iter().any(|a| a.interface == interface) {
+        return Err(unknown_interface(flag, given, interface, host));
     }
     let on_interface: Vec<HostAddress> = host.iter().filter(|a| a.interface == interface).cloned().collect();
     match preferred_address(&on_interface) {
@@ -345,6 +338,21 @@ fn interface_address(
             Err(AddressError::InterfaceSeveral { flag, interface: interface.into(), has: several })
         }
     }
+}
+
+/// The error for a flag whose value is neither an IP address nor an interface with a usable address.
+fn unknown_interface(flag: &'static str, given: &str, interface: &str, host: &[HostAddress]) -> AddressError {
+    if flag == "--data-path-addr" {
+        return AddressError::NotAnAddress { flag, given: given.into(), port: "" };
+    }
+    // Linux allows at most 15 bytes in the name of an interface. A text with dots is more likely a mistyped address.
+    let looks_like_interface =
+        !interface.is_empty() && interface.len() < 16 && !interface.contains(['/', ' ', '.']);
+    let has_no_port = interface == given;
+    if looks_like_interface && has_no_port {
+        return AddressError::InterfaceWithout { flag, interface: interface.into(), has: host.to_vec() };
+    }
+    AddressError::NotAnAddress { flag, given: given.into(), port: ", optionally with :PORT" }
 }
 
 fn only_address(host: &[HostAddress]) -> Result<IpAddr, AddressError> {

@@ -22,15 +22,13 @@ pub fn retype(
 ) -> Retyped {
     let mut stored = before.cloned().unwrap_or_default();
     let advertised = split("", requested.advertise).map_or("", |(name, _)| name);
-    let needs_replacing = |given: &str| {
-        let ip = split("", given).ok().and_then(|(name, _)| name.parse::<IpAddr>().ok());
-        !advertised.is_empty() && ip.is_some_and(|ip| !ip.is_unspecified() && !is_local(ip, host))
-    };
-    if needs_replacing(&stored.listen) {
-        stored.listen = with_port(advertised, current.listen.port());
-    }
-    if needs_replacing(&stored.data_path) {
-        advertised.clone_into(&mut stored.data_path);
+    if !advertised.is_empty() {
+        if names_lost_address(&stored.listen, host) {
+            stored.listen = with_port(advertised, current.listen.port());
+        }
+        if names_lost_address(&stored.data_path, host) {
+            advertised.clone_into(&mut stored.data_path);
+        }
     }
     for (given, stored_flag) in [
         (requested.advertise, &mut stored.advertise),
@@ -51,6 +49,12 @@ pub fn retype(
         effective.listen = current.listen.to_string();
     }
     Retyped { stored, effective }
+}
+
+/// True if the value of a flag is a specific IP address that the host does not have.
+fn names_lost_address(given: &str, host: &[HostAddress]) -> bool {
+    let ip = split("", given).ok().and_then(|(name, _)| name.parse::<IpAddr>().ok());
+    ip.is_some_and(|ip| !ip.is_unspecified() && !is_local(ip, host))
 }
 
 /// The value of a flag with `ip` instead of its interface.

@@ -43,25 +43,7 @@ pub async fn attempt(
     let token: JoinToken = pending.token.parse().map_err(|e| Status::unauthenticated(format!("{e}")))?;
     let key = pending.key().map_err(|e| Status::internal(e.to_string()))?;
     let csr = key.csr().map_err(|e| Status::internal(e.to_string()))?;
-    let issued = {
-        // The port is held open during the request, because managers connect to a new manager's port before they admit it.
-        let port = bind_port(pending.listen).await;
-        let conflict = match &port {
-            Err(why) if why.kind() == ErrorKind::AddrInUse => daemon.launcher.swarm_mode_conflict().await,
-            _ => None,
-        };
-        // Managers reject a new manager that cannot listen (`FailedPrecondition`). The error then also says why it cannot.
-        let explain_refusal = |status: Status| match (&port, conflict) {
-            _ if status.code() != Code::FailedPrecondition => status,
-            (Err(_), Some(conflict)) => Status::failed_precondition(conflict),
-            (Err(why), None) => cannot_listen(pending, why, &status),
-            (Ok(_), _) => status,
-        };
-        let listen_port = port.as_ref().map_or(0, |_| pending.advertise.port());
-        let request = issue_request(daemon, pending, csr, listen_port);
-        let issuing = ask_managers(&pending.remotes, &token, &request);
-        cancellation.run_step(issuing).await.map_err(explain_refusal)?
-    };
+    let issued = request_certificate(daemon, pending, &token, csr, cancellation).await?;
     let clock = ahead_ms(issued.now_ms).and_then(clock_warning);
     let translated = translation_warning(pending, &issued.caller_addr);
     let (start, managers) = store_identity(daemon, pending, &token, key, &issued)?;
@@ -78,6 +60,32 @@ pub async fn attempt(
             }
             Err(error)
         }
+    }
+}
+
+async fn request_certificate(
+    daemon: &Daemon,
+    pending: &PendingJoin,
+    token: &JoinToken,
+    csr: Vec<u8>,
+    cancellation: &JoinCancellation,
+) -> Result<pb::IssueResponse, Status> {
+    // The port is held open during the request, because managers connect to a new manager's port before they admit it.
+    let port = bind_port(pending.listen).await;
+    let conflict = match &port {
+        Err(why) if why.kind() == ErrorKind::AddrInUse => daemon.launcher.swarm_mode_conflict().await,
+        _ => None,
+    };
+    let listen_port = if port.is_ok() { pending.advertise.port() } else { 0 };
+    let request = issue_request(daemon, pending, csr, listen_port);
+    let issued = cancellation.run_step(ask_managers(&pending.remotes, token, &request)).await;
+    match (issued, &port) {
+        // Managers reject a new manager that cannot listen. The error then also says why it cannot.
+        (Err(refused), Err(why)) if refused.code() == Code::FailedPrecondition => Err(match conflict {
+            Some(conflict) => Status::failed_precondition(conflict),
+            None => cannot_listen(pending, why, &refused),
+        }),
+        (issued, _) => issued,
     }
 }
 

@@ -44,8 +44,10 @@ pub async fn join(daemon: &Arc<Daemon>, request: pb::JoinRequest) -> Result<pb::
     let decided = tokio::time::timeout(REPLY_WITHIN, outcome.wait_for(Option::is_some)).await;
     match decided {
         Ok(Ok(done)) => done.clone().unwrap_or_else(|| Err(Status::cancelled("the join was stopped"))),
-        Ok(Err(_)) => Err(Status::cancelled("the join was stopped")),
-        Err(_) => Ok(pb::JoinResponse { pending: true, message: joining.last_error(), ..Default::default() }),
+        Ok(Err(_sender_dropped)) => Err(Status::cancelled("the join was stopped")),
+        Err(_elapsed) => {
+            Ok(pb::JoinResponse { pending: true, message: joining.last_error(), ..Default::default() })
+        }
     }
 }
 
@@ -80,8 +82,8 @@ async fn run(daemon: Arc<Daemon>, joining: Arc<Joining>, pending: PendingJoin) {
                 let role = pb::Role::from(member.role).into();
                 let advertised = member.addresses().warning(&crate::host::addresses());
                 let swarm_mode = daemon.launcher.swarm_mode_conflict().await.map(str::to_owned);
-                let addresses = translated.or(advertised);
-                let warnings = addresses.into_iter().chain(clock).chain(swarm_mode).collect();
+                let address_warning = translated.or(advertised);
+                let warnings = [address_warning, clock, swarm_mode].into_iter().flatten().collect();
                 let node = member.node.to_string();
                 let response = pb::JoinResponse { role, node, warnings, ..Default::default() };
                 become_member(&daemon, running);
@@ -196,13 +198,14 @@ pub fn summarize(failures: &[String]) -> String {
 
 /// `HOST:PORT`, or `HOST` with the default port.
 fn parse_manager(given: &str) -> Result<String, Status> {
-    let bare_v6 = given.parse::<std::net::Ipv6Addr>().is_ok();
-    let has_port =
-        !bare_v6 && given.rsplit_once(':').is_some_and(|(host, _)| !host.is_empty() && !given.ends_with(']'));
-    let full = match (bare_v6, has_port) {
-        (true, _) => format!("[{given}]:{DEFAULT_PORT}"),
-        (false, true) => given.to_owned(),
-        (false, false) => format!("{given}:{DEFAULT_PORT}"),
+    let is_bare_ipv6 = given.parse::<std::net::Ipv6Addr>().is_ok();
+    let has_port = !given.ends_with(']') && given.rsplit_once(':').is_some_and(|(host, _)| !host.is_empty());
+    let full = if is_bare_ipv6 {
+        format!("[{given}]:{DEFAULT_PORT}")
+    } else if has_port {
+        given.to_owned()
+    } else {
+        format!("{given}:{DEFAULT_PORT}")
     };
     match full.parse::<swarm_identity::Address>() {
         Ok(_) => Ok(full),

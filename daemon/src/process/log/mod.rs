@@ -37,19 +37,16 @@ pub struct LogFilter {
 /// The level is not known.
 pub fn filter(given: &str) -> anyhow::Result<LogFilter> {
     let unknown = || format!("unknown log level {given:?}, expected error, warn, info, debug or trace");
-    let normalized = normalize(given)?;
-    let level = normalized.as_str();
-    // The parser would read an unknown single word as the name of a module, and the log would contain only lines of that module.
-    let lowercase = level.to_ascii_lowercase();
-    let level = if level.contains(['=', ',']) {
-        level
-    } else {
-        lowercase.parse::<LevelFilter>().with_context(unknown)?;
-        &lowercase
-    };
-    let targets = directives(level).parse().with_context(unknown)?;
+    let mut level = normalize(given)?;
+    let is_single_word = !level.contains(['=', ',']);
+    if is_single_word {
+        level.make_ascii_lowercase();
+        // The parser would read an unknown word as the name of a module, and the log would contain only lines of that module.
+        level.parse::<LevelFilter>().with_context(unknown)?;
+    }
+    let targets = directives(&level).parse().with_context(unknown)?;
     // With `debug`, `trace` or a filter by module, an operator wants to see every line.
-    let repeats = matches!(level, "error" | "warn" | "info").then(Repeats::default);
+    let repeats = matches!(level.as_str(), "error" | "warn" | "info").then(Repeats::default);
     Ok(LogFilter { targets, repeats })
 }
 
@@ -93,8 +90,6 @@ pub fn start(format: LogFormat, LogFilter { targets, repeats }: LogFilter) -> an
 /// that log much write only warnings or errors. To see more of a library, an operator sets a filter by module, which is used
 /// unchanged. If it names only modules, the others log at `info`: otherwise not even their errors would be logged.
 ///
-/// The worker's kernel code has a crate of its own, `swarm_kernel`. A filter for `swarm_worker` covers it too, unless it names both.
-///
 /// `openraft::raft` logs an error when a call finds that Raft has ended. That is normal while Raft is being stopped, and the caller
 /// gets the error anyway.
 fn directives(level: &str) -> String {
@@ -106,15 +101,19 @@ fn directives(level: &str) -> String {
             )
         }
         filter => {
-            // The suffix of `swarm_worker=debug` is `=debug`. The same suffix is given to `swarm_kernel`.
-            let mut suffixes = filter.split(',').filter_map(|part| part.trim().strip_prefix("swarm_worker"));
-            let filter = match suffixes.find(|suffix| suffix.is_empty() || suffix.starts_with('=')) {
-                Some(suffix) => format!("swarm_kernel{suffix},{filter}"),
-                None => filter.to_owned(),
-            };
+            let filter = with_kernel_crate(filter);
             let has_level = filter.split(',').any(|part| part.parse::<LevelFilter>().is_ok());
             if has_level { filter } else { format!("{},{filter}", directives("info")) }
         }
+    }
+}
+
+/// The worker's kernel code has a crate of its own, `swarm_kernel`. A filter for `swarm_worker` covers it too, unless it names both.
+fn with_kernel_crate(filter: &str) -> String {
+    let is_for_worker = |part: &&str| *part == "swarm_worker" || part.starts_with("swarm_worker=");
+    match filter.split(',').map(str::trim).find(is_for_worker) {
+        Some(part) => format!("{},{filter}", part.replacen("swarm_worker", "swarm_kernel", 1)),
+        None => filter.to_owned(),
     }
 }
 

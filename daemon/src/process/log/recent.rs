@@ -17,8 +17,10 @@ impl RecentLines {
     fn keep(&mut self, line: Vec<u8>) {
         self.bytes += line.len();
         self.lines.push_back(line);
-        while self.bytes > MAX_BYTES {
-            self.bytes -= self.lines.pop_front().map_or(self.bytes, |oldest| oldest.len());
+        while self.bytes > MAX_BYTES
+            && let Some(oldest) = self.lines.pop_front()
+        {
+            self.bytes -= oldest.len();
         }
     }
 

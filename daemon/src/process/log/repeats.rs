@@ -125,16 +125,16 @@ impl History {
     /// Returns the counts since the last call and resets them: first those of repeated lines, then those of lines above the limit
     /// of their callsite.
     fn take_suppressed(&mut self, now: Instant) -> (Vec<Suppressed>, Vec<Suppressed>) {
-        let lines = self.lines.values_mut().filter_map(|line| {
-            let suppressed = line.suppressed.take()?;
-            // The report contains the text of the line, so the line counts as written now.
-            line.last = now;
-            Some(suppressed)
-        });
-        (
-            lines.collect(),
-            self.callsites.values_mut().filter_map(|callsite| callsite.suppressed.take()).collect(),
-        )
+        let mut repeated = Vec::new();
+        for line in self.lines.values_mut() {
+            if let Some(suppressed) = line.suppressed.take() {
+                repeated.push(suppressed);
+                // The report contains the text of the line, so the line counts as written now.
+                line.last = now;
+            }
+        }
+        let above_limit = self.callsites.values_mut().filter_map(|callsite| callsite.suppressed.take());
+        (repeated, above_limit.collect())
     }
 }
 

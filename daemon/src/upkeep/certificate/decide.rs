@@ -46,21 +46,24 @@ pub struct CertificateStatus<'a> {
 }
 
 pub fn next_step(status: &CertificateStatus<'_>) -> Step {
-    let out_of_time = !(status.from_ms..status.until_ms).contains(&status.now_ms);
     // Roots come first: a certificate of a new root can only be used by a node that trusts that root.
-    if !status.cluster_roots.is_empty() && status.cluster_roots != status.trusted {
+    let has_new_roots = !status.cluster_roots.is_empty() && status.cluster_roots != status.trusted;
+    if has_new_roots {
         return Step::TrustRoots;
     }
-    if status.cluster_issuing.is_some() && status.cluster_issuing != status.issuing && !out_of_time {
+    if !(status.from_ms..status.until_ms).contains(&status.now_ms) {
+        return renew_unless_just_renewed(status, Due::OutOfTime);
+    }
+    if status.cluster_issuing.is_some() && status.cluster_issuing != status.issuing {
         return Step::Renew { due: Due::Root };
     }
-    let due = if out_of_time {
-        Due::OutOfTime
-    } else if status.now_ms >= status.renew_at_ms {
-        Due::Age
-    } else {
-        return Step::Wait { for_ms: status.renew_at_ms - status.now_ms };
-    };
+    if status.now_ms >= status.renew_at_ms {
+        return renew_unless_just_renewed(status, Due::Age);
+    }
+    Step::Wait { for_ms: status.renew_at_ms - status.now_ms }
+}
+
+fn renew_unless_just_renewed(status: &CertificateStatus<'_>, due: Due) -> Step {
     // `u64::MAX` does not mean forever: the caller limits each wait and then asks again.
     if status.renewed_recently { Step::Wait { for_ms: u64::MAX } } else { Step::Renew { due } }
 }

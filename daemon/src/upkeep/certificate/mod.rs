@@ -45,6 +45,16 @@ struct CertificateKeeper {
     renewed: Option<tokio::time::Instant>,
 }
 
+/// The failures in a row, and the pause after the next one.
+struct Backoff {
+    failures: u32,
+    pause: Duration,
+}
+
+impl Backoff {
+    const NONE: Self = Self { failures: 0, pause: FIRST_PAUSE };
+}
+
 fn seed() -> u32 {
     u32::from_ne_bytes(random::bytes())
 }
@@ -52,18 +62,17 @@ fn seed() -> u32 {
 impl CertificateKeeper {
     async fn run(mut self) {
         let mut roots = self.running.worker.watch_roots();
-        let (mut pause, mut failures) = (FIRST_PAUSE, 0_u32);
+        let mut backoff = Backoff::NONE;
         loop {
-            self.running
-                .worker
-                .set_trusted(self.running.credentials.issuing_root().map(|root| *root.as_bytes()));
+            let issuing_root = self.running.credentials.issuing_root();
+            self.running.worker.set_trusted(issuing_root.map(|root| *root.as_bytes()));
             let cluster_roots = roots.borrow_and_update().clone();
             let step = next_step(&self.status(&cluster_roots));
             let result = match step {
                 Step::Wait { for_ms } => {
-                    if failures > 0 {
+                    if backoff.failures > 0 {
                         // Nothing is due any more, for example because this host's clock is right again.
-                        (pause, failures) = (FIRST_PAUSE, 0);
+                        backoff = Backoff::NONE;
                         self.clear_error();
                     }
                     let wait = Duration::from_millis(for_ms).min(MAX_WAIT);
@@ -76,30 +85,28 @@ impl CertificateKeeper {
                 Step::TrustRoots => self.trust(&cluster_roots).await,
                 Step::Renew { due } => self.renew(due, last_root(&cluster_roots)).await,
             };
-            match result {
-                Ok(()) => {
-                    (pause, failures) = (FIRST_PAUSE, 0);
-                    self.clear_error();
-                }
-                Err(status) => {
-                    tracing::warn!(
-                        ?step,
-                        reason = status.message(),
-                        "this node's certificate could not be updated yet"
-                    );
-                    self.running.renewals.add_failure(status.message());
-                    failures = failures.saturating_add(1);
-                    if failures >= REPORTED_AFTER {
-                        let why = format!("its certificate cannot be renewed: {}", status.message());
-                        self.running.worker.set_trouble(why);
-                    }
-                    tokio::select! {
-                        () = tokio::time::sleep(pause) => {}
-                        changed = roots.changed() => if changed.is_err() { return },
-                    }
-                    pause = (pause * 2).min(LONGEST_PAUSE);
-                }
+            let Err(status) = result else {
+                backoff = Backoff::NONE;
+                self.clear_error();
+                continue;
+            };
+            backoff.failures = backoff.failures.saturating_add(1);
+            self.report_failure(step, &status, backoff.failures);
+            tokio::select! {
+                () = tokio::time::sleep(backoff.pause) => {}
+                changed = roots.changed() => if changed.is_err() { return },
             }
+            backoff.pause = (backoff.pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+
+    fn report_failure(&self, step: Step, status: &Status, failures: u32) {
+        tracing::warn!(?step, reason = status.message(), "this node's certificate could not be updated yet");
+        self.running.renewals.add_failure(status.message());
+        if failures >= REPORTED_AFTER {
+            self.running
+                .worker
+                .set_trouble(format!("its certificate cannot be renewed: {}", status.message()));
         }
     }
 

@@ -78,12 +78,8 @@ pub async fn renew_for_same_role(running: &RunningNode, expired: bool) -> Result
     }
     let mut last_error = Status::unavailable("no manager is known");
     for addr in other_managers(running) {
-        match tokio::time::timeout(
-            DEADLINE,
-            request_with_expired_certificate(running, &addr, csr_der.clone()),
-        )
-        .await
-        {
+        let request = request_with_expired_certificate(running, &addr, csr_der.clone());
+        match tokio::time::timeout(DEADLINE, request).await {
             Ok(Ok(response)) => return read_response(key, running, response),
             Ok(Err(status)) if status.code() == Code::PermissionDenied => return Err(status),
             Ok(Err(status)) => last_error = status,

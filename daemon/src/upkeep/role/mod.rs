@@ -61,21 +61,17 @@ enum ManagerStatus {
 }
 
 fn next_step(status: &RoleStatus) -> Step {
+    let has_wanted_role = status.role == status.wanted && status.certificate == status.wanted;
     match status.wanted {
-        wanted if status.role != wanted || status.certificate != wanted => match wanted {
-            Role::Manager => Step::BecomeManager,
-            Role::Worker => Step::BecomeWorker,
-        },
-        Role::Manager => match status.manager {
+        Role::Manager if has_wanted_role => match status.manager {
             ManagerStatus::Stopped => Step::BecomeManager,
             ManagerStatus::NotJoined => Step::JoinRaft,
             ManagerStatus::Removed => Step::JoinRaftAgain,
             ManagerStatus::Joined => Step::Nothing,
         },
-        Role::Worker => match status.manager {
-            ManagerStatus::Stopped => Step::Nothing,
-            ManagerStatus::NotJoined | ManagerStatus::Removed | ManagerStatus::Joined => Step::BecomeWorker,
-        },
+        Role::Manager => Step::BecomeManager,
+        Role::Worker if has_wanted_role && status.manager == ManagerStatus::Stopped => Step::Nothing,
+        Role::Worker => Step::BecomeWorker,
     }
 }
 
@@ -128,10 +124,15 @@ impl RoleKeeper {
                 continue;
             }
             match self.perform(step).await {
-                Ok(()) => (pause, superseded) = (PAUSE, false),
+                Ok(()) => {
+                    pause = PAUSE;
+                    superseded = false;
+                }
                 Err(status) => {
                     tracing::info!(?step, reason = status.message(), "the role change is not complete yet");
-                    superseded = superseded && self.recheck_later_epoch().await;
+                    if superseded {
+                        superseded = self.recheck_later_epoch().await;
+                    }
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(LONGEST_PAUSE);
                 }

@@ -92,9 +92,10 @@ pub fn check(
     term_at: impl Fn(u64) -> Option<u64>,
 ) -> Result<(), LogError> {
     let lost = |what: String| Err(LogError::AcknowledgedLost(what));
-    // The vote in the log must be the acknowledged one or a later one. Two different votes in one term cannot be compared.
+    // Two different votes in one term cannot be compared, so `>=` is false for them.
+    let has_same_or_later_vote = found.vote >= acknowledged.vote;
     if let Some(vote) = acknowledged.vote
-        && found.vote.partial_cmp(&Some(vote)).is_none_or(|order| order.is_lt())
+        && !has_same_or_later_vote
     {
         return lost(format!(
             "vote {vote} was cast, but {} is stored",

@@ -57,12 +57,10 @@ impl StoppedLog {
     /// Blocks.
     pub fn entries_after(&self, last: Option<LogId>) -> Result<Vec<Entry>, LogError> {
         let (first, end) = (next_index(&last), next_index(&self.recovered.last));
-        match end.checked_sub(1) {
-            Some(to) if first <= to => {
-                Records { engine: &self.engine, cipher: &self.cipher }.every_entry(first, to, CHUNK_BYTES)
-            }
-            _ => Ok(Vec::new()),
+        if first >= end {
+            return Ok(Vec::new());
         }
+        Records { engine: &self.engine, cipher: &self.cipher }.every_entry(first, end - 1, CHUNK_BYTES)
     }
 }
 

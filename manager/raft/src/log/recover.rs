@@ -96,10 +96,17 @@ impl Records<'_> {
         let next = records.last().map_or(first, |(index, _)| index + 1);
         let bytes: usize = records.iter().map(|(_, sealed)| sealed.len()).sum();
         // sled's iterator ends without an error when it cannot read a page. So check here that nothing is missing.
-        if next <= last && bytes <= max_bytes {
+        let has_ended_early = next <= last && bytes <= max_bytes;
+        if has_ended_early {
             return Err(LogError::Unreadable(next));
         }
         records.into_iter().map(|(index, sealed)| self.entry(index, &sealed)).collect()
+    }
+
+    /// The term of the entry at `index`; `None` if the entry is missing or cannot be read.
+    pub fn term_at(&self, index: u64) -> Option<u64> {
+        let entries = self.entries(index, index, 0).ok()?;
+        entries.first().map(|entry| entry.log_id.committed_leader_id().term)
     }
 
     /// Seals with `key` from now on, and seals all named records again.
@@ -191,10 +198,7 @@ pub fn recover(
         purged,
         last,
     };
-    check(&acknowledged, &recovered, |index| {
-        let entries = records.entries(index, index, 0).ok()?;
-        entries.first().map(|entry| entry.log_id.committed_leader_id().term)
-    })?;
+    check(&acknowledged, &recovered, |index| records.term_at(index))?;
     Ok((recovered, acknowledged_file))
 }
 
@@ -206,11 +210,11 @@ fn open_or_claim(
     match records.named::<u64>(OWNER)? {
         Some(found) if found == id => AcknowledgedFile::open(acknowledged_file, records.cipher),
         Some(found) => Err(LogError::Owner { found, wanted: id }),
-        // The log has no owner, although it has entries or something was acknowledged.
-        None if !records.engine.read(0, u64::MAX, 0)?.is_empty() || has_acknowledged(acknowledged_file) => {
-            Err(LogError::NoOwner)
-        }
         None => {
+            let has_entries = !records.engine.read(0, u64::MAX, 0)?.is_empty();
+            if has_entries || has_acknowledged(acknowledged_file) {
+                return Err(LogError::NoOwner);
+            }
             let acknowledged_file = AcknowledgedFile::create(acknowledged_file)
                 .map_err(|source| StorageEngineError::Io { action: "creating the file log.mark", source })?;
             records.put_named(OWNER, &id)?;

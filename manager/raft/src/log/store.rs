@@ -154,10 +154,7 @@ impl LogStore {
             (tail.purged(), tail.last())
         };
         let found = Recovered { vote: *self.shared.vote.lock(), committed: None, purged, last };
-        let term_at = |index| {
-            let entries = self.shared.records().entries(index, index, 0).ok()?;
-            entries.first().map(|entry| entry.log_id.committed_leader_id().term)
-        };
+        let term_at = |index| self.shared.records().term_at(index);
         let (copy, evidence) = RunCopy::open(dir, id, &self.shared.cipher, &found, term_at)?;
         *self.shared.run_copy.lock() = Some(copy);
         Ok(evidence)
@@ -267,10 +264,10 @@ impl RaftLogReader<Types> for LogReader {
         let (first, end) = range_bounds(&range);
         let chunks = futures::stream::try_unfold((self.clone(), first), move |(reader, first)| async move {
             let entries = if first < end { reader.read(first, end, APPLY_BYTES).await? } else { Vec::new() };
-            let next = entries.last().map(|entry| entry.log_id.index + 1);
-            Ok::<_, io::Error>(
-                next.map(|next| (futures::stream::iter(entries.into_iter().map(Ok)), (reader, next))),
-            )
+            let Some(last) = entries.last() else { return Ok(None) };
+            let next = last.log_id.index + 1;
+            let chunk = futures::stream::iter(entries.into_iter().map(Ok));
+            Ok::<_, io::Error>(Some((chunk, (reader, next))))
         });
         futures::TryStreamExt::try_flatten(chunks)
     }

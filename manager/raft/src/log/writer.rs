@@ -120,7 +120,9 @@ impl AcknowledgedTracker {
     fn track(&mut self, op: &Op, shared: &SharedLog) -> Result<(), LogError> {
         match op {
             Op::Append { entries, .. } => {
-                self.after_flush.last = entries.last().map(|e| e.log_id).or(self.after_flush.last)
+                if let Some(entry) = entries.last() {
+                    self.after_flush.last = Some(entry.log_id);
+                }
             }
             Op::Vote(vote, _) => self.after_flush.vote = Some(*vote),
             Op::Purge(through) => self.after_flush.last = self.after_flush.last.max(Some(*through)),

@@ -29,7 +29,7 @@ const HAND_OVER_INTERVAL: Duration = Duration::from_secs(30);
 pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfig) {
     let (log, node) = (node.log.clone(), Arc::downgrade(node));
     tokio::spawn(async move {
-        let mut disk = Disk { log, config, is_full: false, free_bytes: 0, space_query: None };
+        let mut disk = Disk { log, config, space: Space::default(), space_query: None };
         let mut last_handover: Option<Instant> = None;
         while node.strong_count() > 0 {
             let before = *state.borrow();
@@ -52,38 +52,43 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
 struct Disk {
     log: LogHandle,
     config: RaftConfig,
+    space: Space,
+    /// A query for the free space that the file system has not completed yet.
+    space_query: Option<JoinHandle<Option<Space>>>,
+}
+
+#[derive(Default)]
+struct Space {
     is_full: bool,
     free_bytes: u64,
-    /// A query for the free space that the file system has not completed yet.
-    space_query: Option<JoinHandle<Option<(bool, u64)>>>,
 }
 
 impl Disk {
     async fn state(&mut self) -> DiskState {
         let is_responding = self.update_space().await;
-        match self.log.disk_delay(PROBE_AFTER) {
-            delay if !is_responding || delay >= HANGS_AFTER => DiskState::Hangs,
-            _ if self.is_full => DiskState::Full,
-            _ => DiskState::Writable,
+        let write_delay = self.log.disk_delay(PROBE_AFTER);
+        if !is_responding || write_delay >= HANGS_AFTER {
+            return DiskState::Hangs;
         }
+        if self.space.is_full { DiskState::Full } else { DiskState::Writable }
     }
 
     /// Returns false if the file system does not respond.
     async fn update_space(&mut self) -> bool {
-        let (was_full, config) = (self.is_full, self.config.clone());
+        let (was_full, config) = (self.space.is_full, self.config.clone());
         let query = self
             .space_query
             .get_or_insert_with(|| tokio::task::spawn_blocking(move || check_space(was_full, &config)));
         let Ok(result) = timeout(HANGS_AFTER, query).await else { return false };
         self.space_query = None;
-        if let Ok(Some((is_full, free_bytes))) = result {
-            (self.is_full, self.free_bytes) = (is_full, free_bytes);
+        if let Ok(Some(space)) = result {
+            self.space = space;
         }
         true
     }
 
     fn log_change(&self, before: DiskState, current: DiskState) {
-        let (dir, free_bytes) = (self.config.dir.display(), self.free_bytes);
+        let (dir, free_bytes) = (self.config.dir.display(), self.space.free_bytes);
         match current {
             current if current == before => {}
             DiskState::Writable => {
@@ -97,14 +102,14 @@ impl Disk {
     }
 }
 
-/// Returns whether the disk counts as full, and the free bytes. `None` if they are not known.
-fn check_space(was_full: bool, config: &RaftConfig) -> Option<(bool, u64)> {
+/// `None` if the free space is not known.
+fn check_space(was_full: bool, config: &RaftConfig) -> Option<Space> {
     let free = config.free_space.bytes_at(&config.dir).ok()?;
     let needed = match config.reserve_bytes {
         0 => 0,
         reserve => required_bytes(reserve, largest_file(&config.snapshots_dir())),
     };
-    Some((is_full(was_full, free, needed), free))
+    Some(Space { is_full: is_full(was_full, free, needed), free_bytes: free })
 }
 
 /// Transfers leadership if this manager leads and another voter can take over. Returns whether it tried.

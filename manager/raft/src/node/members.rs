@@ -177,7 +177,8 @@ async fn wait_until_caught_up(node: &Inner, id: u64) -> Result<(), MemberError> 
     let target_index = metrics(node, |m| m.last_log_index);
     let matched = |m: &RaftMetrics<Types>| m.replication.as_ref().and_then(|r| r.get(&id).copied().flatten());
     let done = |m: &RaftMetrics<Types>| {
-        m.current_leader != Some(m.id) || matched(m).map(|id| id.index) >= target_index
+        let has_lost_leadership = m.current_leader != Some(m.id);
+        has_lost_leadership || matched(m).map(|entry| entry.index) >= target_index
     };
     match wait(node, Instant::now() + CATCH_UP, done).await {
         Ok(()) if node.is_leader() => Ok(()),

@@ -40,19 +40,20 @@ pub enum ChangeError {
 }
 
 pub fn member_error(error: WriteError) -> ChangeError {
-    ChangeError::Failed(match error {
+    use ChangeError::{Busy, Failed};
+    match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            MemberError::NotLeader(leader(forward))
+            Failed(MemberError::NotLeader(leader(forward)))
         }
-        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => MemberError::Unknown,
+        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => Failed(MemberError::Unknown),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
-        )) => return ChangeError::Busy,
+        )) => Busy,
         // Another manager's change came between the two steps of this one. Repeat both steps.
-        RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => return ChangeError::Busy,
-        RaftError::APIError(other) => MemberError::Refused(other.to_string()),
-        RaftError::Fatal(fatal) => MemberError::Stopped(fatal_reason(&fatal)),
-    })
+        RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => Busy,
+        RaftError::APIError(other) => Failed(MemberError::Refused(other.to_string())),
+        RaftError::Fatal(fatal) => Failed(MemberError::Stopped(fatal_reason(&fatal))),
+    }
 }
 
 pub fn fatal_reason(fatal: &Fatal<Types>) -> String {

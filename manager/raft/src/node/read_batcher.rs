@@ -11,13 +11,20 @@ use tokio::sync::Mutex;
 pub struct ReadBatcher<A> {
     /// Number of rounds started.
     begun: AtomicU64,
-    /// Number (from 1) and result of the last round that ended.
-    ended: Mutex<(u64, Option<A>)>,
+    /// The last round that ended. Locked while a round runs.
+    ended: Mutex<Option<Round<A>>>,
+}
+
+#[derive(Debug)]
+struct Round<A> {
+    /// Counts from 1.
+    number: u64,
+    response: A,
 }
 
 impl<A> Default for ReadBatcher<A> {
     fn default() -> Self {
-        Self { begun: AtomicU64::new(0), ended: Mutex::new((0, None)) }
+        Self { begun: AtomicU64::new(0), ended: Mutex::new(None) }
     }
 }
 
@@ -27,15 +34,15 @@ impl<A: Clone> ReadBatcher<A> {
     pub async fn ask<F: Future<Output = A>>(&self, round: impl FnOnce() -> F) -> A {
         let before = self.begun.load(Ordering::SeqCst);
         let mut ended = self.ended.lock().await;
-        match &*ended {
-            (number, Some(response)) if *number > before => response.clone(),
-            _ => {
-                let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
-                let response = round().await;
-                *ended = (number, Some(response.clone()));
-                response
-            }
+        if let Some(last) = &*ended
+            && last.number > before
+        {
+            return last.response.clone();
         }
+        let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
+        let response = round().await;
+        *ended = Some(Round { number, response: response.clone() });
+        response
     }
 }
 

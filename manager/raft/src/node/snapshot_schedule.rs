@@ -54,7 +54,8 @@ struct Progress {
 struct SnapshotScheduler {
     raft: Raft,
     snapshot_settings: watch::Receiver<SnapshotSettings>,
-    /// The last applied entry when a snapshot was last requested. That snapshot may still be in progress or have failed.
+    /// The index after the last applied entry when a snapshot was last requested; 0 once a new snapshot exists. The requested
+    /// snapshot may still be in progress or have failed.
     requested_at: u64,
     newest: Option<LogId>,
 }
@@ -65,9 +66,10 @@ impl SnapshotScheduler {
         let settings = *self.snapshot_settings.borrow();
         let (applied, covered) = (next_index(&progress.applied), next_index(&progress.snapshot));
         if progress.snapshot != self.newest {
+            self.newest = progress.snapshot;
             // openraft ignored any request that came while this snapshot was taken, so the next one may be due again at
             // once.
-            (self.newest, self.requested_at) = (progress.snapshot, 0);
+            self.requested_at = 0;
             // `covered` is the index after the snapshot's last entry.
             let purge_through = covered.checked_sub(1 + entries_kept(&settings));
             if let Some(index) = purge_through.filter(|index| *index >= next_index(&progress.purged)) {

@@ -65,14 +65,8 @@ pub fn start(
             .map_err(|fatal| StartError::Raft(fatal.to_string()))?;
         let voter_count = elect_if_only_voter(&raft, config.id).await?;
         let has_entries = log_state.last_log_id.is_some();
-        let files = FileCheck::new(match &run_evidence {
-            // There is no other voter that could have a later state.
-            _ if voter_count == 1 => FileStatus::Current,
-            // Only with three or more voters can the others replace this one. In a group of two it gets the entries again.
-            RunEvidence::Incomplete(what) if voter_count > 2 => FileStatus::Outdated(what.clone()),
-            _ if config.awaits_file_check && has_entries => FileStatus::Unchecked,
-            _ => FileStatus::Current,
-        });
+        let needs_check = config.awaits_file_check && has_entries;
+        let files = FileCheck::new(initial_file_status(&run_evidence, voter_count, needs_check));
         let contact = LeaderContact::default();
         ticks::run(&raft, config.timing, contact.clone(), files.clone(), log_handle.clone());
         snapshot_schedule::run(&raft, config.snapshot_settings.clone());
@@ -105,6 +99,20 @@ pub fn start(
         node.keep_outdated_status().await;
         Ok(node)
     })
+}
+
+fn initial_file_status(evidence: &RunEvidence, voter_count: usize, needs_check: bool) -> FileStatus {
+    // There is no other voter that could have a later state.
+    if voter_count == 1 {
+        return FileStatus::Current;
+    }
+    // Only with three or more voters can the others replace this one. In a group of two it gets the entries again.
+    if let RunEvidence::Incomplete(what) = evidence
+        && voter_count > 2
+    {
+        return FileStatus::Outdated(what.clone());
+    }
+    if needs_check { FileStatus::Unchecked } else { FileStatus::Current }
 }
 
 fn raft_config(config: &RaftConfig) -> Result<Config, StartError> {
@@ -162,11 +170,13 @@ fn open_blocking(config: &RaftConfig) -> Result<Store, String> {
 
 /// A run directory that cannot be used proves nothing.
 fn run_evidence(config: &RaftConfig, log: &LogStore) -> RunEvidence {
-    let compared = config.run_dir.as_ref().map(|dir| log.compare_with_run_copy(dir, config.id));
-    let evidence = compared.unwrap_or(Ok(RunEvidence::None)).unwrap_or_else(|error| {
-        tracing::warn!(%error, "cannot use the run directory; a state directory restored from a snapshot may go undetected");
-        RunEvidence::None
-    });
+    let evidence = match &config.run_dir {
+        Some(dir) => log.compare_with_run_copy(dir, config.id).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot use the run directory; a state directory restored from a snapshot may go undetected");
+            RunEvidence::None
+        }),
+        None => RunEvidence::None,
+    };
     // An earlier start may have recorded that the files are outdated.
     fs::read_to_string(config.outdated_file()).map_or(evidence, RunEvidence::Incomplete)
 }

@@ -56,7 +56,7 @@ pub fn role(metrics: &RaftMetrics<Types>) -> Role {
 }
 
 fn heard(metrics: &RaftMetrics<Types>, within: Duration) -> BTreeSet<u64> {
-    let Some(acknowledged) = metrics.heartbeat.as_ref().filter(|_| role(metrics) == Role::Leader) else {
+    let (Role::Leader, Some(acknowledged)) = (role(metrics), &metrics.heartbeat) else {
         return BTreeSet::new();
     };
     let recent = acknowledged.iter().filter(|(_, at)| at.is_some_and(|at| at.elapsed() <= within));

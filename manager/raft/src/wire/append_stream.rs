@@ -104,8 +104,16 @@ where
         .await
         .unwrap_or_else(|_| Err(timed_out(answer_timeout)));
     let responses = opened.map_err(|status| rpc_error(&stream.route.bulk, &status))?.into_inner();
+    Ok(read_responses(stream, responses))
+}
+
+/// The peer's responses, up to and including the first error.
+fn read_responses<'s>(
+    stream: OpenStream,
+    responses: Streaming<RaftPayload>,
+) -> BoxStream<'s, AppendResponse> {
     // The state becomes `None` after an error, which ends the stream.
-    Ok(Box::pin(futures::stream::unfold(Some((stream, responses)), |state| async move {
+    Box::pin(futures::stream::unfold(Some((stream, responses)), |state| async move {
         let (stream, mut responses) = state?;
         match stream.next_answer(&mut responses).await.transpose()? {
             Ok(response) => {
@@ -117,7 +125,7 @@ where
             }
             Err(status) => Some((Err(rpc_error(&stream.route.bulk, &status)), None)),
         }
-    })))
+    }))
 }
 
 async fn send_requests<S>(mut requests: S, sender: mpsc::Sender<RaftPayload>, unanswered: Arc<Unanswered>)

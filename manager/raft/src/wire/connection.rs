@@ -40,7 +40,8 @@ struct ConnectionState {
 
 impl ConnectionState {
     fn reset(&mut self) {
-        (self.dialling, self.unanswered) = (None, 0);
+        self.dialling = None;
+        self.unanswered = 0;
         self.resets += 1;
     }
 }
@@ -90,7 +91,8 @@ impl PeerConnection {
     /// Records that a call failed. A broken connection is dropped at once, a silent one after [`MAX_UNANSWERED`] calls.
     pub fn record_failure(&self, failure: CallFailure) {
         let mut state = self.state.lock();
-        if state.dialling.as_ref().is_some_and(|dialling| dialling.peek().is_none()) {
+        let is_still_dialling = state.dialling.as_ref().is_some_and(|dialling| dialling.peek().is_none());
+        if is_still_dialling {
             return; // There is no connection yet that could be at fault.
         }
         state.unanswered += 1;

@@ -64,11 +64,13 @@ impl HeartbeatHandler {
         let response = tokio::select! {
             biased;
             response = &mut appended => response,
-            is_durable = is_vote_durable => match is_durable {
-                // This response confirms no entry, so none need be on disk.
-                true => return Ok(Ok(None)),
-                false => appended.await,
-            },
+            is_durable = is_vote_durable => {
+                if is_durable {
+                    // This response confirms no entry, so none need be on disk.
+                    return Ok(Ok(None));
+                }
+                appended.await
+            }
         };
         match response.map_err(stopped)? {
             AppendEntriesResponse::Success => Ok(Ok(prev_log_id)),

@@ -75,21 +75,16 @@ impl RaftService {
         self.check_sender(request.extensions(), envelope.from)?;
         Ok(envelope)
     }
-}
 
-#[tonic::async_trait]
-impl swarm_proto::v1::raft_server::Raft for RaftService {
-    type AppendStream = futures::stream::BoxStream<'static, Result<RaftPayload, Status>>;
-
-    async fn append(
+    /// Returns the check for each request of one append stream.
+    fn append_checker(
         &self,
-        request: Request<Streaming<RaftPayload>>,
-    ) -> Result<Response<Self::AppendStream>, Status> {
-        let (_, connection, messages) = request.into_parts();
-        let (own_id, check, raft) = (self.own_id, self.check.clone(), self.raft.clone());
+        connection: Extensions,
+    ) -> impl FnMut(&Envelope<AppendEntriesRequest<Types>>) -> Result<(), Status> + Send + use<> {
+        let (check, raft) = (self.check.clone(), self.raft.clone());
         let (disk, files) = (self.disk.clone(), self.files.clone());
         let mut last_check: Option<(u64, Instant)> = None;
-        let check_request = move |message: &Envelope<AppendEntriesRequest<Types>>| {
+        move |message: &Envelope<AppendEntriesRequest<Types>>| {
             // The connection stays the same within a stream, but the rights of its peer can change.
             let is_check_due = last_check
                 .is_none_or(|(from, at)| from != message.from || at.elapsed() >= SENDER_CHECK_INTERVAL);
@@ -104,13 +99,26 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
             validate::heartbeat(message)?;
             files.refuse_if_outdated()?;
             check_disk(&message.body, *disk.borrow())
-        };
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl swarm_proto::v1::raft_server::Raft for RaftService {
+    type AppendStream = futures::stream::BoxStream<'static, Result<RaftPayload, Status>>;
+
+    async fn append(
+        &self,
+        request: Request<Streaming<RaftPayload>>,
+    ) -> Result<Response<Self::AppendStream>, Status> {
+        let (_, connection, messages) = request.into_parts();
+        let check_request = self.append_checker(connection);
         // openraft's request stream cannot carry an error. So it ends at the first invalid request, and the reason is
         // sent after openraft's responses.
         let refusal = Arc::new(Mutex::new(None));
         let reason = refusal.clone();
         let trailing_error = futures::stream::iter(std::iter::from_fn(move || reason.lock().take().map(Err)));
-        let mut requests = Box::pin(accepted_requests(messages, own_id, check_request, refusal));
+        let mut requests = Box::pin(accepted_requests(messages, self.own_id, check_request, refusal));
         let (raft, heartbeats, files) = (self.raft.clone(), self.heartbeats.clone(), self.files.clone());
         // A stream carries either heartbeats or entries. Its first message tells which.
         let responses = futures::stream::once(async move {

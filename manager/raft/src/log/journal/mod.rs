@@ -73,6 +73,13 @@ impl Default for Sizes {
     }
 }
 
+/// How many of a file's records are moved to the backing engine.
+#[derive(Clone, Copy)]
+enum Amount {
+    All,
+    AboutBytes(usize),
+}
+
 /// A storage engine with a journal in front of it.
 pub struct Journal<E> {
     backing: E,
@@ -133,7 +140,7 @@ impl<E: StorageEngine> Journal<E> {
         self.write_through()?;
         self.move_named_records()?;
         let old = 1 - self.state.lock().current;
-        self.move_records(old, usize::MAX)?;
+        self.move_records(old, Amount::All)?;
         let mut state = self.state.lock();
         state.current = old;
         state.begin()
@@ -163,25 +170,16 @@ impl<E: StorageEngine> Journal<E> {
         sync(&file)
     }
 
-    /// Moves about `bytes` bytes of the records in file `old` to the backing engine; `usize::MAX` moves all. The whole
-    /// journal must be on disk before this call.
-    fn move_records(&self, old: usize, bytes: usize) -> Result<(), StorageEngineError> {
-        let (valid_range, moving) = {
+    /// Moves records from file `old` to the backing engine. The whole journal must be on disk before this call.
+    fn move_records(&self, old: usize, amount: Amount) -> Result<(), StorageEngineError> {
+        let (valid, moving) = {
             let state = self.state.lock();
-            let valid_range = state.backing.has_records.then_some((state.backing.first, state.backing.end));
-            (valid_range, records_to_move(&state.entries, old, bytes))
+            (state.backing, records_to_move(&state.entries, old, amount))
         };
         // First remove records that were purged or truncated. Otherwise they would count again when the moved records
         // extend the valid range.
-        if let Some((first, end)) = valid_range {
-            if end < u64::MAX {
-                self.backing.remove_from(end)?;
-            }
-            if let Some(last) = first.checked_sub(1) {
-                self.backing.remove_through(last)?;
-            }
-            self.backing.flush()?;
-            self.state.lock().backing.has_records = contains_records(&self.backing)?;
+        if valid.has_records {
+            self.trim_backing(valid)?;
         }
         let mut unsynced = 0;
         for (index, location) in &moving {
@@ -207,6 +205,19 @@ impl<E: StorageEngine> Journal<E> {
         Ok(())
     }
 
+    /// Removes the records outside of `valid` from the backing engine.
+    fn trim_backing(&self, valid: BackingRange) -> Result<(), StorageEngineError> {
+        if valid.end < u64::MAX {
+            self.backing.remove_from(valid.end)?;
+        }
+        if let Some(last) = valid.first.checked_sub(1) {
+            self.backing.remove_through(last)?;
+        }
+        self.backing.flush()?;
+        self.state.lock().backing.has_records = contains_records(&self.backing)?;
+        Ok(())
+    }
+
     /// Moves a few records at each flush once the current file is half full, so that changing files does not take long.
     fn move_early(&self) -> Result<(), StorageEngineError> {
         let old = {
@@ -220,7 +231,7 @@ impl<E: StorageEngine> Journal<E> {
             }
             old
         };
-        self.move_records(old, self.sizes.move_bytes)
+        self.move_records(old, Amount::AboutBytes(self.sizes.move_bytes))
     }
 }
 
@@ -241,20 +252,19 @@ impl<E: StorageEngine> Journal<E> {
     }
 }
 
-/// Selects about `bytes` bytes of the records in file `old`, lowest index first; `usize::MAX` selects all.
+/// Selects records of file `old`, lowest index first.
 fn records_to_move(
     entries: &BTreeMap<u64, RecordLocation>,
     old: usize,
-    bytes: usize,
+    amount: Amount,
 ) -> Vec<(u64, RecordLocation)> {
     let records = entries.iter().map(|(index, location)| (*index, *location));
-    if bytes == usize::MAX {
+    let Amount::AboutBytes(mut bytes_left) = amount else {
         // Usually the file `old` has the lowest indexes. But a record that was sealed again may be in either file, so
         // look at all entries.
         return records.filter(|(_, location)| location.segment == old).collect();
-    }
+    };
     let mut selected = Vec::new();
-    let mut bytes_left = bytes;
     for (index, location) in records {
         if location.segment != old || bytes_left == 0 {
             break;

@@ -32,6 +32,7 @@ pub struct JournalState {
 }
 
 /// The range of valid records in the backing engine. Records outside of it were purged or truncated.
+#[derive(Clone, Copy)]
 pub struct BackingRange {
     /// The range is `first..end`.
     pub first: u64,
@@ -85,13 +86,11 @@ impl JournalState {
                 self.replay_frame(file.segment, *at, changes)?;
             }
         }
-        match files_in_order.last() {
-            Some(newest) => {
-                (self.current, self.written, self.chain) = (newest.segment, newest.written, newest.end);
-                Ok(())
-            }
-            None => self.begin(),
-        }
+        let Some(newest) = files_in_order.last() else { return self.begin() };
+        self.current = newest.segment;
+        self.written = newest.written;
+        self.chain = newest.end;
+        Ok(())
     }
 
     fn replay_frame(&mut self, segment: usize, at: u64, changes: &[u8]) -> Result<(), StorageEngineError> {
@@ -167,20 +166,17 @@ impl JournalState {
     }
 
     pub fn read(&self, location: RecordLocation) -> Result<Vec<u8>, StorageEngineError> {
+        let is_in_unwritten_frame = location.segment == self.current && location.at >= self.written;
+        if is_in_unwritten_frame {
+            let at = (location.at - self.written) as usize;
+            let value = self.frame.get(at..).and_then(|rest| rest.get(..location.length));
+            return value.map(<[u8]>::to_vec).ok_or_else(|| {
+                StorageEngineError::Damaged("a record is not at its expected position".to_owned())
+            });
+        }
         let [first, second] = &self.segments;
         let segment = if location.segment == 0 { first } else { second };
-        let offset_in_frame =
-            if location.segment == self.current { location.at.checked_sub(self.written) } else { None };
-        match offset_in_frame {
-            // The record is in the frame that has not been written yet.
-            Some(at) => {
-                let value = self.frame.get(at as usize..).and_then(|rest| rest.get(..location.length));
-                value.map(<[u8]>::to_vec).ok_or_else(|| {
-                    StorageEngineError::Damaged("a record is not at its expected position".to_owned())
-                })
-            }
-            None => segment.read(location.at, location.length),
-        }
+        segment.read(location.at, location.length)
     }
 
     pub fn current_mut(&mut self) -> &mut Segment {
