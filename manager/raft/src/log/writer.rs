@@ -202,12 +202,11 @@ fn write_batch(shared: &SharedLog, tracker: &mut AcknowledgedTracker, batch: &[O
         return Err(reason.clone());
     }
     let write = std::panic::AssertUnwindSafe(|| {
-        let mut awaited = false;
         for op in batch {
             tracker.track(op, shared)?;
-            awaited |= write_op(&shared.records(), op)?;
+            write_op(&shared.records(), op)?;
         }
-        if awaited {
+        if batch.iter().any(needs_flush) {
             write_committed(shared, tracker)?;
             shared.engine.flush()?;
             tracker.record_flushed(shared)?;
@@ -223,24 +222,28 @@ fn write_batch(shared: &SharedLog, tracker: &mut AcknowledgedTracker, batch: &[O
     }
 }
 
-/// Writes one request. Returns whether somebody waits until it is on disk.
-fn write_op(records: &Records<'_>, op: &Op) -> Result<bool, LogError> {
+fn write_op(records: &Records<'_>, op: &Op) -> Result<(), LogError> {
     match op {
-        Op::Append { entries, .. } => {
-            entries.iter().try_for_each(|entry| records.put_entry(entry))?;
-            Ok(true)
-        }
-        Op::Vote(vote, _) => records.put_named(VOTE, vote).map(|()| true),
-        Op::TruncateAfter(last) => Ok(records.engine.remove_from(next_index(last)).map(|()| false)?),
+        Op::Append { entries, .. } => entries.iter().try_for_each(|entry| records.put_entry(entry)),
+        Op::Vote(vote, _) => records.put_named(VOTE, vote),
+        Op::TruncateAfter(last) => Ok(records.engine.remove_from(next_index(last))?),
         Op::Purge(through) => {
             // Record the purge before removing entries. In the other order, a crash could leave a log whose beginning
             // is unknown.
             records.put_named(PURGED, through)?;
-            Ok(records.engine.remove_through(through.index).map(|()| false)?)
+            Ok(records.engine.remove_through(through.index)?)
         }
-        Op::ChangeKey(key, _) => records.change_key(key).map(|()| true),
-        Op::Reseal(range, _) => records.reseal(range).map(|()| true),
-        Op::Probe => Ok(false),
+        Op::ChangeKey(key, _) => records.change_key(key),
+        Op::Reseal(range, _) => records.reseal(range),
+        Op::Probe => Ok(()),
+    }
+}
+
+/// Whether somebody waits until the request is on disk.
+fn needs_flush(op: &Op) -> bool {
+    match op {
+        Op::Append { .. } | Op::Vote(..) | Op::ChangeKey(..) | Op::Reseal(..) => true,
+        Op::TruncateAfter(_) | Op::Purge(_) | Op::Probe => false,
     }
 }
 
