@@ -38,7 +38,7 @@ mod volumes;
 use alloc::vec::Vec;
 pub use counts::{count_running, count_wanted, finished_slots};
 pub use lost::is_task_lost;
-pub use obstacle::{WaitCause, Waiting};
+pub use obstacle::{Prospect, WaitCause, Waiting};
 use replace::Pass;
 use slots::ServiceView;
 use swarm_model::Service;

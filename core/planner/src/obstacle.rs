@@ -41,6 +41,7 @@ pub struct Waiting {
     /// Set if the task is on a node already.
     pub task: Option<TaskId>,
     pub cause: WaitCause,
+    pub prospect: Prospect,
     /// One sentence for operators.
     pub reason: String,
     pub since_ms: u64,
@@ -91,7 +92,7 @@ impl Blocked {
         Self { cause, prospect, reason: reason.into() }
     }
 
-    /// As in `no suitable node (h1 is drained; h2, h3 have 2 tasks of the service already)`. Scripts look for the first words.
+    /// As in `no suitable node (h1 is drained; h2, h3 already have 2 tasks of the service)`. Scripts look for the first words.
     pub fn by_nodes(obstacles: &[(&str, Obstacle)]) -> Self {
         let prospect = obstacles.iter().map(|(_, obstacle)| obstacle.prospect()).min();
         Self::new(
@@ -145,25 +146,27 @@ impl Obstacle {
     fn phrases(&self) -> (String, String) {
         let is = |text: &str| (format!("is {text}"), format!("are {text}"));
         let has = |text: &str| (format!("has {text}"), format!("have {text}"));
+        let does_not = |text: &str| (format!("does not {text}"), format!("do not {text}"));
         match self {
             Self::State(state) => is(state.as_str()),
             Self::Availability(Availability::Pause) => is("paused"),
             Self::Availability(_) => is("drained"),
-            Self::NoEngine => has("no Docker engine that takes tasks"),
-            Self::EngineAway => has("a Docker engine that does not answer"),
+            Self::NoEngine => has("no Docker engine that accepts tasks"),
+            Self::EngineAway => has("a Docker engine that is not responding"),
             Self::HostRights(fields) => {
                 let fields = fields.as_ref().map(|fields| format!(": {fields}")).unwrap_or_default();
-                let tasks = format!("tasks with rights on the host{fields}");
-                (format!("refuses {tasks}"), format!("refuse {tasks}"))
+                does_not(&format!("allow tasks that need host access{fields}"))
             }
-            Self::Constraint(text) => (format!("does not fulfil {text}"), format!("do not fulfil {text}")),
-            Self::Platform => has("another platform than the image"),
-            Self::Cpus => has("too few free CPUs"),
-            Self::Memory => has("too little free memory"),
+            Self::Constraint(text) => does_not(&format!("satisfy {text}")),
+            Self::Platform => does_not("match the image's platform"),
+            Self::Cpus => does_not("have enough unreserved CPU"),
+            Self::Memory => does_not("have enough unreserved memory"),
             Self::Port(port) => has(&format!("port {port} in use")),
             Self::CannotBindPorts => has("a swarmd that is too old to bind a port to one address"),
-            Self::Full(1) => has("one task of the service already"),
-            Self::Full(tasks) => has(&format!("{tasks} tasks of the service already")),
+            Self::Full(count) => {
+                let tasks = format!("{count} task{} of the service", if *count == 1 { "" } else { "s" });
+                (format!("already has {tasks}"), format!("already have {tasks}"))
+            }
             Self::Endpoints(network) => has(&format!("the maximum number of endpoints on network {network}")),
         }
     }
@@ -175,7 +178,7 @@ fn no_node_message(obstacles: &[(&str, Obstacle)]) -> String {
         nodes.entry(obstacle).or_default().push(node);
     }
     if nodes.is_empty() {
-        return "no suitable node (there is none)".to_string();
+        return "no suitable node (the cluster has no nodes)".to_string();
     }
     nodes.values_mut().for_each(|names| names.sort_unstable());
     let reason = |(obstacle, nodes): (&&Obstacle, &Vec<&str>)| {

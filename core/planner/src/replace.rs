@@ -405,7 +405,8 @@ impl<'v, 'a> Pass<'v, 'a> {
         {
             let blocked = self.candidates.why_none(service.version, &service.spec);
             let (cause, reason, since_ms) = (blocked.cause, blocked.reason.clone(), service.updated_ms);
-            self.steps.waiting.push(Waiting { slot: None, task: None, cause, reason, since_ms });
+            let prospect = blocked.prospect;
+            self.steps.waiting.push(Waiting { slot: None, task: None, cause, prospect, reason, since_ms });
             self.steps.statuses.push(SlotStatus::Skipped(blocked));
         }
     }
@@ -416,6 +417,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             slot: Some(slot.id),
             task: held.map(|task| task.id),
             cause,
+            prospect: blocked.prospect,
             reason,
             since_ms,
         });

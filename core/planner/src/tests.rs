@@ -422,8 +422,8 @@ fn waiting_tasks_say_why_for_all_nodes_together() {
     cluster.lose(4);
     cluster.settle();
     assert_eq!(cluster.hosts(1), "h1 h2 h3");
-    let reason = "no suitable node (h4 is down; h0 does not fulfil node.role==worker; \
-                  h1, h2, h3 have one task of the service already)";
+    let reason = "no suitable node (h4 is down; h0 does not satisfy node.role==worker; \
+                  h1, h2, h3 already have 1 task of the service)";
     assert_eq!(cluster.reasons(1), [reason, reason]);
     cluster.connect(4);
     cluster.settle();
@@ -431,7 +431,7 @@ fn waiting_tasks_say_why_for_all_nodes_together() {
     cluster.create(2, constrained(self::spec("job", ServiceMode::GlobalJob), "node.hostname == tpyo"));
     assert_eq!(
         cluster.reasons(2),
-        ["no suitable node (h0, h1, h2 and 2 more do not fulfil node.hostname==tpyo)"]
+        ["no suitable node (h0, h1, h2 and 2 more do not satisfy node.hostname==tpyo)"]
     );
 }
 
@@ -463,7 +463,7 @@ fn reservations_and_ports_of_a_host_are_not_given_twice() {
     cluster.create(1, ServiceSpec { reserved, ..replicated(11) });
     cluster.settle();
     assert_eq!(cluster.live(1).len(), 10, "two on each node");
-    assert!(cluster.reasons(1)[0].contains("h0, h1, h2 and 2 more have too little free memory"));
+    assert!(cluster.reasons(1)[0].contains("h0, h1, h2 and 2 more do not have enough unreserved memory"));
     let port = |published| ServicePort {
         protocol: Protocol::Tcp,
         target: 80,
@@ -494,7 +494,7 @@ fn a_node_can_refuse_tasks_with_rights_on_the_host() {
     cluster.set_availability(0, Availability::Drain);
     cluster.settle();
     assert!(
-        cluster.reasons(1)[0].contains("refuse tasks with rights on the host"),
+        cluster.reasons(1)[0].contains("do not allow tasks that need host access"),
         "{:?}",
         cluster.reasons(1)
     );

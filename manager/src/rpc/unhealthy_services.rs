@@ -3,7 +3,9 @@
 use std::time::Duration;
 use swarm_health::{ServiceFacts, ServiceTrouble};
 use swarm_model::{FailureReason, Service, ServiceMode, SlotResult, Task, TaskState, TaskStatus};
-use swarm_planner::{WaitCause, count_running, count_wanted, finished_slots, is_task_lost, waiting};
+use swarm_planner::{
+    Prospect, WaitCause, count_running, count_wanted, finished_slots, is_task_lost, waiting,
+};
 use swarm_services::RESET_FAILURES_AFTER;
 use swarm_state::State;
 
@@ -85,8 +87,9 @@ fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTroub
         Some(FailureReason::ImagePull) => {
             ServiceTrouble::NoImage { host, why, has_earlier_version: service.previous.is_some() }
         }
-        _ => ServiceTrouble::Fails {
+        failure => ServiceTrouble::Fails {
             host,
+            failure,
             failures: failures(status, task.earlier_failures).max(1),
             why,
             has_earlier_version: service.previous.is_some(),
@@ -123,9 +126,13 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
         .into_iter()
         .filter(|waiting| now_ms.abs_diff(waiting.since_ms) >= UNPLACED_MS);
     lasting.find_map(|waiting| match waiting.cause {
-        WaitCause::NoSuitableNode | WaitCause::NameOrPort | WaitCause::GaveUp => {
-            Some(ServiceTrouble::Unplaced(waiting.reason))
-        }
+        WaitCause::NoSuitableNode => Some(match waiting.prospect {
+            Prospect::Soon | Prospect::NodeUnavailable => ServiceTrouble::NodeUnavailable(waiting.reason),
+            Prospect::NoRoom => ServiceTrouble::NodesFull(waiting.reason),
+            Prospect::NoMatch => ServiceTrouble::NoMatchingNode(waiting.reason),
+        }),
+        WaitCause::NameOrPort => Some(ServiceTrouble::NameOrPortTaken(waiting.reason)),
+        WaitCause::GaveUp => Some(ServiceTrouble::GaveUp(waiting.reason)),
         WaitCause::Volume => Some(ServiceTrouble::VolumeAway(waiting.reason)),
         WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
         // The pause has one finding for the whole cluster.

@@ -4,6 +4,7 @@ use crate::commands::{activate_node, list_volumes, resume_scheduling, roll_servi
 use crate::{Finding, Severity};
 use alloc::format;
 use alloc::string::{String, ToString};
+use swarm_model::FailureReason;
 
 /// The codes of the findings that the log of a container may explain.
 pub const SERVICE_FAILS: &str = "service-fails";
@@ -20,8 +21,16 @@ pub struct ServiceFacts {
 
 #[derive(Debug, Clone)]
 pub enum ServiceTrouble {
-    /// Some of its tasks cannot be scheduled on any node, for this reason.
-    Unplaced(String),
+    /// A node that could run its tasks is down, paused or drained.
+    NodeUnavailable(String),
+    /// The matching nodes lack CPU, memory or a host port, or are at a limit.
+    NodesFull(String),
+    /// No node matches its placement rules.
+    NoMatchingNode(String),
+    /// One of its aliases or published ports belongs to something else.
+    NameOrPortTaken(String),
+    /// The restart policy allows no further attempt, and the failed task is gone.
+    GaveUp(String),
     /// The node with its local volume cannot run it.
     VolumeAway(String),
     /// A network has no free address, or the cluster is at a limit.
@@ -33,20 +42,41 @@ pub enum ServiceTrouble {
     /// The registry credentials are missing or invalid.
     NoLogin { host: String, why: String },
     /// A task fails repeatedly, or is no longer restarted.
-    Fails { host: String, failures: u32, why: String, has_earlier_version: bool },
+    Fails {
+        host: String,
+        failures: u32,
+        failure: Option<FailureReason>,
+        why: String,
+        has_earlier_version: bool,
+    },
 }
 
 pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
     let ServiceFacts { name, wanted, running, trouble } = facts;
-    let (code, what, fix) = match trouble {
-        ServiceTrouble::Unplaced(reason) => (
+    let unplaced = |reason: &str, fix: &str| {
+        (
             "service-unplaced",
             format!("No node can run more tasks of service \"{name}\": {reason}."),
-            format!(
-                "Make a suitable node available, or fix the service's placement constraints. To activate a paused or drained node: `{}`",
-                activate_node()
-            ),
+            fix.to_string(),
+        )
+    };
+    let (code, what, fix) = match trouble {
+        ServiceTrouble::NodeUnavailable(reason) => unplaced(
+            reason,
+            &format!("Make a suitable node available. To activate a paused or drained node: `{}`", activate_node()),
         ),
+        ServiceTrouble::NodesFull(reason) => unplaced(
+            reason,
+            "Add a node, scale a service down, or change this service's reservations, host ports or limit of replicas per node.",
+        ),
+        ServiceTrouble::NoMatchingNode(reason) => unplaced(
+            reason,
+            "Change the service's placement constraints or other requirements, or add a node that meets them.",
+        ),
+        ServiceTrouble::NameOrPortTaken(reason) => {
+            unplaced(reason, "Change the service's alias or published port, or remove whatever uses it.")
+        }
+        ServiceTrouble::GaveUp(reason) => unplaced(reason, "Fix the service and deploy it again."),
         ServiceTrouble::VolumeAway(reason) => (
             "service-unplaced",
             format!("Service \"{name}\" is waiting for its volume: {reason}."),
@@ -66,7 +96,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
         ServiceTrouble::NoLogin { host, why } => (
             "service-login",
             format!("The registry denied {host} access to the image of service \"{name}\": {why}."),
-            "Log in to the registry again, and redeploy the service with the new credentials. If the image is public, check its name."
+            "Log in to the registry, and deploy the service again with --with-registry-auth. If the image is public, check its name."
                 .to_string(),
         ),
         ServiceTrouble::NoImage { host, why, has_earlier_version } => (
@@ -77,18 +107,14 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
                 rollback_hint(name, *has_earlier_version)
             ),
         ),
-        ServiceTrouble::Fails { host, failures, why, has_earlier_version } => {
+        ServiceTrouble::Fails { host, failures, failure, why, has_earlier_version } => {
             let times = if *failures == 1 { "once".to_string() } else { format!("{failures} times") };
             // A task that is running again may have no failure message.
             let why = if why.is_empty() { String::new() } else { format!(": {why}") };
             (
                 SERVICE_FAILS,
                 format!("A task of service \"{name}\" has failed {times} on {host}{why}."),
-                format!(
-                    "Check its logs with `{}`.{}",
-                    show_service_logs(name),
-                    rollback_hint(name, *has_earlier_version)
-                ),
+                format!("{}{}", fix_for_failure(name, host, *failure), rollback_hint(name, *has_earlier_version)),
             )
         }
     };
@@ -108,6 +134,29 @@ pub(super) fn scheduling_paused() -> Finding {
         breaks: "No tasks are started or replaced, even if a node fails.".to_string(),
         fix: format!("If no other cluster runs these services, resume scheduling: `{}`", resume_scheduling()),
         ..Finding::new("scheduling-paused", Severity::Risk)
+    }
+}
+
+fn fix_for_failure(name: &str, host: &str, failure: Option<FailureReason>) -> String {
+    let logs = show_service_logs(name);
+    match failure {
+        Some(FailureReason::StartError) => format!(
+            "The container never started, so it has no logs. Check the service's command, and its mounts and host ports on {host}."
+        ),
+        Some(FailureReason::Unhealthy) => {
+            format!(
+                "Check that the health check's command exists in the image. If it does, check the logs with `{logs}`."
+            )
+        }
+        Some(FailureReason::OutOfMemory) => {
+            format!("Raise the service's memory limit, or check its logs with `{logs}`.")
+        }
+        Some(FailureReason::ContainerRemoved | FailureReason::NetworkLost | FailureReason::EngineStopped) => {
+            format!("Find out what stops, removes or disconnects containers on {host}.")
+        }
+        Some(FailureReason::ExitCode | FailureReason::ImagePull | FailureReason::RegistryLogin) | None => {
+            format!("Check its logs with `{logs}`.")
+        }
     }
 }
 

@@ -262,11 +262,12 @@ fn service_that_does_not_run_is_worse_than_one_with_missing_tasks() {
     let fails = ServiceTrouble::Fails {
         host: "h2".into(),
         failures: 4,
+        failure: Some(swarm_model::FailureReason::ExitCode),
         why: "non-zero exit (3): no license".into(),
         has_earlier_version: true,
     };
     let services = vec![
-        service(0, ServiceTrouble::Unplaced("no suitable node (h1 is drained)".into())),
+        service(0, ServiceTrouble::NodeUnavailable("no suitable node (h1 is drained)".into())),
         service(2, fails),
     ];
     let report = lasting(ClusterFacts { services, ..cluster() });
@@ -282,9 +283,30 @@ fn service_that_does_not_run_is_worse_than_one_with_missing_tasks() {
 }
 
 #[test]
+fn fix_fits_the_cause() {
+    let fix =
+        |trouble| unhealthy_service(&ServiceFacts { name: "web".into(), wanted: 1, running: 0, trouble }).fix;
+    let never_started = fix(ServiceTrouble::Fails {
+        host: "h1".into(),
+        failures: 1,
+        failure: Some(swarm_model::FailureReason::StartError),
+        why: "".into(),
+        has_earlier_version: false,
+    });
+    assert!(!never_started.contains("service logs"), "{never_started}");
+    let full = fix(ServiceTrouble::NodesFull("no suitable node".into()));
+    assert!(full.contains("reservations") && !full.contains("drained"), "{full}");
+}
+
+#[test]
 fn failure_without_a_message_has_no_dangling_colon() {
-    let trouble =
-        ServiceTrouble::Fails { host: "h1".into(), failures: 3, why: "".into(), has_earlier_version: false };
+    let trouble = ServiceTrouble::Fails {
+        host: "h1".into(),
+        failures: 3,
+        failure: None,
+        why: "".into(),
+        has_earlier_version: false,
+    };
     let found = unhealthy_service(&ServiceFacts { name: "web".into(), wanted: 1, running: 1, trouble });
     assert_eq!(found.what, "A task of service \"web\" has failed 3 times on h1.");
     assert_eq!(found.breaks, "None yet. All tasks of the service are running.");
