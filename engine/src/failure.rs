@@ -12,7 +12,51 @@ pub fn is_plugin_unavailable(error: &str) -> bool {
     error.contains(NOT_YET) || not_found.iter().any(|phrase| error.contains(phrase))
 }
 
+/// What the engine, containerd and runc each put before the cause of a failed start.
+const START_WRAPPERS: [&str; 12] = [
+    "failed to create task for container",
+    "failed to create shim task",
+    "failed to create shim",
+    "OCI runtime create failed",
+    "OCI runtime start failed",
+    "runc create failed",
+    "unable to start container process",
+    "error during container init",
+    "starting container process caused",
+    "failed to set up container networking",
+    "endpoint join on GW Network failed",
+    "driver failed programming external connectivity",
+];
+
+/// The cause of a failed start, without the wrappers and IDs before it.
+pub fn start_failure_cause(error: &str) -> &str {
+    let mut cause = error;
+    while let Some((prefix, rest)) = cause.split_once(": ")
+        && is_start_wrapper(prefix)
+    {
+        cause = rest;
+    }
+    // containerd appends the class of the error.
+    cause.strip_suffix(": unknown").unwrap_or(cause)
+}
+
+fn is_start_wrapper(prefix: &str) -> bool {
+    let is_id = |id: &str| id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let without_endpoint = prefix.split_once(" on endpoint ").map_or(prefix, |(start, _)| start);
+    START_WRAPPERS.contains(&without_endpoint)
+        || prefix.starts_with("container_linux.go:")
+        || prefix.strip_prefix("container ").is_some_and(is_id)
+}
+
 impl DockerError {
+    /// The message without the HTTP status, which tells an operator nothing.
+    pub fn reason(&self) -> String {
+        match self {
+            Self::Refused { message, .. } => message.clone(),
+            other => other.to_string(),
+        }
+    }
+
     /// True if the request names a network that the engine does not have.
     pub fn is_missing_network(&self) -> bool {
         matches!(self, Self::Refused { status: 404, message } if message.contains("network"))
@@ -35,6 +79,26 @@ impl DockerError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn start_failure_keeps_only_its_cause() {
+        for (error, expected) in [
+            (
+                "failed to create task for container: failed to create shim task: OCI runtime create failed: runc create failed: \
+                 unable to start container process: exec: \"nope\": executable file not found in $PATH: unknown",
+                "exec: \"nope\": executable file not found in $PATH",
+            ),
+            (
+                "failed to set up container networking: container 0a1b: endpoint join on GW Network failed: driver failed programming \
+                 external connectivity on endpoint gateway_0a1b (2c3d): Bind for 0.0.0.0:80 failed: port is already allocated",
+                "Bind for 0.0.0.0:80 failed: port is already allocated",
+            ),
+            ("invalid mount config: no such path", "invalid mount config: no such path"),
+            ("runc create failed", "runc create failed"),
+        ] {
+            assert_eq!(start_failure_cause(error), expected);
+        }
+    }
 
     #[test]
     fn rejected_login_is_distinguished_from_a_missing_image() {

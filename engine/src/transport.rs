@@ -35,16 +35,16 @@ pub enum DockerError {
     Connect(io::Error),
     #[error("the connection to the engine failed: {0}")]
     Http(#[from] hyper::Error),
-    #[error("the engine did not answer within {0:?}")]
+    #[error("the engine did not respond within {0:?}")]
     Timeout(Duration),
     /// The engine's own message.
-    #[error("the engine refused with status {status}: {message}")]
+    #[error("the engine returned status {status}: {message}")]
     Refused { status: u16, message: String },
-    #[error("the engine's answer is longer than {0} bytes")]
+    #[error("the engine's response is longer than {0} bytes")]
     TooLong(usize),
-    #[error("the engine's answer to {path} is not the expected JSON: {error}")]
+    #[error("the engine's response to {path} is not the expected JSON: {error}")]
     Unreadable { path: String, error: String },
-    #[error("the engine names no version of its API that can be read: {0:?}")]
+    #[error("the engine reported an invalid API version: {0:?}")]
     Version(String),
     #[error("{0:?} cannot be part of a request to the engine")]
     Invalid(String),

@@ -90,7 +90,7 @@ async fn error_response_keeps_its_status_and_message() {
         labels: Default::default(),
     };
     let refused = client.create_network(&network).await.unwrap_err();
-    assert_eq!(refused.to_string(), "the engine refused with status 403: pool overlaps with other one");
+    assert_eq!(refused.to_string(), "the engine returned status 403: pool overlaps with other one");
     let request = engine.last_request();
     let (head, body) = request.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("POST /v1.41/networks/create ") && head.contains("application/json"), "{head}");
@@ -100,7 +100,7 @@ async fn error_response_keeps_its_status_and_message() {
     });
     assert_eq!(serde_json::from_str::<Value>(body).unwrap(), expected);
     let refused = client.info().await.unwrap_err();
-    assert_eq!(refused.to_string(), "the engine refused with status 502: no engine here");
+    assert_eq!(refused.to_string(), "the engine returned status 502: no engine here");
     client.start_container("running").await.unwrap();
 }
 
@@ -135,7 +135,7 @@ async fn invalid_json_and_truncated_responses_are_errors() {
     let engine = MockEngine::start(vec![whole("200 OK", "<html>"), cut]);
     let client = engine.client(DEADLINE).await;
     let error = client.info().await.unwrap_err().to_string();
-    assert!(error.starts_with("the engine's answer to /v1.41/info is not the expected JSON"), "{error}");
+    assert!(error.starts_with("the engine's response to /v1.41/info is not the expected JSON"), "{error}");
     let asked = client.info();
     let ended = async {
         tokio::time::sleep(PAUSE * 10).await;

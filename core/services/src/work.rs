@@ -35,7 +35,7 @@ impl Container {
         match (&self.lost_network, &self.state) {
             (Some(network), _) => Some((
                 FailureReason::NetworkLost,
-                format!("its container was disconnected from network {network}"),
+                format!("container was disconnected from network {network}"),
             )),
             (None, ContainerState::Running(Health::Unhealthy)) => {
                 Some((FailureReason::Unhealthy, "unhealthy container".to_string()))
@@ -279,7 +279,7 @@ impl TaskHistory {
                 self.output.clear();
                 self.end_attempt(
                     Some(FailureReason::ContainerRemoved),
-                    "its container was removed".to_string(),
+                    "container was removed".to_string(),
                     String::new(),
                 );
             }
@@ -309,7 +309,7 @@ impl TaskHistory {
             }
             if exit_code == 0 {
                 self.output.clear();
-                return (None, "exited with 0, and starts again".to_string());
+                return (None, "exited with code 0, restarting".to_string());
             }
         }
         self.output.clone_from(&container.output);
@@ -319,7 +319,7 @@ impl TaskHistory {
                 (FailureReason::OutOfMemory, format!("{exit}: out of memory (OOM killed)"))
             }
             ExitCause::EngineStopped => {
-                (FailureReason::EngineStopped, "its container was stopped with the Docker engine".to_string())
+                (FailureReason::EngineStopped, "container was stopped with the Docker engine".to_string())
             }
             ExitCause::Error(error) => (FailureReason::StartError, error.clone()),
         };
@@ -407,7 +407,7 @@ impl TaskHistory {
         let wait = wake_at.map_or(Action::Wait, Action::WaitUntil);
         match container.state {
             ContainerState::Running(Health::Starting) => {
-                (wait, TaskState::Starting, "waits for its first health check to pass".to_string())
+                (wait, TaskState::Starting, "waiting for the first health check to pass".to_string())
             }
             _ => (wait, TaskState::Running, String::new()),
         }
@@ -433,7 +433,7 @@ impl TaskHistory {
             return starting(if self.is_prepared { Action::Wait } else { Action::Prepare });
         }
         if self.last_attempt.is_none() && is_used_up(policy, self.attempts.count().into()) {
-            let reason = "earlier tasks have used up the attempts of the restart policy";
+            let reason = "earlier tasks reached the restart policy's maximum number of attempts";
             return (Action::Wait, TaskState::Failed, reason.to_string());
         }
         starting(Action::Start)
@@ -449,7 +449,7 @@ pub fn refuse_task(task: &AssignedTask, container: Option<&Container>) -> (Actio
     let state = if action == Action::Stop { status.state } else { TaskState::Shutdown };
     (
         action,
-        TaskStatus { state, message: "its node takes no tasks".to_string(), ports: Vec::new(), ..status },
+        TaskStatus { state, message: "node does not accept tasks".to_string(), ports: Vec::new(), ..status },
     )
 }
 

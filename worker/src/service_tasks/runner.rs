@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::{ContainerDetails, ContainerSummary};
 use swarm_engine::client::DockerClient;
+use swarm_engine::failure::start_failure_cause;
 use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
 use swarm_model::{
@@ -75,7 +76,7 @@ impl From<DockerError> for StartError {
             DockerError::Refused { ref message, .. } if error.is_missing_network() => {
                 Self::NotYet(message.clone())
             }
-            DockerError::Refused { message, .. } => Self::refused(message),
+            DockerError::Refused { message, .. } => Self::refused(start_failure_cause(&message)),
             other => Self::Engine(other),
         }
     }
@@ -259,7 +260,7 @@ fn restart_policy(task: &AssignedTask) -> RestartPolicy {
 
 fn check_host_access(host: &WorkerContext, task: &AssignedTask) -> Result<(), StartError> {
     let Some(fields) = host.task_board.rejected_host_access(&task.template) else { return Ok(()) };
-    Err(StartError::refused(format!("this node refuses tasks with rights on the host: {fields}")))
+    Err(StartError::refused(format!("this node does not allow tasks that need host access: {fields}")))
 }
 
 /// A container that runs already is left alone, so that an upgrade with a stricter allow-list stops nothing.
@@ -295,7 +296,7 @@ async fn fetch_image(
         let failure =
             if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
         let hint = other_registry.map(|other| format!("; {other}")).unwrap_or_default();
-        StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({e}){hint}"))
+        StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({}){hint}", e.reason()))
     })
 }
 
@@ -461,7 +462,7 @@ fn state(found: &ContainerDetails) -> ContainerState {
             let cause = match state.error.as_str() {
                 "" if state.oom_killed => ExitCause::OutOfMemory,
                 "" => ExitCause::Process,
-                error => ExitCause::Error(error.to_owned()),
+                error => ExitCause::Error(start_failure_cause(error).to_owned()),
             };
             ContainerState::Ended { exit_code: state.exit_code, cause }
         }

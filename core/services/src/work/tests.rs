@@ -179,7 +179,7 @@ fn broken_container_fails_although_it_exits_with_zero() {
     let disconnected = Container { lost_network: Some("back".into()), ..running(Health::Healthy) };
     for (broken, reason) in [
         (running(Health::Unhealthy), "unhealthy container"),
-        (disconnected, "its container was disconnected from network back"),
+        (disconnected, "container was disconnected from network back"),
     ] {
         let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::OnFailure));
         assert_eq!(history.next(&task(), &policy, Some(&broken), SECOND).0, Action::Stop);
