@@ -9,9 +9,12 @@ use tonic::{Code, Status};
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
     #[error(
-        "{what} {reference:?} was not found on this host; list sandboxes with `swarmctl ps` and networks with `swarmctl network ls`"
+        "sandbox {0:?} was not found on this host; list sandboxes with `swarmctl ps`. For a service, use `swarmctl service`, or \
+         `docker exec` on the node that runs its container"
     )]
-    NotFound { what: &'static str, reference: String },
+    SandboxNotFound(String),
+    #[error("network {0:?} was not found on this host; list networks with `swarmctl network ls`")]
+    NetworkNotFound(String),
     #[error("{what} {reference:?} is ambiguous ({matches} matches); use a longer ID prefix or the full name")]
     Ambiguous { what: &'static str, reference: String, matches: usize },
     #[error("{0}")]
@@ -88,7 +91,9 @@ impl From<WorkerError> for Status {
     fn from(error: WorkerError) -> Self {
         use swarm_netns::NsError;
         let code = match &error {
-            WorkerError::NotFound { .. } | WorkerError::Ambiguous { .. } => Code::NotFound,
+            WorkerError::SandboxNotFound(_)
+            | WorkerError::NetworkNotFound(_)
+            | WorkerError::Ambiguous { .. } => Code::NotFound,
             WorkerError::Invalid(_) => Code::InvalidArgument,
             WorkerError::Exists(_) => Code::AlreadyExists,
             WorkerError::Precondition(_) => Code::FailedPrecondition,

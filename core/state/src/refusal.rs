@@ -169,7 +169,8 @@ pub enum Refusal {
     NetworkClosing(DnsName),
 
     #[error(
-        "network {0} is not manually attachable; use a network that was created without `--attachable=false`"
+        "network {0} is not manually attachable; recreate it with `attachable: true` in its stack file, or without \
+         `--attachable=false`"
     )]
     NotAttachable(DnsName),
     #[error("endpoint ID {0} is used by another endpoint")]

@@ -66,14 +66,16 @@ pub fn resume(daemon: &Arc<Daemon>) {
 
 /// Must be called before anything is stopped, so that a rejected `leave` changes nothing.
 fn check_may_leave(running: &RunningNode, force: bool) -> Result<(), Status> {
-    if running.is_manager() && !force {
-        return Err(Status::failed_precondition(
-            "this node is a manager; if there are others, demote it first (`swarmctl node demote self`), then run \
-             `swarmctl leave`. `swarmctl leave --force` removes it from Raft immediately; if it is the last manager, \
-             the cluster is lost",
-        ));
+    match running.manager_server() {
+        Some(server) if !force => Err(Status::failed_precondition(if server.manager.is_last_manager() {
+            "this node is the last manager; to keep the cluster, promote another node first (`swarmctl node promote NODE`). To \
+             delete the cluster with its services and secrets, run `swarmctl leave --force`"
+        } else {
+            "this node is a manager; demote it first (`swarmctl node demote self`), or run `swarmctl leave --force` to remove \
+             it from Raft immediately"
+        })),
+        Some(_) | None => Ok(()),
     }
-    Ok(())
 }
 
 async fn leave_as_member(running: &RunningNode) -> Result<LeaveOutcome, Status> {

@@ -125,7 +125,10 @@ async fn connect_tcp(address: &Address, deadline: Instant) -> Result<TcpStream, 
                 return Ok(stream);
             }
             Ok(Err(error)) => last_failure = Some((addr, describe_tcp_error(&error))),
-            Err(_) => last_failure = Some((addr, format!("no response within {} ms", share.as_millis()))),
+            Err(_) => {
+                let seconds = share.as_secs_f64().round().max(1.0);
+                last_failure = Some((addr, format!("no response within {seconds} s")));
+            }
         }
     }
     let (addr, why) = last_failure.map(|(addr, why)| (addr.to_string(), why)).unwrap_or_default();

@@ -16,7 +16,7 @@ pub enum DialError {
     NotResolvable { name: String, why: String },
     #[error("could not reach {addr}: {why}")]
     Unreachable { addr: String, why: String },
-    #[error("{addr} accepted the connection but did not finish the handshake within {after_ms} ms")]
+    #[error("{addr} accepted the connection but did not finish the handshake within {} s", .after_ms.div_ceil(1000))]
     Silent { addr: String, after_ms: u64 },
     #[error(
         "{addr} closed the connection during the handshake; it may be overloaded or shutting down, so try again"

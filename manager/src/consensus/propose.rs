@@ -333,8 +333,8 @@ fn no_leader_advice(missing: Option<&str>) -> String {
     match missing {
         None => "; the managers are reachable but have not elected one yet, so try again shortly".to_owned(),
         Some(missing) => format!(
-            ", because more than half of the managers must be connected ({missing}). Restart the missing managers; if addresses \
-             have changed, run `swarmctl rejoin`; if managers are permanently lost, `swarmctl init --force-new-cluster` continues \
+            ", because more than half of the managers must be connected ({missing}); restart the missing managers. If addresses \
+             have changed, run `swarmctl rejoin`. If managers are permanently lost, `swarmctl init --force-new-cluster` continues \
              with this one alone"
         ),
     }

@@ -161,6 +161,12 @@ impl Manager {
         join_leave::undo_join(self, managers).await;
     }
 
+    /// True if this manager is the only voter in Raft.
+    pub fn is_last_manager(&self) -> bool {
+        let status = self.ctx.raft.status();
+        status.voters.len() == 1 && status.voters.contains_key(&status.id)
+    }
+
     /// Removes this node from Raft and records that it has left, which releases its endpoints. A leader transfers
     /// leadership first. With `force`, steps that cannot be done in time are skipped. The caller shuts Raft down and
     /// removes its directory afterwards.

@@ -15,8 +15,7 @@ pub(crate) fn select<'a>(
     if let Some(found) = sandboxes.clone().find(exact) {
         return Ok(found);
     }
-    let not_found =
-        || WorkerError::NotFound { what: "sandbox", reference: reference.chars().take(80).collect() };
+    let not_found = || WorkerError::SandboxNotFound(reference.chars().take(80).collect());
     if reference.is_empty() {
         return Err(not_found());
     }
@@ -101,8 +100,8 @@ mod tests {
         assert_eq!(find(&all[0].id.as_str()[..20]).unwrap(), "one");
         assert_eq!(find(&all[0].id.as_str().to_ascii_uppercase()).unwrap(), "one");
         assert!(matches!(find("0"), Err(WorkerError::Ambiguous { matches: 3, .. })));
-        assert!(matches!(find(""), Err(WorkerError::NotFound { .. })));
-        assert!(matches!(find("four"), Err(WorkerError::NotFound { .. })));
+        assert!(matches!(find(""), Err(WorkerError::SandboxNotFound(_))));
+        assert!(matches!(find("four"), Err(WorkerError::SandboxNotFound(_))));
     }
 
     #[test]

@@ -41,7 +41,7 @@ fn attached_namespaces_reach_each_other_until_detached() {
         assert_eq!(worker.list(false).len(), 2);
         let detach = v1::DetachRequest { reference: "west".into(), network: String::new() };
         worker.detach(detach.clone()).await.unwrap();
-        assert!(matches!(worker.detach(detach).await, Err(WorkerError::NotFound { .. })));
+        assert!(matches!(worker.detach(detach).await, Err(WorkerError::SandboxNotFound(_))));
         assert_eq!(manager.endpoints().len(), 1);
         let seen = b_ns.run(|| shell("ip -o link")).unwrap();
         assert!(!seen.contains("eth0"), "{seen}");

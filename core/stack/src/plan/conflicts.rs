@@ -34,7 +34,7 @@ fn network_conflict(network: &StackNetwork, deployed: &Deployed) -> Option<Strin
     let name = &network.name;
     let is_missing = network.spec.is_none() && !deployed.networks.contains_key(name);
     is_missing.then(|| {
-        format!("external network \"{name}\" does not exist; create it with `swarmctl network create --attachable=false {name}`")
+        format!("external network \"{name}\" does not exist in the cluster; create it with `swarmctl network create {name}`")
     })
 }
 

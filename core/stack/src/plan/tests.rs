@@ -226,7 +226,7 @@ fn conflicts_with_the_cluster_are_reported_together() {
     let causes: BTreeSet<&str> = conflicts.iter().filter_map(|text| text.split(';').next()).collect();
     let expected = [
         "2: service \"shop_a_b\" belongs to stack \"shop_a\"",
-        "4: external network \"n\" does not exist",
+        "4: external network \"n\" does not exist in the cluster",
         "5: external secret \"s\" does not exist",
         "5: secret shop_big is too large: it must be less than 512000 bytes",
     ];

@@ -40,7 +40,7 @@ pub(crate) fn name_and_id(networks: &Networks, reference: &str) -> Result<(Strin
 }
 
 fn not_found(reference: &str) -> WorkerError {
-    WorkerError::NotFound { what: "network", reference: reference.chars().take(80).collect() }
+    WorkerError::NetworkNotFound(reference.chars().take(80).collect())
 }
 
 /// Removes all unused networks and returns their names.
