@@ -72,8 +72,8 @@ impl CliError {
         }
     }
 
-    /// An error of this `kind` with a message of the daemon, whose next step goes on the `help:` line.
-    pub fn from_daemon(kind: fn(String) -> Self, message: &str) -> Self {
+    /// An error of this `kind` from a message of the daemon or of a library. Its next step, if any, goes on the `help:` line.
+    pub fn from_message(kind: fn(String) -> Self, message: &str) -> Self {
         match split_next_step(message) {
             Some((cause, help)) => kind(cause.to_owned()).with_help(help),
             None => kind(message.to_owned()),
@@ -106,15 +106,15 @@ impl From<Status> for CliError {
             _ => Self::Failed,
         };
         match status.message() {
-            "" => Self::from_daemon(kind, default_message(status.code())),
-            message => Self::from_daemon(kind, message),
+            "" => Self::from_message(kind, default_message(status.code())),
+            message => Self::from_message(kind, message),
         }
     }
 }
 
 /// Splits a message of the form `CAUSE; NEXT STEP`. The daemon sends both in one line, because Docker's clients and CNI runtimes show
 /// nothing else. A semicolon in quotes, backticks or parentheses does not count.
-fn split_next_step(message: &str) -> Option<(&str, &str)> {
+pub fn split_next_step(message: &str) -> Option<(&str, &str)> {
     let (mut quote, mut depth) = (None, 0_usize);
     for (at, character) in message.char_indices() {
         match (quote, character) {

@@ -74,9 +74,11 @@ fn dial_error(addr: &str, error: &DialError) -> CliError {
         other => other.to_string(),
     };
     match error.kind() {
-        DialErrorKind::Usage => CliError::Usage(message),
-        DialErrorKind::Unreachable => CliError::Unavailable(message),
-        DialErrorKind::Untrusted | DialErrorKind::Refused => CliError::NotPermitted(message),
+        DialErrorKind::Usage => CliError::from_message(CliError::Usage, &message),
+        DialErrorKind::Unreachable => CliError::from_message(CliError::Unavailable, &message),
+        DialErrorKind::Untrusted | DialErrorKind::Refused => {
+            CliError::from_message(CliError::NotPermitted, &message)
+        }
     }
 }
 

@@ -135,7 +135,7 @@ pub async fn call_as_typed<T>(
 ) -> Result<T, CliError> {
     match tokio::time::timeout(DEADLINE, pending).await {
         Ok(Err(status)) if status.code() == Code::InvalidArgument => {
-            Err(CliError::from_daemon(CliError::Usage, status.message()))
+            Err(CliError::from_message(CliError::Usage, status.message()))
         }
         Ok(result) => Ok(result.map_err(CliError::from)?.into_inner()),
         Err(_) => Err(timed_out(DEADLINE)),

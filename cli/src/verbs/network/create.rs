@@ -66,7 +66,7 @@ fn spec(args: NetworkCreateArgs) -> Result<NetworkSpec, CliError> {
 }
 
 fn rejected(error: SpecError) -> CliError {
-    CliError::Failed(error.to_string())
+    CliError::from_message(CliError::Failed, &error.to_string())
 }
 
 /// The subnets. Gateways, ranges and auxiliary addresses are separate flags, and each is assigned to the subnet that contains it.

@@ -57,5 +57,5 @@ async fn short_id_of_host_network(client: &Client, reference: &str) -> Option<Cl
     let too_short = Purpose::Change.check_prefix(reference).err()?;
     let own = known_networks(client, v1::ListLocalNetworksRequest { own: true }).await;
     let is_prefix = own.iter().any(|network| network.id.starts_with(reference));
-    is_prefix.then(|| CliError::Failed(too_short.to_string()))
+    is_prefix.then(|| CliError::from_message(CliError::Failed, &too_short.to_string()))
 }

@@ -76,11 +76,13 @@ fn open(args: &NamespaceArgs, path: &Path) -> Result<NetNs, CliError> {
         None => NetNs::open(path),
     };
     opened.map_err(|error| match error {
-        NsError::NoSuchNetNs { .. } | NsError::NoSuchProcess { .. } => CliError::NotFound(error.to_string()),
-        NsError::System { ref source, .. } if source.kind() == ErrorKind::PermissionDenied => {
-            CliError::NotPermitted(error.to_string())
+        NsError::NoSuchNetNs { .. } | NsError::NoSuchProcess { .. } => {
+            CliError::from_message(CliError::NotFound, &error.to_string())
         }
-        other => CliError::Failed(other.to_string()),
+        NsError::System { ref source, .. } if source.kind() == ErrorKind::PermissionDenied => {
+            CliError::from_message(CliError::NotPermitted, &error.to_string())
+        }
+        other => CliError::from_message(CliError::Failed, &other.to_string()),
     })
 }
 

@@ -27,8 +27,9 @@ fn check_may_enter_namespaces() -> Result<(), CliError> {
     if lacks_sys_admin(&status) {
         return Err(CliError::RunFailed {
             code: crate::error::exit::RUN_FAILED,
-            message: "`run` and `exec` need root to enter namespaces; use `sudo`".into(),
-        });
+            message: "`run` and `exec` need root to enter namespaces".into(),
+        }
+        .with_help("use `sudo`"));
     }
     Ok(())
 }

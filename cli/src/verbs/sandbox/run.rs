@@ -108,7 +108,7 @@ async fn next(events: &mut Streaming<v1::RunEvent>) -> Result<Option<Event>, Cli
 }
 
 fn ended_early() -> CliError {
-    CliError::Unavailable("swarmd closed the connection unexpectedly; check its log".into())
+    CliError::Unavailable("swarmd closed the connection unexpectedly".into()).with_help("check its log")
 }
 
 fn interrupted(signal: Signal) -> CliError {

@@ -56,7 +56,7 @@ pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
 
 fn failed(error: DockerError) -> CliError {
     match error {
-        DockerError::Refused { message, .. } => CliError::from_daemon(CliError::Failed, &message),
+        DockerError::Refused { message, .. } => CliError::from_message(CliError::Failed, &message),
         other => CliError::Unavailable(format!("cannot read the logs from swarmd: {other}")),
     }
 }

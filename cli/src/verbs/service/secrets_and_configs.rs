@@ -58,7 +58,7 @@ fn read_contents(kind: v1::SecretOrConfigKind, args: &SecretOrConfigCreateArgs) 
         swarm_model::SecretOrConfigKind::try_from(kind).map_err(|e| CliError::Failed(e.to_string()))?;
     let data = read_argument(&args.file, kind.size_limit())
         .map_err(|e| CliError::Failed(format!("cannot read {}: {e}", args.file.display())))?;
-    kind.check_size(&args.name, &data).map_err(CliError::Failed)?;
+    kind.check_size(&args.name, &data).map_err(|e| CliError::from_message(CliError::Failed, &e))?;
     Ok(data)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::args::stack::{EnvFileFormat, FileArgs, StackConfigArgs};
 use crate::error::CliError;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_error, say};
 use crate::verbs::input::{is_stdin, read_argument, read_file};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -58,9 +58,9 @@ fn report(sources: &[String], problems: &[Problem]) -> CliError {
         return CliError::Failed("invalid stack files".into());
     };
     for problem in others {
-        say(&format!("error: {}", Stack::show(sources, problem)));
+        print_error(&CliError::from_message(CliError::Failed, &Stack::show(sources, problem)));
     }
-    CliError::Failed(Stack::show(sources, last))
+    CliError::from_message(CliError::Failed, &Stack::show(sources, last))
 }
 
 fn options(args: &FileArgs) -> Options {
@@ -115,7 +115,7 @@ fn add_env_files(paths: &[PathBuf], variables: &mut EnvVariables) -> Result<(), 
         let data = read_file(path, MAX_FILE_BYTES)
             .map_err(|e| CliError::Failed(format!("cannot read {shown}: {e}")))?;
         let notes = read_env(&data, &|name| variables.values.get(name).cloned(), &mut all);
-        for note in notes.map_err(|error| CliError::Failed(show(error)))? {
+        for note in notes.map_err(|error| CliError::from_message(CliError::Failed, &show(error)))? {
             say(&format!("note: {}", show(note)));
         }
     }
@@ -171,7 +171,8 @@ fn directory_of(paths: &[PathBuf]) -> &Path {
 
 fn source(path: &Path) -> Result<Source, CliError> {
     let name = if is_stdin(path) { "standard input".to_owned() } else { path.display().to_string() };
-    let failed = |error: String| CliError::Failed(format!("cannot read {name}: {error}"));
+    let failed =
+        |error: String| CliError::from_message(CliError::Failed, &format!("cannot read {name}: {error}"));
     let data = read_argument(path, MAX_FILE_BYTES);
     let text = decode(&data.map_err(|e| failed(e.to_string()))?).map_err(failed)?;
     Ok(Source { name, text })

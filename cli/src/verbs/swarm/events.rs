@@ -16,9 +16,8 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
     filter::check(&args.filters, &filter::EVENT_KEYS)?;
     filter::check_event_values(&args.filters)?;
     if let Some(Format::TableTemplate(_)) = args.format {
-        return Err(CliError::Usage(
-            "events cannot be shown as a table; use `--format json` or a template".into(),
-        ));
+        return Err(CliError::Usage("events cannot be shown as a table".into())
+            .with_help("use `--format json` or a template"));
     }
     let printer = Printer::<EventObject>::one(&OneOutput { format: args.format })?;
     let client = Client::connect(target).await?;

@@ -84,7 +84,7 @@ fn check(args: &InitArgs) -> Result<(), CliError> {
         max_snapshots: args.max_snapshots.unwrap_or(defaults.max_snapshots),
         ..defaults
     };
-    settings.check_requested().map_err(|e| CliError::Usage(e.to_string()))?;
+    settings.check_requested().map_err(|e| CliError::from_message(CliError::Usage, &e.to_string()))?;
     let labels = args.addresses.labels.iter().cloned().collect();
-    check_labels(&labels).map_err(|e| CliError::Usage(e.to_string()))
+    check_labels(&labels).map_err(|e| CliError::from_message(CliError::Usage, &e.to_string()))
 }

@@ -49,7 +49,10 @@ fn default_settings() -> ClusterSettings {
 
 /// Rejects settings that no cluster can have, as a usage error.
 pub fn check(change: &SettingsChange) -> Result<(), CliError> {
-    change.applied_to(&default_settings()).check_requested().map_err(|e| CliError::Usage(e.to_string()))
+    change
+        .applied_to(&default_settings())
+        .check_requested()
+        .map_err(|e| CliError::from_message(CliError::Usage, &e.to_string()))
 }
 
 /// `3 nodes, 2 networks and 7 endpoints`.

@@ -3,7 +3,7 @@
 use super::requests::Requests;
 use crate::client::{Client, call_if_known, request_id};
 use crate::error::{CliError, exit};
-use crate::stdio::say;
+use crate::stdio::{print_error, say};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_proto::v1;
@@ -52,7 +52,7 @@ pub async fn validate(
     }
     if !rejected.is_empty() {
         for (step, result) in &rejected {
-            say(&format!("error: {}", locate(sources, step, &result.error)));
+            print_error(&CliError::from_message(CliError::Failed, &locate(sources, step, &result.error)));
         }
         say("note: nothing was changed");
         return Err(CliError::Reported(exit::FAILED));

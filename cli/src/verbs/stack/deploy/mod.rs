@@ -11,7 +11,7 @@ use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::args::values::Host;
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_error, say};
 use crate::verbs::service::images::{Images, Lookup};
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
@@ -36,7 +36,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let deployed = deployed::read(&client, &cluster, &stack, &logins).await?;
     let plan = plan(&args.stack, &stack, &deployed, args.prune).map_err(|conflicts| {
         for conflict in &conflicts {
-            say(&format!("error: {}", Stack::show(&stack.sources, conflict)));
+            print_error(&CliError::from_message(CliError::Failed, &Stack::show(&stack.sources, conflict)));
         }
         CliError::Reported(exit::FAILED)
     })?;
