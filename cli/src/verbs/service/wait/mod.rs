@@ -1,13 +1,15 @@
 //! Waits until services have converged, and prints their progress.
 
 mod baseline;
+mod help;
 mod status;
 
 use super::stopping::{Nodes, grace_period, warn_unconfirmed};
 use crate::client::Client;
 use crate::error::CliError;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_error};
 use baseline::Baseline;
+use help::next_step;
 use status::{Status, has_started, on_down_nodes, status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -107,7 +109,7 @@ impl<'c> Watch<'c> {
                     }
                     return Ok(Outcome::Converged);
                 }
-                Status::Failed(reason) => return Ok(self.fail(name, &reason)),
+                Status::Failed(reason) => return Ok(self.fail(name, &reason, next_step(&service, &tasks))),
                 Status::Waiting(_) if goal == Goal::Started && has_started(&service, &tasks) => {
                     return Ok(Outcome::Converged);
                 }
@@ -118,7 +120,7 @@ impl<'c> Watch<'c> {
                     let timeout = STALL_TIMEOUT + grace_period(&service);
                     if last_progress.elapsed() > timeout {
                         let reason = format!("no progress for {} min: {text}", timeout.as_secs() / 60);
-                        return Ok(self.fail(name, &reason));
+                        return Ok(self.fail(name, &reason, next_step(&service, &tasks)));
                     }
                 }
             }
@@ -126,8 +128,8 @@ impl<'c> Watch<'c> {
         }
     }
 
-    fn fail(&mut self, name: &str, reason: &str) -> Outcome {
-        say(&format!("error: {name}: {reason}"));
+    fn fail(&mut self, name: &str, reason: &str, help: String) -> Outcome {
+        print_error(&CliError::Failed(format!("service \"{name}\": {reason}")).with_help(help));
         self.failed.insert(name.to_owned());
         Outcome::Failed
     }

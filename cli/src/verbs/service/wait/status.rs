@@ -136,7 +136,7 @@ fn rollout_status(update: &v1::ServiceUpdate, progress: String) -> Status {
     let message = &update.message;
     match update.rollout_phase() {
         RolloutPhase::Paused | RolloutPhase::RollbackPaused => Status::Failed(message.clone()),
-        RolloutPhase::RolledBack if has_failed => Status::Failed(format!("rolled back: {message}")),
+        RolloutPhase::RolledBack if has_failed => Status::Failed(message.clone()),
         RolloutPhase::Completed if has_failed => Status::Failed(format!("{message}: {progress}")),
         RolloutPhase::Completed | RolloutPhase::RolledBack => Status::Converged(progress),
         RolloutPhase::RollingBack => Status::Waiting(format!("rolling back: {message}")),

@@ -127,3 +127,19 @@ fn rollout_is_judged_by_its_phase_and_cause() {
         );
     }
 }
+
+#[test]
+fn next_step_depends_on_the_failure_and_the_rollout() {
+    let help = |failure: v1::FailureReason, phase: RolloutPhase| {
+        let mut failed = task(TaskState::Failed, 1);
+        failed.status.as_mut().unwrap().last_attempt =
+            Some(v1::AttemptEnd { failure: failure.into(), ..Default::default() });
+        let update = Some(v1::ServiceUpdate { state: phase.into(), ..Default::default() });
+        next_step(&v1::Service { update, ..service() }, &[failed])
+    };
+    let denied = help(v1::FailureReason::RegistryLogin, RolloutPhase::RolledBack);
+    assert!(denied.contains("--with-registry-auth") && !denied.contains("rollback"), "{denied}");
+    let not_started = help(v1::FailureReason::StartError, RolloutPhase::Paused);
+    assert!(not_started.contains("service rollback") && !not_started.contains("logs"), "{not_started}");
+    assert!(help(v1::FailureReason::ExitCode, RolloutPhase::Paused).contains("service logs"));
+}

@@ -1,0 +1,43 @@
+//! Chooses the next step for a service that has failed to converge.
+
+use swarm_proto::v1::{self, FailureReason, RolloutCause, RolloutPhase, TaskState};
+
+/// The text of the `help:` line.
+pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
+    let name = &service.name;
+    if service.wanted == 0 {
+        return "check the nodes with `swarmctl node ls`, and run this command again when they are ready"
+            .to_owned();
+    }
+    let ps = format!("`swarmctl service ps --all {name}`");
+    let cause = service.update.as_ref().map(v1::ServiceUpdate::cause);
+    let step = match latest_failure(tasks) {
+        _ if cause == Some(RolloutCause::NoSuitableNode) => {
+            "compare the service's constraints, reservations and ports with the nodes in `swarmctl node ls`".to_owned()
+        }
+        Some(FailureReason::RegistryLogin) => {
+            "if the image is private, run `docker login` for its registry, then deploy or update with `--with-registry-auth`".to_owned()
+        }
+        Some(FailureReason::ImagePull) => "check the image's name and tag, and that the nodes can reach its registry".to_owned(),
+        // A container that never started has no logs.
+        Some(FailureReason::StartError) => format!("check the service's command, mounts and ports; {ps} shows each task's error"),
+        Some(FailureReason::ExitCode | FailureReason::OutOfMemory | FailureReason::Unhealthy) => {
+            format!("see `swarmctl service logs {name}` and {ps}")
+        }
+        _ => format!("{ps} shows the state and error of each task"),
+    };
+    match service.update.as_ref().map(v1::ServiceUpdate::rollout_phase) {
+        Some(RolloutPhase::Paused) => {
+            format!("{step}; to undo the update, run `swarmctl service rollback {name}`")
+        }
+        _ => step,
+    }
+}
+
+/// Tasks of all versions count, because after a rollback the failed task is not of the current one.
+fn latest_failure(tasks: &[v1::Task]) -> Option<FailureReason> {
+    let has_failed = |status: &v1::TaskStatus| status.state() == TaskState::Failed || status.failures > 0;
+    let failed = tasks.iter().filter(|task| task.status.as_ref().is_some_and(has_failed));
+    let latest = failed.max_by_key(|task| task.revision)?;
+    Some(latest.status.as_ref()?.last_attempt.as_ref()?.failure())
+}
