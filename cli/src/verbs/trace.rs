@@ -195,7 +195,8 @@ fn explain_missing_network(from: &str, to: &str, network: &v1::Network) -> (Stri
             "trace a published port instead: swarmctl trace --from-outside NODE:PORT (only swarmd uses this network)".into()
         }
         (false, false) => format!(
-            "connect both to a network that allows it: \"{}\" was created with `--attachable=false`",
+            "connect both to an attachable network; \"{}\" would need `attachable: true` in its stack file, or to be created without \
+             `--attachable=false`",
             spec.name
         ),
     };

@@ -2,7 +2,7 @@
 
 use crate::args::swarm::{JoinArgs, TokenArgs};
 use crate::client::{Client, Target, call_as_typed};
-use crate::error::CliError;
+use crate::error::{CliError, split_next_step};
 use crate::stdio::{print, print_warnings, say};
 use std::future::Future;
 use std::io::IsTerminal;
@@ -40,8 +40,12 @@ pub async fn run(target: &Target, args: JoinArgs) -> Result<(), CliError> {
 fn pending(last_error: &str) -> CliError {
     let why =
         if last_error.is_empty() { "no manager responded in time" } else { last_error.trim_end_matches('.') };
-    CliError::Unavailable(format!("{why}. The attempt to join continues in the background"))
-        .with_help("`swarmctl info` shows its status, and `swarmctl leave` cancels it")
+    let firewall =
+        "if no manager responds, check the address and that firewalls allow its TCP port (2377 by default)";
+    let (cause, step) = split_next_step(why).unwrap_or((why, firewall));
+    CliError::Unavailable(format!("{cause}. The attempt to join continues in the background"))
+        .with_help(step)
+        .with_help("`swarmctl info` shows the attempt's status, and `swarmctl leave` cancels it")
 }
 
 fn token(args: TokenArgs) -> Result<String, CliError> {
