@@ -32,6 +32,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (&["service"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock service inspect`"),
     (&["secret"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock secret inspect`"),
     (&["config"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock config inspect`"),
+    (&["secret", "config"], &["update"], "to change the content, edit the stack's file and deploy again, or create one with a new name"),
     (&["volume"], &["create", "inspect", "rm", "prune"], "run `docker volume` on the node that holds the volume; see `swarmctl volume ls`"),
     // Nodes and networks
     (TOP, &["promote"], "use `swarmctl node promote NODE`"),
@@ -78,6 +79,7 @@ const FLAG_HINTS: &[Hint] = &[
     (&["init", "update"], &["--task-history-limit"], "use `docker -H unix:///run/swarmd/docker.sock swarm update --task-history-limit N`"),
     (&["init", "update", "ca"], &["--external-ca"], "to use your own root CA, run `swarmctl ca --rotate --ca-cert FILE --ca-key FILE`"),
     (&["update"], &["--image", "--replicas", "--force", "--env-add", "--env-rm"], "to update a service, use `swarmctl service update`"),
+    (&["service update"], &["--rollback"], "use `swarmctl service rollback SERVICE`"),
 ];
 const TERMINAL: &str = "omit this flag; a foreground command is always attached to your terminal";
 
@@ -85,8 +87,13 @@ const TERMINAL: &str = "omit this flag; a foreground command is always attached 
 #[rustfmt::skip]
 const FALLBACK_HINTS: &[(&[&str], &str)] = &[
     (&["ps"], "to list a service's tasks, use `swarmctl service ps SERVICE`"),
-    (&["service ls", "service ps", "service logs", "service update"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service`"),
+    (&["service ls"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service ls`"),
+    (&["service ps"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service ps SERVICE`"),
+    (&["service logs"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service logs SERVICE`"),
+    (&["stack ps"], "for more options, use `docker -H unix:///run/swarmd/docker.sock stack ps STACK`"),
+    (&["service update"], "change the stack file and deploy again, or use `docker -H unix:///run/swarmd/docker.sock service update FLAGS SERVICE`"),
 ];
+const STACK_FILE: &str = "the only argument is the stack's name; pass each stack file with `-c FILE`";
 
 /// Adds a tip to an error about an unknown command or flag, in place of clap's suggestion of a similar spelling. `line` is the whole
 /// command line.
@@ -102,7 +109,7 @@ pub fn with_docker_hint(mut error: Error, line: impl Iterator<Item = String>) ->
     let path = command_path(line.skip(1).take_while(|word| word != typed));
     let mut hint = hint_for_word(hints, &path, typed);
     if hint.is_none() && error.get(suggestion).is_none() {
-        hint = fallback_hint(&path);
+        hint = fallback_hint(&path, typed);
     }
     if let Some(hint) = hint {
         error.remove(suggestion);
@@ -116,7 +123,10 @@ fn hint_for_word(hints: &[Hint], path: &str, word: &str) -> Option<&'static str>
     hint.map(|(_, _, text)| *text)
 }
 
-fn fallback_hint(path: &str) -> Option<&'static str> {
+fn fallback_hint(path: &str, word: &str) -> Option<&'static str> {
+    if matches!(path, "stack deploy" | "stack config") && !word.starts_with('-') {
+        return Some(STACK_FILE);
+    }
     FALLBACK_HINTS.iter().find(|(commands, _)| commands.contains(&path)).map(|(_, text)| *text)
 }
 
@@ -172,6 +182,9 @@ mod tests {
             ("-H unix:///x.sock service restart web", "service update --force"),
             ("service exec web sh", "docker exec"),
             ("service update --mount a web", "docker.sock service"),
+            ("service update --publish-add 80:80 web", "docker.sock service update"),
+            ("stack ps --no-trunc shop", "docker.sock stack ps"),
+            ("stack deploy ok.yml shop", "-c FILE"),
             ("stack up --rm shop", "unexpected argument"),
         ] {
             let error = error_for(line);

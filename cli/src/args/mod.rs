@@ -129,7 +129,7 @@ pub enum Command {
     Join(swarm::JoinArgs),
     /// Manage join tokens
     JoinToken(swarm::JoinTokenArgs),
-    /// Leave the cluster and stop this host's sandboxes
+    /// Leave the cluster and stop this host's tasks and sandboxes
     Leave(swarm::LeaveArgs),
     /// Reconnect this node to its cluster after all addresses have changed
     Rejoin(swarm::RejoinArgs),

@@ -1,7 +1,7 @@
 //! Arguments of `network …`.
 
 use super::output::{InspectOutput, ListOutput};
-use super::values::{aux_address, filter, ipv6, label, path, reference, trimmed, yes_or_no};
+use super::values::{aux_address, driver, filter, ipv6, label, path, reference, trimmed, yes_or_no};
 use clap::{ArgAction, Args, Subcommand};
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv6Addr};
@@ -33,7 +33,7 @@ pub enum NetworkCommand {
 #[derive(Debug, Args)]
 pub struct NetworkCreateArgs {
     /// Network driver: overlay, bridge or macvlan
-    #[arg(short, long, default_value = "overlay")]
+    #[arg(short, long, default_value = "overlay", value_parser = driver)]
     pub driver: Driver,
     /// Allow standalone containers and sandboxes to attach to the network
     #[arg(long, value_name = "true|false", value_parser = yes_or_no, action = ArgAction::Set, num_args = 0..=1,

@@ -2,7 +2,7 @@
 
 use super::output::{FORMAT_LONG_NODES, InspectOutput, ListOutput};
 use super::swarm::{AvailabilityArg, RoleArg};
-use super::values::{filter, label, reference, trimmed};
+use super::values::{filter, label, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
@@ -21,7 +21,7 @@ pub enum NodeCommand {
     Rm(NodeRmArgs),
     /// Update a node's availability, labels or role
     Update(NodeUpdateArgs),
-    /// List network endpoints on one or more nodes
+    /// List network endpoints on nodes (for tasks, see `service ps` or `docker node ps`)
     Ps(NodePsArgs),
 }
 
@@ -57,7 +57,7 @@ pub struct NodeUpdateArgs {
     #[arg(long, value_enum, ignore_case = true)]
     pub role: Option<RoleArg>,
     /// Update only if the node is still at this revision (see `node inspect`)
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", value_parser = whole_number::<u64>)]
     pub if_revision: Option<u64>,
     /// Node name or ID (`self` for this node)
     #[arg(value_name = "NODE", value_parser = reference)]

@@ -1,7 +1,7 @@
 //! Arguments of `service …`, `secret …` and `config …`.
 
 use super::output::ListOutput;
-use super::values::{env, label, path, reference, trimmed};
+use super::values::{env, label, path, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -16,7 +16,7 @@ pub enum ServiceCommand {
     Logs(LogsArgs),
     /// Scale one or more services and wait for the replicas to run
     Scale(ScaleArgs),
-    /// Update a service and wait for the rollout
+    /// Update a service and wait for the rollout (other settings: stack file or Docker CLI)
     Update(UpdateArgs),
     /// Roll a service back to its last stable version and wait for the rollout
     Rollback(ServiceArgs),
@@ -49,7 +49,7 @@ pub struct LogsArgs {
     #[arg(short, long)]
     pub follow: bool,
     /// Number of lines to show from the end of each task's log [default: all]
-    #[arg(short = 'n', long, value_name = "LINES")]
+    #[arg(short = 'n', long, value_name = "LINES", value_parser = whole_number::<u32>)]
     pub tail: Option<u32>,
     /// Show timestamps
     #[arg(short, long)]
@@ -79,7 +79,7 @@ pub struct UpdateArgs {
     #[arg(long, value_name = "IMAGE", value_parser = trimmed::<String>)]
     pub image: Option<String>,
     /// Number of replicas
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = whole_number::<u32>)]
     pub replicas: Option<u32>,
     /// Add or update an environment variable (repeatable); NAME alone takes the value from your shell
     #[arg(short, long, visible_alias = "env-add", value_name = "NAME[=VALUE]", value_parser = env)]

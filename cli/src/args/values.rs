@@ -11,6 +11,7 @@ use std::time::Duration;
 use swarm_identity::typed_path;
 use swarm_model::duration;
 use swarm_model::typed;
+use swarm_model::{Driver, UnknownValue};
 
 /// Where requests are sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +55,16 @@ pub fn path() -> impl TypedValueParser<Value = PathBuf> {
 /// Parses a value of the model after removing surrounding whitespace.
 pub fn trimmed<T: FromStr>(given: &str) -> Result<T, T::Err> {
     given.trim().parse()
+}
+
+/// Reads a whole number that has no limit but that of its type.
+pub fn whole_number<N: FromStr>(given: &str) -> Result<N, String> {
+    given.parse().map_err(|_| "expected a whole number, such as 10".to_owned())
+}
+
+/// The error leaves out the value, which clap prints already.
+pub fn driver(given: &str) -> Result<Driver, String> {
+    given.parse().map_err(|e: UnknownValue| format!("expected {}", e.expected))
 }
 
 /// Reads a whole number. `limits` only appears in the error message; the range is checked later, with the other cluster settings.
@@ -224,6 +235,12 @@ mod tests {
             count::<u32>("0 to 100")("5000000000").unwrap_err(),
             "expected a whole number from 0 to 100"
         );
+    }
+
+    #[test]
+    fn errors_say_only_what_was_expected() {
+        assert_eq!(whole_number::<u32>("ten").unwrap_err(), "expected a whole number, such as 10");
+        assert_eq!(driver("overlya").unwrap_err(), "expected overlay, bridge or macvlan");
     }
 
     #[test]

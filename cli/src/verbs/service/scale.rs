@@ -38,6 +38,10 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
 }
 
 fn replica_count(service: &str, text: &str) -> Result<u32, CliError> {
+    if text.trim().is_empty() {
+        return Err(CliError::Usage(format!("no replica count for service \"{service}\""))
+            .with_help(format!("join the name and the number with `=`, as in `{service}=3`")));
+    }
     text.trim().parse().map_err(|_| {
         CliError::Usage(format!("invalid replica count \"{text}\" for service \"{service}\""))
             .with_help(format!("use a whole number, as in `{service}=3`"))
