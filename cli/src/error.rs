@@ -16,6 +16,19 @@ pub mod exit {
     pub const INTERRUPTED: u8 = 130;
 }
 
+/// Next steps for an object that is not found. The daemon's message is Docker's, which has none.
+pub mod list_help {
+    pub const SERVICES: &str =
+        "`swarmctl service ls` lists the services; those of a stack are named STACK_SERVICE";
+    pub const NODES: &str = "`swarmctl node ls` lists the nodes";
+    pub const NETWORKS: &str = "`swarmctl network ls` lists the networks";
+    pub const SECRETS: &str = "`swarmctl secret ls` lists the secrets";
+    pub const CONFIGS: &str = "`swarmctl config ls` lists the configs";
+    pub const VOLUMES: &str = "`swarmctl volume ls` lists the volumes and their nodes";
+    pub const USERS: &str = "`swarmctl user ls` lists the users";
+    pub const JOIN_TOKENS: &str = "`swarmctl join-token ls` lists the tokens";
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CliError {
     #[error("{0}")]
@@ -70,6 +83,11 @@ impl CliError {
             Self::WithHelp { error, help: first } => error.with_help(format!("{first}; {}", help.into())),
             error => Self::WithHelp { error: Box::new(error), help: help.into() },
         }
+    }
+
+    /// Adds a next step if an object was not found and the error has none yet.
+    pub fn with_help_if_not_found(self, help: &str) -> Self {
+        if matches!(self, Self::NotFound(_)) { self.with_help(help) } else { self }
     }
 
     /// An error of this `kind` from a message of the daemon or of a library. Its next step, if any, goes on the `help:` line.
@@ -180,6 +198,14 @@ mod tests {
             assert_eq!(error.exit_code(), expected, "{code:?}");
             assert_eq!(error.message().as_deref(), Some("error: no such thing"));
         }
+    }
+
+    #[test]
+    fn list_help_is_added_only_to_a_bare_not_found() {
+        let shown = |status: Status| CliError::from(status).with_help_if_not_found("list").to_string();
+        assert_eq!(shown(Status::not_found("x")), "x; list");
+        assert_eq!(shown(Status::not_found("x; y")), "x; y");
+        assert_eq!(shown(Status::unavailable("x")), "x");
     }
 
     #[test]

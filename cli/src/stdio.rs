@@ -44,14 +44,24 @@ pub fn print_error(error: &CliError) {
 pub struct ErrorReport {
     first_exit_code: Option<u8>,
     is_unavailable: bool,
+    not_found_help: Option<&'static str>,
 }
 
 impl ErrorReport {
+    /// A report that prints `help` after each object that is not found.
+    pub fn with_not_found_help(help: &'static str) -> Self {
+        Self { not_found_help: Some(help), ..Self::default() }
+    }
+
     /// Returns the value, or prints the error and returns `None`.
     pub fn ok<T>(&mut self, result: Result<T, CliError>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
             Err(error) => {
+                let error = match self.not_found_help {
+                    Some(help) => error.with_help_if_not_found(help),
+                    None => error,
+                };
                 print_error(&error);
                 self.is_unavailable |= error.exit_code() == exit::UNAVAILABLE;
                 self.first_exit_code.get_or_insert(error.exit_code());

@@ -1,7 +1,7 @@
 //! Fetches paginated lists. Each page has its own deadline.
 
 use super::{Client, call};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use swarm_proto::{all_pages, v1};
 
 impl Client {
@@ -9,7 +9,7 @@ impl Client {
     pub async fn services(&self, reference: &str) -> Result<Vec<v1::Service>, CliError> {
         let request = v1::ListServicesRequest { reference: reference.to_owned(), page: None };
         let fetch = |page| async move { call(self.control().list_services(page)).await };
-        Ok(all_pages(request, fetch).await?.services)
+        Ok(all_pages(request, fetch).await.map_err(with_service_help)?.services)
     }
 
     /// All tasks if `service` is empty, or else those of the service that it names.
@@ -20,6 +20,10 @@ impl Client {
             ..Default::default()
         };
         let fetch = |page| async move { call(self.control().list_tasks(page)).await };
-        Ok(all_pages(request, fetch).await?.tasks)
+        Ok(all_pages(request, fetch).await.map_err(with_service_help)?.tasks)
     }
+}
+
+fn with_service_help(error: CliError) -> CliError {
+    error.with_help_if_not_found(list_help::SERVICES)
 }

@@ -33,7 +33,7 @@ async fn error_of_the_daemon_is_printed_and_sets_the_exit_code() {
         (Code::Unauthenticated, 5),
     ] {
         daemon.refuse(code, "no: try something else");
-        for line in ["network create a", "node ls", "ps", "leave", "network rm a", "exec a -- true"] {
+        for line in ["network create a", "node ls", "ps", "leave", "rm a", "exec a -- true"] {
             let outcome = daemon.run(line).await;
             assert_eq!(outcome.code, expected, "{line} {code:?}");
             assert_eq!(one_sentence(&outcome), "no: try something else");

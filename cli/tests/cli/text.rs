@@ -35,7 +35,7 @@ async fn names_are_escaped_in_every_format() {
 async fn error_is_one_line_whatever_it_contains() {
     let daemon = Daemon::manager();
     daemon.refuse(Code::NotFound, &format!("node {GIVEN} not found"));
-    for line in ["node ls", "ps", "network rm a", "leave"] {
+    for line in ["node ls", "ps", "rm a", "leave"] {
         assert_eq!(daemon.run(line).await.err, format!("error: node {SHOWN} not found\n"), "{line}");
     }
 }

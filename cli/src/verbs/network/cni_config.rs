@@ -4,7 +4,7 @@ use super::inspect::{Match, ambiguous, known_networks, match_network};
 use crate::args::network::CniConfigArgs;
 use crate::args::values::Host;
 use crate::client::{Client, Target, call};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::stdio::{print, say};
 use crate::verbs::new_file::NewFile;
 use serde_json::{Value, json};
@@ -49,7 +49,8 @@ async fn name(client: &Client, reference: String) -> Result<String, CliError> {
         .with_help("use a network created with `swarmctl network create -d overlay`")),
         Match::Ambiguous(matches) => Err(ambiguous(&reference, matches)),
         Match::None => match call(client.local()?.info(v1::InfoRequest {})).await?.role() {
-            v1::Role::Manager => Err(CliError::NotFound(format!("network \"{reference}\" not found"))),
+            v1::Role::Manager => Err(CliError::NotFound(format!("network \"{reference}\" not found"))
+                .with_help(list_help::NETWORKS)),
             _ => {
                 say(&format!(
                     "warning: cannot verify the name of network \"{reference}\", because this host has no sandbox on it yet; using it as typed"

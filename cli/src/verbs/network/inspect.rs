@@ -2,7 +2,7 @@
 
 use crate::args::network::NetworkInspectArgs;
 use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
-use crate::error::{CliError, exit};
+use crate::error::{CliError, exit, list_help};
 use crate::render::{Printer, network::NetworkObject};
 use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
@@ -10,7 +10,7 @@ use swarm_proto::v1;
 pub async fn run(target: &Target, args: NetworkInspectArgs) -> Result<(), CliError> {
     let printer = Printer::<NetworkObject>::inspect(&args.output, false)?;
     let client = Client::connect(target).await?;
-    let (mut found, mut errors) = (Vec::new(), ErrorReport::default());
+    let (mut found, mut errors) = (Vec::new(), ErrorReport::with_not_found_help(list_help::NETWORKS));
     for reference in args.networks {
         if errors.should_stop() {
             break;

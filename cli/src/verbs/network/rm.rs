@@ -3,7 +3,7 @@
 use super::inspect::known_networks;
 use crate::args::network::NetworkRmArgs;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::{CliError, exit};
+use crate::error::{CliError, exit, list_help};
 use crate::render::words::changed;
 use crate::stdio::{ErrorReport, print};
 use swarm_model::Purpose;
@@ -11,7 +11,7 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NetworkRmArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let mut errors = ErrorReport::default();
+    let mut errors = ErrorReport::with_not_found_help(list_help::NETWORKS);
     for reference in &args.networks {
         if errors.should_stop() {
             break;

@@ -3,7 +3,7 @@
 use super::resolve;
 use crate::args::node::NodeInspectArgs;
 use crate::client::{Client, Target, allowing_stale, call_allowing_stale};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::render::{Printer, node::NodeObject};
 use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
@@ -11,7 +11,7 @@ use swarm_proto::v1;
 pub async fn run(target: &Target, args: NodeInspectArgs) -> Result<(), CliError> {
     let printer = Printer::<NodeObject>::inspect(&args.output, args.pretty)?;
     let client = Client::connect(target).await?;
-    let (mut found, mut errors) = (Vec::new(), ErrorReport::default());
+    let (mut found, mut errors) = (Vec::new(), ErrorReport::with_not_found_help(list_help::NODES));
     for reference in args.nodes {
         if errors.should_stop() {
             break;

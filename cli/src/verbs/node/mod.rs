@@ -36,7 +36,8 @@ pub async fn resolve(client: &Client, reference: &str) -> Result<String, CliErro
     }
     let info = call(client.local()?.info(v1::InfoRequest {})).await?;
     match info.node.is_empty() {
-        true => Err(CliError::NotFound("this host is not part of a swarm".into())),
+        true => Err(CliError::NotFound("this host is not part of a swarm".into())
+            .with_help("run `swarmctl init` or `swarmctl join` first")),
         false => Ok(info.node),
     }
 }

@@ -3,7 +3,7 @@
 use super::resolve;
 use crate::args::node::NodePsArgs;
 use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
-use crate::error::{CliError, exit};
+use crate::error::{CliError, exit, list_help};
 use crate::render::{Printer, node::EndpointRow, sort::natural};
 use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
@@ -16,7 +16,7 @@ pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> 
     }
     let networks = call(client.control().list_networks(v1::ListNetworksRequest {})).await;
     let networks = networks.map_err(|error| with_ps_hint(error, &args.nodes))?.networks;
-    let (mut rows, mut errors) = (Vec::new(), ErrorReport::default());
+    let (mut rows, mut errors) = (Vec::new(), ErrorReport::with_not_found_help(list_help::NODES));
     for reference in &args.nodes {
         if errors.should_stop() {
             break;

@@ -2,14 +2,14 @@
 
 use crate::args::node::NodeRmArgs;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::render::words::changed;
 use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NodeRmArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let mut errors = ErrorReport::default();
+    let mut errors = ErrorReport::with_not_found_help(list_help::NODES);
     for reference in &args.nodes {
         if errors.should_stop() {
             break;

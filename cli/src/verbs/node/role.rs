@@ -3,7 +3,7 @@
 use super::{is_self, resolve};
 use crate::args::node::NodesArgs;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::render::words::changed;
 use crate::stdio::{ErrorReport, print, say};
 use std::time::Duration;
@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub async fn run(target: &Target, args: NodesArgs, role: Role) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let mut errors = ErrorReport::default();
+    let mut errors = ErrorReport::with_not_found_help(list_help::NODES);
     let nodes = match role {
         Role::Manager => args.nodes,
         Role::Worker => this_node_last(&client, args.nodes).await?,

@@ -4,7 +4,7 @@ use super::resolve;
 use crate::args::node::NodeUpdateArgs;
 use crate::args::swarm::AvailabilityArg;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::render::words::changed;
 use crate::stdio::{print, say};
 use swarm_proto::v1;
@@ -24,7 +24,9 @@ pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> 
         if_revision: args.if_revision,
         request_id: request_id()?,
     };
-    let response = call(client.control().update_node(request)).await?;
+    let response = call(client.control().update_node(request))
+        .await
+        .map_err(|error| error.with_help_if_not_found(list_help::NODES))?;
     let node = response.node.unwrap_or_default();
     print(&format!("{}\n", changed(&node.hostname, &node.id, &args.node)))?;
     if args.availability.is_some_and(|availability| availability != AvailabilityArg::Active) {

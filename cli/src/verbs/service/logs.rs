@@ -1,6 +1,7 @@
 //! `service logs`: prints the logs of a service's tasks from all nodes.
 
 use super::ps::hosts;
+use super::scale::find;
 use super::{docker_socket, spec_of};
 use crate::args::service::LogsArgs;
 use crate::client::{Client, Target};
@@ -23,9 +24,7 @@ pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
         CliError::Failed("cannot read logs: the Docker API socket is disabled on this host".into())
             .with_help("enable it with the `docker-api-socket` setting")
     })?;
-    let service = client.services(&args.service).await?.into_iter().next();
-    let service =
-        service.ok_or_else(|| CliError::NotFound(format!("service \"{}\" not found", args.service)))?;
+    let service = find(&client, &args.service).await?;
     let has_terminal = spec_of(&service)?.task.container.tty;
     let path = format!(
         "/services/{}/logs?stdout=1&stderr=1&details=1&follow={}&timestamps={}&tail={}",

@@ -4,7 +4,7 @@ use super::spec_of;
 use super::wait::{Goal, Watch};
 use crate::args::service::{ScaleArgs, ServiceArgs};
 use crate::client::{Client, Target, call, request_id};
-use crate::error::{CliError, exit};
+use crate::error::{CliError, exit, list_help};
 use crate::stdio::print_warnings;
 use swarm_proto::v1;
 use swarm_spec::Mode;
@@ -78,7 +78,9 @@ pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliErr
 
 pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliError> {
     let found = client.services(reference).await?;
-    found.into_iter().next().ok_or_else(|| CliError::NotFound(format!("service \"{reference}\" not found")))
+    found.into_iter().next().ok_or_else(|| {
+        CliError::NotFound(format!("service \"{reference}\" not found")).with_help(list_help::SERVICES)
+    })
 }
 
 /// Waits until the services have converged, unless `detach` is set.

@@ -4,7 +4,7 @@ use crate::args::service::{
     SecretOrConfigCommand, SecretOrConfigCreateArgs, SecretOrConfigLsArgs, SecretOrConfigRmArgs,
 };
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::render::service::SecretOrConfigRow;
 use crate::render::words::changed;
 use crate::render::{Printer, sort::natural};
@@ -68,7 +68,8 @@ async fn remove(
     args: SecretOrConfigRmArgs,
 ) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let mut errors = ErrorReport::default();
+    let help = if kind == v1::SecretOrConfigKind::Secret { list_help::SECRETS } else { list_help::CONFIGS };
+    let mut errors = ErrorReport::with_not_found_help(help);
     for reference in &args.names {
         if errors.should_stop() {
             break;

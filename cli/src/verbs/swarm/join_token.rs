@@ -5,7 +5,7 @@ use crate::args::swarm::{
     JoinTokenArgs, RoleArg, TokenCommand, TokenCreateArgs, TokenLsArgs, TokenRevokeArgs,
 };
 use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::render::{Printer, access::TokenRow};
 use crate::stdio::{ErrorReport, print, say};
 use swarm_model::IssuedToken;
@@ -103,7 +103,7 @@ async fn list(target: &Target, args: TokenLsArgs) -> Result<(), CliError> {
 
 async fn revoke(target: &Target, args: TokenRevokeArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let mut errors = ErrorReport::default();
+    let mut errors = ErrorReport::with_not_found_help(list_help::JOIN_TOKENS);
     for reference in args.tokens {
         if errors.should_stop() {
             break;

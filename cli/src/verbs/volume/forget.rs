@@ -2,7 +2,7 @@
 
 use crate::args::volume::VolumeForgetArgs;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::stdio::print;
 use swarm_proto::v1;
 
@@ -13,6 +13,8 @@ pub async fn run(target: &Target, args: VolumeForgetArgs) -> Result<(), CliError
         node: args.node.unwrap_or_default(),
         request_id: request_id()?,
     };
-    call(client.control().forget_volume(request)).await?;
+    call(client.control().forget_volume(request))
+        .await
+        .map_err(|error| error.with_help_if_not_found(list_help::VOLUMES))?;
     print(&format!("Forgot volume {}. Its data was not deleted.\n", args.name))
 }

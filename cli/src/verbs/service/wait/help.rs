@@ -27,7 +27,7 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
         _ => format!("{ps} shows the state and error of each task"),
     };
     match service.update.as_ref().map(v1::ServiceUpdate::rollout_phase) {
-        Some(RolloutPhase::Paused) => {
+        Some(RolloutPhase::Paused) if !service.previous.is_empty() => {
             format!("{step}; to undo the update, run `swarmctl service rollback {name}`")
         }
         _ => step,

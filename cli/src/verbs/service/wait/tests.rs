@@ -135,7 +135,7 @@ fn next_step_depends_on_the_failure_and_the_rollout() {
         failed.status.as_mut().unwrap().last_attempt =
             Some(v1::AttemptEnd { failure: failure.into(), ..Default::default() });
         let update = Some(v1::ServiceUpdate { state: phase.into(), ..Default::default() });
-        next_step(&v1::Service { update, ..service() }, &[failed])
+        next_step(&v1::Service { update, previous: "{}".into(), ..service() }, &[failed])
     };
     let denied = help(v1::FailureReason::RegistryLogin, RolloutPhase::RolledBack);
     assert!(denied.contains("--with-registry-auth") && !denied.contains("rollback"), "{denied}");
