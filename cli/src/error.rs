@@ -16,6 +16,19 @@ pub mod exit {
     pub const INTERRUPTED: u8 = 130;
 }
 
+/// Next steps for an object that is not found. The daemon's message is Docker's, which has none.
+pub mod list_help {
+    pub const SERVICES: &str =
+        "`swarmctl service ls` lists the services; those of a stack are named STACK_SERVICE";
+    pub const NODES: &str = "`swarmctl node ls` lists the nodes";
+    pub const NETWORKS: &str = "`swarmctl network ls` lists the networks";
+    pub const SECRETS: &str = "`swarmctl secret ls` lists the secrets";
+    pub const CONFIGS: &str = "`swarmctl config ls` lists the configs";
+    pub const VOLUMES: &str = "`swarmctl volume ls` lists the volumes and their nodes";
+    pub const USERS: &str = "`swarmctl user ls` lists the users";
+    pub const JOIN_TOKENS: &str = "`swarmctl join-token ls` lists the tokens";
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CliError {
     #[error("{0}")]
@@ -72,8 +85,13 @@ impl CliError {
         }
     }
 
-    /// An error of this `kind` with a message of the daemon, whose next step goes on the `help:` line.
-    pub fn from_daemon(kind: fn(String) -> Self, message: &str) -> Self {
+    /// Adds a next step if an object was not found and the error has none yet.
+    pub fn with_help_if_not_found(self, help: &str) -> Self {
+        if matches!(self, Self::NotFound(_)) { self.with_help(help) } else { self }
+    }
+
+    /// An error of this `kind` from a message of the daemon or of a library. Its next step, if any, goes on the `help:` line.
+    pub fn from_message(kind: fn(String) -> Self, message: &str) -> Self {
         match split_next_step(message) {
             Some((cause, help)) => kind(cause.to_owned()).with_help(help),
             None => kind(message.to_owned()),
@@ -106,15 +124,15 @@ impl From<Status> for CliError {
             _ => Self::Failed,
         };
         match status.message() {
-            "" => Self::from_daemon(kind, default_message(status.code())),
-            message => Self::from_daemon(kind, message),
+            "" => Self::from_message(kind, default_message(status.code())),
+            message => Self::from_message(kind, message),
         }
     }
 }
 
 /// Splits a message of the form `CAUSE; NEXT STEP`. The daemon sends both in one line, because Docker's clients and CNI runtimes show
 /// nothing else. A semicolon in quotes, backticks or parentheses does not count.
-fn split_next_step(message: &str) -> Option<(&str, &str)> {
+pub fn split_next_step(message: &str) -> Option<(&str, &str)> {
     let (mut quote, mut depth) = (None, 0_usize);
     for (at, character) in message.char_indices() {
         match (quote, character) {
@@ -180,6 +198,14 @@ mod tests {
             assert_eq!(error.exit_code(), expected, "{code:?}");
             assert_eq!(error.message().as_deref(), Some("error: no such thing"));
         }
+    }
+
+    #[test]
+    fn list_help_is_added_only_to_a_bare_not_found() {
+        let shown = |status: Status| CliError::from(status).with_help_if_not_found("list").to_string();
+        assert_eq!(shown(Status::not_found("x")), "x; list");
+        assert_eq!(shown(Status::not_found("x; y")), "x; y");
+        assert_eq!(shown(Status::unavailable("x")), "x");
     }
 
     #[test]

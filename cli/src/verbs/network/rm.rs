@@ -3,7 +3,7 @@
 use super::inspect::known_networks;
 use crate::args::network::NetworkRmArgs;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::{CliError, exit};
+use crate::error::{CliError, exit, list_help};
 use crate::render::words::changed;
 use crate::stdio::{ErrorReport, print};
 use swarm_model::Purpose;
@@ -11,7 +11,7 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NetworkRmArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let mut errors = ErrorReport::default();
+    let mut errors = ErrorReport::with_not_found_help(list_help::NETWORKS);
     for reference in &args.networks {
         if errors.should_stop() {
             break;
@@ -57,5 +57,5 @@ async fn short_id_of_host_network(client: &Client, reference: &str) -> Option<Cl
     let too_short = Purpose::Change.check_prefix(reference).err()?;
     let own = known_networks(client, v1::ListLocalNetworksRequest { own: true }).await;
     let is_prefix = own.iter().any(|network| network.id.starts_with(reference));
-    is_prefix.then(|| CliError::Failed(too_short.to_string()))
+    is_prefix.then(|| CliError::from_message(CliError::Failed, &too_short.to_string()))
 }

@@ -4,7 +4,7 @@ use super::spec_of;
 use super::wait::{Goal, Watch};
 use crate::args::service::{ScaleArgs, ServiceArgs};
 use crate::client::{Client, Target, call, request_id};
-use crate::error::{CliError, exit};
+use crate::error::{CliError, exit, list_help};
 use crate::stdio::print_warnings;
 use swarm_proto::v1;
 use swarm_spec::Mode;
@@ -38,6 +38,10 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
 }
 
 fn replica_count(service: &str, text: &str) -> Result<u32, CliError> {
+    if text.trim().is_empty() {
+        return Err(CliError::Usage(format!("no replica count for service \"{service}\""))
+            .with_help(format!("join the name and the number with `=`, as in `{service}=3`")));
+    }
     text.trim().parse().map_err(|_| {
         CliError::Usage(format!("invalid replica count \"{text}\" for service \"{service}\""))
             .with_help(format!("use a whole number, as in `{service}=3`"))
@@ -74,7 +78,9 @@ pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliErr
 
 pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliError> {
     let found = client.services(reference).await?;
-    found.into_iter().next().ok_or_else(|| CliError::NotFound(format!("service \"{reference}\" not found")))
+    found.into_iter().next().ok_or_else(|| {
+        CliError::NotFound(format!("service \"{reference}\" not found")).with_help(list_help::SERVICES)
+    })
 }
 
 /// Waits until the services have converged, unless `detach` is set.

@@ -4,7 +4,7 @@ use crate::args::service::{
     SecretOrConfigCommand, SecretOrConfigCreateArgs, SecretOrConfigLsArgs, SecretOrConfigRmArgs,
 };
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::render::service::SecretOrConfigRow;
 use crate::render::words::changed;
 use crate::render::{Printer, sort::natural};
@@ -58,7 +58,7 @@ fn read_contents(kind: v1::SecretOrConfigKind, args: &SecretOrConfigCreateArgs) 
         swarm_model::SecretOrConfigKind::try_from(kind).map_err(|e| CliError::Failed(e.to_string()))?;
     let data = read_argument(&args.file, kind.size_limit())
         .map_err(|e| CliError::Failed(format!("cannot read {}: {e}", args.file.display())))?;
-    kind.check_size(&args.name, &data).map_err(CliError::Failed)?;
+    kind.check_size(&args.name, &data).map_err(|e| CliError::from_message(CliError::Failed, &e))?;
     Ok(data)
 }
 
@@ -68,7 +68,8 @@ async fn remove(
     args: SecretOrConfigRmArgs,
 ) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let mut errors = ErrorReport::default();
+    let help = if kind == v1::SecretOrConfigKind::Secret { list_help::SECRETS } else { list_help::CONFIGS };
+    let mut errors = ErrorReport::with_not_found_help(help);
     for reference in &args.names {
         if errors.should_stop() {
             break;
