@@ -12,7 +12,8 @@ use crate::stdio::{ErrorReport, print};
 use crate::verbs::input::read_argument;
 use serde_json::json;
 use std::collections::BTreeMap;
-use swarm_proto::v1::{self};
+use swarm_proto::v1;
+use tonic::{Code, Status};
 
 pub async fn dispatch(
     target: &Target,
@@ -50,7 +51,24 @@ async fn create(
     let document = json!({ "Name": args.name, "Labels": labels }).to_string();
     let client = Client::connect(target).await?;
     let request = v1::CreateFileRequest { kind: kind.into(), document, data, request_id: request_id()? };
-    print(&format!("{}\n", call(client.control().create_file(request)).await?.id))
+    let help = "use a new name, or edit the file that a stack reads it from and deploy again";
+    let created =
+        call(with_next_step(client.control().create_file(request), Code::AlreadyExists, help)).await?;
+    print(&format!("{}\n", created.id))
+}
+
+/// Appends a next step if the call fails with `code`. The daemon gives none there, because it repeats Docker's messages.
+async fn with_next_step<T>(
+    call: impl Future<Output = Result<T, Status>>,
+    code: Code,
+    help: &str,
+) -> Result<T, Status> {
+    match call.await {
+        Err(status) if status.code() == code => {
+            Err(Status::new(code, format!("{}; {help}", status.message())))
+        }
+        other => other,
+    }
 }
 
 fn read_contents(kind: v1::SecretOrConfigKind, args: &SecretOrConfigCreateArgs) -> Result<Vec<u8>, CliError> {
@@ -76,7 +94,11 @@ async fn remove(
         }
         let (kind, request_id) = (kind.into(), request_id()?);
         let request = v1::RemoveFileRequest { kind, reference: reference.clone(), request_id };
-        if let Some(removed) = errors.ok(call(client.control().remove_file(request)).await) {
+        let in_use_help = "remove it from the services that use it, and deploy them again";
+        let result =
+            call(with_next_step(client.control().remove_file(request), Code::InvalidArgument, in_use_help))
+                .await;
+        if let Some(removed) = errors.ok(result) {
             print(&format!("{}\n", changed(&removed.name, &removed.id, reference)))?;
         }
     }
