@@ -55,7 +55,7 @@ fn definition() -> Command {
     with_name_completers(with_short_names(Cli::command_for_environment()))
 }
 
-/// Hides the aliases of commands. Otherwise clap_complete would offer `list` and not `ls`.
+/// Turns the visible aliases of commands into hidden ones. Otherwise clap_complete would offer `list` and not `ls`.
 fn with_short_names(command: Command) -> Command {
     // clap needs `'static` names. Leaking them does no harm, because this process exits right after printing the completions.
     let aliases: Vec<&'static str> =
@@ -214,16 +214,20 @@ struct LastWord {
 
 /// Bash splits `--flag=value` into three words and `--flag=` into two, so this may remove more than one.
 fn pop_last_word(words: &mut Vec<OsString>) -> LastWord {
-    let mut typed = words.pop().unwrap_or_default().to_string_lossy().into_owned();
-    if typed == "=" {
-        typed.clear();
-    } else if words.last().is_some_and(|word| word == "=") {
-        words.pop();
-    } else {
-        return LastWord { flag: String::new(), typed };
+    let last = words.pop().unwrap_or_default().to_string_lossy().into_owned();
+    if last == "=" {
+        return LastWord { flag: pop_flag(words), typed: String::new() };
     }
-    let flag = words.pop().unwrap_or_default();
-    LastWord { flag: format!("{}=", flag.to_string_lossy()), typed }
+    if words.last().is_some_and(|word| word == "=") {
+        words.pop();
+        return LastWord { flag: pop_flag(words), typed: last };
+    }
+    LastWord { flag: String::new(), typed: last }
+}
+
+/// Removes the last word, `--flag`, and returns it as `--flag=`.
+fn pop_flag(words: &mut Vec<OsString>) -> String {
+    format!("{}=", words.pop().unwrap_or_default().to_string_lossy())
 }
 
 /// Removes quotes and backslashes as the shell does. The word is still being typed, so a quote may be left open.

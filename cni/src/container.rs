@@ -84,8 +84,8 @@ impl Container {
     }
 }
 
-/// Turns a name into a DNS label by replacing other characters with `-`. A changed name gets the beginning of
-/// the id as a suffix, because `db.prod` and `db-prod` are two containers. `None` if no character is left.
+/// Turns a name into a DNS label by replacing the characters that DNS does not allow with `-`. A changed name gets the
+/// beginning of the id as a suffix, so that `db.prod` does not collide with `db-prod`. `None` if no valid label results.
 fn dns_label(given: &str, id: &str) -> Option<String> {
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let replace = |c: char| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' };
@@ -98,9 +98,10 @@ fn dns_label(given: &str, id: &str) -> Option<String> {
     let label = if is_label {
         plain.to_owned()
     } else {
-        let short: String = id.chars().filter(char::is_ascii_alphanumeric).take(SHORT_ID_CHARS).collect();
-        let kept: String = plain.chars().take(MAX_LABEL_CHARS - SHORT_ID_CHARS - 1).collect();
-        format!("{}-{short}", kept.trim_end_matches(is_separator)).trim_end_matches(is_separator).to_owned()
+        let short_id: String = id.chars().filter(char::is_ascii_alphanumeric).take(SHORT_ID_CHARS).collect();
+        let stem: String = plain.chars().take(MAX_LABEL_CHARS - "-".len() - SHORT_ID_CHARS).collect();
+        let stem = stem.trim_end_matches(is_separator);
+        if short_id.is_empty() { stem.to_owned() } else { format!("{stem}-{short_id}") }
     };
     label.parse::<DnsName>().is_ok().then_some(label)
 }

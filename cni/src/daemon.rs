@@ -143,12 +143,13 @@ impl Daemon {
 /// The request that removes this interface. `None` if it does not exist.
 fn detach_request(sandbox: &v1::Sandbox, ifname: &str) -> Option<v1::DetachRequest> {
     let endpoint = sandbox.endpoints.iter().find(|endpoint| endpoint.ifname == ifname)?;
-    // For the last interface the request names no network, which removes the sandbox. An endpoint that is still
-    // being created can be removed only in this way.
-    let network = match sandbox.endpoints.len() {
-        1 => String::new(),
-        _ if endpoint.network.is_empty() => endpoint.network_name.clone(),
-        _ => endpoint.network.clone(),
+    let network = if sandbox.endpoints.len() == 1 {
+        // A request without a network removes the whole sandbox. Only that can remove an endpoint that is still being created.
+        String::new()
+    } else if endpoint.network.is_empty() {
+        endpoint.network_name.clone()
+    } else {
+        endpoint.network.clone()
     };
     Some(v1::DetachRequest { reference: sandbox.id.clone(), network })
 }

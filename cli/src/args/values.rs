@@ -195,10 +195,11 @@ pub fn manager(given: &str) -> Result<String, String> {
         return Err("expected HOST:PORT with a port from 1 to 65535".into());
     }
     let in_brackets = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    let lacks_brackets = host.contains(':') && port.is_some();
     let is_valid = match in_brackets {
         Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
-        None => !host.is_empty() && !lacks_brackets,
+        // Before a port, an IPv6 address needs brackets.
+        None if host.contains(':') => port.is_none(),
+        None => !host.is_empty(),
     };
     match is_valid {
         true => Ok(text),

@@ -69,6 +69,7 @@ impl Follower {
     /// Returns when the connection fails.
     async fn follow(&mut self) -> CliError {
         let mut pending = Refetch::default();
+        // `next_round` is the earliest time to fetch what events have marked. `next_poll` is when to fetch without an event.
         let (mut next_round, mut next_poll) = (Instant::now(), Instant::now() + POLL_INTERVAL);
         loop {
             let due = if pending.is_empty() { next_poll } else { next_round };
@@ -111,7 +112,7 @@ impl Follower {
         self.model.change(|model| Some(model.add_event(event)));
     }
 
-    /// Sends the requests and updates the model. Returns whether the responses are current.
+    /// Sends the requests and updates the model. Returns `Link::Stale` if a response may be out of date, else `Link::Live`.
     async fn refetch(&self, wanted: Refetch) -> Result<Link, CliError> {
         let mut requests = pin!(self.send_requests(wanted));
         let is_stale = match timeout(SLOW_AFTER, &mut requests).await {
@@ -168,6 +169,7 @@ impl Follower {
 
     /// Returns true if the response may be out of date.
     async fn fetch_services(&self) -> Result<bool, CliError> {
+        // Atomic only because the closure sets it through a shared reference.
         let is_stale = AtomicBool::new(false);
         let services = all_pages(v1::ListServicesRequest::default(), async |page| {
             let response = with_deadline(self.list_services(page)).await?;

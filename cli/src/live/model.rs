@@ -147,7 +147,7 @@ impl Model {
     }
 
     pub fn set_cluster(&mut self, cluster: v1::GetClusterResponse) -> Option<Patch> {
-        // Raft's applied index rises with every change of the cluster, and the page does not show it.
+        // Raft's applied index is zeroed: the page does not show it, and it would cause a patch after every change of the cluster.
         let quorum = cluster.quorum.map(|quorum| v1::Quorum { applied: 0, ..quorum });
         let cluster = v1::GetClusterResponse { quorum, ..cluster };
         let changed = self.cluster != cluster;
@@ -196,7 +196,9 @@ impl Model {
         let mut tasks: BTreeMap<&str, Vec<TaskRow>> = BTreeMap::new();
         for task in self.tasks.values() {
             let host = self.nodes.get(&task.node).map_or(&task.node, |node| &node.hostname);
-            tasks.entry(&task.service).or_default().push(TaskRow::new(task.clone(), host, 0));
+            // The current time only gives a row its age, which the JSON leaves out.
+            let now_ms = 0;
+            tasks.entry(&task.service).or_default().push(TaskRow::new(task.clone(), host, now_ms));
         }
         let mut services: Vec<ServiceObject> = Vec::new();
         for service in &self.services {

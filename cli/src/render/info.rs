@@ -383,13 +383,13 @@ impl ClusterView {
 
     fn tolerated_losses(&self) -> String {
         let majority = self.managers / 2 + 1;
-        match (self.reachable_managers >= majority, self.survives) {
-            (false, _) => {
-                "quorum is lost; no changes are possible until a majority of managers is back".to_owned()
-            }
-            (true, 0) => "the loss of no manager".to_owned(),
-            (true, 1) => "the loss of 1 more manager".to_owned(),
-            (true, n) => format!("the loss of {n} more managers"),
+        if self.reachable_managers < majority {
+            return "quorum is lost; no changes are possible until a majority of managers is back".to_owned();
+        }
+        match self.survives {
+            0 => "the loss of no manager".to_owned(),
+            1 => "the loss of 1 more manager".to_owned(),
+            n => format!("the loss of {n} more managers"),
         }
     }
 }

@@ -151,7 +151,7 @@ struct Peer {
 }
 
 impl NetworkObject {
-    /// A network of the cluster. If `only_on` names a node, the endpoints of other nodes are left out.
+    /// A network of the cluster. If `only_on` names a node, the endpoints of other nodes are left out, unless they publish ports.
     pub fn of_cluster(response: v1::GetNetworkResponse, only_on: Option<&str>) -> Self {
         let network = response.network.unwrap_or_default();
         let spec = network.spec.unwrap_or_default();
@@ -212,12 +212,13 @@ impl NetworkObject {
 
     /// A network of this host only.
     pub fn of_host(network: v1::LocalNetwork, endpoints: Vec<v1::Endpoint>) -> Self {
-        let v1::LocalNetwork { id, name, driver, scope, network } = network;
-        match network {
+        let v1::LocalNetwork { id, name, driver, scope, network: details } = network;
+        match details {
             None => Self { id, name, driver, scope, ..Self::default() },
-            Some(network) => {
+            Some(details) => {
                 let response =
-                    v1::GetNetworkResponse { network: Some(network), endpoints, ..Default::default() };
+                    v1::GetNetworkResponse { network: Some(details), endpoints, ..Default::default() };
+                // `of_cluster` takes a predefined network for `ingress`, which is wrong for a network of this host.
                 Self { scope, ingress: false, ..Self::of_cluster(response, None) }
             }
         }

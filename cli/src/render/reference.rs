@@ -140,16 +140,16 @@ fn section(mut command: Command) -> String {
         text += &format!(" Aliases: {}.", aliases.join(", "));
     }
     text += &format!("\n\n```\n{}\n```\n", usage.join("\n"));
-    let own =
-        || command.get_arguments().filter(|arg| !arg.is_global_set() && !is_help(arg) && !arg.is_hide_set());
-    for (heading, positional) in [("argument", true), ("option", false)] {
-        let own = own().filter(|arg| !is_node_option(&command, arg));
-        let mut args = own.filter(|arg| arg.is_positional() == positional).peekable();
-        if args.peek().is_some() {
-            text += &format!("\n{}", table(heading, args));
+    let visible =
+        command.get_arguments().filter(|arg| !arg.is_global_set() && !is_help(arg) && !arg.is_hide_set());
+    let (shared, own): (Vec<&Arg>, Vec<&Arg>) = visible.partition(|arg| is_node_option(&command, arg));
+    let (arguments, options): (Vec<&Arg>, Vec<&Arg>) = own.into_iter().partition(|arg| arg.is_positional());
+    for (heading, args) in [("argument", arguments), ("option", options)] {
+        if !args.is_empty() {
+            text += &format!("\n{}", table(heading, args.into_iter()));
         }
     }
-    if own().any(|arg| is_node_option(&command, arg)) {
+    if !shared.is_empty() {
         text += &format!("\nAlso accepts the {}.\n", link(&NODE_OPTIONS.to_lowercase()));
     }
     let examples = plain(command.get_after_help());
@@ -210,10 +210,9 @@ fn row(arg: &Arg) -> [String; 3] {
     }
     let values = arg.get_possible_values();
     let values: Vec<String> = values.iter().map(|value| format!("`{}`", value.get_name())).collect();
-    match values.join(", ") {
-        values if !takes_value || values.is_empty() => {}
-        values if meaning.is_empty() => meaning = values,
-        values => meaning += &format!(" ({values})"),
+    if takes_value && !values.is_empty() {
+        let list = values.join(", ");
+        meaning = if meaning.is_empty() { list } else { format!("{meaning} ({list})") };
     }
     if let Some(variable) = arg.get_env() {
         meaning += &format!(" (env: `{}`)", variable.to_string_lossy());

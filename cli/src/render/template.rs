@@ -136,6 +136,7 @@ fn check_path(path: &[String], example: &Value) -> Result<(), TemplateError> {
                 return Err(TemplateError::NoSuchField { field: so_far(), known });
             }
         };
+        // The rest of the path is a key of the map, which the example need not have.
         if MAPS.contains(&name.as_str()) {
             return Ok(());
         }
@@ -148,7 +149,7 @@ fn find<'a>(path: &[String], value: &'a Value) -> &'a Value {
     for (depth, name) in path.iter().enumerate() {
         let Some(found) = current.get(name) else { return &Value::Null };
         current = found;
-        // The keys of these maps may have dots.
+        // The keys of these maps may have dots, as in `.Labels.com.example.tier`, so the rest of the path is one key.
         let rest = path.get(depth + 1..).unwrap_or_default();
         if MAPS.contains(&name.as_str()) && !rest.is_empty() {
             return current.get(rest.join(".")).unwrap_or(&Value::Null);

@@ -98,8 +98,9 @@ impl App {
         page.at = at;
         page.chosen = chosen;
         // Scroll just far enough to show the selected entry, and never beyond the end of the list.
-        let first_if_at_bottom = |index: usize| (index + 1).saturating_sub(height);
-        page.first = page.first.min(at).max(first_if_at_bottom(at)).min(first_if_at_bottom(last));
+        let top_row_above = |bottom_row: usize| (bottom_row + 1).saturating_sub(height);
+        let showing_selection = page.first.min(at).max(top_row_above(at));
+        page.first = showing_selection.min(top_row_above(last));
     }
 
     /// The new values of `Page::at` and `Page::chosen`, after entries may have moved or been removed.
@@ -159,6 +160,7 @@ impl App {
             KeyCode::Enter => self.open(),
             KeyCode::Esc => self.go_back(),
             KeyCode::Tab | KeyCode::Right => self.change_list(1),
+            // The tabs wrap around, so this is one to the left.
             KeyCode::BackTab | KeyCode::Left => self.change_list(List::ALL.len() - 1),
             KeyCode::Up => self.choose(at.saturating_sub(1)),
             KeyCode::Down => self.choose(at + 1),

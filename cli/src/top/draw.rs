@@ -53,13 +53,17 @@ impl Theme {
 pub fn draw(frame: &mut Frame<'_>, app: &mut App, theme: Theme) {
     let area = frame.area();
     let events_height = if app.tab() == List::Events { 0 } else { area.height / EVENTS_SHARE };
-    // A terminal with few lines keeps three entries of the list, and loses the lines around it one by one.
-    let line_if_height = |least_height: u16| Constraint::Length(u16::from(area.height >= least_height));
+    // Each line around the list needs a minimum terminal height. A short terminal drops them one by one, and keeps three entries.
+    let line_if_height = |min_height: u16| Constraint::Length(u16::from(area.height >= min_height));
+    let summary_height = line_if_height(7);
+    let problem_height = line_if_height(6);
+    let tabs_height = line_if_height(5);
+    // This line also shows the filter that is being typed, so it is dropped last then.
     let keys_height = line_if_height(if app.mode == Mode::Filter { 3 } else { 8 });
     let rows = [
-        line_if_height(7),
-        line_if_height(6),
-        line_if_height(5),
+        summary_height,
+        problem_height,
+        tabs_height,
         Constraint::Min(1),
         Constraint::Length(events_height),
         keys_height,

@@ -28,7 +28,7 @@ pub enum Access {
     Admitted {
         cookie: String,
     },
-    /// The browser has the cookie, and goes to the page.
+    /// The one-time URL was opened by a browser that already has the cookie. It goes to the page, and the URL stays valid.
     Known,
     /// The browser has the cookie. Contains the path below the random prefix; empty for the page itself.
     Permitted(String),
@@ -65,7 +65,8 @@ impl Gate {
             return self.open_one_time_url(headers);
         }
         let has_cookie = self.has_cookie(headers);
-        // Browsers do not send the cookie if another site links to the page, so that case is recognized by its path.
+        // A link from another site arrives without the cookie (`SameSite=Strict`). It is recognized by its path, so that the user
+        // gets the cross-site message and not the one about a used URL.
         let is_page_itself = rest.is_empty();
         if is_from_another_page(headers) && (has_cookie || is_page_itself) {
             return Access::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);

@@ -95,7 +95,7 @@ impl Site {
     }
 
     pub async fn serve(self) -> Infallible {
-        // All callers are programs on this host, with the same address.
+        // All callers are programs on this host, so they share one limit, and `()` stands for their address.
         let connections =
             PendingConnections::new(Cap { total: MAX_CONNECTIONS, per_address: MAX_CONNECTIONS });
         loop {

@@ -74,6 +74,7 @@ fn from_file(secret: &Prompt, path: &Path) -> Result<String, CliError> {
 /// tries the passphrase with and without the mark.
 fn text(bytes: &[u8]) -> Result<String, TextDecodeError> {
     match std::str::from_utf8(bytes) {
+        // Text with NUL bytes is probably UTF-16, which can be valid UTF-8 too.
         Ok(text) if !text.contains('\0') => Ok(text.to_owned()),
         _ => Ok(decode(bytes)?.into_owned()),
     }

@@ -111,6 +111,7 @@ async fn locate(client: &Client, reference: &str) -> Result<(Tracer, String), Cl
     {
         return Ok((Tracer::Local, sandbox.id.clone()));
     }
+    // An error is returned only at the end, because a local sandbox can be found without a manager.
     let listed = call(client.control().list_endpoints(v1::ListEndpointsRequest {})).await;
     let endpoints = listed.as_ref().map(|response| response.endpoints.as_slice()).unwrap_or_default();
     let by_name = sandboxes(endpoints, |endpoint| is_named(endpoint, reference));
@@ -120,18 +121,21 @@ async fn locate(client: &Client, reference: &str) -> Result<(Tracer, String), Cl
     if let Some(found) = container_of_service(client, reference).await {
         return Ok(found);
     }
-    if let Some(result) = local_result {
-        match (result, &listed) {
-            (Ok(sandbox), _) => return Ok((Tracer::Local, sandbox.id)),
-            (Err(error), _) if error.exit_code() != exit::NOT_FOUND => return Err(error),
-            // A worker knows its own sandboxes only.
-            (Err(_), Err(manager_error)) if manager_error.exit_code() == exit::UNAVAILABLE => {
+    // The local daemon also matches id prefixes. Such a match, or its error, counts only now that no name has matched.
+    match local_result {
+        Some(Ok(sandbox)) => return Ok((Tracer::Local, sandbox.id)),
+        Some(Err(error)) if error.exit_code() != exit::NOT_FOUND => return Err(error),
+        Some(Err(_not_found)) => {
+            // The sandbox may be on another node, but only a manager would know.
+            if let Err(manager_error) = &listed
+                && manager_error.exit_code() == exit::UNAVAILABLE
+            {
                 return Err(CliError::NotFound(format!(
                     "sandbox \"{reference}\" is not on this host, and {manager_error}"
                 )));
             }
-            (Err(_), _) => {}
         }
+        None => {}
     }
     let endpoints = listed?.endpoints;
     let prefix = reference.to_ascii_lowercase();
@@ -175,7 +179,7 @@ fn is_named(endpoint: &v1::Endpoint, reference: &str) -> bool {
     // A container whose name has dots is named after its short id, and has its name as an alias.
     let is_alias = |alias: &String| reference.contains('.') && alias.eq_ignore_ascii_case(reference);
     let has_name = endpoint.name.eq_ignore_ascii_case(reference) || endpoint.aliases.iter().any(is_alias);
-    // An endpoint on `ingress` has a longer name, and the sandbox's own name as an alias. It is found only by its sandbox's id.
+    // Only endpoints on `ingress` have ports. Their names differ from the sandbox's, so they match only by the sandbox's id.
     let is_on_ingress = !endpoint.ports.is_empty();
     endpoint.sandbox.eq_ignore_ascii_case(reference) || (has_name && !is_on_ingress)
 }
@@ -189,16 +193,18 @@ fn sandboxes(endpoints: &[v1::Endpoint], is_match: impl Fn(&v1::Endpoint) -> boo
 /// The cause and the fix if the destination is on this network, and the sandbox is not.
 fn explain_missing_network(from: &str, to: &str, network: &v1::Network) -> (String, String) {
     let spec = network.spec.clone().unwrap_or_default();
-    let fix = match (spec.attachable, network.predefined) {
-        (true, _) => format!("on the host of {from}: swarmctl network connect {} {from}", spec.name),
-        (false, true) => {
-            "trace a published port instead: swarmctl trace --from-outside NODE:PORT (only swarmd uses this network)".into()
-        }
-        (false, false) => format!(
+    // `ingress` is the only predefined network of a cluster.
+    let is_ingress = network.predefined;
+    let fix = if spec.attachable {
+        format!("on the host of {from}: swarmctl network connect {} {from}", spec.name)
+    } else if is_ingress {
+        "trace a published port instead: swarmctl trace --from-outside NODE:PORT (only swarmd uses this network)".into()
+    } else {
+        format!(
             "connect both to an attachable network; \"{}\" would need `attachable: true` in its stack file, or to be created without \
              `--attachable=false`",
             spec.name
-        ),
+        )
     };
     (format!("{to} is on the network {}, and {from} is not", spec.name), fix)
 }
@@ -223,7 +229,7 @@ fn unshared_network<'a>(endpoints: &'a [v1::Endpoint], sandbox: &str, to: &str) 
         Some(_) => endpoint.addresses.iter().any(has_address),
         None => endpoint.aliases.iter().chain([&endpoint.name]).any(|name| name.eq_ignore_ascii_case(to)),
     };
-    // A published port gives no access to the network `ingress`.
+    // Endpoints with ports are on `ingress`. They are skipped, because publishing a port gives a sandbox no access to that network.
     let matching = endpoints.iter().filter(is_match).filter(|endpoint| endpoint.ports.is_empty());
     let networks: Vec<&str> = matching.map(|endpoint| endpoint.network.as_str()).collect();
     let is_any_shared = networks.iter().any(|network| own_networks.contains(network));

@@ -62,6 +62,7 @@ fn address(text: &str) -> Option<IpAddr> {
 /// Returns the addresses that a result gives to this interface of the container.
 fn expected(result: &Map<String, Value>, ifname: &str) -> BTreeSet<IpAddr> {
     let list = |name: &str| result.get(name).and_then(Value::as_array).into_iter().flatten();
+    // Entries without `sandbox` are interfaces of the host. An address refers to its interface by index.
     let is_interface = |entry: &Value| {
         entry.get("name").and_then(Value::as_str) == Some(ifname)
             && entry.get("sandbox").and_then(Value::as_str).is_some_and(|sandbox| !sandbox.is_empty())

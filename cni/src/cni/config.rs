@@ -155,7 +155,7 @@ impl Config {
     }
 
     /// Combines the settings. `CNI_ARGS` has priority over `runtimeConfig`, and `runtimeConfig` over
-    /// `args.cni`. The aliases of all three are used.
+    /// `args.cni`. The aliases of all three are used. `ifname` is left empty, because it comes from the environment.
     pub fn attachment_request(&self, args: &Args) -> Result<AttachmentRequest, CniError> {
         let arg = |key: &str| args.get(key).map(String::as_str).filter(|value| !value.is_empty());
         Ok(AttachmentRequest {

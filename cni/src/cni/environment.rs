@@ -24,12 +24,14 @@ const KUBERNETES: &str = "K8S_";
 
 impl Environment {
     pub fn read() -> Result<Self, CniError> {
-        Self::from(|name| std::env::var(name).unwrap_or_default(), false)
+        let needs_netns = false;
+        Self::from(|name| std::env::var(name).unwrap_or_default(), needs_netns)
     }
 
     /// Like `read`, for commands that need the container's network namespace.
     pub fn read_with_netns() -> Result<Self, CniError> {
-        Self::from(|name| std::env::var(name).unwrap_or_default(), true)
+        let needs_netns = true;
+        Self::from(|name| std::env::var(name).unwrap_or_default(), needs_netns)
     }
 
     fn from(variable: impl Fn(&str) -> String, needs_netns: bool) -> Result<Self, CniError> {

@@ -60,11 +60,11 @@ async fn run_command(command: &str, config: Config) -> Result<Option<serde_json:
 
 async fn add(config: &Config, environment: Environment) -> Result<serde_json::Value, CniError> {
     let args = environment.args()?;
-    let wanted = config.attachment_request(&args)?;
+    let request =
+        AttachmentRequest { ifname: environment.ifname.clone(), ..config.attachment_request(&args)? };
     let container = environment.container(&args);
     let mut daemon = Daemon::connect(&config.socket).await?;
-    let wanted = AttachmentRequest { ifname: environment.ifname.clone(), ..wanted };
-    let endpoint = daemon.attach(&container, wanted, Path::new(&environment.netns)).await?;
+    let endpoint = daemon.attach(&container, request, Path::new(&environment.netns)).await?;
     Ok(result::add_endpoint(config.previous.as_ref(), &endpoint, &environment.netns, config.version))
 }
 

@@ -115,7 +115,8 @@ async fn setup(request: &NetworkRequest, netns: &Path) -> Result<Value, String> 
     Ok(status(&endpoint, &String::from_utf8_lossy(&resolv_conf)))
 }
 
-/// With netavark, some releases of Podman leave out the host's search list if a network has one. So it is repeated here.
+/// The cluster's search domain, followed by the host's. Some releases of Podman drop the host's search list if a network
+/// brings its own, so the plugin has to return both.
 fn search_domains(host_resolv_conf: &str) -> Vec<&str> {
     // Only the last `search` line counts.
     let mut lines = host_resolv_conf.lines().filter_map(|line| line.split_once([' ', '\t']));

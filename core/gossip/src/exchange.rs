@@ -67,9 +67,12 @@ impl Exchange {
         self.awaited == Awaited::Nothing
     }
 
+    /// Advances the exchange by one message of the other side, and returns what this side sends in response.
+    ///
     /// # Errors
     /// If the message is not the one expected next, or comes from another member than the ones before.
     pub(crate) fn accept(&mut self, from: Number, message: &Message) -> Result<ToSend, Malformed> {
+        // Accusations travel only in datagrams.
         if from != self.with || !message.accusations.is_empty() {
             return Err(Malformed);
         }
@@ -86,6 +89,7 @@ impl Exchange {
                     return Ok(ToSend::Nothing);
                 }
                 self.awaited = Awaited::Nothing;
+                // The initiator has already sent all it knows, after the digests. Now it is the responder's turn.
                 Ok(if self.is_initiator { ToSend::Nothing } else { ToSend::AllKnown })
             }
             _ => Err(Malformed),

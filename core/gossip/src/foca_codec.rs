@@ -9,7 +9,8 @@ use alloc::vec::Vec;
 use bytes::{Buf, BufMut};
 use foca::{Codec, Header, Identity, Member, Message, State};
 
-/// foca's identity of a member: its slot and its run. Small, so that foca needs only 12 bytes for each member.
+/// foca's identity of a member: its slot in the roster, and its run, which rises with each restart. The identity is
+/// small, so that foca needs only 12 bytes for each member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MemberId {
     pub slot: Slot,
@@ -60,6 +61,7 @@ impl Codec<MemberId> for FocaCodec {
         put_id(&header.src, &mut buf);
         buf.put_u16(header.src_incarnation);
         put_id(&header.dst, &mut buf);
+        // The first byte says which message follows. `get_message` reads the same codes.
         match &header.message {
             Message::Ping(probe) => buf.put_slice(&[1, *probe]),
             Message::Ack(probe) => buf.put_slice(&[2, *probe]),

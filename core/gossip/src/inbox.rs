@@ -30,8 +30,10 @@ pub struct Opened {
     pub message: Vec<u8>,
 }
 
+/// Which frames of one sender were accepted under one key.
 #[derive(Debug, Clone, Copy, Default)]
 struct SenderFrames {
+    /// The highest boot number accepted so far. `window` covers the frames of this boot.
     boot: u32,
     /// The sender's boot numbers before `boot`, latest first; 0 for none.
     earlier: [u32; 3],
@@ -39,7 +41,7 @@ struct SenderFrames {
 }
 
 impl SenderFrames {
-    fn begin(&self, boot: u32) -> Self {
+    fn with_new_boot(&self, boot: u32) -> Self {
         let [first, second, _] = self.earlier;
         Self { boot, earlier: [self.boot, first, second], window: ReplayWindow::default() }
     }
@@ -78,8 +80,9 @@ impl Inbox {
     /// again with lower numbers.
     pub fn set_latest_boot(&mut self, boot: u32) {
         if boot < self.latest_boot {
-            let frames = self.senders.values_mut().flat_map(BTreeMap::values_mut);
-            frames.for_each(|frames| frames.go_back(boot));
+            for frames in self.senders.values_mut().flat_map(BTreeMap::values_mut) {
+                frames.go_back(boot);
+            }
         }
         self.latest_boot = boot;
     }
@@ -107,7 +110,7 @@ impl Inbox {
         }
         let frames = by_key.entry(header.key).or_default();
         if header.boot > frames.boot {
-            *frames = frames.begin(header.boot);
+            *frames = frames.with_new_boot(header.boot);
         }
         frames.window.accept(header.counter);
         Ok(Opened { sender: header.sender, message })

@@ -56,10 +56,12 @@ impl KnownState {
     }
 
     pub(crate) fn state(&self) -> State {
-        match (self.down, self.suspect) {
-            (true, _) => State::Down,
-            (false, true) => State::Suspect,
-            (false, false) => State::Alive,
+        if self.down {
+            State::Down
+        } else if self.suspect {
+            State::Suspect
+        } else {
+            State::Alive
         }
     }
 
@@ -97,10 +99,12 @@ impl KnownStates {
 
     /// Updates the copy with an update that foca also gets, or already has.
     pub(crate) fn record(&mut self, member: &Member<MemberId>) {
-        let known = KnownState::from_foca(member);
-        let entry = usize::try_from(member.id().slot).ok().and_then(|slot| self.0.get_mut(slot));
-        if let Some(entry) = entry.filter(|entry| known.supersedes(entry)) {
-            *entry = known;
+        let update = KnownState::from_foca(member);
+        let Ok(index) = usize::try_from(member.id().slot) else { return };
+        if let Some(known) = self.0.get_mut(index)
+            && update.supersedes(known)
+        {
+            *known = update;
         }
     }
 }

@@ -68,7 +68,8 @@ pub fn forward_from(interface: &str) -> String {
 }
 
 pub fn loosen_reverse_path(interface: &str) -> String {
-    set_persistently(&setting(interface, "rp_filter"), 2)
+    const LOOSE_MODE: u64 = 2;
+    set_persistently(&setting(interface, "rp_filter"), LOOSE_MODE)
 }
 
 pub fn track_more_connections(limit: u64) -> String {
@@ -81,8 +82,8 @@ fn setting(interface: &str, name: &str) -> String {
     ["net", "ipv4", "conf", interface, name].join(separator)
 }
 
-/// `sysctl -w` prints what it has set in the form of the files that are read at boot. The files are read in
-/// the order of their names, and the last value applies.
+/// Sets a sysctl now and at each boot. `sysctl -w` prints `name = value`, which is also the format of /etc/sysctl.d, so its
+/// output becomes the file. The prefix `zz-` makes the file the last to be read, so that it overrides the others.
 fn set_persistently(setting: &str, value: u64) -> String {
     let file = format!("/etc/sysctl.d/zz-{}.conf", setting.replace('/', "."));
     format!("sysctl -w {}={value} >{}", quote(setting), quote(&file))
@@ -215,7 +216,7 @@ fn for_each(addresses: &[IpNet], command: impl Fn(&str) -> String) -> String {
     }
 }
 
-/// Makes a chain of an unknown table accept only outbound sandbox traffic, its replies, and connections to published ports.
+/// Adds rules to another program's chain that accept outbound sandbox traffic, its replies, and connections to published ports.
 pub fn let_sandboxes_pass(table: &str, chain: &str) -> String {
     let insert = |matches: &str| format!("insert rule {table} {chain} {matches} accept");
     let rules = [

@@ -23,7 +23,7 @@ const HINT: &str =
 struct Examination {
     findings: Vec<v1::Finding>,
     notes: Vec<String>,
-    /// The examined hosts, to follow "on" in a sentence: "3 nodes", or a host name.
+    /// What was examined, for the message "No problems found on …": "3 nodes", or a host name.
     scope: String,
 }
 

@@ -8,7 +8,8 @@ use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NetworkInspectArgs) -> Result<(), CliError> {
-    let printer = Printer::<NetworkObject>::inspect(&args.output, false)?;
+    let pretty = false;
+    let printer = Printer::<NetworkObject>::inspect(&args.output, pretty)?;
     let client = Client::connect(target).await?;
     let (mut found, mut errors) = (Vec::new(), ErrorReport::with_not_found_help(list_help::NETWORKS));
     for reference in args.networks {
@@ -39,6 +40,8 @@ async fn get(client: &Client, reference: String, verbose: bool) -> Result<Networ
         call_allowing_stale(control.get_network(allowing_stale(request))),
         call(local.info(v1::InfoRequest {}))
     );
+    // Without an exact match from a manager, the reference may be an id prefix of a network of this host. If no manager is
+    // reachable, this host's last assignment may still describe the network.
     if may_be_host_network(&network, &reference) {
         let is_unavailable = network.as_ref().is_err_and(|error| error.exit_code() == exit::UNAVAILABLE);
         let all = v1::ListLocalNetworksRequest { own: false };

@@ -40,6 +40,7 @@ async fn this_node_last(client: &Client, mut nodes: Vec<String>) -> Result<Vec<S
         let is_own = |word: &str| {
             is_self(word) || word.eq_ignore_ascii_case(&own.hostname) || own.node.starts_with(word)
         };
+        // `false` sorts first, and the sort is stable.
         nodes.sort_by_key(|word| is_own(word));
     }
     Ok(nodes)

@@ -42,7 +42,7 @@ impl Images {
         skip_flag: &str,
     ) -> Result<Self, CliError> {
         let (mut lookups, permits) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_PARALLEL_LOOKUPS)));
-        // The manager rejects an invalid reference later, with its service.
+        // Invalid references are skipped: the manager rejects them later, in an error that names the service.
         let is_tag = |image: &str| image::digest(image).is_none() && image::is_valid(image);
         for (image, lookup) in wanted.into_iter().filter(|(image, _)| is_tag(image.trim())) {
             let (client, permits) = (client.clone(), Arc::clone(&permits));

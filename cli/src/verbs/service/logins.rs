@@ -48,7 +48,7 @@ impl Logins {
     fn login_from_file(&self, registry: &str) -> String {
         let known = self.0.get("auths").and_then(Value::as_object).into_iter().flatten();
         let found = known.filter(|(name, _)| Registry::of_server(name) == Registry::of_server(registry));
-        // Docker's client also keeps tokens under longer URLs of Docker Hub, so the exact name goes first.
+        // Prefer the exact name, then the shortest: Docker's client also keeps tokens under longer URLs of Docker Hub.
         let Some((server, login)) = found.min_by_key(|(name, _)| (*name != registry, name.len())) else {
             return String::new();
         };

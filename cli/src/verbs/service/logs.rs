@@ -106,7 +106,7 @@ fn print_line(channel: Channel, line: &[u8], is_raw: bool) -> Result<bool, CliEr
         Channel::Stdout => write_line(std::io::stdout().lock(), line, is_raw),
         Channel::Stderr => write_line(std::io::stderr().lock(), line, is_raw),
         Channel::Server => {
-            // The Docker API labels this error a warning, as Docker does.
+            // The server reports a failure with the prefix "warning: ", as Docker does. Here it ends the command as an error.
             let message = String::from_utf8_lossy(line);
             return Err(CliError::Failed(message.trim_start_matches("warning: ").to_owned()));
         }

@@ -31,7 +31,7 @@ pub async fn print_tasks(
     let mut rows = Vec::new();
     for service in services {
         let tasks = client.tasks(service).await?;
-        // The service is fetched only if a paused rollout would add a task to the list.
+        // A failed task that is no longer wanted is listed only if it has paused a rollout. Finding that out takes another request.
         let has_hidden_failure =
             !all && tasks.iter().any(|task| !task.wanted && state(task) == v1::TaskState::Failed);
         let paused = if has_hidden_failure { paused_version(&find(client, service).await?) } else { None };
@@ -42,7 +42,8 @@ pub async fn print_tasks(
         }));
     }
     rows.sort_by(|a, b| natural(&a.name, &b.name));
-    print(&printer.rows(&rows, false)?)
+    let full_ids = false;
+    print(&printer.rows(&rows, full_ids)?)
 }
 
 fn state(task: &v1::Task) -> v1::TaskState {

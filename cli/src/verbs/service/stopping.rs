@@ -102,7 +102,7 @@ pub async fn wait_until_removed(
     loop {
         let mut tasks = client.tasks("").await?;
         nodes.refresh(client).await?;
-        // A service that is created during the wait is not in `existing`, but its tasks are wanted, so they are no leftovers.
+        // `existing` lacks services that were created during the wait. The test of `wanted` keeps their tasks from counting as leftovers.
         let is_leftover = |task: &v1::Task| {
             !task.wanted && !existing.contains(&task.service) && task.service_name.starts_with(&prefix)
         };

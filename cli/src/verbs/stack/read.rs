@@ -36,7 +36,7 @@ pub fn read(args: &FileArgs, stack: &str, is_remote: bool) -> Result<Stack, CliE
         files: paths.iter().map(|path| source(path)).collect::<Result<_, _>>()?,
         variables: &|name| variables.get(name).cloned(),
         read: &|path| read_file(&resolve(path), MAX_FILE_BYTES).map_err(|e| e.to_string()),
-        // A file that cannot be examined is not missing: reading it reports the cause.
+        // Without permission, the file counts as existing, so that reading it reports the real cause.
         exists: &|path| match resolve(path).metadata() {
             Ok(_) => true,
             Err(error) => error.kind() == ErrorKind::PermissionDenied,
@@ -85,6 +85,7 @@ fn paths_and_variables(args: &FileArgs) -> Result<(Vec<PathBuf>, EnvVariables), 
     let uses_default = named.is_empty() && !is_disabled;
     let mut variables = EnvVariables { values, ..EnvVariables::default() };
     add_env_files(&named, &mut variables)?;
+    // `.env` is read before the stack's files are chosen, because it may set `COMPOSE_FILE`. Without `-c`, this is the current directory.
     let first_directory = directory_of(&args.files);
     if uses_default {
         add_default_env_file(first_directory, &mut variables)?;
@@ -187,7 +188,8 @@ fn expand_home(path: &str) -> PathBuf {
 
 /// Prints the services, networks, secrets and configs that the files describe, without the contents of secrets.
 pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
-    let stack = read(&args.files, &args.stack, false)?;
+    let is_remote = false;
+    let stack = read(&args.files, &args.stack, is_remote)?;
     let networks = stack
         .networks
         .iter()

@@ -42,7 +42,8 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
     Err(CliError::Unavailable("the manager closed the event stream".into()))
 }
 
-/// Events of endpoints have the names of their node and network. So a filter by an id, or by `self`, gets the name as an alternative.
+/// Adds a filter by name for each `node` or `network` filter that gives an id or `self`. Events of endpoints carry only the names
+/// of their node and network, so an id would not match them.
 async fn with_names(
     client: &Client,
     filters: Vec<(String, String)>,
@@ -53,11 +54,13 @@ async fn with_names(
         match key.as_str() {
             "node" => {
                 let own_id = match value.as_str() {
-                    "self" => call(client.local()?.info(v1::InfoRequest {})).await?.node,
-                    _ => String::new(),
+                    "self" => Some(call(client.local()?.info(v1::InfoRequest {})).await?.node),
+                    _ => None,
                 };
                 let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
-                let matching = nodes.into_iter().filter(|node| has_id_prefix(&node.id) || node.id == own_id);
+                let matching = nodes
+                    .into_iter()
+                    .filter(|node| has_id_prefix(&node.id) || own_id.as_ref() == Some(&node.id));
                 named.extend(matching.map(|node| (key.clone(), node.hostname)));
             }
             "network" => {
@@ -72,6 +75,7 @@ async fn with_names(
     Ok(filters.into_iter().chain(named).collect())
 }
 
+/// A status with a source comes from the transport, not from the manager.
 fn ended(status: Status) -> CliError {
     match status.source() {
         Some(_) => CliError::Unavailable("the connection was lost".into())

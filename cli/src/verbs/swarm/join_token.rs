@@ -98,7 +98,8 @@ async fn list(target: &Target, args: TokenLsArgs) -> Result<(), CliError> {
         call_allowing_stale(client.control().list_join_tokens(allowing_stale(v1::ListJoinTokensRequest {})))
             .await?;
     let rows: Vec<_> = response.tokens.into_iter().map(TokenRow::new).collect();
-    print(&printer.rows(&rows, true)?)
+    let full_ids = true;
+    print(&printer.rows(&rows, full_ids)?)
 }
 
 async fn revoke(target: &Target, args: TokenRevokeArgs) -> Result<(), CliError> {

@@ -69,10 +69,8 @@ impl Progress {
 }
 
 fn max_stall(rotation: &RootRotation) -> Duration {
-    match rotation.waiting.is_empty() && !rotation.away.is_empty() {
-        true => MAX_STALL_ALL_AWAY,
-        false => MAX_STALL,
-    }
+    let are_all_away = rotation.waiting.is_empty() && !rotation.away.is_empty();
+    if are_all_away { MAX_STALL_ALL_AWAY } else { MAX_STALL }
 }
 
 fn stall_message(rotation: &RootRotation) -> String {

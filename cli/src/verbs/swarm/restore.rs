@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// Time to read, check and start from the largest possible state.
 const DEADLINE: Duration = Duration::from_secs(180);
-/// The read limit for a backup. It exceeds the daemon's limit, so the daemon rejects a longer file.
+/// The read limit for a backup: 1 GiB and 2 MiB. It exceeds the daemon's limit, so a file that is too long is rejected and not truncated.
 const MAX_BYTES: u64 = (1 << 30) + (2 << 20);
 /// Every backup begins with this.
 const MAGIC: &[u8] = b"SWARMBAK";

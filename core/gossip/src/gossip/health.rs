@@ -28,7 +28,7 @@ impl Gossip {
             self.now = own_time;
             return;
         }
-        // Advance only to `CATCH_UP_MS` before the overdue timer.
+        // Advance only to `CATCH_UP_MS` before the overdue timer, so that waiting messages are handled before it fires.
         let left_out_ms = late_ms + CATCH_UP_MS;
         self.paused_ms += left_out_ms;
         self.now = own_time.saturating_sub(left_out_ms).max(self.now);
@@ -48,6 +48,7 @@ impl Gossip {
         }
     }
 
+    /// Marks the current probe as answered if the message acknowledges it, directly or through another member.
     pub(super) fn record_answer(&mut self, message: &FocaMessage<MemberId>, src: Slot) {
         let Some(probe) = self.probe.as_mut().filter(|probe| !probe.answered) else { return };
         let (number, responder) = match message {
@@ -55,11 +56,14 @@ impl Gossip {
             FocaMessage::ForwardedAck { origin, probe_number } => (*probe_number, origin.slot),
             _ => return,
         };
-        if (number, responder) == (probe.number, probe.slot) {
-            probe.answered = true;
-            if let (FocaMessage::Ack(_), Some(member)) = (message, self.roster.member(responder)) {
-                self.effects.push(Effect::Answer { of: member.number });
-            }
+        if number != probe.number || responder != probe.slot {
+            return;
+        }
+        probe.answered = true;
+        // Only a direct response says something about the path to the member.
+        let is_direct = matches!(message, FocaMessage::Ack(_));
+        if is_direct && let Some(member) = self.roster.member(responder) {
+            self.effects.push(Effect::Answer { of: member.number });
         }
     }
 

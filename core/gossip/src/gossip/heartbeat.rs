@@ -26,8 +26,8 @@ const PERIOD_MS: u64 = 500;
 const LATE_MS: u64 = 200;
 /// How long the response to that probe may take.
 const ANSWER_MS: u64 = 400;
-/// After this many responses without a heartbeat the member is no longer watched, because it sends its heartbeats to
-/// others.
+/// A member that answers this many probes without sending a heartbeat is no longer watched. It is alive, and has
+/// stopped its heartbeats or chosen other receivers.
 const MAX_ANSWERS: u8 = 3;
 
 #[derive(Default)]
@@ -75,7 +75,8 @@ impl Gossip {
         receivers.iter().for_each(|to| self.send_message(to, Kind::Heartbeat, Vec::new()));
     }
 
-    /// Expects the member's next heartbeat, if its message is a heartbeat or the response to a probe.
+    /// Restarts the wait for the member's next heartbeat. While the member is probed, any message from it counts as the
+    /// response. Otherwise only a heartbeat counts.
     pub(super) fn watch_heartbeat(&mut self, slot: Slot, kind: &Kind) {
         if *kind == Kind::Heartbeat {
             self.expect_heartbeat(slot, 0);

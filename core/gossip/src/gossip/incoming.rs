@@ -34,13 +34,15 @@ impl Gossip {
         let mut output = FocaOutput::default();
         self.record_sender_alive(src, message.incarnation, &mut output);
 
+        // A death notice for another run of this member is not meant for this one, so its updates are ignored.
         let members = match message.kind {
             Kind::TurnUndead(dead_run) if dead_run != self.foca.identity().run => Vec::new(),
             _ => self.accepted_updates(&message.updates, src),
         };
         members.iter().for_each(|member| self.apply_update(member.clone(), &mut output));
 
-        // A death notice applies only to the run that it names. Any other message counts for the current run.
+        // A death notice is addressed to the run that it names. Any other message counts for the current run, which
+        // the updates above may just have renewed.
         let dst = match message.kind {
             Kind::TurnUndead(dead_run) => MemberId { slot: ME, run: dead_run },
             _ => *self.foca.identity(),

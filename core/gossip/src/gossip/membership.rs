@@ -15,9 +15,12 @@ use rand::RngExt;
 /// How many dead members are contacted at a time.
 const DEAD_CONTACTED: usize = 2;
 
-/// Tells a restart from a refuted death, by how far a member's run rises. A daemon that starts takes its run from the
+/// Distinguishes a restart from a refuted death, by how far a member's run rises. A daemon that starts takes its run from the
 /// clock, in seconds, so the run jumps. A member that learns that it was declared dead only adds one.
 const MIN_RUN_JUMP_OF_RESTART: u32 = 5;
+
+/// The value of foca's parameter `do_broadcast` that applies an update without passing it on to other members.
+const NO_BROADCAST: bool = false;
 
 impl Gossip {
     /// Sets the members of the cluster. `roster` must be derived from the previous one with [`Roster::with_members`],
@@ -38,7 +41,7 @@ impl Gossip {
         let _ = self.foca.set_config(self.settings.foca_config(roster.member_count().max(1)));
         let new_members =
             new_slots.into_iter().map(|slot| Member::alive(MemberId { slot, run: UNKNOWN_RUN }));
-        let _ = self.foca.apply_many(new_members, false, &mut output);
+        let _ = self.foca.apply_many(new_members, NO_BROADCAST, &mut output);
         if !self.knows_most_members() {
             self.exchange_soon();
         }
@@ -48,7 +51,8 @@ impl Gossip {
     fn remove_member(&mut self, slot: Slot, before: &Roster, output: &mut FocaOutput) {
         let known = self.known.get(slot).unwrap_or_default();
         let id = MemberId { slot, run: known.run };
-        let _ = self.foca.apply_many(core::iter::once(Member::down(id)), false, &mut *output);
+        // foca forgets only dead members. So mark the member dead, and fire the timer that removes it.
+        let _ = self.foca.apply_many(core::iter::once(Member::down(id)), NO_BROADCAST, &mut *output);
         let _ = self.foca.handle_timer(Timer::RemoveDown(id), &mut *output);
         // foca's notifications concern a member that is no longer on the roster.
         output.notifications.clear();
@@ -70,16 +74,19 @@ impl Gossip {
 
     /// Gives an update to foca, which passes it on to other members. Does nothing if foca knows the update already.
     pub(super) fn apply_update(&mut self, update: Member<MemberId>, output: &mut FocaOutput) {
-        self.give_to_foca(update, true, output);
+        let broadcast = true;
+        self.give_to_foca(update, broadcast, output);
     }
 
     /// Like `apply_update`, for the first update about a member. While this member knows few others, it does not pass the update
     /// on: the others hear it anyway, and in a large cluster updates about all members at once would keep everybody busy.
     pub(super) fn apply_first_update(&mut self, update: Member<MemberId>, output: &mut FocaOutput) {
-        self.give_to_foca(update, self.knows_most_members(), output);
+        let broadcast = self.knows_most_members();
+        self.give_to_foca(update, broadcast, output);
     }
 
     fn give_to_foca(&mut self, update: Member<MemberId>, broadcast: bool, output: &mut FocaOutput) {
+        // foca gets every update about this member itself, so that it can refute a suspicion.
         if update.id().slot == ME || self.known.is_newer(&update) {
             self.known.record(&update);
             let _ = self.foca.apply_many(core::iter::once(update), broadcast, &mut *output);
@@ -110,8 +117,10 @@ impl Gossip {
         }
     }
 
-    /// Tells a dead member which of its runs this member considers dead. If a copy of the dead member's files has
-    /// gossiped in a later run, the responses of the original are ignored. This message tells the original why.
+    /// Tells a dead member which of its runs this member considers dead, so that it can begin a later run.
+    ///
+    /// The member may be in an earlier run than that: a clone of its disk may have gossiped in its name. Its messages
+    /// are then ignored as outdated, and it learns the reason only from this notice.
     fn send_death_notice(&mut self, slot: Slot, run: u32) {
         if let Some(to) = self.roster.member(slot).copied() {
             self.send_message(&to, Kind::TurnUndead(run), Vec::new());

@@ -56,6 +56,7 @@ enum TimerEvent {
     /// Compare all that is known with another member, over a stream.
     StartExchange,
     /// Declare a member dead that others reported dead, if it has not refuted that.
+    /// The number is the incarnation in which it is suspected.
     DeclareDead(MemberId, u16),
     /// Send this member's heartbeat.
     SendHeartbeat,
@@ -75,8 +76,11 @@ pub struct Gossip {
     timers_started: u64,
     /// The caller's time, less the time during which this member did not run.
     now: u64,
+    /// The total time during which this member did not run.
     paused_ms: u64,
+    /// The probe of the current period.
     probe: Option<Probe>,
+    /// How slow this member considers itself (Lifeguard's local health multiplier). 0: not slow.
     awareness: u32,
     /// This member's own incarnation, as sent in its messages.
     incarnation: u16,
@@ -203,10 +207,12 @@ impl Gossip {
     }
 
     fn verdict_on(&self, slot: Slot) -> Verdict {
-        match (self.down.contains(&slot), self.suspicions.by_slot.contains_key(&slot)) {
-            (true, _) => Verdict::Down,
-            (false, true) => Verdict::Suspect,
-            (false, false) => Verdict::Alive,
+        if self.down.contains(&slot) {
+            Verdict::Down
+        } else if self.suspicions.by_slot.contains_key(&slot) {
+            Verdict::Suspect
+        } else {
+            Verdict::Alive
         }
     }
 
@@ -223,7 +229,7 @@ impl Gossip {
         let mut has_new_suspect = false;
         for (timer, after) in output.timers {
             if let Timer::ChangeSuspectToDown { member_id, incarnation, .. } = timer {
-                has_new_suspect |= self.start_suspicion(member_id, incarnation, timer).is_some();
+                has_new_suspect |= self.start_suspicion(member_id, incarnation, timer);
             } else {
                 self.start_foca_timer(timer, after);
             }
@@ -277,12 +283,13 @@ impl Gossip {
 
     fn report_verdict(&mut self, slot: Slot) {
         let verdict = self.verdict_on(slot);
-        let before = match verdict {
-            Verdict::Alive => self.reported.remove(&slot),
-            Verdict::Suspect | Verdict::Down => self.reported.insert(slot, verdict),
-        };
-        let changed = before.unwrap_or(Verdict::Alive) != verdict;
-        if changed && let Some(member) = self.roster.member(slot) {
+        let last_reported = self.reported.remove(&slot).unwrap_or(Verdict::Alive);
+        if verdict != Verdict::Alive {
+            self.reported.insert(slot, verdict);
+        }
+        if verdict != last_reported
+            && let Some(member) = self.roster.member(slot)
+        {
             self.effects.push(Effect::Verdict { of: member.number, verdict });
         }
     }

@@ -65,7 +65,8 @@ impl Gossip {
         if !message.updates.is_empty() {
             self.merge_updates(&message.updates, src, &mut output);
         }
-        self.update_suspicions(core::iter::empty(), core::iter::once(src.slot));
+        let (suspected, mentioned) = (core::iter::empty(), core::iter::once(src.slot));
+        self.update_suspicions(suspected, mentioned);
         let effects = self.apply_foca_output(output);
         if to_send == ToSend::AllKnown {
             messages.extend(self.encode_all_known());
@@ -126,6 +127,7 @@ impl Gossip {
                 self.update_suspicion(slot);
             }
         }
+        // While exchanges still bring unknown members, the pause between them goes back to its minimum.
         let has_first_update = output.notifications.iter().any(is_first_update);
         if has_first_update && self.quick_exchange_ms.is_some() {
             self.quick_exchange_ms = Some(QUICK_EXCHANGE_MS);
@@ -185,6 +187,7 @@ impl Gossip {
         self.schedule_exchange(QUICK_EXCHANGE_MS);
     }
 
+    /// Asks the caller to open a stream to the member. A period of 0 turns exchanges off.
     pub(super) fn request_exchange(&mut self, member: &RosterEntry) {
         if self.settings.exchange_period_ms > 0 {
             self.effects.push(Effect::Exchange { with: member.number, addr: member.addr });

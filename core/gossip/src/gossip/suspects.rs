@@ -11,32 +11,28 @@ use foca::{Member, State, Timer};
 
 impl Gossip {
     /// Called when a member answered neither this member's probe nor those of the members that this one asked for help.
-    /// Starts the timeout of the suspect and returns the suspect. `None` if its timeout runs already, or if a newer update
+    /// Starts the timeout of the suspect. Returns false if its timeout runs already, or if a newer update
     /// has replaced the suspicion.
-    pub(super) fn start_suspicion(
-        &mut self,
-        id: MemberId,
-        incarnation: u16,
-        timer: Timer<MemberId>,
-    ) -> Option<Slot> {
+    pub(super) fn start_suspicion(&mut self, id: MemberId, incarnation: u16, timer: Timer<MemberId>) -> bool {
         self.known.record(&Member::new(id, incarnation, State::Suspect));
         self.update_suspicion(id.slot);
         let now = self.now;
-        let suspect = self.suspicions.by_slot.get_mut(&id.slot)?;
-        if suspect.timer.is_some() || (suspect.run, suspect.incarnation) != (id.run, incarnation) {
-            return None;
+        let Some(suspect) = self.suspicions.by_slot.get_mut(&id.slot) else { return false };
+        let is_outdated = (suspect.run, suspect.incarnation) != (id.run, incarnation);
+        if suspect.timer.is_some() || is_outdated {
+            return false;
         }
         suspect.since = Some(now);
-        // `add_accuser` sets the time at which this timer is due.
+        // The delay is a placeholder: the timeout depends on the number of accusers, so `add_accuser` sets it.
         let key = self.start_timer(0, TimerEvent::Foca(timer));
-        self.suspicions.by_slot.get_mut(&id.slot)?.timer = Some(key);
+        self.suspicions.by_slot.entry(id.slot).and_modify(|suspect| suspect.timer = Some(key));
         self.add_accuser(id.slot, ME, incarnation);
         if let Some(member) = self.roster.member(id.slot).copied() {
             self.effects.push(Effect::Unanswered { of: member.number });
             // Perhaps only its datagrams are lost: on a stream it can still say that it is alive.
             self.request_exchange(&member);
         }
-        Some(id.slot)
+        true
     }
 
     /// Synchronizes the suspicion of a member with foca's state.
@@ -83,12 +79,14 @@ impl Gossip {
 
     /// Adds an accuser and passes the accusation on, as long as a further accuser shortens the timeout.
     fn add_accuser(&mut self, target: Slot, accuser: Slot, incarnation: u16) {
+        // foca does not count this member.
         let members = self.foca.num_members() + 1;
+        // The first accuser, and those that confirm its accusation.
         let max_accusers = self.settings.confirmations(members) + 1;
         let Some(suspect) = self.suspicions.by_slot.get_mut(&target) else { return };
-        // This member is added even if there are enough accusers.
-        let is_needless = suspect.accusers.len() >= max_accusers && accuser != ME;
-        if suspect.incarnation != incarnation || is_needless {
+        // This member is added even if there are enough accusers, because `start_suspicion` needs the timeout to be set.
+        let is_wanted = suspect.accusers.len() < max_accusers || accuser == ME;
+        if suspect.incarnation != incarnation || !is_wanted {
             return;
         }
         let run = suspect.run;

@@ -122,7 +122,8 @@ impl ClusterFacts {
     pub(super) fn no_quorum(&self, away: &[&NodeFacts]) -> Option<Finding> {
         let ManagerFacts { voters, full, hanging, outdated, .. } = &self.managers;
         let unable = away.len() + full.len() + hanging.len() + outdated.len();
-        if voters.saturating_sub(unable) > voters / 2 {
+        let has_majority = voters.saturating_sub(unable) > voters / 2;
+        if has_majority {
             return None;
         }
         let named = |managers: &BTreeSet<NodeId>| {
@@ -145,6 +146,7 @@ impl ClusterFacts {
         if !outdated.is_empty() {
             why.push(format!("{} cannot vote after being restored to an earlier state", named(outdated)));
         }
+        // Only one fix is shown. Managers that are away come before full disks, and those before disks that hang.
         let fix = if away.is_empty() && !full.is_empty() {
             FREE_SPACE.to_string()
         } else if away.is_empty() && !hanging.is_empty() {

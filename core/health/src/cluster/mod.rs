@@ -61,14 +61,24 @@ pub struct SharedName {
 impl SharedName {
     /// `nodes`: each node's name and id, and whether it is running.
     pub fn find<'a>(nodes: impl Iterator<Item = (&'a str, NodeId, bool)>) -> Vec<Self> {
-        let mut named: BTreeMap<&str, (usize, Vec<NodeId>)> = BTreeMap::new();
+        let mut node_counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut running: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
         for (hostname, id, is_running) in nodes {
-            let (count, running) = named.entry(hostname).or_default();
-            *count += 1;
-            running.extend(is_running.then_some(id));
+            *node_counts.entry(hostname).or_default() += 1;
+            if is_running {
+                running.entry(hostname).or_default().push(id);
+            }
         }
-        let shared = named.into_iter().filter(|(_, (count, _))| *count > 1);
-        shared.map(|(hostname, (_, running))| Self { hostname: hostname.into(), running }).collect()
+        let mut shared = Vec::new();
+        for (hostname, count) in node_counts {
+            if count > 1 {
+                shared.push(Self {
+                    hostname: hostname.into(),
+                    running: running.remove(hostname).unwrap_or_default(),
+                });
+            }
+        }
+        shared
     }
 }
 
@@ -121,6 +131,7 @@ impl ManagerFacts {
         able.checked_sub(majority)
     }
 
+    /// Also true if no voters are known, because nothing shows a loss then.
     fn has_quorum(&self) -> bool {
         self.voters == 0 || self.spare_voters().is_some()
     }
@@ -146,6 +157,7 @@ impl ClusterCheck {
     pub fn check(&mut self, facts: &ClusterFacts, answers: &Answers) -> ClusterReport {
         self.record_absences(facts, answers);
         let has_lasted = |since_ms: u64| facts.now_ms.saturating_sub(since_ms) >= LASTS_MS;
+        // A node that ignores an examination is reported at once. Any other must have been missing for a while.
         let is_lost = |id: &NodeId| {
             answers.silent.contains(id) || self.missing_since_ms.get(id).copied().is_some_and(has_lasted)
         };
@@ -196,12 +208,13 @@ impl ClusterCheck {
 }
 
 impl ClusterReport {
+    /// Adds the findings about `lost`, the nodes that have been missing for long enough, and about managers that cannot vote.
     fn add_missing(&mut self, facts: &ClusterFacts, lost: &[&NodeFacts], answers: &Answers) {
         let is_away = |node: &NodeFacts| facts.managers.away.contains(&node.node.id);
         if !facts.managers.has_quorum() {
             let away: Vec<&NodeFacts> = lost.iter().copied().filter(|node| is_away(node)).collect();
-            // Node records do not change without a quorum, so they say nothing about workers. Until the loss of the
-            // quorum is certain, the findings below are still reported.
+            // `has_quorum` counts every manager that is away now, `no_quorum` only those that have been away for long enough.
+            // Once that confirms the loss, nothing else is reported here: without a quorum, node records are out of date.
             if let Some(finding) = facts.no_quorum(&away) {
                 self.findings.push(finding);
                 self.dead.extend(away.iter().map(|node| node.node.id));
@@ -214,10 +227,11 @@ impl ClusterReport {
             let has_session = node.state == NodeState::Ready || answers.answered.contains(id);
             // The records say that a node is ready for a few seconds after it goes down.
             let has_just_died = answers.silent.contains(id) && !node.is_alive;
-            let is_running = node.is_alive && !is_away(node);
-            if is_running && !has_session {
+            let only_lacks_session = node.is_alive && !is_away(node) && !has_session;
+            let only_manager_is_silent = node.is_manager && has_session && !has_just_died;
+            if only_lacks_session {
                 self.findings.push(without_session(node));
-            } else if node.is_manager && has_session && !has_just_died {
+            } else if only_manager_is_silent {
                 self.findings.push(facts.silent_manager(node));
             } else {
                 self.findings.push(facts.dead_node(node));

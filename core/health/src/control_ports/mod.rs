@@ -178,10 +178,12 @@ impl ControlPorts {
             node.round_trips.add(signs.round_trip);
             let may_begin = running_series < MAX_SERIES;
             let should_probe = node.gossip.step(now, &signs, may_begin);
+            // Any probe may be the first of a series. Counting each one can only put off a new series to a later tick.
             if may_begin && should_probe {
                 running_series += 1;
             }
             let is_connecting = checks_all && node.manager.step(now, &signs);
+            // A manager is also probed while this node connects to it, to learn whether it is alive.
             if should_probe || is_connecting {
                 effects.push(Effect::Ask(*id));
             }
@@ -221,6 +223,7 @@ impl ControlPorts {
     pub fn connected(&mut self, node: &NodeId, is_connected: bool) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.manager.result = Some(is_connected);
+            // Evaluate the result at the next tick.
             self.next_check_ms = 0;
         }
     }
@@ -282,6 +285,7 @@ enum Lost {
 #[derive(Debug, Default)]
 struct GossipPath {
     series: Option<ProbeSeries>,
+    /// When the last series ended.
     tried_ms: u64,
     /// When the next series may begin.
     next_ms: u64,
@@ -317,6 +321,7 @@ impl ProbeSeries {
     fn result(&self, signs: &Signs) -> Option<SeriesResult> {
         let ends_early = self.is_examination && signs.is_doubted;
         let max_silent = if ends_early { MAX_SILENT_IF_DOUBTED } else { MAX_SILENT };
+        // A miss shows that the node is alive, so the series then continues for as long as `probes` can count.
         let max_probes = if self.misses == 0 { max_silent } else { u8::MAX };
         if signs.answered_ms.is_some_and(|at| at >= self.began_ms) {
             Some(SeriesResult::Answered)
@@ -388,8 +393,9 @@ impl GossipPath {
 
     /// Says which direction is broken, after a series that began at `began_ms` got no answer.
     fn lost_direction(&self, began_ms: u64, signs: &Signs) -> Lost {
-        // A node that gets no gossip from this one sends little besides its own probe series, and those take place at
-        // other times. So while a loss is known, messages from shortly before this series count too.
+        // If gossip from the node still arrives, only the outbound direction is broken. But such a node sends little
+        // besides its own probe series, which may fall between ours. So once a loss is known, its messages since then
+        // count too, back to two pauses before this series.
         let shortly_before_ms = began_ms.saturating_sub(2 * RETRY_MS);
         let counts_from_ms = match self.lost {
             Some(_) => self.lost_ms.clamp(shortly_before_ms, began_ms),
@@ -404,9 +410,13 @@ impl GossipPath {
 struct ManagerPath {
     /// When the current attempt to connect began.
     began_ms: Option<u64>,
+    /// When the latest attempt began, even if it has ended.
     tried_ms: u64,
+    /// Whether the current attempt has connected; `None` until it ends.
     result: Option<bool>,
+    /// Another attempt is to begin as soon as none is running.
     is_due: bool,
+    /// The last attempt failed although the manager was alive.
     is_blocked: bool,
     /// An examination waits for the result of an attempt that has not ended yet.
     is_examined: bool,
@@ -430,8 +440,9 @@ impl ManagerPath {
                 self.is_examined = false;
             }
         }
-        self.is_due |= signs.lost_ms.is_some_and(|at| at > self.tried_ms);
-        self.is_due |= self.is_blocked && now >= self.tried_ms + RETRY_MS;
+        let has_session_failed = signs.lost_ms.is_some_and(|at| at > self.tried_ms);
+        let is_retry_due = self.is_blocked && now >= self.tried_ms + RETRY_MS;
+        self.is_due |= has_session_failed || is_retry_due;
         false
     }
 }
@@ -440,7 +451,9 @@ impl ManagerPath {
 struct RoundTrips {
     /// The newest is the last.
     last: Vec<u64>,
+    /// When the newest was measured.
     at_ms: u64,
+    /// The shortest ever measured to this node.
     shortest: Option<u64>,
 }
 
@@ -464,9 +477,11 @@ impl RoundTrips {
         let mut others: Vec<u64> = others.filter_map(|other| other.last.iter().min().copied()).collect();
         others.sort_unstable();
         let median = others.get(others.len() / 2).copied()?;
-        let is_unusual =
-            recent >= LONGEST_MS || self.shortest.is_some_and(|shortest| recent >= FACTOR * shortest);
-        (is_unusual && recent >= FACTOR * median).then_some((recent, median))
+        // A distant node is slower than the others too, but it has always been.
+        let has_become_slower = self.shortest.is_some_and(|shortest| recent >= FACTOR * shortest);
+        let exceeds_any_distance = recent >= LONGEST_MS;
+        let is_slower_than_others = recent >= FACTOR * median;
+        (is_slower_than_others && (has_become_slower || exceeds_any_distance)).then_some((recent, median))
     }
 }
 

@@ -22,7 +22,7 @@ const WAIT_MS: u64 = 100;
 const MAX_HELLOS: u32 = 400;
 /// Less loss than this needs no further series, and ends a finding.
 const FEW_PERCENT: u32 = 18;
-/// Each repeated hello of a probe counts twice, and each answer takes one off. At this number a test begins.
+/// A test begins when `LossTest::suspicion` reaches this score. Each lost hello of a probe adds 2, and each answered probe subtracts 1.
 const SUSPICIOUS: u32 = 8;
 /// How often a path with known loss is tested again.
 const RETEST_MS: u64 = 60_000;
@@ -40,12 +40,13 @@ impl Count {
         self.lost += u32::from(sent.saturating_sub(arrived));
     }
 
+    /// The share of lost packets, rounded to the nearest percent.
     fn percent(self) -> u32 {
         (100 * self.lost + self.sent / 2) / self.sent.max(1)
     }
 
-    /// A sequential probability ratio test of a loss of 25 % against one of 10 %. The bound is about 15 lost
-    /// packets plus a sixth of those sent.
+    /// True if chance cannot explain the loss: a sequential probability ratio test of a loss of 25 % against one of 10 %.
+    /// Its bound is `lost >= 14.7 + sent / 6`, here multiplied by 6 to avoid fractions.
     fn is_certain(self) -> bool {
         6 * self.lost >= 88 + self.sent
     }
@@ -151,7 +152,8 @@ impl LossTest {
         self.series.as_ref().map(|series| series.next_ms)
     }
 
-    /// The number of the series and that of the next hello, if one is due.
+    /// If a hello is due, counts it as sent, and returns the number of the series and the hello's index in it (its turn).
+    /// Concludes the series instead if all hellos are sent and the wait for their answers is over.
     pub fn turn(&mut self, now: u64) -> Option<(u32, u8)> {
         let series = self.series.as_mut().filter(|series| now >= series.next_ms)?;
         if series.sent == series.length {
@@ -175,6 +177,7 @@ impl LossTest {
         series.answers = series.answers.saturating_add(1);
         series.arrived = series.arrived.max(arrived);
         series.sent_until_last_answer = series.sent_until_last_answer.max(turn.saturating_add(1));
+        // The last hello is answered, so the series can be concluded at once.
         if series.sent_until_last_answer == series.length {
             series.next_ms = now;
         }
@@ -183,6 +186,7 @@ impl LossTest {
     fn conclude(&mut self, now: u64) {
         let Some(series) = self.series.take() else { return };
         self.outbound.count.add(series.sent_until_last_answer, series.arrived);
+        // The other node has sent one answer for each hello that arrived.
         self.inbound.count.add(series.arrived, series.answers);
         let is_unclear = self.outbound.needs_more_hellos() || self.inbound.needs_more_hellos();
         if series.answers > 0 && is_unclear {
@@ -227,12 +231,12 @@ pub(crate) const LOSS: &str = "data-path-loss";
 pub(super) struct Arrivals {
     number: u32,
     count: u8,
-    /// An answer was refused, so answers no longer show what is lost.
+    /// The rate limit has suppressed an answer, so answers no longer show what is lost.
     is_incomplete: bool,
 }
 
 impl Arrivals {
-    /// The number to put into the answer. 0: unknown.
+    /// Counts a hello of series `number`. Returns the count to put into the answer; 0 means unknown.
     pub fn add(&mut self, number: u32, may_answer: bool) -> u8 {
         if self.number != number {
             *self = Self { number, ..Self::default() };

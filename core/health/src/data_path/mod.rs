@@ -52,7 +52,7 @@ const MIN_PAUSE_MS: u64 = 4_000;
 const JITTER_MS: u64 = 500;
 /// How long a node may be silent after its start, or after the first shared network was created.
 const GRACE_MS: u64 = 10_000;
-/// The maximum number of hellos that are answered at once, and in a second.
+/// The maximum number of hellos that are answered per second. It is also the largest burst.
 const MAX_ANSWERS: u64 = 512;
 
 /// This node.
@@ -165,8 +165,9 @@ impl DataPath {
         if let Some(largest) = self.nodes.values().map(|known| known.peer.full_size).max() {
             let bytes = self.here.bytes_on_wire(largest);
             // In a large cluster this node also answers nodes that it does not probe.
-            let answers = if self.nodes.len() > MAX_PROBED { bytes / 10 } else { 0 };
-            self.rounds.follow(now, unix_ms, bytes + answers);
+            // A tenth is added to the budget for those answers.
+            let answer_bytes = if self.nodes.len() > MAX_PROBED { bytes / 10 } else { 0 };
+            self.rounds.follow(now, unix_ms, bytes + answer_bytes);
         }
         self.fill(now);
     }
@@ -193,8 +194,10 @@ impl DataPath {
             let can_miss = now >= known.since_ms.max(life.since_ms) + GRACE_MS;
             match path.turn(now, &life, can_miss, self.here.overhead) {
                 Some(turn) => turns.push((*id, turn)),
-                None if !path.is_probing() => path.postpone(now, pause + self.random.below(JITTER_MS)),
-                None => {}
+                // The next hello is not due yet.
+                None if path.is_probing() => {}
+                // The probe has just ended.
+                None => path.postpone(now, pause + self.random.below(JITTER_MS)),
             }
         }
         if turns.iter().any(|(_, turn)| turn.is_suspicious) {
@@ -263,12 +266,14 @@ impl DataPath {
         }
     }
 
-    /// The node to which the full-sized hello of this round goes. If that node is being probed already,
-    /// returns another node that has had no full-sized hello for a long time.
+    /// Chooses the node that gets this round's full-sized hello, and adds it to the probed nodes. If it is busy with a
+    /// probe, returns the idle node that has gone longest without a full-sized hello.
     fn partner(&mut self, now: u64) -> Option<NodeId> {
         let others = || self.nodes.iter().filter(|(_, known)| self.here.can_send_to(&known.peer));
-        let before = others().filter(|(id, _)| **id < self.here.node.id).count();
-        let partner = others().nth(self.rounds.partner(now, before, others().count())).map(|(id, _)| *id)?;
+        // This node's position among all nodes, sorted by ID.
+        let own_rank = others().filter(|(id, _)| **id < self.here.node.id).count();
+        let index = self.rounds.partner(now, own_rank, others().count());
+        let partner = others().nth(index).map(|(id, _)| *id)?;
         self.add(now, partner);
         if self.paths.get(&partner).is_some_and(Path::is_idle) {
             return Some(partner);
@@ -312,8 +317,11 @@ impl DataPath {
             return;
         }
         path.postpone(now, pause);
-        let is_suspicious = path.largest.is_none() && path.loss.record_probe(now, turn);
-        if is_suspicious || (is_examined && path.is_loss_examined) {
+        // Turns count from 0, so all earlier ones went unanswered. If large packets are known to be lost, that explains them.
+        let lost_hellos = turn;
+        let loses_large_packets = path.largest.is_some();
+        let is_test_due = !loses_large_packets && path.loss.record_probe(now, lost_hellos);
+        if is_test_due || (is_examined && path.is_loss_examined) {
             path.loss.begin(now, self.random.next(), is_examined);
         }
     }
@@ -328,7 +336,8 @@ impl DataPath {
             && path.is_idle()
             && path.largest.is_none()
         {
-            // This contact counts for both nodes. It does not while large packets are lost: only a probe tests those.
+            // The sender's probe tests the path for both nodes, so this node's own can wait. That does not hold while
+            // large packets are lost (`largest` is set), because only an own probe shows whether they still are.
             path.postpone(now, pause);
         }
     }
@@ -347,8 +356,9 @@ impl DataPath {
     /// Probes a node soon. If the node seems to miss this node's messages, the probe shows which direction is
     /// broken.
     pub fn hurry(&mut self, now: u64, node: NodeId) {
-        let is_known = self.nodes.get(&node).is_some_and(|known| self.here.can_send_to(&known.peer));
-        if is_known && (self.paths.len() < MAX_EXAMINED || self.paths.contains_key(&node)) {
+        let can_probe = self.nodes.get(&node).is_some_and(|known| self.here.can_send_to(&known.peer));
+        let is_within_limit = self.paths.contains_key(&node) || self.paths.len() < MAX_EXAMINED;
+        if can_probe && is_within_limit {
             self.paths.entry(node).or_default().hurry(now);
         }
     }
@@ -360,8 +370,8 @@ impl DataPath {
         }
     }
 
-    /// Takes a setting of this host that loses packets to or from the node, or `None`. It is looked for with
-    /// [`Effect::TestSending`].
+    /// Takes the second result of [`Effect::TestSending`]: a setting of this host that drops packets to or from the
+    /// node, if the caller has found one.
     pub fn settings_tested(&mut self, node: &NodeId, found: Option<Misconfiguration>) {
         if let Some(path) = self.paths.get_mut(node) {
             path.misconfiguration = found;

@@ -25,15 +25,16 @@ impl Baseline {
         Self { update: service.update.clone(), must_confirm_stop: service.wanted > 0, tasks: states }
     }
 
-    /// True if the task has not failed since the command began.
+    /// True if the task has the same state and number of failures as before the command.
     fn is_unchanged(&self, task: &v1::Task) -> bool {
         task.status
             .as_ref()
             .is_some_and(|status| self.tasks.get(&task.id) == Some(&(status.state(), status.failures)))
     }
 
-    /// Ignores the result of an earlier rollout, and the failures of a task that is waiting for its next attempt.
-    pub fn forget(&self, service: &mut v1::Service, tasks: &mut [v1::Task]) {
+    /// Removes what predates the command from a fetched service: the result of an earlier rollout, and the failure counts of active
+    /// tasks that have not failed since.
+    pub fn hide_earlier_results(&self, service: &mut v1::Service, tasks: &mut [v1::Task]) {
         if service.update == self.update {
             service.update = None;
         }
@@ -44,7 +45,8 @@ impl Baseline {
         }
     }
 
-    /// True if the service's latest failure is permanent, and happened before the command.
+    /// True if the service's latest failure happened before the command, and no rollout has begun since. Call
+    /// [`Self::hide_earlier_results`] first.
     pub fn had_failed(&self, service: &v1::Service, tasks: &[v1::Task]) -> bool {
         let has_failed = |status: &v1::TaskStatus| status.state() == TaskState::Failed || status.failures > 0;
         let failed = tasks

@@ -29,6 +29,7 @@ pub enum Goal {
 }
 
 pub enum Outcome {
+    /// The service has reached the [`Goal`], whichever it was.
     Converged,
     Failed,
 }
@@ -100,11 +101,13 @@ impl<'c> Watch<'c> {
             let mut tasks = self.client.tasks(&service.id).await?;
             self.nodes.refresh(self.client).await?;
             let before = self.before.entry(service.name.clone()).or_default();
-            before.forget(&mut service, &mut tasks);
+            before.hide_earlier_results(&mut service, &mut tasks);
             assume_cause(&mut service, self.rollback_cause);
             match status(&service, &tasks, &self.nodes, before) {
                 Status::Converged(text) => {
-                    if self.print_if_changed(name, text)? {
+                    // A deploy may wait for a service several times, but the warning is printed once.
+                    let is_new = self.print_if_changed(name, text)?;
+                    if is_new {
                         warn_unconfirmed(&self.nodes, &on_down_nodes(&tasks, &self.nodes));
                     }
                     return Ok(Outcome::Converged);
@@ -114,7 +117,8 @@ impl<'c> Watch<'c> {
                     return Ok(Outcome::Converged);
                 }
                 Status::Waiting(text) => {
-                    if self.print_if_changed(name, text.clone())? {
+                    let has_progressed = self.print_if_changed(name, text.clone())?;
+                    if has_progressed {
                         last_progress = Instant::now();
                     }
                     let timeout = STALL_TIMEOUT + grace_period(&service);

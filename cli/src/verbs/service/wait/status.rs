@@ -43,7 +43,8 @@ fn after_stopping(
     nodes: &Nodes,
 ) -> Status {
     let active = || tasks.iter().filter(|task| is_active(task) && nodes.can_report(&task.node));
-    // Right after scaling down, the scheduler has not yet chosen the tasks to stop. Global services have no slot numbers.
+    // Right after scaling down, the scheduler has not yet chosen the tasks to stop, so surplus slots count as stopping too.
+    // Tasks of global services have slot 0, and are never surplus.
     let slots: BTreeSet<u32> =
         active().filter(|task| task.wanted && task.slot > 0).map(|task| task.slot).collect();
     let surplus_slots = slots.len().saturating_sub(service.wanted as usize);
@@ -51,13 +52,14 @@ fn after_stopping(
     if stopping > 0 {
         return Status::Waiting(format!("{text}, {stopping} stopping"));
     }
-    let lost: Vec<&v1::Task> =
+    let unreachable: Vec<&v1::Task> =
         tasks.iter().filter(|task| is_active(task) && !nodes.can_report(&task.node)).collect();
     // Operators scale to 0 in order to work on a volume, so a container that may still be writing to it is a failure.
-    match service.wanted == 0 && before.must_confirm_stop && !lost.is_empty() {
-        true => Status::Failed(unconfirmed(nodes, &lost)),
-        false => Status::Converged(text),
+    let must_be_stopped = service.wanted == 0 && before.must_confirm_stop;
+    if must_be_stopped && !unreachable.is_empty() {
+        return Status::Failed(unconfirmed(nodes, &unreachable));
     }
+    Status::Converged(text)
 }
 
 /// The tasks that have to stop, but whose nodes cannot confirm it.
@@ -78,7 +80,7 @@ fn is_job(service: &v1::Service) -> bool {
 
 /// Considers only the tasks of the current version.
 fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> Status {
-    // If the manager has given up on no slot, a failed task is only history: its slot gets another attempt.
+    // `given_up` counts the slots that get no further attempt. If it is 0, every failed task will be replaced, and is ignored here.
     let is_retried_failure =
         |status: &v1::TaskStatus| status.state() == TaskState::Failed && service.given_up == Some(0);
     let current: Vec<(&v1::Task, &v1::TaskStatus)> = tasks
@@ -113,7 +115,8 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
     }
     if is_job(service) {
         // A global job that no node can run wants 0 completions but has a pending task, so it is not done.
-        let is_done = service.completed >= service.wanted && (service.wanted > 0 || current.is_empty());
+        let waits_for_node = service.wanted == 0 && !current.is_empty();
+        let is_done = service.completed >= service.wanted && !waits_for_node;
         let text = format!("{} of {} completed", service.completed, service.wanted);
         return match is_done {
             true => Status::Converged(text),
@@ -123,10 +126,11 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
     let is_stable = service.is_good || service.wanted == 0;
     let has_all_tasks = running + between_runs + service.completed as usize >= service.wanted as usize;
     let text = format!("{running} of {} running", service.wanted);
-    match (is_stable && has_all_tasks, service.completed) {
-        (true, 0) => Status::Converged(text),
-        (true, completed) => Status::Converged(format!("{text}, {completed} completed")),
-        (false, _) => Status::Waiting(format!("{text}{delay}")),
+    let has_converged = is_stable && has_all_tasks;
+    match service.completed {
+        _ if !has_converged => Status::Waiting(format!("{text}{delay}")),
+        0 => Status::Converged(text),
+        completed => Status::Converged(format!("{text}, {completed} completed")),
     }
 }
 

@@ -83,7 +83,7 @@ fn failures_before_the_command_count_only_with_a_new_one() {
     let before = Baseline::new(&service(), vec![task(TaskState::Starting, 9)]);
     for (failures, has_failed) in [(9, false), (10, true)] {
         let (mut service, mut tasks) = (service(), [task(TaskState::Starting, failures)]);
-        before.forget(&mut service, &mut tasks);
+        before.hide_earlier_results(&mut service, &mut tasks);
         assert_eq!(matches!(of(&service, &tasks), Status::Failed(_)), has_failed);
         assert!(!before.had_failed(&service, &tasks));
     }

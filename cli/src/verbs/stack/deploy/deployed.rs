@@ -65,6 +65,7 @@ pub async fn check_unchanged(client: &Client, stack: &Stack) -> Result<(), CliEr
     Ok(())
 }
 
+/// `data` starts as `Same`; [`compare_secrets_and_configs`] corrects it.
 fn file(listed: &v1::ServiceFile) -> DeployedSecretOrConfig {
     let document = SecretOrConfigDocument::parse(&listed.document).unwrap_or_default();
     DeployedSecretOrConfig {
@@ -90,6 +91,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             id: service.id.clone(),
             spec,
             registry_login: Comparison::Same,
+            // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,
             outdated_files: service.outdated_files.iter().cloned().collect(),
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
@@ -101,6 +103,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
     cluster.services.iter().map(convert).collect()
 }
 
+/// True if nothing of the service runs, and a task waits for its next attempt after a failure.
 async fn is_backing_off(client: &Client, service: &v1::Service) -> Result<bool, CliError> {
     if service.is_good || service.running > 0 || service.completed > 0 || service.update.is_some() {
         return Ok(false);

@@ -28,7 +28,8 @@ pub struct Execution<'e> {
     released: BTreeSet<&'e str>,
     /// Removed services whose containers may still be running.
     stopping: Vec<&'e v1::Service>,
-    /// True until the first wait for removals, if the plan creates a service. An earlier command may have removed its predecessor.
+    /// The plan creates a service, and containers of one that an earlier command removed may still run. Cleared by the first wait
+    /// for removals, which covers them.
     may_have_leftovers: bool,
 }
 
@@ -96,6 +97,7 @@ impl<'e> Execution<'e> {
 
     /// Waits for the step's dependencies, and returns the first service that has failed.
     async fn failed_dependency(&mut self, step: &'e Step) -> Result<Option<&'e str>, CliError> {
+        // A service may have several steps. If one was skipped, the later ones are too.
         if let Some(failed) = self.skipped.get(step.name.as_str()) {
             return Ok(Some(failed));
         }
@@ -134,9 +136,8 @@ impl<'e> Execution<'e> {
         } else {
             self.released.remove(step.name.as_str());
         }
-        if self.versions.contains_key(step.name.as_str())
-            && !matches!(step.action, Action::RemoveService { .. })
-        {
+        let is_awaited_later = self.versions.contains_key(step.name.as_str());
+        if is_awaited_later && !matches!(step.action, Action::RemoveService { .. }) {
             let version = self.version(&step.name).await?;
             self.versions.insert(&step.name, version);
         }

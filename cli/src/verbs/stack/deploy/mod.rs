@@ -25,7 +25,8 @@ use swarm_stack::plan::plan;
 type ServiceLogins = BTreeMap<String, String>;
 
 pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
-    let mut stack = read(&args.files, &args.stack, matches!(target.host, Host::Manager(_)))?;
+    let is_remote = matches!(target.host, Host::Manager(_));
+    let mut stack = read(&args.files, &args.stack, is_remote)?;
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     let client = Client::connect(target).await?;
     let cluster = Cluster::read(&client).await?;
@@ -102,6 +103,7 @@ fn image_lookups(
         if !should_resolve {
             continue;
         }
+        // Services with the same image share one lookup. The first of them that exists provides the fallback login.
         let lookup = lookups.entry(service.image.clone()).or_default();
         lookup.login = logins.get(&service.name).cloned();
         lookup.is_pinned |= running_with_same_tag.is_some_and(|running| image::digest(&running).is_some());
