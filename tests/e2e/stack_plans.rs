@@ -33,6 +33,20 @@ fn rejected_plan_names_the_line_and_changes_nothing() {
 }
 
 #[test]
+fn deploy_during_a_pause_does_not_skip_a_migration() {
+    scenario(Setup::hosts(1), |w| {
+        w.form(&[])?;
+        w.host(1).ctl("update --scheduling pause")?.ok()?;
+        let text = "services:\n  migrate: {image: a, deploy: {mode: replicated-job}}\n  \
+                    web: {image: a, depends_on: {migrate: {condition: service_completed_successfully}}}";
+        deploy(w, "", text)?.refused_naming(&[code::FAILED], &["shop_migrate", "scheduling is paused"])?;
+        let listed = w.host(1).ctl("service ls")?.ok()?;
+        ensure!(listed.contains("shop_migrate") && !listed.contains("shop_web"), "{listed}");
+        Ok(())
+    });
+}
+
+#[test]
 fn job_runs_once_per_release_and_is_retried_after_a_failure() {
     scenario(Setup::hosts(1), |w| {
         let _engines = form(w, 1)?;

@@ -32,6 +32,8 @@ pub enum Outcome {
     /// The service has reached the [`Goal`], whichever it was.
     Converged,
     Failed,
+    /// Scheduling is paused, so the service cannot reach the goal.
+    Deferred,
 }
 
 pub struct Watch<'c> {
@@ -111,6 +113,11 @@ impl<'c> Watch<'c> {
                         warn_unconfirmed(&self.nodes, &on_down_nodes(&tasks, &self.nodes));
                     }
                     return Ok(Outcome::Converged);
+                }
+                Status::Deferred => {
+                    let text = "stored; takes effect after `swarmctl update --scheduling resume`";
+                    self.print_if_changed(name, text.to_owned())?;
+                    return Ok(Outcome::Deferred);
                 }
                 Status::Failed(reason) => return Ok(self.fail(name, &reason, next_step(&service, &tasks))),
                 Status::Waiting(_) if goal == Goal::Started && has_started(&service, &tasks) => {

@@ -9,12 +9,14 @@ use swarm_proto::v1::{self, RolloutCause, RolloutPhase, TaskState};
 /// A service that is not stable yet counts as failed once one of its tasks has failed this many times.
 pub const MAX_FAILURES: u32 = 4;
 
-/// How far a service has converged. Each variant holds the text to print.
+/// How far a service has converged. The strings are printed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Status {
     Waiting(String),
     Converged(String),
     Failed(String),
+    /// The change is stored, but cannot take effect while scheduling is paused.
+    Deferred,
 }
 
 pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: &Baseline) -> Status {
@@ -27,9 +29,7 @@ pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: 
     };
     match status {
         // Do not wait, as with `--detach`, so that a whole stack can be stored before scheduling resumes.
-        Status::Waiting(_) if service.is_scheduling_paused => {
-            Status::Converged("stored; takes effect after `swarmctl update --scheduling resume`".to_owned())
-        }
+        Status::Waiting(_) if service.is_scheduling_paused => Status::Deferred,
         status => status,
     }
 }

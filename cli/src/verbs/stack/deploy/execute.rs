@@ -122,7 +122,16 @@ impl<'e> Execution<'e> {
             Until::Removed => return Ok(None),
         };
         match self.watch.until(&wait.service, goal).await? {
-            Outcome::Converged => {
+            // All stored changes start at once when scheduling resumes, so a release would not wait for its migration.
+            Outcome::Deferred if goal == Goal::Converged => {
+                let cause = format!(
+                    "cannot wait for service \"{}\" while scheduling is paused, so this deploy stops",
+                    wait.service
+                );
+                Err(CliError::Failed(cause)
+                    .with_help("run `swarmctl update --scheduling resume`, then deploy again"))
+            }
+            Outcome::Converged | Outcome::Deferred => {
                 self.check_not_overtaken(&wait.service).await?;
                 Ok(None)
             }
