@@ -141,7 +141,7 @@ async fn connect_tcp(address: &Address, deadline: Instant) -> Result<TcpStream, 
 fn describe_tcp_error(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => {
-            "nothing listens there; only managers do (port 2377 by default)".to_owned()
+            "nothing listens there; use the address of a running manager (port 2377 by default)".to_owned()
         }
         _ => error.to_string(),
     }

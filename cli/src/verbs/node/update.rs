@@ -36,7 +36,7 @@ pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> 
         let what =
             if response.tasks == 1 { "1 task".to_owned() } else { format!("{} tasks", response.tasks) };
         say(&format!(
-            "{what} will be drained from this node; `docker node ps {}` shows the remaining tasks",
+            "{what} will be drained from this node; `docker ps` on {} shows those that still run",
             node.hostname
         ));
     }

@@ -64,7 +64,9 @@ impl Images {
             let problem = format!("cannot resolve image \"{image}\" to a digest: {}", resolution.error);
             let login_help = resolution.needs_login.then(|| login_help(&image, &lookup));
             if must_resolve(&image, &lookup, client.manager().is_some()) {
-                let skip = format!("use `{skip_flag}` to continue without the registry");
+                let skip = format!(
+                    "check the image's name and tag, or use `{skip_flag}` to continue without the registry"
+                );
                 return Err(CliError::Failed(problem).with_help(login_help.unwrap_or(skip)));
             }
             say(&format!(

@@ -34,16 +34,14 @@ impl Losses {
     }
 
     fn unreachable_managers(&self) -> Option<String> {
-        let verb = match self.unreachable.len() {
+        let (verb, start) = match self.unreachable.len() {
             0 => return None,
-            1 => "does",
-            _ => "do",
+            1 => ("does", "; start it again"),
+            _ => ("do", "; start them again"),
         };
         let subject = self.count_of_voters(&self.unreachable);
-        let advice = match self.unreachable.iter().all(|host| self.wrong_address.contains(host)) {
-            true => "",
-            false => "; start them again",
-        };
+        let all_have_moved = self.unreachable.iter().all(|host| self.wrong_address.contains(host));
+        let advice = if all_have_moved { "" } else { start };
         Some(format!(
             "{subject} {verb} not respond ({}): {}{advice}",
             self.unreachable.join(", "),

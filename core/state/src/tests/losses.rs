@@ -274,7 +274,7 @@ fn an_unreachable_address_gets_the_advice_to_rejoin() {
         assert_eq!(warnings.len(), count, "{warnings:?}");
         let (all, fix) = (warnings.join("\n"), "h1 runs, but the other managers get no response");
         assert!(all.contains(fix) && all.contains("`swarmctl rejoin --advertise-addr"), "{all}");
-        assert!(!all.contains("start them again"), "{all}");
+        assert!(!all.contains("; start "), "{all}");
     }
 }
 
