@@ -11,11 +11,11 @@ pub const ATTEMPT_PAUSE_MS: u64 = 300;
 /// The time in which a node must acknowledge a request. Its checks run afterward and have their own, longer limit,
 /// so that nobody waits that long for a dead host.
 pub const PRESENCE_MS: u64 = 2_000;
-/// Time for the checks of a node. They need less than two seconds if nothing is wrong, and about four to tell packets
-/// that are lost from a busy host.
+/// Time for the checks of a node. They need less than two seconds if nothing is wrong, and about four to distinguish
+/// packet loss from a busy host.
 pub const CHECKS_MS: u64 = 6_000;
-/// How long the manager keeps asking a node that gossip also suspects or considers dead. The restart of a
-/// daemon takes less. An attempt to ask a dead host takes longer, so there is no second one.
+/// How long the manager keeps asking a node that gossip also suspects or considers dead. This is long enough for a
+/// daemon to restart, and short enough that a dead host, for which one attempt takes longer, is asked only once.
 const DOUBTED_MS: u64 = 2_300;
 /// How long the manager keeps asking a node that gossip considers alive.
 /// Such a node finds another manager within this time.
@@ -54,7 +54,7 @@ pub enum AfterSilence {
 impl Unanswered {
     pub fn next(&self) -> AfterSilence {
         let is_dead = match self.state {
-            // Without a quorum, the record of a dead node may still say that it is ready.
+            // With a quorum, the record is current and overrides `is_known_dead`. Without one, nobody can update it.
             Some(NodeState::Ready | NodeState::Unknown) => self.is_known_dead && self.lacks_quorum,
             Some(NodeState::Down) => self.is_known_dead,
             Some(NodeState::Pending | NodeState::Disconnected) | None => return AfterSilence::Absent,

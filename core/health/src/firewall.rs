@@ -1,8 +1,11 @@
 //! Says how to let packets between nodes pass a host's firewall, whichever one it has.
 //!
 //! VXLAN and gossip do not authenticate their senders, so a rule names the nodes' addresses and never opens a port to
-//! everybody. A manager parses the words before the colon of such a fix, and writes the commands again. That lets it
-//! join the findings of several nodes, and replace commands of older releases, which open the port to everybody.
+//! everybody.
+//!
+//! A fix reads `Accept TRAFFIC on HOSTS from PEERS: COMMANDS`. A manager parses the part before the colon and generates
+//! the commands again. That lets it join the findings of several nodes, and replace commands of older releases, which
+//! open the port to everybody.
 
 use crate::commands::{
     Direction, FirewallRule, Traffic, by_family, firewalld_accept, iptables_accept, nft_accept, ufw_allow,
@@ -28,6 +31,7 @@ type Peer = (String, IpAddr);
 struct Opening {
     direction: Direction,
     traffic: Traffic,
+    /// The host whose firewall needs the rule.
     on: String,
     peer: Peer,
 }
@@ -58,8 +62,8 @@ pub(crate) fn accept_esp(first: (&str, IpAddr), second: (&str, IpAddr)) -> Strin
 /// Joins these fixes into one that lets the same packets through. `None` if one of them is not about a firewall.
 pub(crate) fn join(fixes: &[&str]) -> Option<String> {
     let mut all = Vec::new();
-    for fix in fixes {
-        all.extend(Opening::parse_all(fix)?);
+    for text in fixes {
+        all.extend(Opening::parse_all(text)?);
     }
     (!all.is_empty()).then(|| fix(&all))
 }
@@ -67,16 +71,16 @@ pub(crate) fn join(fixes: &[&str]) -> Option<String> {
 fn fix(openings: &[Opening]) -> String {
     // First collect the packets that each host has to let through. Then group the hosts that need the same
     // rule.
-    let mut peers: BTreeMap<(Direction, Traffic, &str), BTreeSet<&Peer>> = BTreeMap::new();
+    let mut peers_by_host: BTreeMap<(Direction, Traffic, &str), BTreeSet<&Peer>> = BTreeMap::new();
     for Opening { direction, traffic, on, peer } in openings {
-        peers.entry((*direction, *traffic, on)).or_default().insert(peer);
+        peers_by_host.entry((*direction, *traffic, on)).or_default().insert(peer);
     }
-    let mut hosts: BTreeMap<Rule<'_>, Vec<&str>> = BTreeMap::new();
-    for ((direction, traffic, on), peers) in peers {
-        hosts.entry(Rule { direction, traffic, peers }).or_default().push(on);
+    let mut hosts_by_rule: BTreeMap<Rule<'_>, Vec<&str>> = BTreeMap::new();
+    for ((direction, traffic, on), peers) in peers_by_host {
+        hosts_by_rule.entry(Rule { direction, traffic, peers }).or_default().push(on);
     }
     let mut sentences: Vec<String> =
-        hosts.iter().take(MAX_NAMED).map(|(rule, on)| rule.sentence(on)).collect();
+        hosts_by_rule.iter().take(MAX_NAMED).map(|(rule, hosts)| rule.sentence(hosts)).collect();
     if openings.iter().any(|opening| opening.direction == Direction::In) {
         sentences
             .push("If that does not help, the sending host or something between the hosts drops them".into());
@@ -97,7 +101,7 @@ impl Rule<'_> {
     fn sentence(&self, hosts: &[&str]) -> String {
         let traffic = self.traffic;
         let on = name_some(hosts.iter().copied(), MAX_NAMED);
-        let names: Vec<String> = self.peers.iter().map(|peer| name(peer)).collect();
+        let names: Vec<String> = self.peers.iter().map(|peer| peer_label(peer)).collect();
         let names = name_some(names.iter().map(String::as_str), MAX_NAMED);
         let mut addresses = exact_subnets(self.peers.iter().map(|(_, addr)| *addr));
         addresses.truncate(MAX_ADDRESSES);
@@ -109,8 +113,8 @@ impl Rule<'_> {
     }
 }
 
-/// A host whose name is not known is named by its address.
-fn name((name, addr): &Peer) -> String {
+/// `h1 (10.0.0.1)`. A host whose name is not known has its address as its name, and the address is not repeated.
+fn peer_label((name, addr): &Peer) -> String {
     if name.parse() == Ok(*addr) { name.clone() } else { format!("{name} ({addr})") }
 }
 

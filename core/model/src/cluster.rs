@@ -144,10 +144,10 @@ impl ClusterSettings {
     }
 
     /// The time between two heartbeats of each of `nodes` nodes. In a large cluster it is longer than the setting, so that the
-    /// managers' work for heartbeats does not grow anymore.
+    /// managers never get more than 2,000 heartbeats per second.
     pub fn heartbeat_of_each_ms(&self, nodes: usize) -> u64 {
-        const MAX_IN_A_SECOND: u64 = 2_000;
-        self.heartbeat_ms.max(nodes as u64 * 1_000 / MAX_IN_A_SECOND)
+        const MAX_PER_SECOND: u64 = 2_000;
+        self.heartbeat_ms.max(nodes as u64 * 1_000 / MAX_PER_SECOND)
     }
 
     /// Checks settings that an operator asks for. This is stricter than `check`. `apply` uses only `check`, because it must

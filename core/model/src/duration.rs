@@ -65,14 +65,15 @@ fn typed_unit_ns(unit: &str) -> Option<u64> {
 
 /// Formats a duration without loss, so that this module and Go can parse it: `1h30m`, `1.5s`.
 pub fn exact(duration: Duration) -> String {
-    let total = duration.as_secs();
+    let total_s = duration.as_secs();
     let part = |number: u64, unit: &str| if number == 0 { String::new() } else { format!("{number}{unit}") };
-    let seconds = format!("{}.{:09}", total % 60, duration.subsec_nanos());
-    let seconds = match seconds.trim_end_matches('0').trim_end_matches('.') {
-        "0" if total > 0 => String::new(),
-        text => format!("{text}s"),
-    };
-    part(total / 3_600, "h") + &part(total / 60 % 60, "m") + &seconds
+    let hours_and_minutes = part(total_s / 3_600, "h") + &part(total_s / 60 % 60, "m");
+    let with_nine_decimals = format!("{}.{:09}", total_s % 60, duration.subsec_nanos());
+    let seconds = with_nine_decimals.trim_end_matches('0').trim_end_matches('.');
+    if seconds == "0" && !hours_and_minutes.is_empty() {
+        return hours_and_minutes;
+    }
+    format!("{hours_and_minutes}{seconds}s")
 }
 
 /// Like [`exact`], for milliseconds.

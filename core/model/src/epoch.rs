@@ -112,11 +112,8 @@ impl Lineage {
 
     /// Epochs older than the list of past epochs are compared by the number of recoveries.
     fn descends_from(&self, epoch: Epoch) -> bool {
-        let is_within_list = self.past.iter().any(|past| past.number() <= epoch.number());
-        match is_within_list {
-            true => self.past.contains(&epoch),
-            false => self.epoch.number() > epoch.number(),
-        }
+        let is_older_than_list = self.past.iter().all(|past| epoch.number() < past.number());
+        if is_older_than_list { epoch.number() < self.epoch.number() } else { self.past.contains(&epoch) }
     }
 
     /// Why a node of this lineage must ignore a node of the lineage `other`; `None` if it need not.

@@ -82,22 +82,22 @@ impl SecretForm {
     /// next lines are added while the secret is too short. They are dropped again unless the result has exactly the right
     /// length.
     fn read_secret(&self, text: &str) -> String {
-        let (first, mut rest) = self.split_secret(text);
+        let (first_line, mut rest) = self.split_secret(text);
         let mut secret = String::with_capacity(self.length);
-        secret.push_str(first);
+        secret.push_str(first_line);
         while secret.len() < self.length {
-            let next_line = rest.trim_start();
-            let is_on_new_line =
-                rest.strip_suffix(next_line).is_some_and(|blanks| blanks.contains(['\n', '\r']));
-            let (next, after) = self.split_secret(next_line);
-            let is_word = after.chars().next().is_none_or(|c| c.is_whitespace() || is_quote(c));
-            let fits = !next.is_empty() && secret.len() + next.len() <= self.length;
-            let continues_secret = is_on_new_line && is_word && fits;
+            let after_blanks = rest.trim_start();
+            let blanks = rest.strip_suffix(after_blanks).unwrap_or_default();
+            let (piece, after_piece) = self.split_secret(after_blanks);
+            let is_on_new_line = blanks.contains(['\n', '\r']);
+            let is_whole_word = after_piece.chars().next().is_none_or(|c| c.is_whitespace() || is_quote(c));
+            let fits = !piece.is_empty() && secret.len() + piece.len() <= self.length;
+            let continues_secret = is_on_new_line && is_whole_word && fits;
             if !continues_secret {
-                return first.to_string();
+                return first_line.to_string();
             }
-            secret.push_str(next);
-            rest = after;
+            secret.push_str(piece);
+            rest = after_piece;
         }
         secret
     }

@@ -91,7 +91,7 @@ impl ServiceMode {
         matches!(self, Self::Global | Self::GlobalJob)
     }
 
-    /// True if both differ in more than their numbers. The mode of a service cannot change.
+    /// True if the two are different variants, whatever their counts. An update cannot change a service's kind of mode.
     pub fn is_other_kind(self, other: Self) -> bool {
         core::mem::discriminant(&self) != core::mem::discriminant(&other)
     }
@@ -311,8 +311,9 @@ impl Service {
     /// Why the last rollout is in its phase. Below `SLOTS_LEVEL` the cause is not stored, and every failure counts as that of a task.
     pub fn rollout_cause(&self) -> Option<RolloutCause> {
         let update = self.update.as_ref()?;
-        // Only a requested rollback leaves a version to return to.
-        let has_failed = update.phase.is_paused() || (update.phase.is_rollback() && self.previous.is_none());
+        // Below that level, only a requested rollback leaves a version in `previous`: the one that it has replaced.
+        let is_automatic_rollback = update.phase.is_rollback() && self.previous.is_none();
+        let has_failed = update.phase.is_paused() || is_automatic_rollback;
         let inferred = if has_failed { RolloutCause::TaskFailed } else { RolloutCause::Requested };
         Some(update.cause.unwrap_or(inferred))
     }

@@ -159,8 +159,10 @@ impl TaskStatus {
 
     /// True if this status reports a failure that `before` does not.
     pub fn has_new_failure(&self, before: &Self) -> bool {
-        let number = |status: &Self| status.last_attempt.as_ref().map_or(0, |attempt| attempt.number);
-        self.failures > before.failures || (self.failure().is_some() && number(self) > number(before))
+        let attempt_number = |status: &Self| status.last_attempt.as_ref().map_or(0, |attempt| attempt.number);
+        let has_newer_failed_attempt =
+            self.failure().is_some() && attempt_number(self) > attempt_number(before);
+        self.failures > before.failures || has_newer_failed_attempt
     }
 
     /// For operators: why the last attempt ended, with the last log lines.
@@ -182,7 +184,8 @@ impl TaskStatus {
         (status != *recorded).then_some(status)
     }
 
-    /// The status as a cluster of this feature level records it: texts are one short line, and later fields are unset.
+    /// The status as a cluster of this feature level records it: texts are one short line, and fields
+    /// that the level does not have yet are unset.
     fn into_recorded(self, level: u32) -> Self {
         let status = Self {
             message: one_line(&self.message),

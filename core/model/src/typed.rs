@@ -18,8 +18,8 @@ pub fn yes_or_no(given: &str) -> Option<bool> {
     }
 }
 
-/// Splits `KEY=VALUE` or `KEY = VALUE`; `None` without `=`. Spaces around the value belong to it unless the key ends with a
-/// blank.
+/// Splits `KEY=VALUE` or `KEY = VALUE`; `None` without `=`. Spaces around the value are kept in the first form, and
+/// removed in the second.
 pub fn pair(given: &str) -> Option<(&str, &str)> {
     let (key, value) = given.split_once('=')?;
     let has_spaced_sign = key.ends_with(char::is_whitespace);
@@ -40,6 +40,7 @@ pub fn address(given: &str) -> Result<IpAddr, String> {
     if let Ok(address) = bare.parse() {
         return Ok(address);
     }
+    // Host bits, as in 10.0.1.5/24, or a full-length prefix show that one address is meant.
     match subnet(text) {
         Ok(net) if net.addr() != net.network() || net.prefix_len() == net.max_prefix_len() => Ok(net.addr()),
         Ok(net) => Err(format!("{net} is a subnet: expected one address in it, without a prefix length")),

@@ -25,22 +25,27 @@ pub(crate) fn announcements(
     changed_ports: &BTreeSet<&PortName>,
     neighbours: &BTreeSet<IpAddr>,
 ) -> Vec<(IpAddr, MacAddr)> {
+    // First the addresses that ports had, then those that they get.
     let mut changed: BTreeSet<IpAddr> = changed_addresses(changed_ports, have, want).collect();
     changed.extend(changed_addresses(changed_ports, want, have));
     changed.extend(neighbours);
     if changed.is_empty() {
         return Vec::new();
     }
-    let (held, wanted) = (port_macs(have, changed_ports), port_macs(want, changed_ports));
+    let (macs_before, macs_after) = (port_macs(have, changed_ports), port_macs(want, changed_ports));
     // Before or after the change, an address may have no endpoint. Then the MAC derived from the address is assumed:
     // an earlier endpoint probably had that MAC, or the next one will probably get it.
-    let before =
-        |ip: IpAddr| held.get(&ip).or_else(|| have.neighbours.get(&ip)).copied().unwrap_or(mac_for_ip(ip));
-    let after =
-        |ip: IpAddr| wanted.get(&ip).or_else(|| want.neighbours.get(&ip)).copied().unwrap_or(mac_for_ip(ip));
-    // An observed neighbor entry can be wrong. Then the address may belong to a port that stays as it is.
-    let is_on_unchanged_port =
-        |ip: &IpAddr| !wanted.contains_key(ip) && want.ports.values().any(|port| port.allowed.contains(ip));
+    let before = |ip: IpAddr| {
+        macs_before.get(&ip).or_else(|| have.neighbours.get(&ip)).copied().unwrap_or(mac_for_ip(ip))
+    };
+    let after = |ip: IpAddr| {
+        macs_after.get(&ip).or_else(|| want.neighbours.get(&ip)).copied().unwrap_or(mac_for_ip(ip))
+    };
+    // A wrong neighbor entry may be removed for an address that an unchanged local port has. The MAC of that address
+    // stays the same, so it is not announced.
+    let is_on_unchanged_port = |ip: &IpAddr| {
+        !macs_after.contains_key(ip) && want.ports.values().any(|port| port.allowed.contains(ip))
+    };
     let with_new_mac =
         changed.iter().copied().filter(|ip| before(*ip) != after(*ip) && !is_on_unchanged_port(ip));
     with_new_mac.take(MAX_ANNOUNCEMENTS).map(|ip| (ip, after(ip))).collect()
@@ -81,8 +86,12 @@ pub fn frame(ip: IpAddr, mac: MacAddr) -> Vec<u8> {
 /// An ARP request for one's own address (RFC 5227 §3).
 fn gratuitous_arp(ip: Ipv4Addr, mac: MacAddr) -> Vec<u8> {
     const ETHERNET_AND_IPV4_REQUEST: [u8; 8] = [0, 1, 8, 0, 6, 4, 0, 1];
+    const BROADCAST: [u8; 6] = [0xff; 6];
+    const ETHERTYPE_ARP: [u8; 2] = [8, 6];
+    const UNKNOWN_MAC: [u8; 6] = [0; 6];
     let ip = ip.octets();
-    [&[0xff; 6][..], &mac.0, &[8, 6], &ETHERNET_AND_IPV4_REQUEST, &mac.0, &ip, &[0; 6], &ip].concat()
+    [&BROADCAST[..], &mac.0, &ETHERTYPE_ARP, &ETHERNET_AND_IPV4_REQUEST, &mac.0, &ip, &UNKNOWN_MAC, &ip]
+        .concat()
 }
 
 /// A neighbor advertisement (RFC 4861 §4.4) with the flag to override existing entries.
@@ -95,10 +104,12 @@ fn unsolicited_advertisement(ip: Ipv6Addr, mac: MacAddr) -> Vec<u8> {
         // Type and code; then the flags, the target, and its link-layer address as an option.
         [&[136u8, 0][..], &sum, &[0x20, 0, 0, 0], &ip, &[2, 1], &mac.0].concat()
     };
-    let pseudo = [&ip[..], &all_nodes, &[0, 0, 0, LENGTH, 0, 0, 0, ICMPV6], &advertisement([0; 2])].concat();
+    // The checksum covers a pseudo-header (RFC 8200 §8.1) and the message with a checksum of 0.
+    let checksummed =
+        [&ip[..], &all_nodes, &[0, 0, 0, LENGTH, 0, 0, 0, ICMPV6], &advertisement([0; 2])].concat();
     // IPv6, with the hop limit 255 that neighbor discovery requires.
     let header = [0x60, 0, 0, 0, 0, LENGTH, ICMPV6, 255];
     // To the multicast MAC of all nodes, with the EtherType of IPv6.
     let ethernet = [&[0x33, 0x33, 0, 0, 0, 1][..], &mac.0, &[0x86, 0xdd]].concat();
-    [&ethernet[..], &header, &ip, &all_nodes, &advertisement(checksum(&pseudo).to_be_bytes())].concat()
+    [&ethernet[..], &header, &ip, &all_nodes, &advertisement(checksum(&checksummed).to_be_bytes())].concat()
 }

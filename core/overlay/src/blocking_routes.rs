@@ -71,13 +71,13 @@ pub fn refusal(rules: &[RefusingRule], routes: &[RefusingRoute], flow: &VxlanFlo
         .filter(|route| route.to.contains(&flow.to))
         .max_by_key(|route| (route.to.prefix_len(), route.table != MAIN));
     let ip = if flow.to.is_ipv4() { "ip" } else { "ip -6" };
-    match (rule, route) {
-        // Rules that come after the main table's rule matter only if no route matches.
-        (Some(rule), None) => Some(rule.refusal(ip)),
-        (Some(rule), Some(_)) if rule.priority < MAIN_PRIORITY => Some(rule.refusal(ip)),
-        (_, Some(route)) => Some(route.refusal(ip)),
-        (None, None) => None,
+    // A rule that comes after the main table's rule matters only if no route matches.
+    if let Some(rule) = rule
+        && (rule.priority < MAIN_PRIORITY || route.is_none())
+    {
+        return Some(rule.refusal(ip));
     }
+    route.map(|route| route.refusal(ip))
 }
 
 impl RefusalKind {

@@ -71,6 +71,12 @@ fn keeps_neighbours(have: &Segment, want: &Segment) -> bool {
     have.bridge.as_ref().is_some_and(|bridge| bridge.keeps_neighbours(want.bridge.as_ref()))
 }
 
+/// True if the port can be changed without being created anew. An interface that is lent to a container engine, or comes
+/// back from it, changes its namespace but stays the same interface.
+fn keeps_interface(have: &Port, want: &Port) -> bool {
+    have.link.same_device(&want.link) || have.link.inside.is_lent() || want.link.inside.is_lent()
+}
+
 /// The steps by kind. `in_order` puts them in sequence.
 #[derive(Default)]
 struct Steps {
@@ -164,7 +170,8 @@ impl Steps {
     fn rules(&mut self, have: &Segment, want: &Segment, changed_ports: &BTreeSet<&PortName>) {
         if have.rules == want.rules {
             self.admissions(have, want);
-            return self.elements(have, want, changed_ports);
+            self.port_check_elements(have, want, changed_ports);
+            return;
         }
         match want.rules {
             Some(Rules { gateway_settings, .. }) => {
@@ -183,7 +190,7 @@ impl Steps {
         }
     }
 
-    fn elements(&mut self, have: &Segment, want: &Segment, changed_ports: &BTreeSet<&PortName>) {
+    fn port_check_elements(&mut self, have: &Segment, want: &Segment, changed_ports: &BTreeSet<&PortName>) {
         let elements_of = |segment: &Segment| -> Vec<Allowed> {
             let ports = changed_ports.iter().flat_map(|name| segment.allowed_of(name));
             ports.chain(segment.strays.iter().copied()).collect()
@@ -222,6 +229,7 @@ impl Steps {
         let added_port = |act: &Act| if let Act::AddPort(name, _) = act { Some(*name) } else { None };
         let added = self.ports.iter().filter_map(added_port).collect();
         let steps = FastPathSteps::between(have, want, &added);
+        // The program must stop forwarding to an object before the object is removed.
         self.removals.splice(0..0, steps.removals);
         self.entries.extend(steps.entries);
         self.ports.extend(steps.ports);
@@ -242,14 +250,7 @@ impl Steps {
                 continue;
             };
             match have.ports.get(name) {
-                Some(have) if have.link.same_device(&want.link) => {
-                    self.port(**name, have, want);
-                }
-                // When an interface comes back from a container engine, or is lent to it, it stays the same
-                // interface.
-                Some(have) if have.link.inside.is_lent() || want.link.inside.is_lent() => {
-                    self.port(**name, have, want);
-                }
+                Some(have) if keeps_interface(have, want) => self.update_port(**name, have, want),
                 Some(_) => {
                     self.removals.push(Act::DeletePort(**name));
                     self.new_port(**name, want);
@@ -266,25 +267,26 @@ impl Steps {
         self.ports.extend(want.routes.iter().map(|r| Act::PutRoute(name, inside.clone(), *r)));
     }
 
-    fn port(&mut self, name: PortName, have: &Port, want: &Port) {
+    fn update_port(&mut self, name: PortName, have: &Port, want: &Port) {
         let inside = &want.link.inside;
         if have.link != want.link {
             let (want, have) = (want.link.clone(), have.link.clone());
             self.ports.push(Act::SetPort { port: name, want, have });
         }
+        // The container engine sets the addresses and routes of a lent interface.
         if inside.is_lent() {
             return;
         }
-        let gone = have.routes.difference(&want.routes);
-        self.ports.extend(gone.map(|r| Act::DeleteRoute(name, inside.clone(), *r)));
-        let gone: BTreeSet<&IpNet> = have.addresses.difference(&want.addresses).collect();
-        self.ports.extend(gone.iter().map(|a| Act::DeleteAddress(name, inside.clone(), **a)));
+        let gone_routes = have.routes.difference(&want.routes);
+        self.ports.extend(gone_routes.map(|r| Act::DeleteRoute(name, inside.clone(), *r)));
+        let gone_addresses: BTreeSet<&IpNet> = have.addresses.difference(&want.addresses).collect();
+        self.ports.extend(gone_addresses.iter().map(|a| Act::DeleteAddress(name, inside.clone(), **a)));
         // Together with an address the kernel may remove others of its subnet, and routes. So all of them are set
         // again.
-        let set_again = !gone.is_empty();
-        let missing = want.addresses.iter().filter(|a| set_again || !have.addresses.contains(*a));
-        self.ports.extend(missing.map(|a| Act::AddAddress(name, inside.clone(), *a)));
-        let missing = want.routes.iter().filter(|r| set_again || !have.routes.contains(*r));
-        self.ports.extend(missing.map(|r| Act::PutRoute(name, inside.clone(), *r)));
+        let set_again = !gone_addresses.is_empty();
+        let addresses = want.addresses.iter().filter(|a| set_again || !have.addresses.contains(*a));
+        self.ports.extend(addresses.map(|a| Act::AddAddress(name, inside.clone(), *a)));
+        let routes = want.routes.iter().filter(|r| set_again || !have.routes.contains(*r));
+        self.ports.extend(routes.map(|r| Act::PutRoute(name, inside.clone(), *r)));
     }
 }

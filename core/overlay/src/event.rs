@@ -179,6 +179,7 @@ fn contradicts_entry(event: &Event, want: &Segment) -> bool {
         Event::Neighbour { ip, gone: true, .. } => want.neighbours.contains_key(ip),
         Event::Neighbour { ip, mac, permanent, gone: false } => match want.neighbours.get(ip) {
             Some(wanted) => !*permanent || *mac != Some(*wanted),
+            // The kernel learns dynamic entries by itself, so only a permanent one is unwanted.
             None => *permanent,
         },
         _ => false,
@@ -199,11 +200,12 @@ fn contradicts_port(event: &Event, want: &Segment) -> bool {
             *link.inside.ifname != **ifname || mac.is_some_and(|m| m != link.mac) || has_wrong_mtu || !up
         }),
         Event::Loopback { up } => !up && !want.ports.is_empty(),
-        Event::Tap { port, ifname, mtu, up, gone } => port_of(port)
-            .is_some_and(|p| *gone || !up || (p.link.tap.as_deref(), p.link.mtu) != (Some(ifname), *mtu)),
-        Event::ExposedEnd { port, ifname, mtu, up, gone } => {
-            port_of(port).is_some_and(|p| *gone || !up || (port.as_str(), p.link.host_mtu) != (ifname, *mtu))
-        }
+        Event::Tap { port, ifname, mtu, up, gone } => port_of(port).is_some_and(|p| {
+            let has_wrong_name = p.link.tap.as_deref() != Some(ifname.as_str());
+            *gone || !up || has_wrong_name || p.link.mtu != *mtu
+        }),
+        Event::ExposedEnd { port, ifname, mtu, up, gone } => port_of(port)
+            .is_some_and(|p| *gone || !up || port.as_str() != ifname.as_str() || p.link.host_mtu != *mtu),
         Event::Address { port, address, gone } => {
             port_of(port).is_some_and(|p| is_missing_or_unwanted(p.addresses.contains(address), *gone))
         }

@@ -87,6 +87,7 @@ impl FastPathSteps {
                 && held.admitted.is_some() == is_filtered
                 && keeps_device(have, want)
         };
+        // A program that is loaded anew has empty maps, so all wanted entries are added below.
         let held = match &have.fast_path {
             Some(held) if is_reusable(held) => held,
             _ => {
@@ -120,8 +121,8 @@ impl FastPathSteps {
 /// The size of the table for this many MACs: 1024, or 16 times that, and so on. A new size means a new
 /// program, so there are few sizes.
 fn room_for(macs: usize) -> u32 {
-    let sizes = core::iter::successors(Some(1024u32), |size| size.checked_mul(16));
-    sizes.into_iter().find(|size| *size as usize >= macs).unwrap_or(u32::MAX)
+    let mut sizes = core::iter::successors(Some(1024u32), |size| size.checked_mul(16));
+    sizes.find(|size| *size as usize >= macs).unwrap_or(u32::MAX)
 }
 
 /// True if the VXLAN device exists and need not be created anew.

@@ -35,7 +35,7 @@ const HOOK: Hook = Hook::filter(Stage::Forward, -10);
 pub struct Forwarding {
     /// The indices of the interfaces that lead to other hosts.
     pub interfaces: Arc<BTreeSet<u32>>,
-    /// The settings and the table are as they should be. Always true if this is desired.
+    /// The settings and the table are as they should be. Always true in the desired state.
     pub works: bool,
 }
 
@@ -85,9 +85,10 @@ impl ForwardingSettings {
     /// The gateway bridge forwards while sandboxes need it. Otherwise it is turned off, unless the host is a router.
     fn gateway_value(&self, current: u32, is_needed: bool) -> u32 {
         if is_needed {
-            current.max(ON)
+            if current == OFF { ON } else { current }
         } else if self.is_router {
-            current.min(ON)
+            // The bridge stays on or off as others have set it, but is not restricted to sandboxes.
+            if current == OFF { OFF } else { ON }
         } else {
             OFF
         }
@@ -95,6 +96,7 @@ impl ForwardingSettings {
 
     /// The value for any other interface. `before`: its last known value.
     fn interface_value(&self, current: u32, before: Option<u32>, is_wanted: bool) -> u32 {
+        // Only our own value is ever taken back; any other was set by somebody else.
         if self.is_router {
             return if current == FOR_SANDBOXES { ON } else { current };
         }
@@ -106,6 +108,7 @@ impl ForwardingSettings {
             // An administrator had turned this interface off. swarmd reports that, and suggests a command that sets
             // it to 1. So here 1 does not mean that the host should become a router.
             (ON, Some(OFF)) => FOR_SANDBOXES,
+            // The interface forwards already, or an administrator has turned it off since it was last seen.
             _ => current,
         }
     }

@@ -40,7 +40,7 @@ const FRAMED: &str = "@ll,0,48 != 0";
 /// Matches the VNI in a VXLAN packet.
 const VNI: &str = "@th,96,24";
 
-/// No user has this number, so it differs from the owner of every socket.
+/// No user has this ID, so `meta skuid != NO_USER` matches exactly the packets that have a socket.
 const NO_USER: u32 = u32::MAX;
 
 /// The values that the table is made from.
@@ -147,12 +147,13 @@ impl Guard {
         let has_encrypted = self.elements.iter().any(|element| element.set() == GuardSet::Encrypted);
         let mut rules = Vec::new();
         let mut put = |chain, rule: String| rules.push((chain, rule));
-        // Packets of our VXLAN devices have no socket in this network namespace, so the second rule does not match
-        // them. Packets of another VXLAN device keep the socket of the program that sent the frame (Linux 4.19), but
-        // they have a link-layer header, that of the frame. So the first rule accepts them. A datagram that a program
-        // makes itself has no link-layer header yet, so only the second rule matches it. The VNI would not
-        // distinguish these packets: if a datagram is segmented later (UDP_SEGMENT), only the first VNI is visible
-        // here.
+        // The next two rules let only VXLAN devices send to the port:
+        // - Packets of our devices have no socket in this network namespace, so the second rule does not drop them.
+        // - Packets of other devices keep the socket of the program that sent the frame (Linux 4.19). But they also
+        //   keep the frame's link-layer header, so the first rule accepts them.
+        // - A program's own datagram has a socket and no link-layer header yet, so the second rule drops it.
+        // Testing the VNI instead would not work: if a datagram is segmented later (UDP_SEGMENT), only its first VNI
+        // is visible here.
         put("own", format!("udp dport {port} {FRAMED} accept"));
         put("own", format!("udp dport {port} meta skuid != {NO_USER} drop"));
         // Every packet of the host passes these chains, so they exist only if they are needed.

@@ -66,7 +66,7 @@ pub(crate) struct RemoteEntries {
 /// Where an endpoint is.
 enum Location {
     Here,
-    /// On another host, with the address that VXLAN packets can be sent to.
+    /// On another host, with that host's data-path address. `None` if the address is unknown or impossible.
     Elsewhere(Option<IpAddr>),
 }
 
@@ -108,15 +108,15 @@ impl IndexedAssignment {
     /// other sandbox. Such changes affect the desired state only if a sandbox has an interface for it.
     pub fn own_endpoint_in(&self, changes: &[Change]) -> Option<EndpointId> {
         let [change] = changes else { return None };
-        // `min_own_endpoints`: how many endpoints this host must have on the network now, to be on it both before and after.
-        let (endpoint, min_own_endpoints) = match change {
-            Change::PutEndpoint(new) if !self.assigned.endpoints.contains_key(&new.id) => (new, 1),
-            Change::DropEndpoint(id) => (self.assigned.endpoints.get(id)?, 2),
+        let endpoint = match change {
+            Change::PutEndpoint(new) if !self.assigned.endpoints.contains_key(&new.id) => new,
+            Change::DropEndpoint(id) => self.assigned.endpoints.get(id)?,
             _ => return None,
         };
         // This host needs the network's other nodes from when it gets its first endpoint there until it loses
         // its last one. Endpoints with published ports or virtual IPs concern all sandboxes.
-        let stays_on_network = self.by_network.get(&endpoint.network)?.own.len() >= min_own_endpoints;
+        let stays_on_network =
+            self.by_network.get(&endpoint.network)?.own.iter().any(|other| *other != endpoint.id);
         let is_plain = endpoint.ports.is_empty() && endpoint.virtuals.is_empty();
         (endpoint.node == self.node && stays_on_network && is_plain).then_some(endpoint.id)
     }
@@ -179,9 +179,9 @@ impl IndexedAssignment {
         Location::Elsewhere(peer.map(|peer| peer.data_path_addr).filter(is_host))
     }
 
-    /// Each address and MAC belongs to one endpoint. If an assignment says otherwise, the last endpoint
-    /// has it. So after a change, such a network is indexed again from all its endpoints, to find the last
-    /// one.
+    /// Each address and MAC belongs to one endpoint. If several endpoints of an assignment claim it, the one with
+    /// the highest ID wins. Single additions and removals cannot keep that order, so a network with such a conflict is
+    /// indexed again from all its endpoints.
     fn reindex_conflicts(&mut self) {
         let conflicting = self.by_network.iter().filter(|(_, index)| index.has_conflict());
         let conflicting: BTreeSet<NetworkId> = conflicting.map(|(network, _)| *network).collect();
@@ -245,7 +245,7 @@ impl NetworkIndex {
         let mut index = Self::default();
         let mut reachable = Vec::new();
         for (endpoint, location) in endpoints {
-            index.note(endpoint, location);
+            index.add_without_entries(endpoint, location);
             if let Location::Elsewhere(Some(vtep)) = location {
                 reachable.push((*endpoint, *vtep));
             }
@@ -256,7 +256,8 @@ impl NetworkIndex {
         index
     }
 
-    fn note(&mut self, endpoint: &Endpoint, location: &Location) {
+    /// Adds the endpoint to everything but the [`RemoteEntries`].
+    fn add_without_entries(&mut self, endpoint: &Endpoint, location: &Location) {
         if !endpoint.ports.is_empty() || !endpoint.virtuals.is_empty() {
             self.balanced.insert(endpoint.id);
         }
@@ -272,7 +273,7 @@ impl NetworkIndex {
     }
 
     fn add(&mut self, endpoint: &Endpoint, location: Location) {
-        self.note(endpoint, &location);
+        self.add_without_entries(endpoint, &location);
         if let Location::Elsewhere(Some(vtep)) = location {
             self.entries_mut(vtep).add(endpoint, vtep);
         }

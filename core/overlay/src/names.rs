@@ -27,7 +27,10 @@ pub const ROUTE_PROTOCOL: u8 = 83;
 /// same destination that the namespace's owner has set takes precedence.
 pub const ROUTE_METRIC: u32 = 4242;
 
+/// The length of an id's short form.
 const SHORT: usize = 12;
+/// The longest interface name that the kernel accepts.
+const MAX_IFNAME_BYTES: usize = 15;
 
 /// The namespace of one overlay or bridge network: `ov-` and the first 12 characters of the network's id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -75,7 +78,7 @@ pub fn sandbox_file_name(sandbox: SandboxId) -> String {
 /// The name of a port's host end. It is made from an id, so it is the same after every restart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PortName {
-    text: [u8; 15],
+    text: [u8; MAX_IFNAME_BYTES],
 }
 
 impl PortName {
@@ -113,11 +116,12 @@ impl PortName {
 
     /// Reads a name reported by the kernel. `None` if it is empty or too long for an interface.
     pub fn from_kernel(name: &str) -> Option<Self> {
-        (!name.is_empty() && name.len() <= 15).then(|| Self::join(name, ""))
+        (!name.is_empty() && name.len() <= MAX_IFNAME_BYTES).then(|| Self::join(name, ""))
     }
 
+    /// Concatenates both texts, and cuts or pads the result with zeros to the length of an interface name.
     fn join(prefix: &str, rest: &str) -> Self {
-        let mut text = [0u8; 15];
+        let mut text = [0u8; MAX_IFNAME_BYTES];
         text.iter_mut().zip(prefix.bytes().chain(rest.bytes())).for_each(|(to, from)| *to = from);
         Self { text }
     }

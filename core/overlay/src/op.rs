@@ -145,13 +145,13 @@ impl fmt::Display for Op {
             | Act::DeleteBridge
             | Act::AddVxlan(_)
             | Act::SetVxlan(_)
-            | Act::DeleteVxlan => self.device(f),
+            | Act::DeleteVxlan => self.write_device(f),
             Act::LoadRules { .. }
             | Act::DeleteRules
             | Act::Allow(_)
             | Act::Forbid(_)
             | Act::Admit(_)
-            | Act::Revoke(_) => self.rules(f),
+            | Act::Revoke(_) => self.write_rules(f),
             Act::LoadGuard(guard) => write!(f, "nft -f - (the guard with {} elements)", guard.elements.len()),
             Act::DeleteGuard => write!(f, "nft delete table inet {GUARD_TABLE}"),
             Act::Forward(interfaces) => {
@@ -163,10 +163,10 @@ impl fmt::Display for Op {
             }
             Act::StopForwarding => write!(f, "sysctl net.ipv4.conf.{GATEWAY_BRIDGE}.forwarding=0"),
             Act::AddPort(_, link) | Act::SetPort { want: link, .. } => {
-                self.port(f)?;
+                self.write_port(f)?;
                 link.tap.as_ref().map_or(Ok(()), |tap| write_tap(f, tap, &link.inside))
             }
-            Act::DeletePort(_) => self.port(f),
+            Act::DeletePort(_) => self.write_port(f),
             Act::AddAddress(_, inside, address) => {
                 write!(f, "ip -n {} address add {address} dev {}", inside.sandbox, inside.ifname)
             }
@@ -176,7 +176,7 @@ impl fmt::Display for Op {
             Act::PutRoute(_, inside, route) => write_route(f, "replace", inside, route),
             Act::DeleteRoute(_, inside, route) => write_route(f, "delete", inside, route),
             Act::PutFdb(..) | Act::DeleteFdb(..) | Act::PutNeighbour(..) | Act::DeleteNeighbour(_) => {
-                self.entry(f)
+                self.write_entry(f)
             }
             Act::Announce(ip, mac) => {
                 write!(
@@ -195,7 +195,7 @@ impl Op {
         alloc::format!("ip{}", self.scope.option())
     }
 
-    fn device(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_device(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (ip, bridge) = (self.ip(), self.scope.bridge());
         match &self.act {
             Act::AddBridge(b) => {
@@ -226,7 +226,8 @@ impl Op {
                 self.attach_vxlan()
             ),
             Act::SetVxlan(v) => write!(f, "{ip} link set {VXLAN} mtu {} && {}", v.mtu, self.attach_vxlan()),
-            _ => write!(f, "{ip} link delete {VXLAN}"),
+            Act::DeleteVxlan => write!(f, "{ip} link delete {VXLAN}"),
+            _ => Ok(()),
         }
     }
 
@@ -239,7 +240,7 @@ impl Op {
         )
     }
 
-    fn rules(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_rules(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let enter = match self.scope {
             Scope::Gateway | Scope::Macvlan => String::new(),
             Scope::Overlay(ns) => alloc::format!("ip netns exec {ns} "),
@@ -260,11 +261,12 @@ impl Op {
             Act::Forbid(a) => element("delete", a, f),
             Act::Admit(a) => write!(f, "{enter}nft add element bridge {TABLE} {} {{ {a} }}", a.set()),
             Act::Revoke(a) => write!(f, "{enter}nft delete element bridge {TABLE} {} {{ {a} }}", a.set()),
-            _ => write!(f, "{enter}nft delete table bridge {TABLE}"),
+            Act::DeleteRules => write!(f, "{enter}nft delete table bridge {TABLE}"),
+            _ => Ok(()),
         }
     }
 
-    fn port(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_port(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (ip, bridge) = (self.ip(), self.scope.bridge());
         let flags = |link: &PortLink| match (link.isolated, link.hairpin) {
             (true, _) => " isolated on",
@@ -279,16 +281,16 @@ impl Op {
             ),
             Act::AddPort(name, l) if name.is_exposed() => write!(
                 f,
-                "ip link add {name} mtu {0} up type veth peer name {1} netns {2} address {3} mtu {4} && \
-                 ip link add link {name} name {name} netns {5} mtu {0} type macvlan mode passthru && \
-                 {ip} link set {name} master {bridge} up{6}",
-                l.host_mtu,
-                l.inside.ifname,
-                l.inside.sandbox,
-                l.mac,
-                l.mtu,
-                self.scope,
-                flags(l)
+                "ip link add {name} mtu {host_mtu} up type veth peer name {ifname} netns {sandbox} address {mac} mtu {mtu} && \
+                 ip link add link {name} name {name} netns {scope} mtu {host_mtu} type macvlan mode passthru && \
+                 {ip} link set {name} master {bridge} up{port_flags}",
+                host_mtu = l.host_mtu,
+                ifname = l.inside.ifname,
+                sandbox = l.inside.sandbox,
+                mac = l.mac,
+                mtu = l.mtu,
+                scope = self.scope,
+                port_flags = flags(l)
             ),
             Act::AddPort(name, l) => write!(
                 f,
@@ -317,7 +319,7 @@ impl Op {
         }
     }
 
-    fn entry(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_entry(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (option, bridge) = (self.scope.option(), self.scope.bridge());
         match &self.act {
             Act::PutFdb(mac, vtep) => {
@@ -383,7 +385,7 @@ impl FastPathStep {
 }
 
 impl fmt::Display for FastPathStep {
-    /// Prints the command that comes closest to the step. Only the first two commands can be run as printed.
+    /// Prints the command that comes closest to the step. Only those of `Load` and `Unload` can be run as printed.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Load { .. } => write!(f, "tc filter replace dev vxlan0 ingress bpf direct-action"),

@@ -10,8 +10,7 @@ use crate::{Bridge, FdbEntry, HostFacts, IndexedAssignment, Segment, SharedMap, 
 use alloc::collections::BTreeMap;
 use swarm_model::{NodeAssignment, NodeId, Vni, mac_for_node};
 
-/// The network on this host. `None` if this host shares no network with a node that answers the check, or does not
-/// answer it itself.
+/// This host's segment of the network. `None` if this host does not answer checks, or has no reachable peer that does.
 pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Segment> {
     let own = assigned.peers.get(&facts.node).filter(|own| own.answers_checks)?;
     let others = assigned.peers.values().filter(|peer| {
@@ -23,7 +22,7 @@ pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Se
     if fdb.is_empty() {
         return None;
     }
-    let mtu = mtu(facts);
+    let mtu = check_network_mtu(facts);
     let vxlan = Vxlan {
         vni: Vni::PATH_CHECK,
         port: assigned.settings.data_path_port,
@@ -42,7 +41,7 @@ pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Se
     })
 }
 
-fn mtu(facts: &HostFacts) -> u32 {
+fn check_network_mtu(facts: &HostFacts) -> u32 {
     let options = MtuOptions { cap: None, ipv6: false, encrypted: false };
     overlay_mtu(facts.underlay_mtu, facts.data_path_addr, options)
 }
@@ -56,11 +55,12 @@ pub fn checked_nodes(assigned: &IndexedAssignment, facts: &HostFacts) -> BTreeMa
     let own = assigned.own_networks().filter_map(|id| assigned.networks.get(id));
     for network in own.filter(|network| !network.spec.encrypted) {
         let peers = || assigned.peers_on(&network.id);
-        let promised = mtu_towards(peers().map(|peer| peer.data_path_addr), network, facts).min(mtu(facts));
-        let promised = u16::try_from(promised).unwrap_or(u16::MAX);
+        let network_mtu = mtu_towards(peers().map(|peer| peer.data_path_addr), network, facts);
+        // A larger packet could not be sent over the check network.
+        let size = u16::try_from(network_mtu.min(check_network_mtu(facts))).unwrap_or(u16::MAX);
         for peer in peers().filter(|peer| peer.answers_checks) {
-            let largest = checked.entry(peer.node).or_insert(promised);
-            *largest = promised.max(*largest);
+            let largest = checked.entry(peer.node).or_insert(size);
+            *largest = size.max(*largest);
         }
     }
     checked

@@ -128,7 +128,8 @@ impl ResolvConf {
     }
 
     /// Seconds to wait for the server at this position in the list before the next one is asked (`send_dg` in glibc's
-    /// `resolv/res_send.c`).
+    /// `resolv/res_send.c`). The first server gets the full timeout. For the others, it doubles with each position and is
+    /// divided by the number of servers.
     pub fn server_timeout_s(&self, position: usize) -> u64 {
         match position.min(MAX_SERVERS) {
             0 => self.timeout_s,
@@ -187,7 +188,7 @@ fn parse_part(text: &str) -> Option<u32> {
         [b'0', _, ..] => (text.get(1..)?, 8),
         _ => (text, 10),
     };
-    // `from_str_radix` also accepts a sign.
+    // Reject a sign, which `from_str_radix` would accept.
     if !digits.bytes().all(|digit| digit.is_ascii_alphanumeric()) {
         return None;
     }

@@ -89,13 +89,14 @@ const SOURCE: [&str; 7] = [
     "drop",
 ];
 
+/// The port check. Its first rule accepts frames that do not come from a sandbox's port.
 fn source_rules(scope: Scope, gateway_settings: Option<GatewaySettings>) -> impl Iterator<Item = String> {
-    let others = match scope {
+    let not_from_port = match scope {
         Scope::Gateway => format!("iifname != \"{GATEWAY_PORT_PREFIX}*\" accept"),
         Scope::Overlay(_) | Scope::Macvlan => format!("iifname \"{VXLAN}\" accept"),
     };
     let towards = gateway_settings.into_iter().flat_map(towards_gateway);
-    core::iter::once(others).chain(towards).chain(SOURCE.into_iter().map(String::from))
+    core::iter::once(not_from_port).chain(towards).chain(SOURCE.into_iter().map(String::from))
 }
 
 /// Ports of the gateway may send frames to the gateway only, even if the bridge would pass them on to other ports.
@@ -169,7 +170,8 @@ fn gateway_rules(gateway_settings: GatewaySettings) -> [(&'static str, String); 
             ),
         ),
         ("answers", false_resets().to_string()),
-        // An answer from the wrong address belongs to no tracked connection. Answers to calls of the gateway do.
+        // `ct state new` selects answers from the wrong address, because they belong to no tracked connection. If the
+        // sandbox has called the gateway's address, the answer is tracked and stays as it is.
         (
             "answers",
             format!(
@@ -207,7 +209,7 @@ pub fn comment(digest: RulesDigest, number: usize) -> String {
     format!("swarmd {digest:?} {number}")
 }
 
-/// The text that creates the tables, together with `allowed`. It fails if the tables exist. Then it is loaded in one
+/// The text that creates the tables, together with `allowed`. It fails if the tables exist. To replace them, load it in one
 /// transaction with [`removal`], so that no frame slips through between the old check and the new one, and no frame of an
 /// allowed port is lost. Only `ingress` has `admitted`.
 pub fn creation(

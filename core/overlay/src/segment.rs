@@ -69,7 +69,8 @@ impl Bridge {
         Self { mtu, up: true, address: Some(address), mac, tuned: true }
     }
 
-    /// True if the kernel keeps the neighbor entries when the bridge is changed into the other.
+    /// True if the kernel keeps the neighbor entries when the bridge is changed to `want`. It drops them if the
+    /// MAC changes, and may drop them when the settings of an untuned bridge are corrected.
     pub fn keeps_neighbours(&self, want: Option<&Self>) -> bool {
         self.tuned && want.is_none_or(|want| self.mac == want.mac)
     }

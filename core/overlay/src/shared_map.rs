@@ -87,7 +87,7 @@ impl<K: Ord, V> SharedMap<K, V> {
                 (None, None) => return (gone, missing),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
-                (Some((held, _)), Some((wanted, _))) => held.cmp(wanted),
+                (Some((held_key, _)), Some((wanted_key, _))) => held_key.cmp(wanted_key),
             };
             match order {
                 Ordering::Less => gone.extend(held.take()),
@@ -109,6 +109,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         let number = self.chunk_for(&key);
         let chunks = Arc::make_mut(&mut self.chunks);
         let Some(chunk) = chunks.get_mut(number).map(Arc::make_mut) else {
+            // Only an empty map has no chunk for a key.
             chunks.push(Arc::new(Vec::from([(key, value)])));
             self.len = 1;
             return;
@@ -217,6 +218,7 @@ impl<K: Ord, V> FromIterator<(K, V)> for SharedMap<K, V> {
         let sorted: BTreeMap<K, V> = entries.into_iter().collect();
         let len = sorted.len();
         let mut rest = sorted.into_iter();
+        // The chunks are half full, so that the next insertions do not split them.
         let chunks = core::iter::from_fn(|| {
             let chunk: Vec<(K, V)> = rest.by_ref().take(MAX_CHUNK / 2).collect();
             (!chunk.is_empty()).then(|| Arc::new(chunk))

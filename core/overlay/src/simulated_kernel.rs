@@ -15,8 +15,10 @@ impl Observed {
     /// Applies a step as the kernel does.
     pub fn apply(&mut self, op: &Op) {
         let segment = self.segments.entry(op.scope).or_default();
-        let elements: BTreeSet<Allowed> = segment.allowed().collect();
-        let elements = segment.apply_to_elements(op, elements);
+        // In the kernel the elements of the port check are one set, which does not depend on the ports that exist. So they
+        // are collected first, and assigned to the ports again after the step.
+        let mut elements: BTreeSet<Allowed> = segment.allowed().collect();
+        segment.apply_to_rules(op, &mut elements);
         segment.apply_to_devices(&op.act);
         segment.apply_to_ports(&op.act);
         segment.apply_to_entries(&op.act);
@@ -28,39 +30,35 @@ impl Observed {
 }
 
 impl Segment {
-    /// In the kernel the elements of the port check are one set, which does not depend on the ports that exist.
-    fn apply_to_elements(&mut self, op: &Op, mut elements: BTreeSet<Allowed>) -> BTreeSet<Allowed> {
+    fn apply_to_rules(&mut self, op: &Op, elements: &mut BTreeSet<Allowed>) {
         match &op.act {
             Act::LoadRules { gateway_settings, allowed, admitted } => {
                 self.rules = Some(Rules::new(op.scope, *gateway_settings, admitted.is_some()));
                 self.admitted.clone_from(admitted);
-                allowed.iter().copied().collect()
+                *elements = allowed.iter().copied().collect();
             }
             Act::DeleteRules | Act::DeleteNamespace => {
-                (self.rules, self.admitted) = (None, None);
-                BTreeSet::new()
+                self.rules = None;
+                self.admitted = None;
+                elements.clear();
             }
             Act::Allow(allowed) => {
                 elements.insert(*allowed);
-                elements
             }
             Act::Forbid(allowed) => {
                 elements.remove(allowed);
-                elements
             }
             Act::Admit(admission) => {
                 if let Some(all) = &mut self.admitted {
                     all.insert(*admission);
                 }
-                elements
             }
             Act::Revoke(admission) => {
                 if let Some(all) = &mut self.admitted {
                     all.remove(admission);
                 }
-                elements
             }
-            _ => elements,
+            _ => {}
         }
     }
 
@@ -131,7 +129,8 @@ impl Segment {
                 p.link = want.clone();
                 // Once the port is lent, the container engine sets the addresses and routes.
                 if want.inside.is_lent() {
-                    (p.addresses, p.routes) = Default::default();
+                    p.addresses.clear();
+                    p.routes.clear();
                 }
             }),
             Act::AddAddress(port, _, address) => self.change_port(port, |p| p.addresses.extend([*address])),

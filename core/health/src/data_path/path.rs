@@ -1,8 +1,10 @@
 //! The path to one node, and the probes that test it.
 //!
-//! A probe is a series of hellos that ends with the first answer, or with the answer to a full-sized hello if that
-//! is part of it. Nearly always one hello is enough. Without an answer, another hello follows every 150 ms. An
-//! unanswered hello counts as a miss, but only if the node has shown a sign of life in the meantime, so neither a dead nor a
+//! A probe is a series of turns, each of which sends one or more hellos. It ends with the first answer; a probe that
+//! tests the full size waits for the answer to a full-sized hello. Nearly always one turn is enough. Without an answer,
+//! another turn follows every 150 ms.
+//!
+//! An unanswered turn counts as a miss only if the node has shown a sign of life in the meantime, so neither a dead nor a
 //! paused node is reported. Ten misses make a fault. Even if every tenth packet is lost, that happens by chance only
 //! once in 16 million probes.
 
@@ -18,15 +20,17 @@ const TURN_MS: u64 = 150;
 const SIZE_TURN_MS: u64 = 100;
 /// Misses that make a fault.
 const MISSES: u8 = 10;
-/// After this many turns of which only smaller hellos were answered, full-sized packets count as lost.
-const MISSES_OF_LARGE: u8 = 8;
-/// Misses that confirm a fault that is known already.
-const MISSES_OF_KNOWN: u8 = 3;
+/// In a partial turn, only hellos below the full size are answered. After this many, full-sized packets count as lost.
+const MAX_PARTIAL_TURNS: u8 = 8;
+/// After this many partial turns, the search for the largest size that gets through begins.
+const PARTIAL_TURNS_BEFORE_SEARCH: u8 = 3;
+/// Misses, or partial turns, that confirm a problem that is known already.
+const MISSES_TO_CONFIRM: u8 = 3;
 /// After this many misses it is likely that something is wrong, so other nodes are probed too.
 const SUSPICIOUS_MISSES: u8 = 3;
 /// After this many misses this host tests whether it sends the packets at all, and whether the node's
 /// data-path address answers. So the results are known when a fault is reported.
-const MISSES_OF_TESTS: u8 = 2;
+const MISSES_BEFORE_TESTS: u8 = 2;
 /// A probe ends after this many hellos in a row without an answer or a miss, because the node shows no sign of life.
 const MAX_QUIET: u8 = 40;
 /// [`MAX_QUIET`] during an examination.
@@ -140,13 +144,13 @@ struct Probe {
     sent_ms: u64,
     turns: u16,
     /// Turns since the last answer or miss.
-    quiet: u8,
+    quiet_turns: u8,
     is_answered: bool,
     misses: u8,
     /// The size to test, if not only small frames.
     full: Option<u16>,
     /// The largest size that was answered.
-    largest: u16,
+    largest_answered: u16,
     /// The last turn of which only smaller hellos were answered.
     last_partial_turn: Option<u8>,
     /// How many such turns there were.
@@ -179,9 +183,11 @@ impl Path {
 
     /// When `turn` has to be called, or a probe begun.
     pub fn next_ms(&self) -> u64 {
-        let probe = self.probe.as_ref().map(Probe::next_ms);
-        // The other node counts the hellos of one series at a time, so no probe begins in the meantime.
-        probe.or(self.loss.next_ms()).unwrap_or(self.due_ms)
+        if let Some(probe) = &self.probe {
+            return probe.next_ms();
+        }
+        // The other node counts the hellos of one series at a time, so no probe begins during a loss test.
+        self.loss.next_ms().unwrap_or(self.due_ms)
     }
 
     pub fn begin_probe(&mut self, now: u64, number: u32, full: Option<u16>) {
@@ -211,7 +217,8 @@ impl Path {
 
     /// Makes the next probe due, unless there was a contact just now.
     pub fn hurry(&mut self, now: u64) {
-        self.due_ms = self.due_ms.min(now.max(self.idle_since_ms + HURRY_MS));
+        let earliest_ms = now.max(self.idle_since_ms + HURRY_MS);
+        self.due_ms = self.due_ms.min(earliest_ms);
     }
 
     /// Takes the next step of the probe. `None` if it is not due or has ended. `can_miss`: unanswered hellos count
@@ -227,9 +234,9 @@ impl Path {
             let is_missed = can_miss && self.is_missed(&probe, life);
             if is_missed {
                 probe.misses += 1;
-                probe.quiet = 0;
+                probe.quiet_turns = 0;
             } else {
-                probe.quiet += 1;
+                probe.quiet_turns += 1;
             }
             if let Some(result) = self.result(&probe, life) {
                 self.conclude(now, &probe, result);
@@ -243,7 +250,7 @@ impl Path {
             unanswered: if probe.is_answered { 0 } else { u8::try_from(probe.turns).unwrap_or(u8::MAX) },
             // One lost packet does not justify a gossip probe.
             ask: probe.turns > 1 && !probe.is_answered,
-            test: has_just_reached(MISSES_OF_TESTS),
+            test: has_just_reached(MISSES_BEFORE_TESTS),
             is_suspicious: has_just_reached(SUSPICIOUS_MISSES) && self.fault.is_none(),
         };
         if probe.full.is_some_and(|full| turn.sizes.contains(&full)) {
@@ -262,8 +269,8 @@ impl Path {
 
     /// `None` while the probe continues.
     fn result(&self, probe: &Probe, life: &Life) -> Option<ProbeResult> {
-        let max_misses = if self.fault.is_some() { MISSES_OF_KNOWN } else { MISSES };
-        let max_partial_turns = if self.largest.is_some() { MISSES_OF_KNOWN } else { MISSES_OF_LARGE };
+        let max_misses = if self.fault.is_some() { MISSES_TO_CONFIRM } else { MISSES };
+        let max_partial_turns = if self.largest.is_some() { MISSES_TO_CONFIRM } else { MAX_PARTIAL_TURNS };
         let max_quiet = if probe.is_examination { MAX_QUIET_EXAMINED } else { MAX_QUIET };
         let seems_dead = life.is_doubted && probe.misses == 0 && !probe.is_answered;
         if probe.misses >= max_misses {
@@ -272,7 +279,7 @@ impl Path {
             Some(ProbeResult::LargeLost)
         } else if probe.is_examination && probe.turns >= MAX_TURNS_EXAMINED && probe.misses > 0 {
             Some(ProbeResult::Undecided)
-        } else if probe.quiet >= max_quiet || seems_dead {
+        } else if probe.quiet_turns >= max_quiet || seems_dead {
             Some(ProbeResult::NoSignOfLife)
         } else {
             None
@@ -284,7 +291,7 @@ impl Path {
             ProbeResult::NoSignOfLife => self.fault = None,
             ProbeResult::Undecided => {}
             ProbeResult::LargeLost => {
-                self.largest = Some(probe.largest.max(self.largest.unwrap_or_default()))
+                self.largest = Some(probe.largest_answered.max(self.largest.unwrap_or_default()))
             }
             ProbeResult::AllLost => {
                 if self.fault.is_none() {
@@ -312,7 +319,8 @@ impl Path {
         }
     }
 
-    /// Takes an answer. Returns true if the probe is over.
+    /// Records the answer to a hello of `arrived` bytes from this turn of the probe `number`. Returns true if the answer
+    /// ends the probe.
     pub fn answered(&mut self, number: u32, turn: u8, arrived: u16) -> bool {
         if number != self.number {
             return false;
@@ -320,14 +328,14 @@ impl Path {
         self.fault = None;
         let Some(probe) = &mut self.probe else { return false };
         probe.is_answered = true;
-        probe.largest = probe.largest.max(arrived);
+        probe.largest_answered = probe.largest_answered.max(arrived);
         match probe.full {
-            Some(full) if probe.largest < full => {
+            Some(full) if probe.largest_answered < full => {
                 // Several small hellos of one turn may be answered, but the turn counts once.
                 let previous_turn = probe.last_partial_turn.replace(turn);
                 if previous_turn != Some(turn) {
                     probe.partial_turns += 1;
-                    probe.quiet = 0;
+                    probe.quiet_turns = 0;
                 }
                 return false;
             }
@@ -341,11 +349,11 @@ impl Path {
 
 impl Probe {
     fn next_ms(&self) -> u64 {
-        match (self.turns, self.is_answered) {
-            (0, _) => self.began_ms,
-            (_, false) => self.sent_ms + TURN_MS,
-            (_, true) => self.sent_ms + SIZE_TURN_MS,
+        if self.turns == 0 {
+            return self.began_ms;
         }
+        let pause_ms = if self.is_answered { SIZE_TURN_MS } else { TURN_MS };
+        self.sent_ms + pause_ms
     }
 
     /// The sizes of the hellos of the next turn. If the full size is tested, the first two turns contain a full-sized
@@ -360,10 +368,12 @@ impl Probe {
             sizes.push(SMALL);
         }
         // Once the full size has been lost several times, each turn also tries the next few common sizes.
-        if let Some(turn) = self.partial_turns.checked_sub(SUSPICIOUS_MISSES) {
+        if let Some(search_turn) = self.partial_turns.checked_sub(PARTIAL_TURNS_BEFORE_SEARCH) {
             let smaller =
                 COMMON_SIZES.iter().map(|size| size.saturating_sub(overhead)).filter(|size| *size < full);
-            sizes.extend(smaller.skip(usize::from(turn) * COMMON_SIZES_PER_TURN).take(COMMON_SIZES_PER_TURN));
+            sizes.extend(
+                smaller.skip(usize::from(search_turn) * COMMON_SIZES_PER_TURN).take(COMMON_SIZES_PER_TURN),
+            );
         }
         sizes
     }

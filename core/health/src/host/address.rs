@@ -40,14 +40,15 @@ struct LastSeen {
 
 impl LastSeen {
     fn new(interface: &Interface, address: IpNet, earlier: Option<&Self>) -> Self {
-        // An interface that is down keeps its IPv4 address, but no route.
+        // An interface that is down keeps its IPv4 address but loses its routes, so keep the gateway that was seen earlier.
         let earlier = earlier.filter(|earlier| earlier.interface == interface.name);
         let gateway = static_gateway(interface, address.addr()).or_else(|| earlier?.gateway);
         Self { interface: interface.name.clone(), address, gateway }
     }
 }
 
-/// Routers announce link-local gateways, and the kernel learns them again by itself.
+/// The gateway that an operator would have to restore together with `ip`. Link-local gateways do not count: routers
+/// announce them, and the kernel learns them again by itself.
 fn static_gateway(interface: &Interface, ip: IpAddr) -> Option<IpAddr> {
     let is_announced =
         |gateway: &IpAddr| matches!(gateway, IpAddr::V6(gateway) if gateway.is_unicast_link_local());
@@ -91,18 +92,20 @@ impl AddressCheck {
         unusable: &[UnusablePeer],
     ) -> Option<Finding> {
         let own = addresses.data_path;
-        let peer_ip = unusable.iter().map(|peer| peer.address).find(|ip| ip.is_ipv4() != own.is_ipv4())?;
-        let has_peer_version = |ip: IpAddr| ip.is_ipv4() == peer_ip.is_ipv4();
-        let lacks_that_version = |seen: &&LastSeen| {
-            let interface = interfaces.iter().find(|interface| interface.name == seen.interface);
-            interface.is_some_and(|interface| {
-                !interface.addresses.iter().any(|address| has_peer_version(address.addr()))
-            })
+        let is_other_version = |ip: IpAddr| ip.is_ipv4() != own.is_ipv4();
+        if !unusable.iter().any(|peer| is_other_version(peer.address)) {
+            return None;
+        }
+        let has_lost_other_version = |name: &str| {
+            let Some(interface) = interfaces.iter().find(|interface| interface.name == name) else {
+                return false;
+            };
+            !interface.addresses.iter().any(|address| is_other_version(address.addr()))
         };
         let lost = self
             .seen
             .values()
-            .find(|seen| has_peer_version(seen.address.addr()) && lacks_that_version(seen))?;
+            .find(|seen| is_other_version(seen.address.addr()) && has_lost_other_version(&seen.interface))?;
         let (host, ip) = (&node.hostname, lost.address.addr());
         Some(Finding {
             object: ip.to_string(),
@@ -129,9 +132,9 @@ impl AddressCheck {
         let holder = interfaces.iter().find_map(|interface| Some((interface, interface.address(ip)?)));
         let finding = if let Some((interface, address)) = holder {
             let seen = LastSeen::new(interface, address, self.seen.get(&ip));
-            let found = unusable(node, interface, ip, &seen);
+            let problem = interface_problem(node, interface, ip, &seen);
             self.seen.insert(ip, seen);
-            found?
+            problem?
         } else if let Some(seen) = self.seen.get(&ip) {
             lost_address(node, ip, seen, interfaces)
         } else if used_for == Use::Control {
@@ -155,9 +158,10 @@ fn lost_address(node: &NodeRef, ip: IpAddr, seen: &LastSeen, interfaces: &[Inter
         return address_gone(node, ip, what, format!("Restore interface {name}. {}", rejoin_hint(host)));
     };
     // An interface that is set down loses its IPv6 addresses.
-    if let Some(down) = unusable(node, interface, ip, seen) {
+    if let Some(down) = interface_problem(node, interface, ip, seen) {
         return down;
     }
+    // The fix restores the default route only if that is gone too.
     let lost_gateway = if static_gateway(interface, ip).is_some() { None } else { seen.gateway };
     let what = format!("{host} has lost its address {ip}, which was on {name}.");
     address_gone(node, ip, what, add_address(seen.address, name, lost_gateway))
@@ -190,8 +194,8 @@ impl Use {
     }
 }
 
-/// `None` if the interface can be used.
-fn unusable(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) -> Option<Finding> {
+/// Why `ip` cannot be used on this interface; `None` if it can.
+fn interface_problem(node: &NodeRef, interface: &Interface, ip: IpAddr, seen: &LastSeen) -> Option<Finding> {
     let (host, name) = (&node.hostname, &interface.name);
     let finding = |code: &str, what: String, fix: String| Finding {
         object: ip.to_string(),

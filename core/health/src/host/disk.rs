@@ -40,6 +40,7 @@ pub struct Disk {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct DiskCheck {
+    /// The last check reported a lack of space or inodes.
     is_reported: bool,
 }
 
@@ -74,7 +75,8 @@ impl DiskCheck {
             });
         }
         let lacks_inodes = disk.all_files > 0 && disk.free_files < NEEDED_FILES;
-        self.is_reported = lacks_inodes || disk.free_bytes < disk.warning_bytes(self.is_reported);
+        let warning_bytes = disk.warning_bytes(self.is_reported);
+        self.is_reported = lacks_inodes || disk.free_bytes < warning_bytes;
         if !self.is_reported {
             return None;
         }
@@ -83,12 +85,14 @@ impl DiskCheck {
             false => format!("{} MiB are free", disk.free_bytes / MIB),
         };
         let lacks_space = disk.free_bytes < disk.needed_bytes();
-        let (state, code) = match (lacks_space, lacks_inodes) {
-            (true, _) if disk.is_manager => ("full", MANAGER_DISK_FULL),
-            (true, _) | (false, true) => ("full", "disk-full"),
-            (false, false) => ("nearly full", "disk-nearly-full"),
-        };
         let is_full = lacks_space || lacks_inodes;
+        let (state, code) = if lacks_space && disk.is_manager {
+            ("full", MANAGER_DISK_FULL)
+        } else if is_full {
+            ("full", "disk-full")
+        } else {
+            ("nearly full", "disk-nearly-full")
+        };
         let severity = if is_full { Severity::Broken } else { Severity::Risk };
         let breaks = disk.breaks(host);
         Some(Finding {

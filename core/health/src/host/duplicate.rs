@@ -53,24 +53,28 @@ impl DuplicateCheck {
 
 impl AddressProbe {
     fn findings(&self, node: &NodeRef) -> Vec<Finding> {
-        let own = self.holders_of(self.own).first().map(|mac| self.own_address_finding(node, *mac));
-        let others = self.others.iter().filter(|other| other.is_doubted).filter_map(|other| {
-            match self.holders_of(other.address).as_slice() {
-                [first, second, ..] => Some(other.shared_address_finding(node, *first, *second)),
-                _ => None,
+        let mut found = Vec::new();
+        if let Some(mac) = self.holders_of(self.own).first() {
+            found.push(self.own_address_finding(node, *mac));
+        }
+        for other in self.others.iter().filter(|other| other.is_doubted) {
+            // One holder is the node itself, so it takes two for a duplicate.
+            if let [first, second, ..] = self.holders_of(other.address).as_slice() {
+                found.push(other.shared_address_finding(node, *first, *second));
             }
-        });
-        own.into_iter().chain(others).collect()
+        }
+        found
     }
 
-    /// The other machines that hold this address.
+    /// The other machines that hold this address, without routers that answer for every address.
     fn holders_of(&self, ip: Ipv4Addr) -> Vec<MacAddr> {
-        let probed = || self.others.iter().map(|other| other.address).chain([self.own]);
-        let answers_for_all = |mac: MacAddr| {
-            probed().filter(|other| *other != ip).all(|other| self.holders.contains(&(other, mac)))
-        };
-        let of_ip = self.holders.iter().filter(|(held, _)| *held == ip).map(|(_, mac)| *mac);
-        of_ip.filter(|mac| !answers_for_all(*mac)).collect()
+        let answering = self.holders.iter().filter(|(held, _)| *held == ip).map(|(_, mac)| *mac);
+        answering.filter(|mac| !self.answers_for_all_probed(*mac)).collect()
+    }
+
+    fn answers_for_all_probed(&self, mac: MacAddr) -> bool {
+        let mut probed = self.others.iter().map(|other| other.address).chain([self.own]);
+        probed.all(|ip| self.holders.contains(&(ip, mac)))
     }
 
     fn own_address_finding(&self, node: &NodeRef, other: MacAddr) -> Finding {

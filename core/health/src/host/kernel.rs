@@ -15,8 +15,10 @@ use alloc::vec::Vec;
 pub(crate) const NEEDS_MODULES: &str = "Load the kernel modules xfrm_user, esp4, esp6 and gcm, now and at boot. If they are missing, install a \
     kernel that has them.";
 
+/// The finding fires if this many readings within [`WITHIN_MS`] have found new repairs.
 const MIN_READINGS: usize = 3;
 const WITHIN_MS: u64 = 90_000;
+/// The finding clears after this time without a repair.
 const CLEARS_MS: u64 = 30_000;
 /// Examinations may follow each other quickly. Repairs within this time count once.
 const APART_MS: u64 = 8_000;
@@ -31,15 +33,16 @@ pub struct Repairs {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RepairCheck {
-    count: Option<u64>,
+    /// [`Repairs::count`] at the previous reading.
+    previous_count: Option<u64>,
     /// When readings found new repairs, the latest last.
     repaired_ms: Vec<u64>,
 }
 
 impl RepairCheck {
     pub(super) fn check(&mut self, node: &NodeRef, repairs: &Repairs, now_ms: u64) -> Option<Finding> {
-        let has_new_repairs = self.count.is_some_and(|before| before < repairs.count);
-        self.count = Some(repairs.count);
+        let has_new_repairs = self.previous_count.is_some_and(|before| before < repairs.count);
+        self.previous_count = Some(repairs.count);
         self.repaired_ms.retain(|at_ms| now_ms.saturating_sub(*at_ms) < WITHIN_MS);
         if has_new_repairs && !self.was_repaired_within(APART_MS, now_ms) {
             self.repaired_ms.push(now_ms);
@@ -81,15 +84,17 @@ pub(super) fn check_difference(node: &NodeRef, error: &str) -> Option<Finding> {
 
 pub(super) fn check_encryption(node: &NodeRef, kernel: &KernelReading) -> Option<Finding> {
     let KernelReading { lacks_encryption: lacks, encrypted_networks: networks, is_translated, .. } = kernel;
-    let (host, first) = (&node.hostname, networks.first()?);
+    let host = &node.hostname;
+    // A host without encrypted networks does not need encryption.
+    let first = networks.first()?;
     (!lacks.is_empty()).then(|| Finding {
         what: format!("{host} cannot encrypt: {lacks}."),
         breaks: match networks.len() {
             1 => format!("Sandboxes on {host} cannot use the encrypted network \"{first}\"."),
-            more => {
+            count => {
                 format!(
                     "Sandboxes on {host} cannot use the encrypted networks \"{first}\" and {} more.",
-                    more - 1
+                    count - 1
                 )
             }
         },

@@ -40,7 +40,7 @@ pub struct HostReading {
     /// Monotonic time.
     pub now_ms: u64,
     pub addresses: NodeAddresses,
-    /// Where others see this node. Empty if an operator has said where its data path is reached.
+    /// Where others see this node. Empty if an operator has configured its public data-path address.
     pub seen_at: Vec<IpAddr>,
     /// The interfaces of the host's own namespace. `None` if they could not be read.
     pub interfaces: Option<Vec<Interface>>,
@@ -181,9 +181,13 @@ impl WayOut {
                 ..Finding::on(node, "no-gateway-subnet", Severity::Broken)
             });
         }
-        let matters =
-            |obstacle: &&Obstacle| self.is_forwarding || !matches!(obstacle, Obstacle::NotForwarding { .. });
-        found.extend(self.obstacles.iter().filter(matters).map(|obstacle| obstacle.finding(node)));
+        for obstacle in &self.obstacles {
+            let is_already_reported =
+                !self.is_forwarding && matches!(obstacle, Obstacle::NotForwarding { .. });
+            if !is_already_reported {
+                found.push(obstacle.finding(node));
+            }
+        }
         found
     }
 }

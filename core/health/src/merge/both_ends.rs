@@ -23,45 +23,51 @@ type Path<'a> = (Option<&'a NodeRef>, Option<&'a NodeRef>);
 pub fn join_both_ends(findings: Vec<Finding>) -> Vec<Finding> {
     let mut by_path: BTreeMap<Path<'_>, Vec<&Finding>> = BTreeMap::new();
     for finding in &findings {
-        by_path.entry((finding.node.as_ref(), finding.other.as_ref())).or_default().push(finding);
+        by_path.entry(path(finding)).or_default().push(finding);
     }
     let is_explained = |finding: &Finding| {
         let causes = by_path.get(&reverse(finding));
         causes.is_some_and(|causes| causes.iter().any(|cause| explains(cause, finding)))
     };
+    join_directions(findings.iter().filter(|finding| !is_explained(finding)))
+}
+
+/// Makes one finding out of two that report the same loss in opposite directions.
+fn join_directions<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Finding> {
     let mut joined: Vec<Finding> = Vec::new();
-    // The indices in `joined` of the findings that can be about both directions.
-    let mut mutual: BTreeMap<(&str, Path<'_>), usize> = BTreeMap::new();
-    for finding in findings.iter().filter(|finding| !is_explained(finding)) {
+    // The indices in `joined` of the findings to which the opposite direction can be added, by code and path.
+    let mut joinable: BTreeMap<(&str, Path<'_>), usize> = BTreeMap::new();
+    for finding in findings {
         let code = finding.code.as_str();
-        let can_be_mutual = ENDS.iter().any(|(receiver, _)| *receiver == code) || code == ADDRESS;
-        let earlier = mutual.get(&(code, reverse(finding))).and_then(|at| joined.get_mut(*at));
-        match earlier {
-            Some(earlier) => add_direction(earlier, finding),
-            None => {
-                if can_be_mutual {
-                    let path = (finding.node.as_ref(), finding.other.as_ref());
-                    mutual.entry((code, path)).or_insert(joined.len());
-                }
-                joined.push(finding.clone());
-            }
+        let opposite = joinable.get(&(code, reverse(finding))).and_then(|index| joined.get_mut(*index));
+        if let Some(opposite) = opposite {
+            add_direction(opposite, finding);
+            continue;
         }
+        if [SILENT, GOSSIP_SILENT, ADDRESS].contains(&code) {
+            joinable.entry((code, path(finding))).or_insert(joined.len());
+        }
+        joined.push(finding.clone());
     }
     joined
 }
 
-/// `cause` is about the same two nodes, but the other one reports it.
+/// True if `cause`, which the node at the other end of the path reports, makes `finding` redundant.
 fn explains(cause: &Finding, finding: &Finding) -> bool {
     let is_reported_by_receiver = ENDS.contains(&(cause.code.as_str(), finding.code.as_str()));
     let is_missing_route =
         cause.code == ADDRESS && finding.code == ADDRESS && cause.object == ROUTE && finding.object != ROUTE;
     let is_dropped_by_sender =
         cause.code == DROPPED_HERE && [SILENT, ANSWERS_LOST, ADDRESS].contains(&finding.code.as_str());
-    // Both say the same, so one is enough.
+    // Both nodes report the same, so only the finding of the node that sorts first is kept.
     let is_repeated = [ESP_LOST, LOSS].contains(&cause.code.as_str())
         && finding.code == cause.code
         && cause.node < finding.node;
     is_reported_by_receiver || is_missing_route || is_dropped_by_sender || is_repeated
+}
+
+fn path(finding: &Finding) -> Path<'_> {
+    (finding.node.as_ref(), finding.other.as_ref())
 }
 
 /// The path on which the other node reports findings about the same two nodes.
@@ -69,7 +75,7 @@ fn reverse(finding: &Finding) -> Path<'_> {
     (finding.other.as_ref(), finding.node.as_ref())
 }
 
-fn add_direction(earlier: &mut Finding, reverse: &Finding) {
+fn add_direction(earlier: &mut Finding, opposite: &Finding) {
     let name = |node: &Option<NodeRef>| node.as_ref().map(|node| node.hostname.clone()).unwrap_or_default();
     let (first, second) = (name(&earlier.node), name(&earlier.other));
     let (first, second) = if first <= second { (first, second) } else { (second, first) };
@@ -77,8 +83,8 @@ fn add_direction(earlier: &mut Finding, reverse: &Finding) {
         ADDRESS => format!("The data-path addresses of {first} and {second} cannot reach each other."),
         _ => format!("{} between {first} and {second} is lost in both directions.", earlier.object),
     };
-    earlier.fix = join_fixes(&[&earlier.fix, &reverse.fix]);
-    earlier.since_ms = earlier.since_ms.min(reverse.since_ms);
+    earlier.fix = join_fixes(&[&earlier.fix, &opposite.fix]);
+    earlier.since_ms = earlier.since_ms.min(opposite.since_ms);
 }
 
 #[cfg(test)]

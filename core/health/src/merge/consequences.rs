@@ -11,7 +11,8 @@ use swarm_model::NodeId;
 /// Findings about a node's own address. They explain why that node and others do not reach each other.
 const CUT_OFF: [&str; 4] = ["address-gone", "interface-down", "no-carrier", DUPLICATE_ADDRESS];
 
-/// The node whose address has the problem. Other nodes too can notice that another machine uses its address.
+/// The node that cannot use its own address, if the finding is about that. It is usually the reporting node, but a
+/// duplicate address can also be reported by a neighbor, which names the node in `other`.
 pub(crate) fn cut_off_node(finding: &Finding) -> Option<NodeId> {
     let node = finding.other.as_ref().or(finding.node.as_ref())?;
     CUT_OFF.contains(&finding.code.as_str()).then_some(node.id)
@@ -28,7 +29,8 @@ fn loses_all(finding: &Finding) -> bool {
     [(ADDRESS, ROUTE), (DROPPED_HERE, SETTING)].contains(&(finding.code.as_str(), finding.object.as_str()))
 }
 
-/// Packets to and from a host behind a NAT gateway are lost if others are told its inner address. A firewall is not the cause.
+/// Packets to and from a host behind a NAT gateway are lost if others are told its inner address. The findings about
+/// these losses would blame a firewall, so they are removed, and the finding about the gateway becomes `Broken` instead.
 fn explain_by_translation(findings: &mut Vec<Finding>) {
     const LOST: [&str; 6] = [SILENT, ANSWERS_LOST, DROPPED_HERE, ADDRESS, GOSSIP_LOST, GOSSIP_SILENT];
     let translations = findings.iter().filter(|finding| finding.code == TRANSLATED);
@@ -39,12 +41,12 @@ fn explain_by_translation(findings: &mut Vec<Finding>) {
         nodes.filter(|node| translated.contains(node)).collect()
     };
     let is_loss = |finding: &Finding| LOST.contains(&finding.code.as_str());
-    let broken: BTreeSet<NodeId> =
+    let with_losses: BTreeSet<NodeId> =
         findings.iter().filter(|finding| is_loss(finding)).flat_map(nodes_behind_nat).collect();
     let is_explained = |finding: &Finding| is_loss(finding) && !nodes_behind_nat(finding).is_empty();
     findings.retain(|finding| !is_explained(finding));
     for finding in findings.iter_mut().filter(|finding| finding.code == TRANSLATED) {
-        if finding.node.as_ref().is_some_and(|node| broken.contains(&node.id)) {
+        if finding.node.as_ref().is_some_and(|node| with_losses.contains(&node.id)) {
             finding.severity = Severity::Broken;
         }
     }

@@ -27,7 +27,7 @@ use unknown::waited_for_others;
 const EXPLAINED_BY_LOST_QUORUM: [&str; 2] = ["no-session", MANAGER_DISK_FULL];
 
 /// `of_cluster`: what the managers know, see [`crate::ClusterCheck`]. `of_nodes`: what the nodes report. `dead`: nodes
-/// that are known to be dead, so what others report about them has no other cause.
+/// that are known to be dead. Findings about them are left out, because their death explains these.
 pub fn merge(
     of_cluster: Vec<Finding>,
     of_nodes: Vec<Finding>,
@@ -37,13 +37,13 @@ pub fn merge(
     let lacks_quorum = of_cluster.iter().any(|finding| finding.code == QUORUM_LOST);
     let of_cluster = without_misleading(of_cluster, &of_nodes, dead);
     let of_nodes = without_explained(of_nodes, dead, lacks_quorum);
-    let mut kinds: BTreeMap<(String, String), Vec<Finding>> = BTreeMap::new();
+    let mut by_code_and_object: BTreeMap<(String, String), Vec<Finding>> = BTreeMap::new();
     for finding in join_both_ends(with_known_names(without_consequences(of_nodes))) {
-        kinds.entry((finding.code.clone(), finding.object.clone())).or_default().push(finding);
+        by_code_and_object.entry((finding.code.clone(), finding.object.clone())).or_default().push(finding);
     }
     let mut merged: Vec<ClusterFinding> =
         of_cluster.into_iter().map(|finding| ClusterFinding { finding, also: Vec::new() }).collect();
-    for of_one_kind in kinds.into_values() {
+    for of_one_kind in by_code_and_object.into_values() {
         let (pairs, single) = of_one_kind.into_iter().partition(|finding: &Finding| finding.other.is_some());
         merged.extend(merge_pairs(pairs));
         merged.extend(merge_nodes(single));
@@ -58,18 +58,19 @@ fn without_misleading(
     of_nodes: &[Finding],
     dead: &BTreeSet<NodeId>,
 ) -> Vec<Finding> {
-    // A manager that is cut off itself cannot know whether the others have a quorum. And a manager that the
-    // others miss is not gone if it is only cut off.
     let explains_lost_quorum = |finding: &Finding| {
         let Some(node) = cut_off_node(finding) else { return false };
+        // A node that reports its own address problem cannot know whether the others have a quorum.
         let is_own_report = finding.other.is_none();
-        let may_be_missed = dead.is_empty() || dead.contains(&node);
-        is_own_report || may_be_missed
+        // Otherwise the cut-off node may be the one that the quorum lacks, unless only other nodes are known to be dead.
+        let may_be_missing_node = dead.is_empty() || dead.contains(&node);
+        is_own_report || may_be_missing_node
     };
     if of_nodes.iter().any(explains_lost_quorum) {
         of_cluster.retain(|finding| finding.code != QUORUM_LOST);
     }
 
+    // A node whose address another machine uses may be running, although the managers miss it.
     let duplicates = of_nodes.iter().filter(|finding| finding.code == DUPLICATE_ADDRESS);
     let with_duplicate: BTreeSet<NodeId> = duplicates.filter_map(cut_off_node).collect();
     let only_seems_missing = |finding: &Finding| {
@@ -88,7 +89,7 @@ fn without_explained(
 ) -> Vec<Finding> {
     let is_about_dead_node =
         |finding: &Finding| finding.node.iter().chain(&finding.other).any(|node| dead.contains(&node.id));
-    // A node whose address another machine uses only seems dead.
+    // A node whose address another machine uses only seems dead, so that finding stays.
     of_nodes.retain(|finding| finding.code == DUPLICATE_ADDRESS || !is_about_dead_node(finding));
     if lacks_quorum {
         of_nodes.retain(|finding| !EXPLAINED_BY_LOST_QUORUM.contains(&finding.code.as_str()));
@@ -129,7 +130,8 @@ fn with_known_names(mut findings: Vec<Finding>) -> Vec<Finding> {
     findings
 }
 
-/// Merges findings about the same problem on several nodes.
+/// Merges findings about the same problem on several nodes: the first in the order of the report is kept, and lists the
+/// other nodes.
 fn merge_nodes(mut findings: Vec<Finding>) -> Option<ClusterFinding> {
     findings.sort_by(|a, b| order(a).cmp(&order(b)));
     let mut nodes: Vec<NodeRef> = findings.iter().filter_map(|finding| finding.node.clone()).collect();

@@ -14,17 +14,18 @@ const NAMED: usize = 5;
 
 const UNFINISHED: &str = "check-unfinished";
 
-/// True if a check did not finish because it waited for other nodes, and dead nodes or `others` explain the wait.
-pub(crate) fn waited_for_others(finding: &Finding, others: &[Finding], has_dead_nodes: bool) -> bool {
-    let asks_others = [Area::DataPath, Area::ControlPorts, Area::Encryption];
+/// True if a check did not finish because it waited for other nodes, and dead nodes or `reported` findings explain
+/// the wait.
+pub(crate) fn waited_for_others(finding: &Finding, reported: &[Finding], has_dead_nodes: bool) -> bool {
+    let areas_that_wait = [Area::DataPath, Area::ControlPorts, Area::Encryption];
     let explains_wait = |cause: &Finding| {
         let is_about_path = cause.other.is_some();
         let involves_waiting_node = cause.node == finding.node || cause.other == finding.node;
         (is_about_path && involves_waiting_node) || cut_off_node(cause).is_some()
     };
     finding.code == UNFINISHED
-        && asks_others.iter().any(|area| area.phrase() == finding.object)
-        && (has_dead_nodes || others.iter().any(explains_wait))
+        && areas_that_wait.iter().any(|area| area.phrase() == finding.object)
+        && (has_dead_nodes || reported.iter().any(explains_wait))
 }
 
 /// A check of this node did not finish in time. What it found before may be outdated.
@@ -54,11 +55,11 @@ impl NotExamined {
     pub fn finding(&self, mut nodes: Vec<NodeRef>, others: &[ClusterFinding]) -> Option<ClusterFinding> {
         let is_explained =
             *self == Self::NoQuorum && others.iter().any(|other| other.finding.code == QUORUM_LOST);
-        nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
         if is_explained {
             return None;
         }
-        let first = nodes.first()?.clone();
+        nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+        let (first, rest) = nodes.split_first()?;
         let finding = Finding {
             what: format!("{}.", self.sentence(&nodes)),
             breaks: "This report may be incomplete.".into(),
@@ -68,10 +69,9 @@ impl NotExamined {
                     format!("Run `{}` again, or run it on {}", examine(), first.hostname)
                 }
             },
-            ..Finding::on(&first, "not-examined", Severity::Risk)
+            ..Finding::on(first, "not-examined", Severity::Risk)
         };
-        nodes.remove(0);
-        Some(ClusterFinding { finding, also: nodes })
+        Some(ClusterFinding { finding, also: rest.to_vec() })
     }
 
     /// The sentence about these nodes, without its period.

@@ -56,21 +56,23 @@ pub(super) struct PacketCheck {
 
 impl PacketCheck {
     pub(super) fn check(&mut self, node: &NodeRef, reading: &SandboxReading) -> Option<Finding> {
-        let wrong = self.checksums.is_rising(reading.damaged.wrong_checksums, reading.now_ms);
-        let malformed = self.malformed.is_rising(reading.damaged.malformed, reading.now_ms);
+        let has_wrong_checksums = self.checksums.update(reading.damaged.wrong_checksums, reading.now_ms);
+        let has_malformed = self.malformed.update(reading.damaged.malformed, reading.now_ms);
         let (host, name) = (&node.hostname, &reading.name);
-        let (code, how, fix) = match (wrong, malformed) {
-            (true, _) => (
+        let (code, how, fix) = if has_wrong_checksums {
+            (
                 "wrong-checksums",
                 "with wrong checksums",
                 "On the hosts that send them, turn off checksum offloading (tx-checksum-ip-generic) for the interface that carries VXLAN traffic.",
-            ),
-            (false, true) => (
+            )
+        } else if has_malformed {
+            (
                 "malformed-packets",
                 "with malformed headers",
                 "Capture them with tcpdump in the sandbox to find the sender.",
-            ),
-            (false, false) => return None,
+            )
+        } else {
+            return None;
         };
         Some(Finding {
             object: name.clone(),
@@ -86,6 +88,7 @@ impl PacketCheck {
 struct Counter {
     /// The reading that later ones are compared with.
     baseline: Option<Baseline>,
+    /// When the count was last [`MANY`] above the baseline.
     risen_ms: Option<u64>,
 }
 
@@ -96,7 +99,8 @@ struct Baseline {
 }
 
 impl Counter {
-    fn is_rising(&mut self, count: u64, now_ms: u64) -> bool {
+    /// Records a reading. Returns true if the count has risen by [`MANY`] within the last [`CLEARS_MS`].
+    fn update(&mut self, count: u64, now_ms: u64) -> bool {
         let has_risen = self.baseline.is_some_and(|baseline| count >= baseline.count.saturating_add(MANY));
         let is_baseline_old =
             self.baseline.is_none_or(|baseline| now_ms.saturating_sub(baseline.read_ms) >= APART_MS);
@@ -145,6 +149,6 @@ mod tests {
     #[test]
     fn examinations_in_quick_succession_see_a_rise() {
         let mut counter = Counter::default();
-        assert!(!counter.is_rising(0, 0) && !counter.is_rising(5, 1000) && counter.is_rising(10, 2000));
+        assert!(!counter.update(0, 0) && !counter.update(5, 1000) && counter.update(10, 2000));
     }
 }

@@ -12,7 +12,9 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use swarm_model::{HostPort, PublishedPort};
 
+/// How long a port may have no listener.
 const SILENT_MS: u64 = 45_000;
+/// How long after the start of the sandbox a listener at the wrong address is tolerated.
 const STARTING_MS: u64 = 10_000;
 
 #[derive(Debug, Clone, Default)]
@@ -45,6 +47,7 @@ impl PortCheck {
         };
         let bound_ips: Vec<IpAddr> =
             reading.listeners.iter().filter(serves).map(|listener| listener.address.ip()).collect();
+        // A socket at `::` also accepts IPv4 connections, unless it has IPV6_V6ONLY.
         let takes_ipv4 = |ip: &IpAddr| ip.is_ipv4() || !reading.ipv6_only.contains(&target);
         let is_reachable =
             |ip: &IpAddr| (ip.is_unspecified() && takes_ipv4(ip)) || reading.reached_at.contains(ip);
@@ -65,6 +68,7 @@ impl PortCheck {
             if reading.age_ms < STARTING_MS {
                 return None;
             }
+            // A wildcard address is unreachable only if its socket is limited to IPv6.
             let (only, fix) = if ip.is_unspecified() {
                 let fix = format!(
                     "Configure the program in \"{name}\" to listen on 0.0.0.0 too, or disable IPV6_V6ONLY on its socket at ::."

@@ -68,10 +68,10 @@ impl Known<'_> {
             if let Some(other) = on_network().find(|other| other.ips().any(|ip| ip == to)) {
                 return Destination::Endpoint(Box::new(pair(other)));
             }
-            // A macvlan network is also used by machines that have nothing to do with swarmd.
-            let is_shared =
+            // On a macvlan network, the address may belong to a machine that has nothing to do with swarmd.
+            let is_macvlan =
                 self.networks.get(&endpoint.network).is_some_and(|network| network.parent.is_some());
-            if !is_shared && subnets.iter().any(|subnet| subnet.cidr.contains(&to)) {
+            if !is_macvlan && subnets.iter().any(|subnet| subnet.cidr.contains(&to)) {
                 return Destination::Nobody { network: spec.name.to_string() };
             }
         }
@@ -80,12 +80,12 @@ impl Known<'_> {
 
     /// The alias of `endpoint` that has `to` as its virtual IP, or as a retired one.
     fn alias_at(&self, to: IpAddr, endpoint: &Endpoint) -> Option<String> {
-        let retired_from = match to {
+        let former_alias = match to {
             IpAddr::V4(ip) => self.assigned.retired.get(&endpoint.network).and_then(|all| all.get(&ip)),
             IpAddr::V6(_) => None,
         };
         let found =
-            endpoint.virtuals.iter().find(|address| to == address.ip || retired_from == Some(&address.alias));
+            endpoint.virtuals.iter().find(|address| to == address.ip || former_alias == Some(&address.alias));
         found.map(|address| address.alias.to_string())
     }
 
@@ -98,10 +98,11 @@ impl Known<'_> {
     }
 
     fn network(&self, id: NetworkId) -> Option<(&NetworkSpec, &[Subnet])> {
-        let own = self.networks.get(&id).map(|network| (&network.spec, network.subnets.as_slice()));
-        own.or_else(|| {
-            self.assigned.networks.get(&id).map(|network| (&network.spec, network.subnets.as_slice()))
-        })
+        if let Some(local) = self.networks.get(&id) {
+            return Some((&local.spec, local.subnets.as_slice()));
+        }
+        let assigned = self.assigned.networks.get(&id)?;
+        Some((&assigned.spec, assigned.subnets.as_slice()))
     }
 }
 

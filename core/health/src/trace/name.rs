@@ -63,7 +63,7 @@ impl Lookup<'_> {
                     "{} uses the DNS server {server}, which cannot resolve the names on its networks",
                     from.name
                 ),
-                self.ask_swarmd(),
+                self.use_swarmd_dns(),
             ),
             NameAnswer::NoSuchName => failed("no such name", self.unknown_name_cause(), self.list_names()),
             NameAnswer::NoAddress => failed(
@@ -86,7 +86,7 @@ impl Lookup<'_> {
                     "{} uses {server} instead of swarmd's DNS server, and it is not responding",
                     from.name
                 ),
-                self.ask_swarmd(),
+                self.use_swarmd_dns(),
             ),
             NameAnswer::Silent => failed(
                 "no response",
@@ -96,7 +96,7 @@ impl Lookup<'_> {
         }
     }
 
-    fn ask_swarmd(&self) -> String {
+    fn use_swarmd_dns(&self) -> String {
         format!(
             "inside {}: make `nameserver {NAME_SERVER}` the first line of /etc/resolv.conf",
             self.from.name
@@ -109,10 +109,10 @@ impl Lookup<'_> {
             0 | 1 => String::new(),
             several => format!(" (the first of {several})"),
         };
+        if self.server != NAME_SERVER {
+            return format!("{} is {address}{more}, according to {}", self.name, self.server);
+        }
         match network {
-            _ if self.server != NAME_SERVER => {
-                format!("{} is {address}{more}, according to {}", self.name, self.server)
-            }
             Some(network) => {
                 format!("{} is {address}{more} on {network}, according to swarmd's DNS server", self.name)
             }
@@ -132,10 +132,10 @@ impl Lookup<'_> {
     }
 
     fn unknown_name_cause(&self) -> String {
-        let (from, on) = (self.from, self.not_on_networks());
+        let (from, not_on_networks) = (self.from, self.not_on_networks());
         match self.leads_outside {
-            true => format!("{on}, and the resolvers of {} cannot resolve it", from.host),
-            false => format!("{on}, and external names are not looked up from there"),
+            true => format!("{not_on_networks}, and the resolvers of {} cannot resolve it", from.host),
+            false => format!("{not_on_networks}, and external names are not looked up from there"),
         }
     }
 

@@ -34,10 +34,11 @@ impl OutsidePath<'_> {
     /// All steps if there was an answer, otherwise those up to the first one that failed.
     pub fn steps(&self, is_answered: bool) -> Vec<Step> {
         let (from, target) = (self.from, self.target);
-        let has_left_host = is_answered || self.left_by.is_some() || self.is_host;
+        // The host has forwarded the packets, or is their destination itself.
+        let has_passed_host = is_answered || self.left_by.is_some() || self.is_host;
         // Without a port on the gateway bridge there is no capture point, so assume that the packets left the sandbox.
         let has_left_sandbox =
-            has_left_host || self.sender.requests.contains(&CapturePoint::Port) || !self.has_gateway;
+            has_passed_host || self.sender.requests.contains(&CapturePoint::Port) || !self.has_gateway;
         if !has_left_sandbox {
             let result = format!("no packet leaves {}", from.name);
             return Vec::from([dropped_inside(StepName::Sent, result, from, self.sender.rule.as_ref())]);
@@ -49,8 +50,9 @@ impl OutsidePath<'_> {
                 format!("{} accepts packets from {}", from.host, from.name),
             ));
         }
-        if !has_left_host {
-            // Packets to an address that answers no ARP or NDP request do not leave either.
+        if !has_passed_host {
+            // The host sends nothing to a neighbor that answers no ARP or NDP request. So if the host itself gets no
+            // answer and nothing here blocks the packets, the target is at fault.
             let is_target_silent = self.is_host_answered == Some(false);
             let is_stopped_here = self.sender.rule.is_some() || !self.blocked.is_empty();
             steps.push(if is_target_silent && !is_stopped_here {
@@ -60,14 +62,12 @@ impl OutsidePath<'_> {
             });
             return steps;
         }
-        steps.push(match (&self.left_by, self.is_host) {
-            (_, true) => {
-                Step::passed(StepName::Delivered, format!("to {} itself, which has {target}", from.host))
-            }
-            (Some((interface, source)), false) => {
-                Step::passed(StepName::Leaves, format!("{} via {interface}, from {source}", from.host))
-            }
-            (None, false) => Step::passed(StepName::Leaves, from.host.clone()),
+        steps.push(if self.is_host {
+            Step::passed(StepName::Delivered, format!("to {} itself, which has {target}", from.host))
+        } else if let Some((interface, source)) = &self.left_by {
+            Step::passed(StepName::Leaves, format!("{} via {interface}, from {source}", from.host))
+        } else {
+            Step::passed(StepName::Leaves, from.host.clone())
         });
         if is_answered {
             steps.push(Step::passed(StepName::Answered, format!("by {target}")));

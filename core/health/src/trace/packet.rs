@@ -64,6 +64,8 @@ const IPV6_BYTES: u32 = 40;
 const VXLAN_BYTES: u32 = 8 + 8 + 14;
 /// Type, code, checksum, identifier and sequence number.
 const ECHO_BYTES: usize = 8;
+const ECHO_ID_OFFSET: u32 = 4;
+const ECHO_SEQUENCE_OFFSET: usize = 6;
 const NONCE_BYTES: usize = 8;
 
 impl Flow {
@@ -87,8 +89,10 @@ impl PacketPattern {
         }
         let is_answer = match self.flow {
             Flow::Echo { id, nonce } => is_echo_reply(payload, self.ipv4, (id, nonce))?,
+            // Requests come from the trace's port, so answers go to it.
             Flow::Tcp { port } | Flow::Udp { port } => is_to_port(payload, port)?,
         };
+        // The pattern has the addresses of a request; in an answer they are swapped.
         let (sender, receiver) = if is_answer { (to, from) } else { (from, to) };
         let is_wanted = |wanted: Option<IpAddr>, found| wanted.is_none_or(|wanted| wanted == found);
         (is_wanted(self.from, sender) && is_wanted(self.to, receiver)).then_some(TracePacket {
@@ -122,7 +126,7 @@ impl PacketPattern {
         program.header(at, self.ipv4, self.flow.protocol(self.ipv4));
         let payload = at + if self.ipv4 { IPV4_BYTES } else { IPV6_BYTES };
         match self.flow {
-            Flow::Echo { id, .. } => program.equal(LOAD_HALF, payload + 4, id.into()),
+            Flow::Echo { id, .. } => program.equal(LOAD_HALF, payload + ECHO_ID_OFFSET, id.into()),
             Flow::Tcp { port } | Flow::Udp { port } => program.port(payload, port.into()),
         }
         program.finish()
@@ -182,7 +186,7 @@ fn split_ipv6(packet: &[u8]) -> Option<IpPacket<'_>> {
 fn is_echo_reply(message: &[u8], ipv4: bool, (id, nonce): (u16, u64)) -> Option<bool> {
     let [request, reply] = if ipv4 { ECHO_V4 } else { ECHO_V6 };
     let kind = *message.first()?;
-    let found_id = u16::from_be_bytes(bytes_at(message, 4)?);
+    let found_id = u16::from_be_bytes(bytes_at(message, ECHO_ID_OFFSET as usize)?);
     let found_nonce = u64::from_be_bytes(bytes_at(message, ECHO_BYTES)?);
     let is_echo = kind == request || kind == reply;
     (is_echo && found_id == id && found_nonce == nonce).then_some(kind == reply)
@@ -211,7 +215,10 @@ pub fn echo_request(ipv4: bool, (id, nonce): (u16, u64), sequence: u16, bytes: u
     message.extend(nonce.to_be_bytes());
     message.resize(message.len().max(bytes), 0);
     let sum = if ipv4 { checksum(&message) } else { 0 };
-    message.iter_mut().skip(2).zip(sum.to_be_bytes()).for_each(|(to, from)| *to = from);
+    // The checksum follows the type and the code.
+    if let Some(field) = message.get_mut(2..4) {
+        field.copy_from_slice(&sum.to_be_bytes());
+    }
     message
 }
 
@@ -219,7 +226,7 @@ pub fn echo_request(ipv4: bool, (id, nonce): (u16, u64), sequence: u16, bytes: u
 /// socket receives: for IPv4 with the IP header.
 pub fn echo_reply(packet: &[u8], ipv4: bool, identity: (u16, u64)) -> Option<(u16, usize)> {
     let message = if ipv4 { split_ipv4(packet)?.payload } else { packet };
-    let sequence = u16::from_be_bytes(bytes_at(message, 6)?);
+    let sequence = u16::from_be_bytes(bytes_at(message, ECHO_SEQUENCE_OFFSET)?);
     is_echo_reply(message, ipv4, identity)?.then_some((sequence, message.len()))
 }
 
@@ -258,8 +265,10 @@ impl Program {
     /// An IP header without options at this offset, which is followed by a header of `protocol`.
     fn header(&mut self, at: u32, ipv4: bool, protocol: u8) {
         if ipv4 {
+            // Version 4, and a header of five words.
             self.equal(LOAD_BYTE, at, 0x45);
         } else {
+            // Version 6, in the upper four bits.
             self.0.extend([(LOAD_BYTE, 0, 0, at), (AND, 0, 0, 0xf0), (IF_EQUAL, 0, TO_REJECT, 0x60)]);
         }
         // The field `protocol` of IPv4, or `next header` of IPv6.
@@ -278,9 +287,11 @@ impl Program {
         let reject_index = self.0.len() + 1;
         for (number, (_, _, jump_if_false, _)) in self.0.iter_mut().enumerate() {
             if *jump_if_false == TO_REJECT {
+                // A jump counts from the next instruction.
                 *jump_if_false = u8::try_from(reject_index - number - 1).unwrap_or(TO_REJECT);
             }
         }
+        // A filter returns the number of bytes to keep.
         self.0.extend([(RETURN, 0, 0, 0xffff), (RETURN, 0, 0, 0)]);
         self.0
     }

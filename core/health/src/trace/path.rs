@@ -9,7 +9,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-/// A point where a host captures the packets of its sandboxes, from the sandbox outwards.
+/// A point where a host captures the packets of its sandboxes, from the sandbox outwards. In a set of them, `first`
+/// is therefore the innermost point and `last` the outermost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CapturePoint {
     /// The host's end of the sandbox's interface.
@@ -62,8 +63,9 @@ pub fn is_answered(reply: Reply, sender: &HostView, receiver: Option<&HostView>)
     match reply {
         Reply::Open => true,
         Reply::Refused => {
-            sender.answers.contains(&CapturePoint::Port)
-                || receiver.is_none_or(|view| view.requests.contains(&CapturePoint::Port))
+            let came_from_outside_sandbox = sender.answers.contains(&CapturePoint::Port);
+            let may_be_delivered = receiver.is_none_or(|view| view.requests.contains(&CapturePoint::Port));
+            came_from_outside_sandbox || may_be_delivered
         }
         Reply::Silent | Reply::Unreachable => false,
     }
@@ -131,7 +133,7 @@ struct Direction<'a> {
 impl Path<'_> {
     /// All steps if there was an answer, otherwise those up to the first one that failed.
     pub fn steps(&self, is_answered: bool) -> Vec<Step> {
-        let mut steps = self.passed();
+        let mut steps = self.all_passed();
         if is_answered {
             return steps;
         }
@@ -153,7 +155,8 @@ impl Path<'_> {
         self.receiver.as_ref().is_ok_and(|view| view.requests.contains(&CapturePoint::Port))
     }
 
-    fn passed(&self) -> Vec<Step> {
+    /// The steps of a trace in which nothing fails.
+    fn all_passed(&self) -> Vec<Step> {
         use StepName::{Answered, Arrives, Delivered, Forwarding, Guard, Leaves, SourceCheck};
         let (from, to) = (self.from, self.to);
         let mut steps = Vec::from([Step::passed(
@@ -189,13 +192,16 @@ impl Path<'_> {
 
     /// `None` if no answer was seen anywhere. An answer shows that the request was delivered.
     fn answer_lost_at(&self) -> Option<LostAt> {
-        let on_receiver = self.receiver.as_ref().ok().and_then(|view| view.answers.last());
-        lost_at(on_receiver, self.sender.answers.first())
+        // An answer travels from the receiver's host to the sender's.
+        let leaving = self.receiver.as_ref().ok().and_then(|view| view.answers.last());
+        let arriving = self.sender.answers.first();
+        lost_at(leaving, arriving)
     }
 
     fn request_lost_at(&self) -> LostAt {
-        let on_receiver = self.receiver.as_ref().ok().and_then(|view| view.requests.first());
-        lost_at(self.sender.requests.last(), on_receiver).unwrap_or(LostAt::OutOfSandbox)
+        let leaving = self.sender.requests.last();
+        let arriving = self.receiver.as_ref().ok().and_then(|view| view.requests.first());
+        lost_at(leaving, arriving).unwrap_or(LostAt::OutOfSandbox)
     }
 
     /// The direction of the requests.
@@ -210,6 +216,7 @@ impl Path<'_> {
     }
 
     fn explain_lost_answer(&self, at: LostAt) -> Step {
+        // The receiver of an answer is the sandbox that sent the request.
         if at == LostAt::Receiver {
             let result = format!("{} replies, but {} drops the reply", self.to.name, self.from.name);
             return dropped_inside(StepName::Answered, result, self.from, self.sender.rule.as_ref());
@@ -293,7 +300,7 @@ impl Path<'_> {
             );
         }
         match direction.sender.and_then(|view| view.rule.as_ref()) {
-            Some(rule) => failed(rule.describe(), from.on_host(&rule.accept(&self.as_matched()))),
+            Some(rule) => failed(rule.describe(), from.on_host(&rule.accept(&self.nft_match()))),
             None => failed(
                 format!("a firewall on {} drops {packets} to {there}", from.host),
                 from.on_host(&format!("nft list ruleset (allow outbound {packets})")),
@@ -340,7 +347,7 @@ impl Path<'_> {
         match direction.receiver.and_then(|view| view.rule.as_ref()) {
             Some(rule) => failed(
                 format!("the firewall of {} drops {packets}: {}", to.host, rule.describe()),
-                to.on_host(&rule.accept(&self.as_matched())),
+                to.on_host(&rule.accept(&self.nft_match())),
             ),
             None => failed(
                 format!("the firewall of {} drops {packets}", to.host),
@@ -384,8 +391,8 @@ impl Path<'_> {
     }
 
     /// An nft expression that matches these packets.
-    fn as_matched(&self) -> String {
-        self.underlay.as_ref().map(Underlay::as_matched).unwrap_or_default()
+    fn nft_match(&self) -> String {
+        self.underlay.as_ref().map(Underlay::nft_match).unwrap_or_default()
     }
 
     /// The command that lets the same packets into a host with iptables.
@@ -416,7 +423,7 @@ fn lost_at(leaving: Option<&CapturePoint>, arriving: Option<&CapturePoint>) -> O
 /// The failed step if a setting loses the packets on this part of the path.
 fn misconfigured(direction: &Direction<'_>, at: LostAt) -> Option<Step> {
     let (from, to) = (direction.from, direction.to);
-    // With a wrong MAC, packets can be lost at any other point.
+    // A neighbor entry with a wrong MAC explains a loss at any point before the packets are delivered.
     let neighbour = direction.sender.and_then(|view| view.misconfiguration(MisconfigurationKind::Neighbour));
     if at != LostAt::Receiver
         && let Some(entry) = neighbour
@@ -485,7 +492,7 @@ impl Underlay {
 
     /// An nft expression that matches these packets. It matches them only between these two hosts, because
     /// VXLAN does not authenticate senders.
-    pub(super) fn as_matched(&self) -> String {
+    pub(super) fn nft_match(&self) -> String {
         let Self { from, to, port, .. } = self;
         let ip = if from.is_ipv4() { "ip" } else { "ip6" };
         let hosts = format!("{ip} saddr {{ {from}, {to} }} {ip} daddr {{ {from}, {to} }}");

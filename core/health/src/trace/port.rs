@@ -47,6 +47,7 @@ impl PortTest<'_> {
         let listens = matches!(self.listening, Some(Listening::Here));
         match (self.reply, port.protocol) {
             (Reply::Open, _) => Step::passed(StepName::Port, format!("{port} is open")),
+            // A UDP server need not reply to a datagram that it does not understand.
             (Reply::Silent, swarm_model::Protocol::Udp) if listens && self.rule.is_none() => {
                 let result =
                     format!("{port} is open: a program is listening, but did not reply to the probe");

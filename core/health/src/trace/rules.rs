@@ -16,8 +16,8 @@ const TABLE: &str = "swarmd-trace";
 const PRIORITY: i32 = -350;
 /// Chains at the hook `ingress` see packets before all others. Common ones have priorities around 0.
 const INGRESS_PRIORITY: i32 = -500;
-/// Bits before the inner IP header, from the beginning of the outer UDP header.
-const INNER_AT: u32 = 8 * (8 + 8 + 14);
+/// The outer UDP header, the VXLAN header and the inner Ethernet header, which come before the inner IP header.
+const INNER_IP_OFFSET_BITS: u32 = 8 * (8 + 8 + 14);
 
 /// The nft text that makes the kernel report the rules which the packets pass. `encapsulation`: given if the packets
 /// are inside VXLAN packets there.
@@ -78,13 +78,13 @@ fn matches(pattern: &PacketPattern, encapsulation: Option<&Encapsulation>) -> Ve
 
 /// `@th,OFFSET,LENGTH` counts in bits from the beginning of the outer UDP header.
 fn encapsulated_matches(pattern: &PacketPattern, encapsulation: &Encapsulation) -> Vec<String> {
-    // Offsets of 16-bit fields in the inner ICMP, TCP or UDP header.
+    // Bit offsets of 16-bit fields in the inner ICMP, TCP or UDP header.
     const ECHO_ID: u32 = 32;
     const SOURCE_PORT: u32 = 0;
     const DESTINATION_PORT: u32 = 16;
 
     let ip_header_bytes = if pattern.ipv4 { 20 } else { 40 };
-    let inner = INNER_AT + 8 * ip_header_bytes;
+    let inner = INNER_IP_OFFSET_BITS + 8 * ip_header_bytes;
     // `@th,96,24` is the VNI.
     let field = |bits: u32, value: u16| {
         format!(

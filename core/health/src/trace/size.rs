@@ -53,14 +53,18 @@ pub struct SizeSearch {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// This many full-sized packets.
-    Full(usize),
-    /// Packets of a size that passes, in this many more rounds.
-    Small(usize),
-    /// Several sizes, in this many more rounds. `smallest_failing`: the smallest size that did not pass.
+    /// Full-sized packets.
+    Full {
+        packets: usize,
+    },
+    /// Packets of a size that passes, to measure the loss.
+    Small {
+        rounds_left: usize,
+    },
+    /// Several sizes, to find the limit. `smallest_failing`: the smallest size that did not pass.
     Sizes {
         smallest_failing: u32,
-        left: usize,
+        rounds_left: usize,
     },
     Over,
 }
@@ -70,15 +74,15 @@ impl SizeSearch {
     /// an endpoint, so it may answer only a few pings at a time.
     pub fn new(mtu: u32, ipv4: bool, is_outside: bool) -> Self {
         let least = if ipv4 { MIN_MTU_IPV4 } else { MIN_MTU_IPV6 };
-        let stage = Stage::Full(if is_outside { 1 } else { FULL_SIZE_PACKETS });
+        let stage = Stage::Full { packets: if is_outside { 1 } else { FULL_SIZE_PACKETS } };
         Self { mtu, largest_passing: least.min(mtu), stage, sent: 0, lost: 0 }
     }
 
     /// The sizes of the packets to send next. Empty when the search is over.
     pub fn next(&self) -> Vec<u32> {
         match self.stage {
-            Stage::Full(count) => repeat_n(self.mtu, count).collect(),
-            Stage::Small(_) => repeat_n(self.largest_passing, SMALL_PACKETS).collect(),
+            Stage::Full { packets } => repeat_n(self.mtu, packets).collect(),
+            Stage::Small { .. } => repeat_n(self.largest_passing, SMALL_PACKETS).collect(),
             Stage::Sizes { smallest_failing, .. } => {
                 // The sizes are spread evenly between the largest one that passes and the smallest one that fails.
                 let between = smallest_failing.saturating_sub(self.largest_passing + 1);
@@ -92,35 +96,36 @@ impl SizeSearch {
 
     /// Notes which of the packets from [`SizeSearch::next`] were answered, by their sizes.
     pub fn note(&mut self, tried: &[u32], answered: &[u32]) {
-        let passed = answered.iter().copied().max();
+        let largest_answered = answered.iter().copied().max();
         let missing = tried.len().saturating_sub(answered.len());
         self.stage = match self.stage {
-            Stage::Full(_) => {
-                if passed.is_some() {
+            Stage::Full { .. } => {
+                // If no packet was answered, the size may be the cause, so these do not count as random loss.
+                if largest_answered.is_some() {
                     self.largest_passing = self.mtu;
                     self.count(tried.len(), missing);
                 }
-                if missing == 0 { Stage::Over } else { Stage::Small(SMALL_ROUNDS) }
+                if missing == 0 { Stage::Over } else { Stage::Small { rounds_left: SMALL_ROUNDS } }
             }
-            Stage::Small(left) => {
+            Stage::Small { rounds_left } => {
                 self.count(tried.len(), missing);
-                if left > 1 {
-                    Stage::Small(left - 1)
+                if rounds_left > 1 {
+                    Stage::Small { rounds_left: rounds_left - 1 }
                 } else if self.is_lossy() || self.largest_passing >= self.mtu {
                     Stage::Over
                 } else {
-                    Stage::Sizes { smallest_failing: self.mtu, left: ROUNDS }
+                    Stage::Sizes { smallest_failing: self.mtu, rounds_left: ROUNDS }
                 }
             }
-            Stage::Sizes { smallest_failing, left } => {
-                self.largest_passing = self.largest_passing.max(passed.unwrap_or_default());
+            Stage::Sizes { smallest_failing, rounds_left } => {
+                self.largest_passing = self.largest_passing.max(largest_answered.unwrap_or_default());
                 let failing = tried.iter().copied().filter(|size| *size > self.largest_passing);
                 let smallest_failing = failing.fold(smallest_failing, u32::min);
                 let is_found = smallest_failing <= self.largest_passing + 1;
-                if is_found || left <= 1 {
+                if is_found || rounds_left <= 1 {
                     Stage::Over
                 } else {
-                    Stage::Sizes { smallest_failing, left: left - 1 }
+                    Stage::Sizes { smallest_failing, rounds_left: rounds_left - 1 }
                 }
             }
             Stage::Over => Stage::Over,
@@ -223,7 +228,7 @@ impl SizeSearch {
             (Some((end, rule)), Some((underlay, _))) => failed(
                 &between,
                 format!("on {}, {}", end.host, rule.describe()),
-                end.on_host(&rule.accept(&underlay.as_matched())),
+                end.on_host(&rule.accept(&underlay.nft_match())),
             ),
             (_, Some((underlay, _))) => failed(
                 &between,
@@ -334,7 +339,7 @@ mod tests {
         assert!(cause(&step).starts_with("on h3, the rule `numgen random mod 2 0 drop`"), "{step:?}");
         assert_eq!(
             fix(&step),
-            format!("on h3: nft insert rule inet own drops {} accept", underlay.as_matched())
+            format!("on h3: nft insert rule inet own drops {} accept", underlay.nft_match())
         );
         rule.is_inside = true;
         let step = found.step(&way, Some((&to, &rule)));

@@ -171,10 +171,13 @@ impl Rule {
     /// The commands that allow sandbox traffic to an external address, and its replies. `has_gateway`: they go
     /// through the gateway bridge.
     pub(super) fn accept_both_ways(&self, target: IpAddr, has_gateway: bool) -> String {
-        // A rule that drops everything would hit packets to the next address too.
-        let (out, back) = match self.text.as_str() {
-            "" | "drop" if has_gateway => ("iifname swarm_gwbridge".into(), "oifname swarm_gwbridge".into()),
-            _ => (format!("ip daddr {target}"), format!("ip saddr {target}")),
+        // A policy, or a rule without conditions, also drops the packets to all other addresses. So the fix allows all
+        // traffic of the gateway bridge, if the sandbox uses it.
+        let drops_everything = self.text.is_empty() || self.text == "drop";
+        let (out, back) = if drops_everything && has_gateway {
+            ("iifname swarm_gwbridge".into(), "oifname swarm_gwbridge".into())
+        } else {
+            (format!("ip daddr {target}"), format!("ip saddr {target}"))
         };
         format!("{} && {}", self.accept(&out), self.accept(&back))
     }

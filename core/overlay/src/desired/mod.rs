@@ -37,7 +37,7 @@ impl Desired {
 
     /// The desired state of a host without networks of its own. Reads all endpoints.
     pub fn derive(assigned: &NodeAssignment, sandboxes: &[Arc<LocalSandbox>], facts: &HostFacts) -> Self {
-        let (networks, endpoints) = Default::default();
+        let (networks, endpoints) = (BTreeMap::new(), BTreeMap::new());
         Self::derive_with_host_networks(
             &IndexedAssignment::new(facts.node, assigned.clone()),
             HostObjects { sandboxes, networks: &networks, endpoints: &endpoints },
@@ -58,23 +58,24 @@ impl Desired {
         let local = local_endpoints(&assigned.endpoints, sandboxes, facts.node);
         let mut desired = Self::default();
         for (id, locals) in &local {
+            let Some(network) = assigned.networks.get(id) else { continue };
             // If the kernel lacks ESP or AES-GCM, nothing of an encrypted network is built, not even its namespace.
-            let can_build = |n: &&Network| !n.spec.encrypted || facts.lacks_esp.is_none();
-            if let Some(network) = assigned.networks.get(id).filter(can_build) {
-                desired.add_overlay(network, locals, &Context { assigned, facts }, memo);
+            if network.spec.encrypted && facts.lacks_esp.is_some() {
+                continue;
             }
+            desired.add_overlay(network, locals, &Context { assigned, facts }, memo);
         }
         if let Some(segment) = path_check::segment(assigned, facts) {
             desired.segments.insert(Scope::Overlay(OverlayNs::PATH_CHECK), Arc::new(segment));
         }
         let guard = desired.guard(assigned, facts).map(Arc::new);
-        let mut gateway = GatewayUsers::of(assigned, sandboxes, &local);
-        desired.add_host_networks(here, facts, &mut gateway.outgoing, memo);
+        let mut gateway_users = GatewayUsers::of(assigned, sandboxes, &local);
+        desired.add_host_networks(here, facts, &mut gateway_users.outgoing, memo);
         if let Some(gateway_cidr) = facts.gateway_cidr {
             let data_path_port = assigned.settings.data_path_port;
             let gateway_settings =
                 GatewaySettings { gateway_cidr, vtep: facts.data_path_addr, data_path_port };
-            desired.add_gateway(gateway_settings, &gateway, facts, memo);
+            desired.add_gateway(gateway_settings, &gateway_users, facts, memo);
         }
         desired.put_guard(guard);
         memo.forget_unused();
@@ -133,21 +134,22 @@ impl Desired {
     fn add_gateway(
         &mut self,
         gateway_settings: GatewaySettings,
-        gateway: &GatewayUsers<'_>,
+        users: &GatewayUsers<'_>,
         facts: &HostFacts,
         memo: &mut PortMemo,
     ) {
         let gateway_cidr = gateway_settings.gateway_cidr;
         let mtu = facts.outside_mtu.clamp(576, 65_535);
-        let addresses = gateway::assign(gateway_cidr, gateway.sandboxes.iter().map(|s| (s.id, s.gateway)));
+        let addresses = gateway::assign(gateway_cidr, users.sandboxes.iter().map(|s| (s.id, s.gateway)));
         let mut ports = BTreeMap::new();
+        // A container has no port here, because its engine provides egress.
         let has_port =
-            |s: &&Arc<LocalSandbox>| gateway.outgoing.contains(&s.id) && s.kind != SandboxKind::Container;
-        for sandbox in gateway.sandboxes.iter().filter(has_port) {
+            |s: &&Arc<LocalSandbox>| users.outgoing.contains(&s.id) && s.kind != SandboxKind::Container;
+        for sandbox in users.sandboxes.iter().filter(has_port) {
             if let Some(address) = addresses.get(&sandbox.id) {
                 let name = PortName::of_gateway(sandbox.id);
                 let netns = sandbox.netns.clone();
-                let is_reachable = gateway.reachable_by_port.contains(&sandbox.id);
+                let is_reachable = users.reachable_by_port.contains(&sandbox.id);
                 let port = GatewayPort { netns, address: *address, gateway_cidr, mtu, is_reachable };
                 ports.insert(name, memo.gateways.get(name, port, GatewayPort::derive));
                 self.ports_of_sandboxes.push((sandbox.id, Scope::Gateway, name));
@@ -211,6 +213,7 @@ impl<'a> GatewayUsers<'a> {
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (id, locals) in local {
             let set = match assigned.networks.get(id) {
+                // The only predefined network of the cluster is `ingress`.
                 Some(network) if network.predefined => &mut on_ingress,
                 Some(network) if !network.spec.internal => &mut outgoing,
                 Some(_) | None => &mut internal,

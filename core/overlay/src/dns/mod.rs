@@ -149,12 +149,14 @@ impl Zone {
         let rank = |at: &NamedAddress| {
             self.endpoints.get(&at.endpoint).map_or(0, |endpoint| endpoint.readiness.rank())
         };
-        // Only the endpoints of the best rank answer. That rank is taken from nodes that are believed to be up, if there are any.
+        // A lower rank is better. The cutoff is the best rank on nodes that are believed to be up, or on all nodes if none
+        // is. Endpoints on doubted nodes that rank as well or better stay in the answer, because the nodes may be up.
         let best_live_rank = named.iter().filter(|at| !is_doubted(&at.node)).map(rank).min();
-        let best_rank = best_live_rank.or_else(|| named.iter().map(rank).min())?;
-        Some(named.into_iter().filter(|at| rank(at) <= best_rank).collect())
+        let cutoff = best_live_rank.or_else(|| named.iter().map(rank).min())?;
+        Some(named.into_iter().filter(|at| rank(at) <= cutoff).collect())
     }
 
+    /// Appends the qualified names of an address: the alias of a virtual IP, or the first name of an endpoint.
     fn reverse(&self, ip: IpAddr, names: &mut Vec<String>) {
         let of_alias = |(_, named): &(&String, &Vec<NamedAddress>)| named.iter().any(|at| at.ip == ip);
         names.extend(
@@ -252,7 +254,7 @@ pub fn answer<'a>(
     };
     let zones = zones.into_iter();
     let qualified = zones.clone().filter_map(|zone| Some((zone, zone.qualified(name)?)));
-    // Aliases may contain dots. They must not hide the qualified name of another endpoint.
+    // `NAME.NETWORK` is tried first, so that an alias with dots cannot hide the qualified name of another endpoint.
     let found = find(qualified, caller, order.last)
         .or_else(|| find(zones.map(|zone| (zone, name)), caller, order.last));
     let Some(mut found) = found else {
@@ -265,6 +267,7 @@ pub fn answer<'a>(
     if found.len() > 1 {
         let first = first_in_turn((order.turn)(), found.len() as u64);
         found.rotate_left(first as usize);
+        // The sort is stable, so it keeps the rotation and only moves doubted nodes to the end.
         found.sort_by_key(|at| (order.last)(&at.node));
     }
     Answer::Addresses(found.into_iter().map(|at| at.ip).collect())
@@ -301,13 +304,21 @@ pub fn answer_searched(
     ask: impl Fn(&str) -> (Answer, bool),
 ) -> (Answer, bool) {
     if let Some(short) = without_domain(name, SEARCH_DOMAIN) {
+        // The name is in swarmd's own domain, which no other server knows.
         let (answer, _) = ask(short);
         return (answer, false);
     }
     let (exact, may_forward) = ask(name);
-    let of_short = search.short_names(name).map(|short| ask(short).0);
-    let known = core::iter::once(exact).chain(of_short).find(|answer| *answer != Answer::Unknown);
-    (known.unwrap_or(Answer::Unknown), may_forward)
+    if exact != Answer::Unknown {
+        return (exact, may_forward);
+    }
+    for short in search.short_names(name) {
+        let (answer, _) = ask(short);
+        if answer != Answer::Unknown {
+            return (answer, may_forward);
+        }
+    }
+    (Answer::Unknown, may_forward)
 }
 
 /// The index of the address that comes first. In each round of `address_count` answers, every address is the first once.

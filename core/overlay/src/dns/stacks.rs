@@ -80,7 +80,8 @@ impl StackServices {
 
     fn remove(&mut self, id: ServiceId) -> Option<ServiceNames> {
         let names = self.services.remove(&id)?;
-        // A new service may already have taken over the name.
+        // A new service may already have taken over the name. `by_alias` lists names, so the entries for that service's
+        // aliases must stay.
         let successor =
             self.services.values().find(|other| (&other.stack, &other.name) == (&names.stack, &names.name));
         let of_stack = self.by_alias.get_mut(&names.stack)?;
@@ -98,6 +99,11 @@ impl StackServices {
             self.by_alias.remove(&names.stack);
         }
         Some(names)
+    }
+
+    /// True if the caller's stack has a service of this name. Every service is listed under its own name as an alias.
+    fn has_service(&self, caller: &Caller, name: &str) -> bool {
+        self.with_alias(caller, name).contains(name)
     }
 
     /// The names of the services in the caller's stack that have this alias.
@@ -136,20 +142,22 @@ impl Zone {
         name: &str,
         is_doubted: &dyn Fn(&NodeId) -> bool,
     ) -> Option<Vec<NamedAddress>> {
-        let (prefix, alias) =
-            name.strip_prefix(TASKS_PREFIX).map_or(("", name), |alias| (TASKS_PREFIX, alias));
+        let (prefix, alias) = match name.strip_prefix(TASKS_PREFIX) {
+            Some(alias) => (TASKS_PREFIX, alias),
+            None => ("", name),
+        };
         let services = self.stacks.with_alias(caller, alias);
-        let is_own = |endpoint: &EndpointId| {
+        let is_in_stack = |endpoint: &EndpointId| {
             let service = self.endpoints.get(endpoint).and_then(|names| names.first_alias.as_deref());
-            service.is_some_and(|service| self.stacks.with_alias(caller, service).contains(service))
+            service.is_some_and(|service| self.stacks.has_service(caller, service))
         };
         // No service has this alias, but a task of the stack may have the name, for example as its host name.
         if services.is_empty() {
-            return self.lookup_among(name, &is_own, is_doubted);
+            return self.lookup_among(name, &is_in_stack, is_doubted);
         }
         // Only the alias's own virtual IP load-balances across several services. It can be used if no other stack has the alias.
         let is_exclusive =
-            || self.names.get(name).is_some_and(|all| all.iter().all(|at| is_own(&at.endpoint)));
+            || self.names.get(name).is_some_and(|all| all.iter().all(|at| is_in_stack(&at.endpoint)));
         if services.len() > 1 && is_exclusive() {
             return self.lookup(name, is_doubted);
         }

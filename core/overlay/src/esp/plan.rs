@@ -31,6 +31,8 @@ pub const ANSWER_MS: u64 = 1_000;
 /// A peer counts as silent if this many probes in a row have not come back, for [`SILENCE_MS`] or longer.
 const LOST_PROBES: usize = 5;
 const SILENCE_MS: u64 = 4_000;
+/// The minimum time between two plans, so that a probe that is due at once does not cause a busy loop.
+const MIN_PLAN_PAUSE_MS: u64 = 10;
 /// The minimum time between two incarnations.
 const MIN_RENEWAL_MS: u64 = 10_000;
 
@@ -62,6 +64,7 @@ struct Probed {
     /// How many probes were sent since the last one came back, and when the first of them was.
     unanswered: usize,
     since_ms: u64,
+    /// When the last probe was sent.
     at_ms: u64,
 }
 
@@ -134,7 +137,11 @@ impl Memory {
             was_silent = probed.is_silent(now_ms);
             probed.unanswered = 0;
         }
-        let is_first = self.created.contains(&id) && self.verified.insert(id, now_ms).is_none();
+        // Only associations of this incarnation can be verified.
+        if !self.created.contains(&id) {
+            return was_silent;
+        }
+        let is_first = self.verified.insert(id, now_ms).is_none();
         is_first || was_silent
     }
 
@@ -146,6 +153,10 @@ impl Memory {
     /// Notes that an association could not be created, so nothing was ever sent with its key.
     pub fn record_failed_creation(&mut self, id: SaId) {
         self.created.remove(&id);
+    }
+
+    fn is_silent(&self, id: &SaId, now_ms: u64) -> bool {
+        self.probed.get(id).is_some_and(|probed| probed.is_silent(now_ms))
     }
 
     fn may_renew(&self, now_ms: u64) -> bool {
@@ -204,7 +215,7 @@ pub fn plan(
         spi,
         now_ms,
         kept: BTreeSet::new(),
-        is_silent: false,
+        last_probed: None,
         out: PlannedSteps::default(),
     };
     planner.out.plan.renew = was_recreated;
@@ -213,7 +224,7 @@ pub fn plan(
     for (node, peer) in &wanted.peers {
         let state = planner.plan_peer(*node, peer);
         planner.out.plan.peers.insert(*node, state);
-        if planner.is_silent {
+        if planner.last_probed.take().is_some_and(|id| planner.memory.is_silent(&id, now_ms)) {
             planner.out.plan.silent.insert(*node);
         }
     }
@@ -251,8 +262,9 @@ struct Planner<'a> {
     now_ms: u64,
     /// The associations that are still wanted. All others are stale.
     kept: BTreeSet<SaId>,
-    /// True if the probes of the most recently probed key do not come back.
-    is_silent: bool,
+    /// The association that decides whether the peer being planned is silent. [`Self::probe`] is called for the new key
+    /// first and for the key in use last, so this is the key in use if there is one.
+    last_probed: Option<SaId>,
     out: PlannedSteps,
 }
 
@@ -261,16 +273,17 @@ impl Planner<'_> {
     fn put_blocks(&mut self) {
         for (purpose, ipv4) in Purpose::ALL.into_iter().flat_map(|p| [(p, true), (p, false)]) {
             let block = Policy::Block { purpose, ipv4 };
-            match (self.wanted.has_encrypted_network, self.observed.policies.contains_key(&block)) {
-                (true, false) => self.out.plan.steps.push(Step::PutPolicy(block, None)),
-                (false, true) => self.out.remove_policies.push(Step::DeletePolicy(block)),
-                (true, true) | (false, false) => {}
+            let is_needed = self.wanted.has_encrypted_network;
+            let exists = self.observed.policies.contains_key(&block);
+            if is_needed && !exists {
+                self.out.plan.steps.push(Step::PutPolicy(block, None));
+            } else if exists && !is_needed {
+                self.out.remove_policies.push(Step::DeletePolicy(block));
             }
         }
     }
 
     fn plan_peer(&mut self, node: NodeId, peer: &WantedPeer) -> PeerState {
-        self.is_silent = false;
         let Some(ring) = &peer.ring else {
             return self.keep_all(peer, "no manager has sent the secrets for it yet");
         };
@@ -279,6 +292,7 @@ impl Planner<'_> {
         };
         let own = TunnelEnd { node: self.wanted.node, incarnation: self.memory.own, vtep: self.wanted.vtep };
         let other = TunnelEnd { node, incarnation, vtep: peer.vtep };
+        // The peer may send with any valid generation. This host sends only with the current one.
         for generation in ring.secrets.keys() {
             self.ensure_sa(ring, Tunnel { generation: *generation, from: other, to: own });
         }
@@ -349,12 +363,12 @@ impl Planner<'_> {
             }
             left_ms => self.plan_again_after(left_ms),
         }
-        self.is_silent = self.memory.probed.get(&id).is_some_and(|probed| probed.is_silent(self.now_ms));
+        self.last_probed = Some(id);
     }
 
     fn plan_again_after(&mut self, after_ms: u64) {
         let plan = &mut self.out.plan;
-        plan.again_ms = plan.again_ms.min(after_ms.max(10));
+        plan.again_ms = plan.again_ms.min(after_ms.max(MIN_PLAN_PAUSE_MS));
     }
 
     fn use_for_data(&mut self, peer: &WantedPeer, spi: Spi) {
@@ -433,7 +447,8 @@ impl Planner<'_> {
                     count.former_peer_ms.is_some_and(|then| self.now_ms >= then + LINGER_MS)
                 }
                 KeySwitch::Pending => false,
-                KeySwitch::Done => quiet || !inbound,
+                // This host no longer sends through an old association, but the peer may until it has switched too.
+                KeySwitch::Done => !inbound || quiet,
             };
             if can_be_removed {
                 self.out.remove_sas.push(Step::DeleteSa(*id));

@@ -48,6 +48,7 @@ pub fn plan(request: NetworkRequest, existing: &ExistingNetworks<'_>) -> Result<
         return Err(LocalRefusal::Limit(MAX_NETWORKS));
     }
     let subnets = existing.subnets(id, &spec)?;
+    // The last assigned address of each subnet: none yet.
     let last = subnets.iter().map(|_| None).collect();
     Ok(LocalNetwork { id, spec, subnets, parent, last, created_ms })
 }
@@ -61,7 +62,13 @@ fn check_options(spec: &NetworkSpec) -> Result<(), LocalRefusal> {
         }
     };
     let unknown = spec.options.keys().find(|option| !known.contains(&option.as_str()));
-    let overlay_option = if spec.encrypted { Some("encrypted") } else { spec.vni.map(|_| "vni") };
+    let overlay_option = if spec.encrypted {
+        Some("encrypted")
+    } else if spec.vni.is_some() {
+        Some("vni")
+    } else {
+        None
+    };
     match unknown.map(String::as_str).or(overlay_option) {
         Some(option) => {
             Err(LocalRefusal::Option { option: option.chars().take(80).collect(), driver, expected })
@@ -76,6 +83,7 @@ fn parent(spec: &NetworkSpec) -> Result<Option<Parent>, LocalRefusal> {
         return Ok(None);
     }
     let ifname = spec.options.get("parent").ok_or(LocalRefusal::NoParent)?;
+    // The kernel accepts interface names of up to 15 bytes, without spaces and slashes.
     let plain = |c: char| c.is_ascii_graphic() && c != '/';
     if !(1..=15).contains(&ifname.len()) || !ifname.chars().all(plain) {
         return Err(LocalRefusal::Parent(ifname.chars().take(80).collect()));
@@ -169,9 +177,9 @@ fn subnet(cidr: IpNet, config: &IpamConfig) -> Result<Subnet, LocalRefusal> {
 
 /// A unique local /64 (RFC 4193 §3.2.2), derived from the network's random id.
 fn unique_local(id: NetworkId) -> IpNet {
-    let mut bits = id.as_str().bytes().fold(0u64, |sum, c| sum.wrapping_mul(36).wrapping_add(c.into()));
-    // 56 bits of the id go between the prefix fd00::/8 and the interface's 64 bits.
-    bits = (bits ^ (bits >> 29)) & ((1 << 56) - 1);
+    let hash = id.as_str().bytes().fold(0u64, |sum, c| sum.wrapping_mul(36).wrapping_add(c.into()));
+    // 56 bits go between the prefix fd00::/8 and the interface's 64 bits. The shift mixes in the bits that the mask cuts off.
+    let bits = (hash ^ (hash >> 29)) & ((1 << 56) - 1);
     let address = Ipv6Addr::from((0xfd << 120) | (u128::from(bits) << 64));
     Ipv6Net::new(address, 64).map(IpNet::V6).unwrap_or_default()
 }

@@ -11,6 +11,7 @@ use swarm_model::{
 /// The addresses requested for an endpoint. `None`: any.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RequestedAddresses {
+    /// Up to one address of each family.
     pub ips: [Option<IpAddr>; 2],
     pub mac: Option<MacAddr>,
 }
@@ -36,8 +37,8 @@ pub fn lease(
             addresses.push(*net);
         } else if network.subnets.iter().any(|s| s.cidr.addr().is_ipv4() == ipv4) {
             // Unless a MAC is requested, it is derived from the first address.
-            let with_mac = requested.mac.is_none() && addresses.is_empty();
-            addresses.push(next_free(network, ipv4, with_mac, holders)?);
+            let determines_mac = requested.mac.is_none() && addresses.is_empty();
+            addresses.push(next_free(network, ipv4, determines_mac, holders)?);
         }
     }
     let derived = addresses.first().map(|net| mac_for_ip(net.addr()));
@@ -70,16 +71,17 @@ fn check_requested(
     }
 }
 
-/// Chooses a free address. `with_mac`: the MAC is derived from the address, so it must be free too.
+/// Chooses a free address. `determines_mac`: the MAC will be derived from this address, so that MAC must be free too.
 fn next_free(
     network: &mut LocalNetwork,
     ipv4: bool,
-    with_mac: bool,
+    determines_mac: bool,
     holders: &[Holder<'_>],
 ) -> Result<IpNet, LocalRefusal> {
     let of_family = |subnet: &Subnet| subnet.cidr.addr().is_ipv4() == ipv4;
     for (subnet, last) in network.subnets.iter().zip(&mut network.last).filter(|(s, _)| of_family(s)) {
-        let mac_taken = |ip| with_mac && holders.iter().any(|holder| holder.given.mac == mac_for_ip(ip));
+        let mac_taken =
+            |ip| determines_mac && holders.iter().any(|holder| holder.given.mac == mac_for_ip(ip));
         let free = |ip| {
             !is_reserved(subnet, ip)
                 && !holders.iter().any(|holder| has_address(holder, ip))

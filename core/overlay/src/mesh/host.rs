@@ -42,8 +42,8 @@ pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Optio
         return None;
     }
     let key = |port: &HostPort| format!("{} . {}", port.protocol, port.port);
-    let all = || chains.iter().map(|(port, _)| (key(port), chain_name(*port)));
-    let dispatch = || dispatch_rule("fib daddr type local meta l4proto . th dport", all());
+    let chain_by_key = || chains.iter().map(|(port, _)| (key(port), chain_name(*port)));
+    let dispatch = || dispatch_rule("fib daddr type local meta l4proto . th dport", chain_by_key());
     let (bridge, subnet) = (GATEWAY_BRIDGE, gateway_cidr.trunc());
     // With `route_localnet` the kernel can send packets from 127.0.0.1 to the bridge. But it would also accept
     // packets for 127.0.0.0/8 from the bridge, so these are dropped.
@@ -61,7 +61,8 @@ pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Optio
     for (port, rules) in chains {
         table = table.chain(chain_name(port), rules);
     }
-    // Notes where existing flows may stay. As in the rules, targets that only this host publishes come first.
+    // The redirects record which targets existing flows may keep; see `table::flow`. The first matching redirect counts,
+    // so as in the rules, targets that only this host publishes come first.
     for (port, service) in &mesh.services {
         for target in &service.host {
             let destination = match target.at.0 {

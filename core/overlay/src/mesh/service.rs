@@ -57,18 +57,18 @@ impl Mesh {
         let gateway = desired.segment(Scope::Gateway);
         let gateway_cidr =
             gateway.and_then(|segment| segment.bridge.as_ref()).and_then(|bridge| bridge.address);
-        let address = |sandbox: SandboxId| {
+        let gateway_ip_of = |sandbox: SandboxId| {
             let port = gateway?.ports.get(&PortName::of_gateway(sandbox))?;
             port.allowed.iter().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(*v4) } else { None })
         };
         let mut services: BTreeMap<HostPort, Service> = BTreeMap::new();
         for endpoint in assigned.balanced_endpoints() {
-            for (port, target) in targets(assigned, endpoint, address(endpoint.sandbox)) {
+            for (port, target) in targets(assigned, endpoint, gateway_ip_of(endpoint.sandbox)) {
                 services.entry(port).or_default().ingress.push(target);
             }
         }
         for sandbox in sandboxes.iter().filter(|sandbox| !sandbox.ports.is_empty()) {
-            let Some(ip) = address(sandbox.id) else { continue };
+            let Some(ip) = gateway_ip_of(sandbox.id) else { continue };
             for publication in &sandbox.ports {
                 let at = core::cmp::Reverse(publication.ip);
                 let to = SocketAddrV4::new(ip, publication.port.target);
@@ -78,7 +78,7 @@ impl Mesh {
         let router = sandboxes
             .iter()
             .filter(|s| s.kind == SandboxKind::Router)
-            .find_map(|s| Some((s.id, address(s.id)?)));
+            .find_map(|s| Some((s.id, gateway_ip_of(s.id)?)));
         let has_way_out = gateway.is_some_and(|segment| !segment.ports.is_empty());
         let balanced = virtual_addresses::derive(assigned, sandboxes);
         Self { gateway_cidr, has_way_out, services, router, balanced }
@@ -102,17 +102,19 @@ impl Service {
     }
 }
 
+/// The endpoint as a target of each port that it publishes. `gateway_ip`: its sandbox's address on this host's gateway
+/// bridge. Without one, as on another host, the endpoint is reached at its address on `ingress`.
 fn targets(
     assigned: &NodeAssignment,
     endpoint: &Endpoint,
     gateway_ip: Option<Ipv4Addr>,
 ) -> impl Iterator<Item = (HostPort, (Standing, Hop))> {
     let standing = Standing::of(endpoint, assigned);
-    let ingress = endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None });
+    let ingress_ip = endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None });
     endpoint.ports.iter().filter_map(move |port| {
         let hop = match gateway_ip {
             Some(ip) => Hop::Local(SocketAddrV4::new(ip, port.target)),
-            None => Hop::Ingress(SocketAddrV4::new(ingress?, port.target)),
+            None => Hop::Ingress(SocketAddrV4::new(ingress_ip?, port.target)),
         };
         Some((port.host_port(), (standing, hop)))
     })

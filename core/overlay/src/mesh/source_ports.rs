@@ -43,12 +43,13 @@ impl Mesh {
             return None;
         }
         let subnet = self.gateway_cidr?.trunc();
-        let used = self.used_ports(listening);
+        let all_used = self.used_ports(listening);
         let mut rules = Vec::new();
         for protocol in [Protocol::Tcp, Protocol::Udp] {
             let used: BTreeSet<u16> =
-                used.iter().filter(|port| port.protocol == protocol).map(|port| port.port).collect();
+                all_used.iter().filter(|port| port.protocol == protocol).map(|port| port.port).collect();
             let used_in = |ports: RangeInclusive<u16>| used.range(ports).map(ToString::to_string);
+            // TCP avoids only the registered ports that are in use; UDP avoids all of them.
             let registered = match protocol {
                 Protocol::Tcp => used_in(REGISTERED).collect(),
                 Protocol::Udp => Vec::from([format!("{}-{}", REGISTERED.start(), REGISTERED.end())]),
@@ -71,8 +72,8 @@ impl Mesh {
         self.services.keys().chain(listening).copied().collect()
     }
 
-    /// The sockets of this host's sandboxes that publish the port they listen on. Their packets keep it, so that the
-    /// peer sees the published port.
+    /// The sockets of this host's sandboxes whose port is published under the same number. Their packets keep their
+    /// source port, so that the peer sees the published port.
     fn sockets_keeping_their_port(&self, protocol: Protocol) -> Vec<String> {
         let of_protocol = self.services.iter().filter(|(port, _)| port.protocol == protocol);
         let targets = of_protocol.flat_map(|(port, service)| {

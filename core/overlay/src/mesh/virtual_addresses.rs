@@ -111,7 +111,7 @@ pub fn tables(
 }
 
 fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Table {
-    let name = |ip: Ipv4Addr| format!("to{ip}");
+    let chain_name = |ip: Ipv4Addr| format!("to{ip}");
     let chosen: Vec<_> = balanced
         .iter()
         .map(|virtual_service| (virtual_service, choose(&virtual_service.endpoints, doubted)))
@@ -120,9 +120,11 @@ fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Tabl
         .iter()
         .flat_map(|(virtual_service, eligible)| virtual_service.redirected(&eligible.new))
         .collect();
-    let virtuals = balanced.iter().map(|virtual_service| (virtual_service.ip, virtual_service.ip));
-    let all = virtuals.chain(retired.iter().map(|(ip, retired)| (*ip, retired.service)));
-    let dispatch = Action::GotoByDestination(all.map(|(ip, service)| (ip, name(service))).collect());
+    // A virtual IP goes to its own chain, and a retired address to the chain of its service's virtual IP.
+    let virtuals =
+        balanced.iter().map(|virtual_service| (virtual_service.ip, chain_name(virtual_service.ip)));
+    let retired_ips = retired.iter().map(|(ip, retired)| (*ip, chain_name(retired.service)));
+    let dispatch = Action::GotoByDestination(virtuals.chain(retired_ips).collect());
     // A stopping task must still reach itself at its own address, for example from a shutdown script.
     let to_itself = Rule::Typed(Vec::from([Condition::OutputInterface("lo")]), Action::Accept);
     let mut table = Table::new(INSIDE_TABLE)
@@ -133,10 +135,11 @@ fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Tabl
         // The choice is random, because all sandboxes have this table. If each chose the targets in order, all would begin with the same.
         let rule = (!eligible.new.is_empty()).then(|| Action::DnatToAny(eligible.new.clone()));
         table = table
-            .chain(name(virtual_service.ip), rule)
+            .chain(chain_name(virtual_service.ip), rule)
             .with_new_connections(virtual_service.ip, &eligible.new)
             .with_redirect(
                 Destination::Address(virtual_service.ip),
+                // Port 0 stands for the port that the caller has used.
                 eligible.kept.into_iter().map(|ip| SocketAddrV4::new(ip, 0)),
             );
     }
@@ -144,8 +147,8 @@ fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Tabl
 }
 
 impl VirtualService {
-    /// The retired addresses to redirect. A stopping task is left alone if it is among the `targets` of new connections: then no
-    /// other task could answer better.
+    /// The retired addresses to redirect. A stopping task is among the `targets` of new connections only if the service
+    /// has no better task. Its address is not redirected then.
     fn redirected(&self, targets: &[Ipv4Addr]) -> Vec<(Ipv4Addr, Retired)> {
         if self.retired.is_empty() {
             return Vec::new();

@@ -68,7 +68,13 @@ impl Search<'_> {
 
     /// False if the conditions say that the rule is about other packets, or only about some of these.
     fn can_match(&self, conditions: &[&str]) -> bool {
-        (0..conditions.len()).all(|at| match conditions.get(at..).unwrap_or_default() {
+        // A condition may begin at any word.
+        (0..conditions.len()).all(|at| self.can_match_first(conditions.get(at..).unwrap_or_default()))
+    }
+
+    /// Like [`Self::can_match`], for the one condition that begins with the first of these words.
+    fn can_match_first(&self, words: &[&str]) -> bool {
+        match words {
             ["iif" | "iifname", value @ ..] => self.matches_interface(value, Direction::Out),
             ["oif" | "oifname", value @ ..] => self.matches_interface(value, Direction::In),
             ["ct", "state", value @ ..] => {
@@ -79,19 +85,21 @@ impl Search<'_> {
             }
             // Only connections to published ports have their destination translated.
             ["ct", "status", ..] => self.direction == Direction::In,
+            // An address is assumed to be that of the sandboxes: the source on the way out, the destination on the way in.
             ["saddr", value @ ..] => self.direction == Direction::Out || value.first() == Some(&"!="),
             ["daddr", value @ ..] => self.direction == Direction::In || value.first() == Some(&"!="),
+            // A single protocol covers only some of the packets. A set or an exception may cover all that matter.
             ["l4proto" | "protocol" | "nexthdr", value @ ..] => matches!(value.first(), Some(&("{" | "!="))),
             // Before a field, as in `tcp dport`, the word selects one protocol. In a list of protocols it does not.
             ["tcp" | "udp" | "icmp" | "icmpv6" | "th", field, ..] => field.starts_with(['}', ',']),
             _ => true,
-        })
+        }
     }
 
-    /// `bridge_in`: the direction in which this interface is the gateway bridge. In the other one it leads to the
+    /// `bridge_direction`: the direction in which this interface is the gateway bridge. In the other one it leads to the
     /// external network.
-    fn matches_interface(&self, value: &[&str], bridge_in: Direction) -> bool {
-        match self.direction == bridge_in {
+    fn matches_interface(&self, value: &[&str], bridge_direction: Direction) -> bool {
+        match self.direction == bridge_direction {
             true => holds_for_interface(value, GATEWAY_BRIDGE),
             false => self.outs.is_empty() || self.outs.iter().any(|out| holds_for_interface(value, out)),
         }

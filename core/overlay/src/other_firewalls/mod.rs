@@ -48,33 +48,36 @@ pub const KNOWN_TABLES: [ForeignTable; 2] = [
 /// engines are not among them, because it is up to those engines who may reach their containers.
 pub fn missing_rules(foreign: ForeignTable, listing: &Listing, outs: &BTreeSet<String>) -> Option<String> {
     if !may_drop(foreign, listing) {
-        return listing.chain(CHAIN).map(|_| removal(foreign, listing));
+        let has_our_chain = listing.chain(CHAIN).is_some();
+        return has_our_chain.then(|| removal(foreign, listing));
     }
     let (chain, wanted) = (jump_chain(foreign, listing), wanted_rules(outs));
-    let ours = listing.chain(CHAIN).map(|chain| chain.rules.iter().map(|rule| &rule.text));
+    let has_wanted_rules =
+        listing.chain(CHAIN).is_some_and(|ours| ours.rules.iter().map(|rule| &rule.text).eq(&wanted));
     let positions = PositionFinder { listing, outs };
-    if ours.is_some_and(|ours| ours.eq(&wanted)) && has_right_jump(foreign, listing, chain, &positions) {
+    if has_wanted_rules && has_right_jump(foreign, listing, chain, &positions) {
         return None;
     }
     let table = foreign.table;
-    let rule = |rule: &String| {
+    let add_with_counter = |rule: &String| {
         let (matches, verdict) = rule.rsplit_once(' ').unwrap_or_default();
         format!("add rule {table} {CHAIN} {matches} counter {verdict}\n")
     };
     let others: Vec<&Rule> = listing.rules_of(chain).iter().filter(|rule| !is_ours(rule)).collect();
-    let command = match positions.insert_before(&others) {
+    let add_jump = match positions.insert_before(&others) {
         Some(before) => format!("insert rule {table} {chain} handle {}", before.handle),
         None => format!("add rule {table} {chain}"),
     };
     Some(
         format!("add chain {table} {CHAIN}\nflush chain {table} {CHAIN}\n")
-            + &wanted.iter().map(rule).collect::<String>()
+            + &wanted.iter().map(add_with_counter).collect::<String>()
             + &delete_jumps(foreign, listing)
-            + &format!("{command} counter jump {CHAIN} comment \"swarmd\"\n"),
+            + &format!("{add_jump} counter jump {CHAIN} comment \"swarmd\"\n"),
     )
 }
 
-/// True if the table may drop forwarded packets, by its policy or by a rule that is not ours.
+/// True if the table may drop forwarded packets, by its policy or by a rule that is not ours. Any such rule
+/// counts, whatever its verdict.
 fn may_drop(foreign: ForeignTable, listing: &Listing) -> bool {
     let forward = listing.chain(foreign.chain);
     forward.is_some_and(|chain| chain.drops || chain.rules.iter().any(|rule| !is_ours(rule)))

@@ -84,6 +84,7 @@ impl PositionFinder<'_> {
         is_reached && !bypasses_a_drop
     }
 
+    /// `jumps`: how many jumps have led to the rule's chain.
     fn effect(&self, rule: &Rule, jumps: usize) -> Effect {
         let words = words(&rule.text);
         let (conditions, verdict) = split(&words);
@@ -129,15 +130,15 @@ impl PositionFinder<'_> {
                 _ => None,
             })
         };
-        let is_relevant =
-            |name: &str| name == GATEWAY_BRIDGE || name.ends_with('*') || self.outs.contains(name);
+        // A name with a wildcard is assumed to match.
+        let may_be_gateway = |name: &str| name == GATEWAY_BRIDGE || name.ends_with('*');
+        let is_relevant = |name: &str| may_be_gateway(name) || self.outs.contains(name);
         match (interface_after(["iif", "iifname"]), interface_after(["oif", "oifname"])) {
             (None, None) => true,
             (Some(name), None) | (None, Some(name)) => is_relevant(name),
             (Some(from), Some(to)) => {
-                is_relevant(from)
-                    && is_relevant(to)
-                    && [from, to].iter().any(|n| *n == GATEWAY_BRIDGE || n.ends_with('*'))
+                let involves_gateway = may_be_gateway(from) || may_be_gateway(to);
+                involves_gateway && is_relevant(from) && is_relevant(to)
             }
         }
     }
@@ -148,6 +149,7 @@ pub(super) fn words(rule: &str) -> Vec<&str> {
     let (mut words, mut rest) = (Vec::new(), rule.trim_start());
     while !rest.is_empty() {
         let end = match rest.strip_prefix('"') {
+            // The word includes both quotes.
             Some(quoted) => quoted.find('"').map(|at| at + 2),
             None => rest.find(' '),
         };

@@ -3,8 +3,9 @@
 //! Connection tracking gives a flow its target with the first packet, and keeps that target as long as more packets
 //! follow. For datagrams this means that a caller that always sends from the same port would never reach an endpoint
 //! that was added or moved since. For TCP it means that all attempts of a caller to connect go to the same endpoint,
-//! even if that endpoint's host has failed in the meantime. So such flows are deleted from connection tracking. A TCP
-//! connection that was answered would end, so it is forgotten only after its task has exited. Its next segment then
+//! even if that endpoint's host has failed in the meantime. So such flows are deleted from connection tracking.
+//!
+//! Deleting an established TCP connection would end it, so that is done only after its task has exited. Its next segment then
 //! goes to another task, which resets it. Otherwise the caller would retransmit for a quarter of an hour.
 
 use super::Table;
@@ -86,6 +87,7 @@ impl Flow {
         self.can_be_forgotten() && is_outgoing && self.answered_to == self.from
     }
 
+    /// False for an answered TCP connection, which would end if connection tracking forgot it.
     fn can_be_forgotten(&self) -> bool {
         self.protocol == Protocol::Udp || !self.is_answered
     }
