@@ -22,6 +22,7 @@ impl Stage {
             return Self::Idle;
         }
         match tasks.old {
+            // The new task is down, but the other slots need not wait for it.
             Some(_) if !new.is_running() && pace.is_settled(new) => Self::Idle,
             Some((old, _)) if old.is_running() => Self::Preparing,
             Some(_) => Self::Switching,
@@ -30,7 +31,7 @@ impl Stage {
         }
     }
 
-    /// Such a slot counts if its old task is still starting, or if another task has to exit.
+    /// A slot without a new task uses the budget while its old task is still starting, or while another of its tasks has to exit.
     fn without_new_task(tasks: &SlotTasks<'_>) -> Self {
         let awaits_exit = !tasks.stopping.is_empty() || !tasks.superseded.is_empty();
         match tasks.old {

@@ -32,7 +32,7 @@ pub struct Choice<'a> {
     pub needs_their_room: bool,
 }
 
-/// The groups to which a node belongs: by the first property over which tasks are spread, by the first two, and so on.
+/// The nested groups to which a node belongs. If tasks are spread over region and then zone, they are `[[eu], [eu, a]]`.
 type Groups = Vec<Vec<String>>;
 
 /// Nodes of the same groups are compared by these fields, in this order. The lowest one gets the task.
@@ -107,12 +107,12 @@ impl<'v, 'a> Candidates<'v, 'a> {
             }
         }
         let best = self.best(request.version, request.spec);
-        let mut own_nodes = request.replaces.iter().filter_map(|task| view.state.node(&task.node));
-        let own = own_nodes.find_map(|node| self.try_node(request, node).ok());
-        match (own, best) {
-            (Some(own), Some(best)) if self.should_stay(request, &own, best) => Ok(own),
+        let mut old_nodes = request.replaces.iter().filter_map(|task| view.state.node(&task.node));
+        let on_old_node = old_nodes.find_map(|node| self.try_node(request, node).ok());
+        match (on_old_node, best) {
+            (Some(choice), Some(best)) if self.should_stay(request, &choice, best) => Ok(choice),
             (_, Some(node)) => Ok(Choice { node, needs_their_room: false }),
-            (Some(own), None) => Ok(own),
+            (Some(choice), None) => Ok(choice),
             (None, None) => Err(self.why_none(request.version, request.spec)),
         }
     }
@@ -123,20 +123,21 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     pub fn place(&mut self, spec: &ServiceSpec, node: &Node, replaces: &[&Task]) {
-        for old in
-            replaces.iter().filter(|task| task.wanted).filter_map(|task| self.view.state.node(&task.node))
-        {
-            self.recount(old, |candidates| *candidates.leaving.entry(old.id).or_default() += 1);
+        for old in replaces.iter().filter(|task| task.wanted) {
+            let Some(old_node) = self.view.state.node(&old.node) else { continue };
+            self.recount(old_node, |candidates| *candidates.leaving.entry(old_node.id).or_default() += 1);
         }
         self.recount(node, |candidates| candidates.loads.place(spec, node.id));
     }
 
     fn try_node(&mut self, request: &Request<'_, 'a>, node: &'a Node) -> Result<Choice<'a>, Obstacle> {
-        let needs_their_room = self.obstacle(request.spec, node, &[]).is_some();
-        if needs_their_room && let Some(obstacle) = self.obstacle(request.spec, node, request.replaces) {
-            return Err(obstacle);
+        if self.obstacle(request.spec, node, &[]).is_none() {
+            return Ok(Choice { node, needs_their_room: false });
         }
-        Ok(Choice { node, needs_their_room })
+        match self.obstacle(request.spec, node, request.replaces) {
+            None => Ok(Choice { node, needs_their_room: true }),
+            Some(obstacle) => Err(obstacle),
+        }
     }
 
     fn obstacle(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
@@ -159,32 +160,32 @@ impl<'v, 'a> Candidates<'v, 'a> {
 
     /// True if the new task should run on the old task's node: that causes no extra downtime, and spreads the service as well as moving
     /// to `best` would.
-    fn should_stay(&self, request: &Request<'_, 'a>, own: &Choice<'a>, best: &Node) -> bool {
-        if own.needs_their_room && !request.stops_first {
+    fn should_stay(&self, request: &Request<'_, 'a>, old: &Choice<'a>, best: &Node) -> bool {
+        if old.needs_their_room && !request.stops_first {
             return false;
         }
         let Some(ranking) = self.rankings.get(&request.version) else { return true };
-        let is_old_counted = request.replaces.iter().any(|task| task.wanted && task.node == own.node.id);
-        let own_groups = groups(request.spec, own.node);
+        let is_old_counted = request.replaces.iter().any(|task| task.wanted && task.node == old.node.id);
+        let old_groups = groups(request.spec, old.node);
         let rank_without_old_task = |node: &Node| {
             let tasks_in = |group: &Vec<String>| {
-                let has_old_task = is_old_counted && own_groups.contains(group);
+                let has_old_task = is_old_counted && old_groups.contains(group);
                 ranking.tasks_in(group).saturating_sub(usize::from(has_old_task))
             };
             let tasks_in_groups: Vec<usize> = groups(request.spec, node).iter().map(tasks_in).collect();
             let rank = self.rank(node.id);
-            let has_old_task = is_old_counted && node.id == own.node.id;
+            let has_old_task = is_old_counted && node.id == old.node.id;
             let tasks_on_node = rank.tasks_of_service.saturating_sub(u32::from(has_old_task));
             (rank.has_failures, tasks_in_groups, tasks_on_node)
         };
-        rank_without_old_task(own.node) <= rank_without_old_task(best)
+        rank_without_old_task(old.node) <= rank_without_old_task(best)
     }
 
     /// The best of the nodes that can run a new task. Failures weigh most, then the service's tasks in the node's groups.
     fn best(&mut self, version: Revision, spec: &ServiceSpec) -> Option<&'a Node> {
         if !self.rankings.contains_key(&version) {
             let mut ranking = Ranking::default();
-            self.view.state.nodes().for_each(|node| self.enter(&mut ranking, spec, node));
+            self.view.state.nodes().for_each(|node| self.add_to_ranking(&mut ranking, spec, node));
             self.rankings.insert(version, ranking);
         }
         let ranking = self.rankings.get(&version)?;
@@ -210,8 +211,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
         blocked
     }
 
-    /// Adds a node to a ranking.
-    fn enter(&mut self, ranking: &mut Ranking, spec: &ServiceSpec, node: &Node) {
+    fn add_to_ranking(&mut self, ranking: &mut Ranking, spec: &ServiceSpec, node: &Node) {
         let (groups, rank) = (groups(spec, node), self.rank(node.id));
         for group in &groups {
             *ranking.spread.entry(group.clone()).or_default() += rank.tasks_of_service as usize;
@@ -229,7 +229,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
         for (version, ranking) in &mut rankings {
             let Some(spec) = self.view.service.spec_of(*version) else { continue };
             ranking.remove(&groups(spec, node), before);
-            self.enter(ranking, spec, node);
+            self.add_to_ranking(ranking, spec, node);
         }
         self.rankings = rankings;
     }

@@ -69,8 +69,8 @@ impl<'a> SlotTasks<'a> {
         sets
     }
 
-    /// The task that has come furthest keeps the slot, and the others are superseded. Only a failing task whose successor is still held
-    /// is added to `old` instead.
+    /// The task that has come furthest keeps the slot, and the others are superseded. Exception: while that task is held, a task that
+    /// keeps failing goes to `old`, so that it stops only when its successor is ready.
     fn choose_current(&mut self, mut tasks: Vec<&'a Task>, old: &mut Vec<(&'a Task, Replacement)>) {
         tasks.sort_by_key(|task| {
             (!task.is_running(), keeps_failing(task), task.is_held, task.status.since_ms, task.id)
@@ -110,7 +110,8 @@ pub fn is_evicted(view: &ServiceView<'_>, task: &Task, version: Revision) -> boo
         return true;
     };
     let is_running_job = spec.mode.is_job() && task.is_running();
-    !is_running_job && (node.is_drained() || mismatch(spec, node).is_some())
+    let is_node_unsuitable = node.is_drained() || mismatch(spec, node).is_some();
+    !is_running_job && is_node_unsuitable
 }
 
 /// False if a held task will never be allowed to start on its node.

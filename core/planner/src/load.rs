@@ -19,7 +19,7 @@ pub struct Loads<'a> {
     state: &'a State,
     /// The service's live tasks on each node.
     own: BTreeMap<NodeId, u32>,
-    /// Those of them that have the current version.
+    /// The service's live tasks of the current version on each node.
     current: BTreeMap<NodeId, u32>,
     /// The tasks that this plan has placed on each node.
     placed: BTreeMap<NodeId, usize>,
@@ -53,12 +53,14 @@ impl<'a> Loads<'a> {
     pub fn shortage(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
         let state = self.state;
         let freed_here = || freed.iter().filter(|task| task.node == node.id);
-        let own = self.tasks_of_service(node.id) as usize;
-        let own = own.saturating_sub(freed_here().filter(|task| task.wanted).count());
-        if let Some(max) = spec.placement.most_on_node.filter(|max| own >= *max as usize) {
+        let leaving = freed_here().filter(|task| task.wanted).count();
+        let staying = (self.tasks_of_service(node.id) as usize).saturating_sub(leaving);
+        if let Some(max) = spec.placement.most_on_node
+            && staying >= max as usize
+        {
             return Some(Obstacle::Full(max));
         }
-        // Each task has one endpoint on a network.
+        // A task has one endpoint on each of its networks, so counting tasks counts endpoints.
         let is_full = |network| {
             let room = state.room_for_endpoints_on(network, node.id) + freed_here().count();
             self.placed(node.id) >= room
@@ -93,7 +95,7 @@ impl<'a> Loads<'a> {
         }
     }
 
-    /// Counts a task of `old` as one of `new`, the current version, if the node has room for that. Returns true if it has.
+    /// Counts a task of `old` as one of `new`, the current version, if the node has room for that. Returns false if it has no room.
     pub fn convert(&mut self, old: &ServiceSpec, new: &ServiceSpec, node: &Node) -> bool {
         let current = self.current.get(&node.id).copied().unwrap_or_default();
         if new.placement.most_on_node.is_some_and(|max| current >= max) {

@@ -173,25 +173,24 @@ impl Obstacle {
 }
 
 fn no_node_message(obstacles: &[(&str, Obstacle)]) -> String {
-    let mut nodes: BTreeMap<&Obstacle, Vec<&str>> = BTreeMap::new();
+    let mut by_obstacle: BTreeMap<&Obstacle, Vec<&str>> = BTreeMap::new();
     for (node, obstacle) in obstacles {
-        nodes.entry(obstacle).or_default().push(node);
+        by_obstacle.entry(obstacle).or_default().push(node);
     }
-    if nodes.is_empty() {
+    if by_obstacle.is_empty() {
         return "no suitable node (the cluster has no nodes)".to_string();
     }
-    nodes.values_mut().for_each(|names| names.sort_unstable());
+    by_obstacle.values_mut().for_each(|names| names.sort_unstable());
     let reason = |(obstacle, nodes): (&&Obstacle, &Vec<&str>)| {
         let (singular, plural) = obstacle.phrases();
-        let named: Vec<&str> = nodes.iter().take(MAX_NAMED).copied().collect();
-        let named = named.join(", ");
+        let named = nodes.iter().take(MAX_NAMED).copied().collect::<Vec<_>>().join(", ");
         match nodes.len() {
             1 => format!("{named} {singular}"),
             count if count <= MAX_NAMED => format!("{named} {plural}"),
             count => format!("{named} and {} more {plural}", count - MAX_NAMED),
         }
     };
-    let reasons: Vec<String> = nodes.iter().map(reason).collect();
+    let reasons: Vec<String> = by_obstacle.iter().map(reason).collect();
     format!("no suitable node ({})", reasons.join("; "))
 }
 
@@ -216,7 +215,7 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     (!runs).then_some(Obstacle::Platform)
 }
 
-/// Why a node takes no new tasks now; `None` if it does.
+/// Why a node takes no new tasks now; `None` if it takes them. If several reasons apply, the first one here is shown.
 pub fn unavailability(node: &Node) -> Option<Obstacle> {
     if node.is_drained() {
         return Some(Obstacle::Availability(node.availability));

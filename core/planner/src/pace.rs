@@ -25,14 +25,7 @@ impl<'t> Pace<'t> {
         let service = view.service;
         let is_rollout = service.is_in_update();
         let rules = if is_rollout { *service.update_rules() } else { service.spec.update };
-        let is_default = is_rollout && rules == UpdateRules::default() && !has_update_config(&service.spec);
-        let new_tasks =
-            view.wanted.iter().flat_map(SlotView::live).filter(|task| task.version == service.version);
-        let between_tasks_ms = match is_default {
-            true if new_tasks.take(2).count() < 2 => FIRST_TASK_MS,
-            true => FURTHER_TASK_MS,
-            false => rules.monitor_ms.max(rules.delay_ms),
-        };
+        let between_tasks_ms = time_between_tasks_ms(view, &rules);
         Self { timers, is_rollout, rules, between_tasks_ms, due_in_ms: None }
     }
 
@@ -61,7 +54,8 @@ impl<'t> Pace<'t> {
             || self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// True if `old` can stop now that `new` runs beside it. If `old` has already run this version successfully, `new` only needs to be healthy.
+    /// True if `old` can stop now that `new` runs beside it. `new` must run for `monitor` first, unless it has the same version as
+    /// `old` and has never failed: then it only needs to be healthy.
     pub fn can_take_over(&mut self, new: &Task, old: &Task) -> bool {
         let is_proven = new.version == old.version && new.status.failures == 0;
         has_finished_periodic_run(new)
@@ -78,6 +72,20 @@ impl<'t> Pace<'t> {
             || has_finished_periodic_run(task)
             || self.has_run_for(task, self.between_tasks_ms)
     }
+}
+
+/// `rules`: those of the open rollout, which may be a rollback.
+fn time_between_tasks_ms(view: &ServiceView<'_>, rules: &UpdateRules) -> u64 {
+    let service = view.service;
+    // An `update_config` that only spells out the defaults gives the default rules, so the document is checked too.
+    let has_default_pace =
+        service.is_in_update() && *rules == UpdateRules::default() && !has_update_config(&service.spec);
+    if !has_default_pace {
+        return rules.monitor_ms.max(rules.delay_ms);
+    }
+    let live_tasks = view.wanted.iter().flat_map(SlotView::live);
+    let new_tasks = live_tasks.filter(|task| task.version == service.version).count();
+    if new_tasks > 1 { FURTHER_TASK_MS } else { FIRST_TASK_MS }
 }
 
 /// One successful run makes a periodic program stable, however short it was.

@@ -13,7 +13,7 @@ use crate::classify::{Replacement, SlotTasks, is_replaced_server, keeps_failing}
 use crate::load::Loads;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
-use crate::room::Room;
+use crate::room::{ForTask, Room};
 use crate::slots::{ServiceView, SlotView};
 use crate::status::{SlotStatus, has_usable_node};
 use crate::surplus;
@@ -112,8 +112,8 @@ impl<'v, 'a> Pass<'v, 'a> {
     /// A slot should have the current version. While the rollout is paused, it keeps the one that it has.
     fn first_target(&mut self, slot: &'v SlotView<'a>) -> Option<Target<'v, 'a>> {
         let service = self.view.service;
-        let version = match self.own_version(slot) {
-            Some(own) if service.is_paused() => own,
+        let version = match self.earlier_version(slot) {
+            Some(earlier) if service.is_paused() => earlier,
             Some(_) | None => service.version,
         };
         let mut target = self.target(slot, version, Stage::Idle)?;
@@ -124,7 +124,7 @@ impl<'v, 'a> Pass<'v, 'a> {
     }
 
     /// The earlier version that a slot has, if it can still run.
-    fn own_version(&self, slot: &SlotView<'_>) -> Option<Revision> {
+    fn earlier_version(&self, slot: &SlotView<'_>) -> Option<Revision> {
         let (state, service) = (self.view.state, self.view.service);
         let version = slot.record.as_ref()?.version;
         let can_run = || {
@@ -142,6 +142,7 @@ impl<'v, 'a> Pass<'v, 'a> {
     fn advance_slot(&mut self, mut target: Target<'v, 'a>) {
         let (service, slot) = (self.view.service, target.slot);
         let blocked = self.advance(&mut target).err();
+        // The status only matters while the current version has to prove that it is stable.
         let is_judged = target.version == service.version && (service.is_in_update() || !service.is_good);
         let status = if is_judged {
             SlotStatus::of(self.view, slot, &target.tasks, blocked.as_ref(), &mut self.pace)
@@ -190,7 +191,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         if self.view.service.update.as_ref()?.phase != UpdatePhase::Updating {
             return None;
         }
-        self.target(target.slot, self.own_version(target.slot)?, target.stage)
+        self.target(target.slot, self.earlier_version(target.slot)?, target.stage)
     }
 
     /// Stops the superseded tasks, and an evicted one unless a node for its replacement is expected soon.
@@ -210,7 +211,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         let Some(new) = target.tasks.current else { return self.begin(target) };
         self.stop(target.tasks.superseded.iter().chain(&target.tasks.lost).copied());
         match target.tasks.old {
-            // The next plan places it again, on another node.
+            // The next plan places another new task, on another node.
             Some(_) if keeps_failing(new) && self.node_without_failures(target, new).is_some() => {
                 self.stop([new])
             }
@@ -230,11 +231,14 @@ impl<'v, 'a> Pass<'v, 'a> {
         Target { slot, tasks, .. }: &Target<'v, 'a>,
         result: SlotResult,
     ) -> Result<(), Blocked> {
-        let old =
-            tasks.old.filter(|(_, why)| result == SlotResult::Completed || *why != Replacement::Outdated);
+        let old = match (result, tasks.old) {
+            (SlotResult::GaveUp, Some((_, Replacement::Outdated))) => None,
+            (_, old) => old.map(|(task, _)| task),
+        };
         let unstarted = tasks.current.filter(|task| task.is_held);
-        self.stop(tasks.superseded.iter().copied().chain(old.map(|(task, _)| task)).chain(unstarted));
+        self.stop(tasks.superseded.iter().copied().chain(old).chain(unstarted));
         match result {
+            // No task is left to show why the slot is empty, not even in the history.
             SlotResult::GaveUp if slot.tasks.is_empty() && slot.ended_ms == 0 => {
                 let reason = "its last task has failed, and the restart policy allows no further attempt";
                 Err(Blocked::new(WaitCause::GaveUp, Prospect::NoRoom, reason))
@@ -250,6 +254,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             let reason = "scheduling is paused; `swarmctl update --scheduling resume` resumes it";
             return Err(Blocked::new(WaitCause::SchedulingPaused, Prospect::Soon, reason));
         }
+        // The budget only limits replacements that would begin in a slot whose old task serves.
         let has_turn = stage != Stage::Idle || !tasks.is_old_serving() || self.budget.may_begin();
         if !has_turn || self.placed >= MAX_PLACED {
             return Ok(());
@@ -259,8 +264,8 @@ impl<'v, 'a> Pass<'v, 'a> {
             old.iter().chain(&tasks.stopping).chain(&tasks.superseded).copied().collect();
         let volumes = self.view.service.volumes_of(version, slot.id.number());
         // A task that has to leave its node and does not run stops at once, so that its attempts count for the next one.
-        let idle = tasks.old.filter(|(old, why)| *why == Replacement::Evicted && !old.is_running());
-        let stops_first = !volumes.is_empty() || idle.is_some() || self.orders_stop_first(target);
+        let idle_evicted = tasks.old.filter(|(old, why)| *why == Replacement::Evicted && !old.is_running());
+        let stops_first = !volumes.is_empty() || idle_evicted.is_some() || self.orders_stop_first(target);
         let choice = self.candidates.choose(&Request {
             slot: slot.id,
             version,
@@ -269,8 +274,8 @@ impl<'v, 'a> Pass<'v, 'a> {
             stops_first,
         })?;
         self.room.check_tables(slot.record.is_none(), volumes.len())?;
-        let needs_their_addresses = self.room.check_endpoints(version, spec, false, &[]).is_err();
-        self.room.check_endpoints(version, spec, false, &replaces)?;
+        let needs_their_addresses = self.room.check_endpoints(version, spec, ForTask::New, &[]).is_err();
+        self.room.check_endpoints(version, spec, ForTask::New, &replaces)?;
 
         let needs_room = choice.needs_their_room || needs_their_addresses;
         if needs_room && !stops_first && tasks.is_old_serving() && self.is_any_stopping {
@@ -278,12 +283,13 @@ impl<'v, 'a> Pass<'v, 'a> {
             return Ok(());
         }
         let waits_for_exit = !replaces.is_empty() && (stops_first || needs_room);
-        let closing = volumes
+        let previous_volume_user = volumes
             .iter()
             .find_map(|name| self.view.state.closing_user(self.view.service, choice.node.id, name));
-        let is_held = waits_for_exit || closing.is_some();
-        self.stop(tasks.superseded.iter().copied().chain(idle.map(|(old, _)| old)));
+        let is_held = waits_for_exit || previous_volume_user.is_some();
+        self.stop(tasks.superseded.iter().copied().chain(idle_evicted.map(|(old, _)| old)));
         if is_held && !self.can_hold(choice.node) {
+            // A later plan places the new task, after the old one has exited.
             if let Some(old) = old {
                 self.take_down(target, old);
             }
@@ -340,7 +346,7 @@ impl<'v, 'a> Pass<'v, 'a> {
     fn make_way(&mut self, target: &mut Target<'v, 'a>, new: &Task, old: &'a Task) -> Result<(), Blocked> {
         let is_reachable = self.view.state.node(&new.node).is_some_and(|node| unavailability(node).is_none());
         if new.status.is_prepared && is_reachable {
-            self.room.check_endpoints(target.version, target.spec, true, &[old])?;
+            self.room.check_endpoints(target.version, target.spec, ForTask::Held, &[old])?;
             self.take_down(target, old);
         }
         Ok(())
@@ -365,7 +371,7 @@ impl<'v, 'a> Pass<'v, 'a> {
                 format!("waiting for task {} of service {} to exit", task.id.short(), task.service_name);
             return Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason));
         }
-        self.room.check_endpoints(target.version, target.spec, true, &[])?;
+        self.room.check_endpoints(target.version, target.spec, ForTask::Held, &[])?;
         let endpoints = self.endpoint_ids(target.spec);
         self.steps.changes.push(TaskChange::Release { task: new.id, endpoints });
         Ok(())
@@ -374,8 +380,8 @@ impl<'v, 'a> Pass<'v, 'a> {
     /// Replaces a task that keeps failing. It does not run, so this takes nothing down.
     fn leave_failing_node(&mut self, target: &Target<'v, 'a>, failing: &'a Task) {
         let Target { slot, version, spec, .. } = *target;
-        let has_room = self.room.check_tables(false, 0).is_ok()
-            && self.room.check_endpoints(version, spec, false, &[failing]).is_ok();
+        let has_room = self.room.check_task_limit().is_ok()
+            && self.room.check_endpoints(version, spec, ForTask::New, &[failing]).is_ok();
         if let Some(node) = self.node_without_failures(target, failing)
             && has_room
             && slot.tasks.len() == 1

@@ -68,19 +68,20 @@ impl<'s> Tally<'s> {
 pub fn judge(view: &ServiceView<'_>, steps: &Steps, timers: &mut Timers) -> Judgment {
     let (service, tally) = (view.service, Tally::of(&steps.statuses));
     if !service.is_in_update() {
-        timers.stalled_for(None);
+        timers.reset_stall();
         let is_stable = !service.is_good && has_succeeded(view, &tally);
         return if is_stable { Verdict::Good.into() } else { Judgment::default() };
     }
     let rules = service.update_rules();
-    let accepted = (rules.accepted_failures as usize).saturating_mul(steps.statuses.len()) / MILLION;
-    if tally.failed > accepted && rules.on_failure != FailureAction::Continue {
+    let accepted_failures = (rules.accepted_failures as usize).saturating_mul(steps.statuses.len()) / MILLION;
+    if tally.failed > accepted_failures && rules.on_failure != FailureAction::Continue {
         return fail(view, RolloutCause::TaskFailed, first_failure(view));
     }
     match tally {
         Tally { open: 0, stable: 1.., failed: 0, .. } => Verdict::Good.into(),
         Tally { open: 0, stable: 1.., .. } => Verdict::Accepted.into(),
         Tally { open: 0, failed: 1.., .. } => fail(view, RolloutCause::TaskFailed, first_failure(view)),
+        // The service has no slot in which the version could run. Managers below `SLOTS_LEVEL` do not know `Untested`.
         Tally { open: 0, skipped: None, .. } if view.state.has_slots() => Verdict::Untested.into(),
         Tally { open: 0, skipped: None, .. } => Verdict::Accepted.into(),
         _ => judge_progress(view, steps, &tally, timers),
@@ -120,7 +121,12 @@ fn judge_progress(view: &ServiceView<'_>, steps: &Steps, tally: &Tally<'_>, time
     let is_stalled = !is_waiting;
     let progress =
         Progress { service: view.service.revision, open_slots: tally.open, last_report: tally.last_report };
-    let stalled_ms = timers.stalled_for(is_stalled.then_some(progress));
+    let stalled_ms = if is_stalled {
+        timers.stalled_for(progress)
+    } else {
+        timers.reset_stall();
+        0
+    };
     let (limit_ms, cause, reason) = match blocked {
         Some(Blocked { prospect: Prospect::NoMatch, reason, .. }) => {
             (NO_MATCH_MS, RolloutCause::NoSuitableNode, reason.clone())
@@ -148,7 +154,7 @@ fn fail(view: &ServiceView<'_>, cause: RolloutCause, reason: String) -> Judgment
     Judgment { verdict: Some((verdict, Some(cause))), due_in_ms: None }
 }
 
-/// The message begins like Docker's.
+/// Describes the first failure that a slot has recorded. The message begins like Docker's.
 fn first_failure(view: &ServiceView<'_>) -> String {
     let Some(failure) =
         view.wanted.iter().chain(&view.surplus).find_map(|slot| slot.record.as_ref()?.failure.as_ref())

@@ -12,6 +12,14 @@ use swarm_state::{MAX_ENDPOINTS, MAX_SLOTS, MAX_TASKS, MAX_VOLUMES, Refusal, Sta
 /// The maximum number of addresses that are set aside for held tasks. It bounds the search for free ones.
 const MAX_RESERVED: usize = 16;
 
+/// The task for which endpoints are checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ForTask {
+    /// Not placed yet. It must leave addresses for the held tasks, whose predecessors may have been stopped already.
+    New,
+    Held,
+}
+
 /// Answers once per plan whether there is room for one more task. If a plan places more than fit, `apply` rejects the rest, and the next
 /// plan knows why.
 pub struct Room<'a> {
@@ -35,11 +43,16 @@ impl<'a> Room<'a> {
         }
     }
 
-    /// `needs_slot`, `volumes`: the records that the task adds.
-    pub fn check_tables(&self, needs_slot: bool, volumes: usize) -> Result<(), Blocked> {
+    pub fn check_task_limit(&self) -> Result<(), Blocked> {
         if self.state.tasks().len() >= MAX_TASKS {
             return Err(at_limit("tasks", MAX_TASKS));
         }
+        Ok(())
+    }
+
+    /// `needs_slot`, `volumes`: the records that the task adds besides its own.
+    pub fn check_tables(&self, needs_slot: bool, volumes: usize) -> Result<(), Blocked> {
+        self.check_task_limit()?;
         if needs_slot && self.state.slot_count() >= MAX_SLOTS {
             return Err(at_limit("slots", MAX_SLOTS));
         }
@@ -49,13 +62,12 @@ impl<'a> Room<'a> {
         Ok(())
     }
 
-    /// Checks the endpoints of a task, once the tasks in `freed` have exited. Unless the task is held already, it leaves addresses for
-    /// the held ones, whose predecessors may have been stopped.
+    /// Checks that a task can get its endpoints once the tasks in `freed` have exited.
     pub fn check_endpoints(
         &mut self,
         version: Revision,
         spec: &ServiceSpec,
-        is_held: bool,
+        for_task: ForTask,
         freed: &[&Task],
     ) -> Result<(), Blocked> {
         let (state, service) = (self.state, self.service);
@@ -65,21 +77,24 @@ impl<'a> Room<'a> {
             .entry(version)
             .or_insert_with(|| state.check_task_endpoints(service, version).map_err(taken))
             .clone()?;
-        let freed = || freed.iter().flat_map(|task| &task.endpoints).filter_map(|id| state.endpoint(id));
-        if endpoints_of_task(spec) > state.room_for_endpoints() + freed().count() {
+        let freed_endpoints =
+            || freed.iter().flat_map(|task| &task.endpoints).filter_map(|id| state.endpoint(id));
+        if endpoints_of_task(spec) > state.room_for_endpoints() + freed_endpoints().count() {
             return Err(at_limit("endpoints", MAX_ENDPOINTS));
         }
         for attached in &spec.networks {
             let network = attached.network;
-            let tasks = if freed().any(|endpoint| endpoint.network == network) {
+            let tasks_without_address = if freed_endpoints().any(|endpoint| endpoint.network == network) {
+                // The task gets the address of one that exits.
                 0
-            } else if is_held {
+            } else if for_task == ForTask::Held {
                 1
             } else {
                 1 + *self.held_tasks.entry(network).or_insert_with(|| held_on(state, network))
             };
-            let cached = self.has_addresses.entry((version, network, tasks));
-            let has_addresses = *cached.or_insert_with(|| state.has_addresses(spec, attached, tasks));
+            let cached = self.has_addresses.entry((version, network, tasks_without_address));
+            let has_addresses =
+                *cached.or_insert_with(|| state.has_addresses(spec, attached, tasks_without_address));
             if !has_addresses {
                 return Err(network_full(state, network));
             }

@@ -95,7 +95,8 @@ impl<'a> ServiceView<'a> {
         self.wanted.iter().flat_map(|slot| &slot.tasks).any(|task| !task.wanted && !self.is_lost(task))
     }
 
-    /// The recorded slots, with more or fewer to make `replicas`. New slots first take the numbers that have data, newest data first.
+    /// The recorded slots, scaled up or down to `replicas`. New slots first take the numbers that still have a volume, the one
+    /// that was scaled down last first.
     fn replicas(&self, slots: &SlotMap<'a>, replicas: usize) -> BTreeSet<SlotId> {
         let recorded: Vec<&SlotView<'a>> = slots.values().filter(|slot| slot.record.is_some()).collect();
         let mut wanted: BTreeSet<SlotId> = recorded.iter().map(|slot| slot.id).collect();
@@ -124,6 +125,8 @@ impl<'a> ServiceView<'a> {
         if count == 0 {
             return Vec::new();
         }
+        // An idle slot has a flag that is true if it is failing or empty; such slots go first. Running slots are grouped by node, or
+        // all under `None` if only the number counts.
         let mut idle: Vec<(bool, SlotId)> = Vec::new();
         let mut running: BTreeMap<Option<NodeId>, Vec<SlotId>> = BTreeMap::new();
         let evens_out = self.service.spec.local_volumes.is_empty();
@@ -205,11 +208,11 @@ impl<'a> ServiceView<'a> {
         let with_tasks =
             self.wanted.iter().chain(&self.surplus).flat_map(|slot| &slot.tasks).map(|task| task.node);
         let nodes = with_tasks.chain(self.wanted.iter().filter_map(|slot| slot.id.node()));
-        let until = nodes.filter_map(|node| awaited_until(self.state.node(&node)?));
-        until.filter_map(|until| until.checked_sub(self.now_ms)).filter(|left| *left > 0).min()
+        let deadlines = nodes.filter_map(|node| awaited_until(self.state.node(&node)?));
+        deadlines.filter_map(|deadline| deadline.checked_sub(self.now_ms)).filter(|left| *left > 0).min()
     }
 
-    /// When the slot's last task ended or was lost with its node, or the service was changed.
+    /// The latest of these times: a task of the slot ended, a task was lost with its node, the service was changed.
     pub fn empty_since(&self, slot: &SlotView<'_>) -> u64 {
         let nodes = slot.tasks.iter().filter_map(|task| self.state.node(&task.node));
         let lost = nodes.filter(|node| node.status.state == NodeState::Down).map(|node| node.status.since_ms);

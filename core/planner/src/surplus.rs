@@ -8,24 +8,35 @@ use swarm_model::{ServiceMode, Task};
 use swarm_state::TaskChange;
 
 pub fn remove(view: &ServiceView<'_>, budget: &mut Budget) -> Vec<TaskChange> {
-    let (service, slots) = (view.service, view.surplus.iter());
-    let stop = |task: &Task| TaskChange::Stop(task.id);
-    let remove = |slot: &SlotView<'_>| TaskChange::RemoveSlot(slot.id.number());
-    match service.spec.mode {
-        ServiceMode::Replicated { .. } => slots.filter(|slot| slot.record.is_some()).map(remove).collect(),
-        // A run that has begun continues.
-        ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => {
-            let has_to_stop = |task: &&Task| task.version != service.version || cannot_stay(view, task);
-            let is_scaled_away = |slot: &&SlotView<'_>| {
-                matches!(service.spec.mode, ServiceMode::ReplicatedJob { completions, .. } if slot.id.number() > completions)
-                    && slot.record.is_some()
-                    && slot.tasks.is_empty()
-            };
-            let removed = slots.clone().filter(is_scaled_away).map(remove);
-            slots.flat_map(SlotView::live).filter(has_to_stop).map(stop).chain(removed).collect()
+    match view.service.spec.mode {
+        ServiceMode::Replicated { .. } => {
+            view.surplus.iter().filter(|slot| slot.record.is_some()).map(remove_slot).collect()
         }
+        ServiceMode::ReplicatedJob { completions, .. } => {
+            let is_scaled_away = |slot: &&SlotView<'_>| {
+                slot.id.number() > completions && slot.record.is_some() && slot.tasks.is_empty()
+            };
+            let mut changes = stop_runs(view);
+            changes.extend(view.surplus.iter().filter(is_scaled_away).map(remove_slot));
+            changes
+        }
+        ServiceMode::GlobalJob => stop_runs(view),
         ServiceMode::Global => on_excluded_nodes(view, budget).into_iter().map(stop).collect(),
     }
+}
+
+fn stop(task: &Task) -> TaskChange {
+    TaskChange::Stop(task.id)
+}
+
+fn remove_slot(slot: &SlotView<'_>) -> TaskChange {
+    TaskChange::RemoveSlot(slot.id.number())
+}
+
+/// Stops the surplus tasks of a job. A run of the current version that has begun continues.
+fn stop_runs(view: &ServiceView<'_>) -> Vec<TaskChange> {
+    let has_to_stop = |task: &&Task| task.version != view.service.version || cannot_stay(view, task);
+    view.surplus.iter().flat_map(SlotView::live).filter(has_to_stop).map(stop).collect()
 }
 
 fn cannot_stay(view: &ServiceView<'_>, task: &Task) -> bool {

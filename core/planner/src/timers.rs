@@ -50,6 +50,7 @@ pub(crate) struct Progress {
 
 impl Timers {
     pub(crate) fn observe(&mut self, view: &ServiceView<'_>, now: Now) {
+        // Run times matter while a version has to prove that it is stable, and in a slot where one task takes over from another.
         let is_judged = !view.service.is_good || view.service.is_in_update();
         let slots = view.wanted.iter().filter(|slot| is_judged || slot.tasks.len() > 1);
         let see = |task: &Task| {
@@ -84,13 +85,18 @@ impl Timers {
         Some(duration_ms.saturating_sub(ran_ms))
     }
 
-    /// How long the rollout has been at this point. `None` restarts the count, because the rollout waits for something that will end.
-    pub(crate) fn stalled_for(&mut self, progress: Option<Progress>) -> u64 {
+    /// Call this while there is no rollout, or while it waits for something that will end.
+    pub(crate) fn reset_stall(&mut self) {
+        self.progress = None;
+    }
+
+    /// How long the rollout has been at this point.
+    pub(crate) fn stalled_for(&mut self, progress: Progress) -> u64 {
         let since_ms = match self.progress {
-            Some((seen, since_ms)) if Some(seen) == progress => since_ms,
+            Some((seen, since_ms)) if seen == progress => since_ms,
             _ => self.steady_ms,
         };
-        self.progress = progress.map(|progress| (progress, since_ms));
+        self.progress = Some((progress, since_ms));
         self.steady_ms.saturating_sub(since_ms)
     }
 }

@@ -29,13 +29,14 @@ pub fn home<'v>(
     };
     let mut records: Vec<&Volume> =
         view.service.volumes_of(version, number).iter().filter_map(|name| record(name)).collect();
+    // A volume with data decides before one that is only reserved.
     records.sort_by_key(|volume| !volume.has_data);
     let Some(volume) = records.first().copied() else { return Ok(None) };
-    let member = |volume: &Volume| {
+    let node_if_member = |volume: &Volume| {
         view.state.node(&volume.node).filter(|node| node.status.state != NodeState::Disconnected)
     };
     let is_binding = !view.service.spec.leaves_volumes;
-    if is_binding && let Some(lost) = records.iter().find(|volume| member(volume).is_none()) {
+    if is_binding && let Some(lost) = records.iter().find(|volume| node_if_member(volume).is_none()) {
         return Err(Blocked::by_lost_volume(&lost.name, &lost.hostname));
     }
     if is_binding && let Some(other) = records.iter().find(|other| other.node != volume.node) {
@@ -45,7 +46,7 @@ pub fn home<'v>(
         );
         return Err(Blocked::new(WaitCause::Volume, Prospect::NoMatch, reason));
     }
-    Ok(member(volume).map(|node| Home { node, volume, is_binding }))
+    Ok(node_if_member(volume).map(|node| Home { node, volume, is_binding }))
 }
 
 /// The volume that ties the slot to a node, if that is only the slot's own reservation and no data is there.

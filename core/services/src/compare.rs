@@ -19,10 +19,15 @@ pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
         && networks(a) == networks(b)
         && ports(a) == ports(b)
         && files(a) == files(b)
-        && match (NormalizedContainer::of(a), NormalizedContainer::of(b)) {
-            (Some(a), Some(b)) => a == b,
-            _ => a.template == b.template,
-        }
+        && is_same_template(a, b)
+}
+
+/// Compares the normalized containers, or the texts if a template cannot be converted.
+fn is_same_template(a: &StoredSpec, b: &StoredSpec) -> bool {
+    match (NormalizedContainer::of(a), NormalizedContainer::of(b)) {
+        (Some(first), Some(second)) => first == second,
+        _ => a.template == b.template,
+    }
 }
 
 /// True if the service sets `stop-first` itself, instead of getting it by default.
@@ -39,7 +44,8 @@ pub fn has_update_config(spec: &StoredSpec) -> bool {
 pub fn treats_success_differently(a: &StoredSpec, b: &StoredSpec) -> bool {
     let after_success = |spec: &StoredSpec| {
         let policy = TaskTemplate::parse(&spec.template).unwrap_or_default().restart_policy;
-        (policy.condition, is_periodic(&policy, false))
+        let is_job = false;
+        (policy.condition, is_periodic(&policy, is_job))
     };
     after_success(a) != after_success(b)
 }

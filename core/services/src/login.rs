@@ -32,7 +32,11 @@ pub fn check_login(login: &RegistryLogin, image: &str) -> Result<(), OtherRegist
 /// The form in which a client's login for this image is stored.
 pub(crate) fn bind_login(login: RegistryLogin, image: &str) -> Result<RegistryLogin, OtherRegistry> {
     check_login(&login, image)?;
-    let Some(mut fields) = decode(&login).filter(|fields| server(fields).is_none()) else { return Ok(login) };
+    let Some(mut fields) = decode(&login) else { return Ok(login) };
+    if server(&fields).is_some() {
+        return Ok(login);
+    }
+    // An empty `serveraddress` may be there, in any spelling.
     fields.retain(|key, _| !key.eq_ignore_ascii_case(SERVER));
     fields.insert(SERVER.into(), Registry::of_image(image).to_string().into());
     Ok(RegistryLogin(BASE64_URL_SAFE.encode(Value::Object(fields).to_string())))
@@ -69,6 +73,7 @@ fn inherit_from<'s>(
     let image = image_registry(update);
     let current_registry = login_registry(current);
     if current_registry.as_ref() == Some(&image) {
+        // An update without a login keeps the current one.
         return None;
     }
     let mut logins = earlier.filter_map(|spec| spec.login.as_ref());
@@ -77,7 +82,7 @@ fn inherit_from<'s>(
         return None;
     }
     let dropped = current_registry?;
-    // An empty login removes the current one. Without any, the service would keep it.
+    // An empty login removes the current one, whereas `None` would keep it.
     update.login = Some(RegistryLogin(String::new()).into());
     Some(OtherRegistry { login: dropped, image })
 }

@@ -47,7 +47,7 @@ pub fn is_periodic(policy: &RestartPolicy, is_job: bool) -> bool {
     !is_job && policy.condition == RestartCondition::Any && policy.delay.is_some_and(|delay| delay > 0)
 }
 
-/// True if the policy allows no attempt after this many.
+/// True if the policy allows no further attempt after `ended` ones. `max_attempts` counts restarts, not the first run; 0 is no limit.
 pub fn is_used_up(policy: &RestartPolicy, ended: u64) -> bool {
     match policy.condition {
         RestartCondition::None => ended > 0,
@@ -72,6 +72,7 @@ impl CountedAttempts {
 
     /// Does nothing if the policy has no limit.
     pub fn add(&mut self, policy: &RestartPolicy, now: Duration) {
+        // Only a policy with a limit can ever be used up.
         let has_limit = is_used_up(policy, u64::MAX);
         if has_limit {
             self.ends.push_back((now, 1));

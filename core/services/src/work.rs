@@ -235,6 +235,7 @@ impl TaskHistory {
 
     fn restore(&mut self, task: &AssignedTask, policy: &RestartPolicy, now: Duration) {
         let recorded = &task.status;
+        // Once the task has reported an attempt or a container, its own count includes those of its predecessors.
         let has_counted = recorded.attempts > 0 || !recorded.container.is_empty();
         self.attempts = CountedAttempts::inherited(
             if has_counted { recorded.attempts } else { task.earlier_attempts },
@@ -263,8 +264,9 @@ impl TaskHistory {
         container: Option<&Container>,
         now: Duration,
     ) {
-        // After a restart of the daemon, it is unknown whether a task that has to stop was already signaled.
-        let is_own_stop = !task.wanted && (self.is_signaled || self.started.is_none());
+        // A daemon that has restarted has no start time, and does not know whether it had sent the stop signal. It assumes so.
+        let may_have_signaled = self.is_signaled || self.started.is_none();
+        let is_own_stop = !task.wanted && may_have_signaled;
         match container.map(|container| (container, &container.state)) {
             Some((container, ContainerState::Ended { exit_code, cause })) if self.is_new_end(container) => {
                 self.exit_code = Some(*exit_code);
@@ -342,7 +344,7 @@ impl TaskHistory {
             && is_success
             && is_periodic(policy, task.is_job)
         {
-            // Such a program may never run for `RESET_FAILURES_AFTER`.
+            // A periodic run may be shorter than `RESET_FAILURES_AFTER`, so its success resets the failures instead.
             attempt.is_periodic = true;
             self.failures = 0;
             self.has_run_well = true;
@@ -372,12 +374,13 @@ impl TaskHistory {
 
     fn stop(&mut self, task: &AssignedTask, is_running: bool, now: Duration) -> (Action, TaskState, String) {
         if !is_running {
-            let was_failing = self.stops_at.is_none()
-                && self.last_attempt.as_ref().is_some_and(|attempt| attempt.failure.is_some());
-            return match was_failing {
-                true => (Action::Wait, TaskState::Failed, self.reason.clone()),
-                false => (Action::Wait, TaskState::Shutdown, String::new()),
-            };
+            // `stops_at` is set once the task has been seen running after it was told to stop.
+            let was_already_down = self.stops_at.is_none();
+            let has_failed = self.last_attempt.as_ref().is_some_and(|attempt| attempt.failure.is_some());
+            if was_already_down && has_failed {
+                return (Action::Wait, TaskState::Failed, self.reason.clone());
+            }
+            return (Action::Wait, TaskState::Shutdown, String::new());
         }
         let stops_at = *self.stops_at.get_or_insert(now + HAND_OVER);
         if task.hands_over && now < stops_at {
@@ -420,6 +423,7 @@ impl TaskHistory {
         now: Duration,
     ) -> (Action, TaskState, String) {
         let failure = self.last_attempt.as_ref().and_then(|attempt| attempt.failure);
+        // Another login may be able to pull the image, so it ends the backoff.
         let has_new_login =
             failure.is_some_and(FailureReason::is_missing_image) && task.login != self.refused_login;
         let starting = |action: Action| (action, TaskState::Starting, self.reason.clone());

@@ -45,16 +45,23 @@ pub fn repository(image: &str) -> String {
 
 /// True for a well-formed reference, and for an image ID.
 pub fn is_valid(image: &str) -> bool {
-    let (path, tag) = split_tag(image);
-    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let is_lower = |byte: u8| is_word(byte) && !byte.is_ascii_uppercase();
-    let is_registry = |part: &str| part == "localhost" || part.contains(['.', ':']);
-    let (registry, path) = path.split_once('/').filter(|(first, _)| is_registry(first)).unwrap_or(("", path));
-    let is_part =
-        |part: &str| !part.is_empty() && part.bytes().all(is_lower) && !part.starts_with(['.', '-']);
-    registry.bytes().all(|byte| is_word(byte) || b":[]".contains(&byte))
-        && path.split('/').all(is_part)
-        && tag.is_none_or(|tag| !tag.is_empty() && tag.bytes().all(is_word))
+    let (name, tag) = split_tag(image);
+    let (registry, path) = match name.split_once('/') {
+        Some((first, rest)) if first == "localhost" || first.contains(['.', ':']) => (first, rest),
+        _ => ("", name),
+    };
+    registry.bytes().all(|byte| is_word_byte(byte) || b":[]".contains(&byte))
+        && path.split('/').all(is_path_component)
+        && tag.is_none_or(|tag| !tag.is_empty() && tag.bytes().all(is_word_byte))
+}
+
+fn is_path_component(part: &str) -> bool {
+    let is_lowercase_word = part.bytes().all(|byte| is_word_byte(byte) && !byte.is_ascii_uppercase());
+    is_lowercase_word && !part.is_empty() && !part.starts_with(['.', '-'])
+}
+
+fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"._-".contains(&byte)
 }
 
 fn split_tag(image: &str) -> (&str, Option<&str>) {

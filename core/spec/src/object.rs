@@ -63,6 +63,7 @@ impl Extra {
                 *field = value;
                 self.show(name);
             }
+            // Clients send this value for "not set", so the field keeps its default.
             Err(_) if *json == T::unset() => self.show(name),
             Err(expected) => self.keep(name, json, Some(expected)),
         }

@@ -95,7 +95,8 @@ fn restore_addresses(ports: &mut Vec<Port>, stored: &[Port]) -> bool {
             restored.push((new.protocol, new.target, new.published));
         }
     }
-    // `docker service update --publish-add` merges ports that differ only in their address.
+    // `docker service update --publish-add` merges ports that differ only in their address. `stored` now holds the ports that were
+    // not paired, and those that such a merge has dropped are added again.
     let is_merged = |old: &&Port| {
         old.bound_ip().is_some() && restored.contains(&(old.protocol, old.target, old.published))
     };
@@ -145,6 +146,7 @@ impl TaskTemplate {
         }
 
         let (check, old_interval) = (&mut new.healthcheck, &old.healthcheck.start_interval);
+        // An update that removes the health check removes its interval too.
         if *check != Default::default() {
             fields.restore(("StartInterval", (1, 44)), &check.extra, &mut check.start_interval, old_interval);
         }
@@ -163,6 +165,7 @@ impl TaskTemplate {
         }
 
         let (new, old) = (&mut self.resources, &stored.resources);
+        // Swap without a memory limit would be rejected.
         if new.limits.memory_bytes > 0 {
             fields.restore(("SwapBytes", (1, 52)), &new.extra, &mut new.swap_bytes, &old.swap_bytes);
         }

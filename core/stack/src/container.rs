@@ -51,7 +51,10 @@ pub fn container_spec(image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> Co
 
 fn entrypoint_and_command(fields: &Fields<'_>) -> (Vec<String>, Vec<String>) {
     let (entrypoint, command) = (words("entrypoint", fields), words("command", fields));
-    if let (None, Some([]), Some(node)) = (&entrypoint, command.as_deref(), fields.peek("command")) {
+    if entrypoint.is_none()
+        && command.as_ref().is_some_and(Vec::is_empty)
+        && let Some(node) = fields.peek("command")
+    {
         let why = "the engine runs the image's command unless `entrypoint` is also set";
         fields.findings.note(node.at, format!("an empty `command` has no effect: {why}"));
     }

@@ -100,7 +100,7 @@ fn restart_policy(fields: &Fields<'_>) -> RestartPolicy {
         max_attempts: fields.number("max_attempts").unwrap_or_default(),
         ..RestartPolicy::default()
     };
-    // Docker's client also sends these values if they are the defaults.
+    // Docker's client sends each of these values that the file sets, even if it is the default.
     for (key, name) in [("condition", "Condition"), ("window", "Window"), ("max_attempts", "MaxAttempts")] {
         if fields.peek(key).is_some() {
             policy.show(&[name]);
@@ -142,13 +142,16 @@ fn placement(fields: &Fields<'_>) -> Placement {
 /// `OS[/ARCHITECTURE[/VARIANT]]`, or an architecture alone.
 fn platform(service: &Fields<'_>) -> Option<Platform> {
     let text = service.text("platform")?.trim().to_ascii_lowercase();
-    let (first, rest) = text.split_once('/').unwrap_or((&text, ""));
-    let (second, variant) = rest.split_once('/').unwrap_or((rest, ""));
-    let (os, architecture) = match (first, second, variant) {
-        ("", "", "") => return None,
-        (architecture, "", "") if !matches!(architecture, "linux" | "windows") => ("linux", architecture),
-        (os, architecture, _) => (os, architecture),
-    };
+    let mut parts = text.splitn(3, '/');
+    let first = parts.next().unwrap_or_default();
+    let second = parts.next().unwrap_or_default();
+    let variant = parts.next().unwrap_or_default();
+    let is_single_word = second.is_empty() && variant.is_empty();
+    if is_single_word && first.is_empty() {
+        return None;
+    }
+    let is_architecture_alone = is_single_word && !matches!(first, "linux" | "windows");
+    let (os, architecture) = if is_architecture_alone { ("linux", first) } else { (first, second) };
     // Every arm64 CPU is v8.
     let is_variant_implied = matches!((architecture, variant), (_, "") | ("arm64" | "aarch64", "v8"));
     if !is_variant_implied {

@@ -79,6 +79,7 @@ fn is_permissions(text: &str) -> bool {
 fn count(fields: &Fields<'_>, key: &'static str) -> Option<i64> {
     fields.read(key, "a number or \"all\"", |text| match text {
         "all" => Some(ALL_GPUS),
+        // `ALL_GPUS` is -1, the only negative count that is valid.
         _ => text.parse().ok().filter(|count| *count >= ALL_GPUS),
     })
 }
@@ -111,13 +112,13 @@ pub fn add_request(
         0
     };
     fields.finish();
-    if capabilities.is_empty() && driver.is_empty() {
-        findings.note(item.at, "this device has no effect: it requires `capabilities`, such as `[gpu]`");
-    } else if capabilities == [GPU]
+    let is_plain_gpu_count = capabilities == [GPU]
         && matches!(driver.as_str(), "" | "nvidia")
         && device_ids.is_empty()
-        && options.is_empty()
-    {
+        && options.is_empty();
+    if capabilities.is_empty() && driver.is_empty() {
+        findings.note(item.at, "this device has no effect: it requires `capabilities`, such as `[gpu]`");
+    } else if is_plain_gpu_count {
         task.resources.reservations.generic.push(discrete(GPU.to_owned(), count));
     } else {
         // The engine takes alternative sets of capabilities. A stack file has at most one set.

@@ -37,6 +37,7 @@ pub fn read_env(
         let uses_unset = !expander.unset.is_empty();
         let mut used = expander.inserted.iter().skip(inserted_before);
         let uses_incomplete = used.any(|(name, _)| variables.incomplete.contains(name));
+        // A value that the shell overrides is never used, so it does not count as incomplete.
         if (uses_unset || uses_incomplete) && shell(&statement.key).is_none() {
             variables.incomplete.insert(statement.key.clone());
         } else if value.is_some() {
@@ -104,6 +105,7 @@ impl EnvFile {
     pub fn parse(data: &[u8]) -> Result<Self, String> {
         let (text, is_valid_utf8) = decode_lossy(data)?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+        // A file without any line feed has classic Mac line endings, or only one line.
         let text = if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") };
         let mut file = Self {
             text: text.clone(),
@@ -190,9 +192,9 @@ impl<'t> Cursor<'t> {
 
     fn statement(&mut self) -> Result<Statement, String> {
         let line = self.line;
-        let key = self.take_until(|next| matches!(next, '=' | ':' | '\n')).trim_end();
-        let key =
-            key.strip_prefix("export").filter(|key| key.starts_with([' ', '\t'])).unwrap_or(key).trim_start();
+        let before_value = self.take_until(|next| matches!(next, '=' | ':' | '\n')).trim_end();
+        let after_export = before_value.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t']));
+        let key = after_export.unwrap_or(before_value).trim_start();
         if key.is_empty()
             || key.contains(|character: char| character.is_whitespace() || matches!(character, '"' | '\''))
         {
@@ -229,7 +231,7 @@ impl<'t> Cursor<'t> {
     }
 }
 
-/// Variables are replaced afterward, so `\$` becomes `$$`.
+/// Resolves the escapes of a double-quoted value. Variables are replaced afterward, so `\$` becomes `$$`.
 fn unescaped(text: &str) -> String {
     const ESCAPES: [(&str, &str); 10] = [
         ("a", "\x07"),

@@ -41,6 +41,7 @@ impl Findings {
 
     /// Adds the service's key to the errors that `read` reports. An error in a part that services share names only the first of them.
     pub fn in_service<T>(&self, key: &str, read: impl FnOnce() -> T) -> T {
+        // The earlier errors are set aside, so that the list holds only those of `read` afterward.
         let earlier = self.errors.take();
         let result = read();
         let prefix = format!("service \"{key}\"");
@@ -280,9 +281,12 @@ pub fn entries<'n>(node: &'n Node, findings: &Findings) -> &'n [Entry] {
 /// The end of a message that suggests the most similar known key. Keys of up to three letters get no suggestion.
 fn did_you_mean<'k>(key: &str, known: impl Iterator<Item = &'k str>) -> String {
     const MAX_EDITS: usize = 2;
-    // The check of the length also keeps a huge key from costing time.
+    if key.len() <= 3 {
+        return String::new();
+    }
+    // Comparing the lengths first keeps a huge key from costing time.
     let nearest = known
-        .filter(|other| key.len() > 3 && key.len().abs_diff(other.len()) <= MAX_EDITS)
+        .filter(|other| key.len().abs_diff(other.len()) <= MAX_EDITS)
         .map(|other| (strsim::osa_distance(key, other), other))
         .filter(|(edits, _)| *edits <= MAX_EDITS)
         .min_by_key(|(edits, _)| *edits);

@@ -49,10 +49,13 @@ pub fn last_for_each_target<T: PartialEq>(
     target: impl Fn(&T) -> &str,
     findings: &Findings,
 ) -> Vec<T> {
-    let (mut kept, mut indices) = (Vec::<(At, T)>::new(), BTreeMap::new());
+    let mut kept: Vec<(At, T)> = Vec::new();
+    let mut index_by_target: BTreeMap<String, usize> = BTreeMap::new();
     for (at, item) in items {
-        let index = *indices.entry(target(&item).trim_end_matches('/').to_owned()).or_insert(kept.len());
-        let Some((earlier_at, earlier_item)) = kept.get_mut(index) else {
+        let path = target(&item).trim_end_matches('/').to_owned();
+        let earlier = index_by_target.get(&path).and_then(|index| kept.get_mut(*index));
+        let Some((earlier_at, earlier_item)) = earlier else {
+            index_by_target.insert(path, kept.len());
             kept.push((at, item));
             continue;
         };
@@ -199,8 +202,9 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
                     ),
                 );
             }
-            // A node that lacks a file or a socket would get a directory in its place.
-            if (scope.inputs.exists)(path) && !(scope.inputs.exists)(&format!("{path}/")) {
+            // A node that lacks a file or a socket would get a directory in its place. Only a directory exists with a slash appended.
+            let is_file = (scope.inputs.exists)(path) && !(scope.inputs.exists)(&format!("{path}/"));
+            if is_file {
                 mount.bind.create_mountpoint = false;
             }
             mount.source = (scope.inputs.absolute)(path);
@@ -216,6 +220,7 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
                 );
                 return None;
             };
+            // Each mount gets a copy of these texts, which counts toward the size limit of the stack.
             let pairs = options.labels.iter().chain(&options.driver.options);
             let copied = pairs.flat_map(|(key, value)| [key, value]).chain([name, &options.driver.name]);
             scope.budget.spend(at, copied.map(String::len), findings)?;

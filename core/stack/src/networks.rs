@@ -22,14 +22,15 @@ pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNet
         entries.push(&implicit_default);
     }
     let mut networks = BTreeMap::new();
-    // The names as written, by the names in the cluster.
-    let mut written = BTreeMap::new();
+    // Dots are replaced, so two different names in the file can become the same name in the cluster.
+    let mut given_by_name = BTreeMap::new();
     for entry in entries {
         let (key, at) = (&entry.key, entry.at);
         let fields = Fields::new(&entry.node, &keys::NETWORK, top.findings);
         let (given, is_external) = name_of(&fields, key, stack);
         let name = without_dots(given.clone(), at, top.findings);
-        if let Some(other) = written.insert(name.clone(), given.clone())
+        let earlier = given_by_name.insert(name.clone(), given.clone());
+        if let Some(other) = earlier
             && other != given
         {
             top.findings.error(
@@ -37,15 +38,16 @@ pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNet
                 format!("networks \"{other}\" and \"{given}\" would both be named \"{name}\"; rename one"),
             );
         }
-        let spec = match name.parse() {
-            _ if is_external => {
-                ignore_for_external(&fields, &keys::NETWORK);
-                None
-            }
-            Ok(name) => Some(network_spec(&fields, name, stack)),
-            Err(error) => {
-                top.findings.error(at, format!("network \"{key}\": {error}"));
-                None
+        let spec = if is_external {
+            ignore_for_external(&fields, &keys::NETWORK);
+            None
+        } else {
+            match name.parse() {
+                Ok(name) => Some(network_spec(&fields, name, stack)),
+                Err(error) => {
+                    top.findings.error(at, format!("network \"{key}\": {error}"));
+                    None
+                }
             }
         };
         fields.finish();
@@ -228,5 +230,10 @@ pub fn add_alias(attachment: &mut NetworkAttachment, alias: &str) -> bool {
 
 pub fn remove_repeated_aliases(attachment: &mut NetworkAttachment) {
     let mut seen = BTreeSet::new();
-    attachment.aliases.retain(|alias| seen.insert(alias.to_ascii_lowercase()));
+    for alias in std::mem::take(&mut attachment.aliases) {
+        let is_new = seen.insert(alias.to_ascii_lowercase());
+        if is_new {
+            attachment.aliases.push(alias);
+        }
+    }
 }

@@ -21,7 +21,7 @@ pub fn read(items: &[Node], findings: &Findings) -> Vec<Port> {
             if seen.insert(identity(&port, port.host_ip)) {
                 ports.push(port);
             }
-            // Each port may have an IPv6 twin, which is removed below.
+            // Stop early for a huge range. Up to half of the ports may be redundant IPv6 twins, which are removed below.
             if ports.len() > 2 * MAX_PORTS {
                 return too_many(item.at, findings);
             }
@@ -117,12 +117,13 @@ fn read_entry(item: &Node, findings: &Findings) -> Option<Entry> {
 fn long(fields: &Fields<'_>) -> Option<Entry> {
     let target =
         fields.read("target", "a port from 1 to 65535", |text| text.parse().ok().filter(|port| *port > 0));
-    let published = fields.read("published", "a port", published).flatten();
-    let protocol = fields.read("protocol", "tcp or udp", protocol).unwrap_or_default();
+    let published = fields.read("published", "a port", parse_published).flatten();
+    let protocol = fields.read("protocol", "tcp or udp", parse_protocol).unwrap_or_default();
     let mode = fields.keyword("mode", "ingress or host");
     let host_ip = fields.read("host_ip", "an IP address", address).flatten();
+    let is_bound = Port { host_ip, ..Port::default() }.bound_ip().is_some();
     // Not an error, because `docker compose config` writes this mode for every port.
-    if mode == Some(PublishMode::Ingress) && (Port { host_ip, ..Port::default() }).bound_ip().is_some() {
+    if mode == Some(PublishMode::Ingress) && is_bound {
         let why = "a port with `host_ip` is published only on nodes that run a task";
         fields.findings.note(fields.at, format!("`mode: ingress` has no effect: {why}"));
     }
@@ -137,20 +138,26 @@ fn short(text: &str) -> Option<Entry> {
     let (numbers, suffix) = text.trim().rsplit_once('/').unwrap_or((text.trim(), ""));
     let (before, targets) = numbers.rsplit_once(':').unwrap_or(("", numbers));
     let (host_ip, host_ports) = before.rsplit_once(':').unwrap_or(("", before));
-    let (targets, published) = (range(targets)?, published(host_ports)?);
-    // A range for one target offers a choice. Otherwise both ranges must have the same length.
+    let (targets, published) = (range(targets)?, parse_published(host_ports)?);
+    // A single target may have a range of host ports to choose from. Otherwise both ranges must have the same length.
     if targets.len() > 1 && published.as_ref().is_some_and(|published| published.len() != targets.len()) {
         return None;
     }
-    Some(Entry { targets, published, protocol: protocol(suffix)?, mode: None, host_ip: address(host_ip)? })
+    Some(Entry {
+        targets,
+        published,
+        protocol: parse_protocol(suffix)?,
+        mode: None,
+        host_ip: address(host_ip)?,
+    })
 }
 
-fn protocol(text: &str) -> Option<PortProtocol> {
+fn parse_protocol(text: &str) -> Option<PortProtocol> {
     if text.is_empty() { Some(PortProtocol::default()) } else { text.to_ascii_lowercase().parse().ok() }
 }
 
 /// Returns `None` if the text is invalid, and `Some(None)` if the cluster chooses the port.
-fn published(text: &str) -> Option<Option<RangeInclusive<u16>>> {
+fn parse_published(text: &str) -> Option<Option<RangeInclusive<u16>>> {
     if matches!(text, "" | "0") { Some(None) } else { range(text).map(Some) }
 }
 

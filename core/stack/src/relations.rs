@@ -116,6 +116,7 @@ pub fn resolve(
                 .into_iter()
                 .filter_map(|position| services.get(position))
                 .flat_map(StackService::networks);
+            // The alias is copied for each network, which counts toward the size limit of the stack.
             if budget.spend(link.at, networks.map(|name| name.len() + link.alias.len()), findings).is_some() {
                 add_link_alias(&link, (index, linked), &mut services, &mut owners, findings);
             }
@@ -156,7 +157,8 @@ fn existing(listed: Vec<(At, Dependency)>, indices: &Indices, findings: &Finding
     listed.into_iter().filter_map(exists).collect()
 }
 
-/// The services that lead to no cycle if links count as dependencies. Files for Docker Swarm may link in both directions.
+/// The services that neither are in a cycle nor wait for one, if links count as dependencies (Kahn's algorithm). Files for Docker
+/// Swarm may link in both directions.
 fn orderable(relations: &[Relations], indices: &Indices) -> BTreeSet<usize> {
     let (mut waits_for, mut dependents) =
         (vec![0_usize; relations.len()], BTreeMap::<usize, Vec<usize>>::new());
@@ -222,9 +224,9 @@ fn add_link_alias(
     let attachments = services.get_mut(to).into_iter().flat_map(|linked| &mut linked.spec.task.networks);
     let mut is_added = false;
     for attachment in attachments.filter(|attachment| networks.contains(&attachment.target)) {
-        let owners = owners.entry((attachment.target.clone(), alias.to_ascii_lowercase())).or_default();
-        let is_new_owner = owners.insert(to);
-        if is_new_owner && owners.len() > 1 {
+        let on_network = owners.entry((attachment.target.clone(), alias.to_ascii_lowercase())).or_default();
+        let is_new_owner = on_network.insert(to);
+        if is_new_owner && on_network.len() > 1 {
             let why = "and a link alias applies to the whole network; use the service's own name";
             return findings.error(*at, format!("\"{alias}\" is also the name of another service, {why}"));
         }

@@ -53,11 +53,15 @@ pub fn words(text: &str) -> Option<Words> {
                     word.push('\\');
                     has_unportable_escape = true;
                 }
+                // Compose reads `\n` and `\t` as control characters.
                 has_unportable_escape |= matches!(next, 'n' | 't');
                 word.push(next);
                 in_word = true;
             }
-            (None, '\'' | '"') => (quote, in_word) = (Some(character), true),
+            (None, '\'' | '"') => {
+                quote = Some(character);
+                in_word = true;
+            }
             (None, _) if character.is_whitespace() => {
                 if in_word {
                     words.push(std::mem::take(&mut word));
@@ -89,12 +93,12 @@ pub fn is_respelled_by_compose(text: &str) -> bool {
                 && (fraction.ends_with('0') || has_leading_zero(integer))
         }
         None if is_digits(text) => has_leading_zero(text),
-        // For example, `1e3`, `1_000` and `2001-01-31`.
         None => {
-            let is_number =
-                text.split_once(['e', 'E']).is_some_and(|(base, power)| is_digits(base) && is_digits(power))
-                    || text.split('_').all(is_digits);
-            is_number || (text.split('-').map(str::len).eq([4, 2, 2]) && text.split('-').all(is_digits))
+            let has_exponent =
+                text.split_once(['e', 'E']).is_some_and(|(base, power)| is_digits(base) && is_digits(power));
+            let has_underscores = text.split('_').all(is_digits);
+            let is_date = text.split('-').map(str::len).eq([4, 2, 2]) && text.split('-').all(is_digits);
+            has_exponent || has_underscores || is_date
         }
     };
     let has_radix = [("0x", 16), ("0o", 8)].into_iter().any(|(prefix, radix)| {

@@ -10,8 +10,9 @@ use core::net::{Ipv4Addr, SocketAddrV4};
 use swarm_model::MacAddr;
 
 const COOKIE: [u8; 4] = [0x63, 0x82, 0x53, 0x63];
-/// The fixed fields of a message take 236 bytes. The cookie follows them, and then the options.
-const OPTIONS_START: usize = 240;
+/// The cookie follows the fixed fields of a message, and the options follow the cookie.
+const COOKIE_START: usize = 236;
+const OPTIONS_START: usize = COOKIE_START + COOKIE.len();
 /// The client's UDP port.
 const CLIENT: u16 = 68;
 /// Older clients ignore shorter messages.
@@ -43,21 +44,20 @@ mod kind {
 /// The answer and its receiver. `None` if the message is not a request from this machine, or is for another server.
 pub fn answer(request: &[u8], lease: &Lease) -> Option<(Vec<u8>, DatagramEnd)> {
     // The first bytes say: a request, Ethernet, addresses of 6 bytes. `chaddr` is at byte 28, and `ciaddr` at byte 12.
-    let is_request = request.get(..3)? == [1, 1, 6] && request.get(236..OPTIONS_START)? == COOKIE;
+    let is_request = request.get(..3)? == [1, 1, 6] && request.get(COOKIE_START..OPTIONS_START)? == COOKIE;
     let from = MacAddr(request.get(28..34)?.try_into().ok()?);
     if !is_request || from != lease.mac {
         return None;
     }
     let current = address(request.get(12..16)?)?;
-    let option = |wanted: u8| find(request.get(OPTIONS_START..)?, wanted);
+    let option = |code: u8| find(request.get(OPTIONS_START..)?, code);
     if option(option::SERVER).is_some_and(|server| server != lease.server.octets()) {
         return None;
     }
-    let wanted = option(option::REQUESTED).and_then(address).unwrap_or(current);
-    let own = lease.address.addr();
+    let requested = option(option::REQUESTED).and_then(address).unwrap_or(current);
     let reply = match *option(option::KIND)?.first()? {
         kind::DISCOVER => kind::OFFER,
-        kind::REQUEST if wanted == own => kind::ACK,
+        kind::REQUEST if requested == lease.address.addr() => kind::ACK,
         kind::REQUEST => kind::NAK,
         _ => return None,
     };
@@ -71,16 +71,16 @@ fn address(bytes: &[u8]) -> Option<Ipv4Addr> {
     <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from)
 }
 
-/// Finds an option. Each consists of its kind, its length and its value.
+/// Finds an option. Each consists of its code, its length and its value.
 fn find(mut options: &[u8], wanted: u8) -> Option<&[u8]> {
     loop {
         match options {
             // Padding.
             [0, rest @ ..] => options = rest,
             [option::END, ..] | [] | [_] => return None,
-            [kind, length, rest @ ..] => {
+            [code, length, rest @ ..] => {
                 let (value, rest) = rest.split_at_checked(usize::from(*length))?;
-                if *kind == wanted {
+                if *code == wanted {
                     return Some(value);
                 }
                 options = rest;
@@ -90,20 +90,20 @@ fn find(mut options: &[u8], wanted: u8) -> Option<&[u8]> {
 }
 
 fn message(request: &[u8], reply: u8, lease: &Lease) -> Option<Vec<u8>> {
-    let own = if reply == kind::NAK { Ipv4Addr::UNSPECIFIED } else { lease.address.addr() };
+    let offered = if reply == kind::NAK { Ipv4Addr::UNSPECIFIED } else { lease.address.addr() };
     // A reply, Ethernet, addresses of 6 bytes, no hops.
     let mut bytes = [2, 1, 6, 0].to_vec();
     // Transaction, seconds, flags, and the client's current address.
     bytes.extend_from_slice(request.get(4..16)?);
-    bytes.extend_from_slice(&own.octets());
+    bytes.extend_from_slice(&offered.octets());
     // No next server, then the relay, if any, and the client's hardware address.
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(request.get(24..44)?);
-    bytes.resize(236, 0);
+    bytes.resize(COOKIE_START, 0);
     bytes.extend_from_slice(&COOKIE);
-    let mut put = |kind: u8, value: &[u8]| {
+    let mut put = |code: u8, value: &[u8]| {
         if let Ok(length) = u8::try_from(value.len()) {
-            bytes.extend_from_slice(&[kind, length]);
+            bytes.extend_from_slice(&[code, length]);
             bytes.extend_from_slice(value);
         }
     };

@@ -105,6 +105,7 @@ fn host_config(template: &TaskTemplate) -> HostConfig {
     }
 }
 
+/// The engine's limit counts memory and swap together. -1 means unlimited swap.
 fn memory_and_swap(resources: &Resources) -> Option<i64> {
     let memory = i64::try_from(resources.limits.memory_bytes).ok().filter(|bytes| *bytes > 0)?;
     match resources.swap_bytes? {
@@ -115,7 +116,10 @@ fn memory_and_swap(resources: &Resources) -> Option<i64> {
 }
 
 fn gpu_request(resources: &Resources) -> Option<DeviceRequest> {
-    let count = Some(resources.reservations.gpus()).filter(|count| *count != 0)?;
+    let count = resources.reservations.gpus();
+    if count == 0 {
+        return None;
+    }
     Some(DeviceRequest { count, capabilities: vec![vec!["gpu".into()]], ..DeviceRequest::default() })
 }
 

@@ -115,7 +115,8 @@ pub fn container_request(
     publish(&task.host_ports, &mut config);
     let mut endpoints =
         networks.iter().map(|network| (network.network.clone(), endpoint(network, &template)));
-    // The network in the create request must match the network mode. With `bridge`, all cluster networks are connected later.
+    // The create request takes one network, which must match the network mode. If the template has set a built-in network as the
+    // mode, all cluster networks are connected later.
     if config.host.network_mode.is_empty() {
         if let Some((network, first)) = endpoints.next() {
             config.host.network_mode.clone_from(&network);

@@ -71,10 +71,8 @@ pub fn read_service(
     if let Some(previous) = previous {
         // `has_host_rights` moves running tasks off unprivileged nodes. A stricter allow-list must not do that while the
         // container stays the same.
-        if stored.has_host_rights
-            && !previous.stored.has_host_rights
-            && is_same_container(previous.stored, &stored)
-        {
+        let gains_host_rights = stored.has_host_rights && !previous.stored.has_host_rights;
+        if gains_host_rights && is_same_container(previous.stored, &stored) {
             stored.has_host_rights = false;
         }
         keep_unchanged_text(&mut stored, spec, previous);
@@ -103,7 +101,8 @@ pub(crate) fn parse_stored(stored: &StoredSpec) -> ServiceSpec {
     ServiceSpec { task, ..ServiceSpec::parse(&stored.document).unwrap_or_default() }
 }
 
-/// Managers below feature level 10 compare the text, and would replace all tasks for a spec that is only written differently.
+/// Keeps the previous text of a part whose meaning is unchanged. Managers below feature level 10 compare the text, and would replace all
+/// tasks for a spec that is only written differently.
 fn keep_unchanged_text(stored: &mut StoredSpec, spec: ServiceSpec, previous: PreviousSpec<'_>) {
     let (document, template) = spec.with_defaults().split();
     let (previous_document, previous_template) = previous.parsed.with_defaults().split();

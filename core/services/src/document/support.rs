@@ -24,8 +24,8 @@ const WINDOWS: &str = "it applies only to Windows";
 /// Returns the warnings, or the first rejection.
 pub fn check(spec: &ServiceSpec, previous: Option<&ServiceSpec>) -> Result<Vec<String>, DocumentError> {
     let Findings { rejected, warnings } = Findings::of(spec);
-    let stored = previous.map(|previous| Findings::of(previous).rejected).unwrap_or_default();
-    if let Some(new) = rejected.difference(&stored).next() {
+    let already_stored = previous.map(|previous| Findings::of(previous).rejected).unwrap_or_default();
+    if let Some(new) = rejected.difference(&already_stored).next() {
         return Err(DocumentError::Invalid(format!("{}: {}", new.path, new.reason)));
     }
     let to_warning = |rejection: &Rejection| {
@@ -173,7 +173,7 @@ impl Findings {
 
     fn check_resources(&mut self, resources: &Resources) {
         match resources.swap_bytes {
-            Some(swap @ ..-1) => self.reject("Resources.SwapBytes", &swap, "expected -1 or more"),
+            Some(swap) if swap < -1 => self.reject("Resources.SwapBytes", &swap, "expected -1 or more"),
             Some(swap) if resources.limits.memory_bytes == 0 => {
                 self.reject(
                     "Resources.SwapBytes",
@@ -229,12 +229,15 @@ impl Findings {
         }
     }
 
-    /// Nodes only get the task template, so the older list can do no more than attach cluster networks.
+    /// Checks the deprecated `Networks` outside of the task template. It is ignored if the template names a cluster network.
+    /// Otherwise it applies, but can only attach cluster networks: nodes read built-in networks and options from the template.
     fn check_legacy_networks(&mut self, spec: &ServiceSpec) {
         if spec.legacy_networks.is_empty() || spec.legacy_networks == spec.task.networks {
             return;
         }
-        if spec.task.networks.iter().any(|attachment| !is_built_in_network(&attachment.target)) {
+        let template_has_cluster_network =
+            spec.task.networks.iter().any(|attachment| !is_built_in_network(&attachment.target));
+        if template_has_cluster_network {
             self.warn("Networks", "TaskTemplate.Networks replaces it");
             return;
         }

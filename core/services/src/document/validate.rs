@@ -49,7 +49,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), DocumentError> {
 
 /// Rejects an address that the port would not be bound to.
 fn check_bound_ports(spec: &ServiceSpec) -> Result<(), DocumentError> {
-    let unbindable =
+    let network_without_ports =
         spec.task.networks.iter().find(|attachment| matches!(attachment.target.as_str(), "host" | "none"));
     for port in &spec.endpoint.ports {
         let Some(ip) = port.bound_ip() else { continue };
@@ -59,7 +59,7 @@ fn check_bound_ports(spec: &ServiceSpec) -> Result<(), DocumentError> {
         if port.mode != Some(PublishMode::Host) {
             return Err(reject("HostIP requires PublishMode \"host\""));
         }
-        if let Some(network) = unbindable {
+        if let Some(network) = network_without_ports {
             return Err(reject(&format!("ports cannot be published on network \"{}\"", network.target)));
         }
     }

@@ -45,7 +45,7 @@ pub fn export(running: &Running) -> Vec<Exported> {
         stacks.entry(spec.labels.get(STACK_LABEL).map_or(NO_STACK, String::as_str)).or_default().push(spec);
     }
     let (mut stack_names, mut config_files) = (UniqueNames::default(), UniqueNames::default());
-    // A stack with a usable name keeps it, even if another one is renamed to the same.
+    // Stacks whose names are valid file names reserve them first, so that no renamed stack can take one.
     for namespace in stacks.keys().filter(|namespace| file_stem(namespace, "-_") == **namespace) {
         stack_names.choose(namespace, namespace);
     }
@@ -201,7 +201,9 @@ impl<'r> References<'r> {
     fn volume(&mut self, name: &str, options: &VolumeOptions) -> String {
         let (key, mut volume) = (self.key(Section::Volumes, name), Keys::default());
         volume.put("name", name.into());
-        if options.labels.contains_key(STACK_LABEL) || options.driver != Driver::default() {
+        let is_defined_by_mount =
+            options.labels.contains_key(STACK_LABEL) || options.driver != Driver::default();
+        if is_defined_by_mount {
             volume
                 .put("driver", json!(options.driver.name))
                 .put("driver_opts", json!(options.driver.options));
@@ -213,7 +215,7 @@ impl<'r> References<'r> {
         key
     }
 
-    /// Writes the networks of a service. `service` is its key, which other services can always resolve.
+    /// Writes the networks of a service. `service` is its key. A deploy adds the key as an alias, so that alias is left out.
     fn attach(&mut self, service: &str, attached: &[NetworkAttachment], keys: &mut Keys) {
         let mut networks = Map::new();
         for attached_to in attached {
@@ -242,7 +244,8 @@ impl<'r> References<'r> {
         let options: Map<String, Json> = options.map(|(key, value)| (key.clone(), value.clone())).collect();
         let is_set = |key| *get(found, key) == true;
         let labels = BTreeMap::<String, String>::read(get(found, "Labels")).unwrap_or_default();
-        if labels.get(STACK_LABEL).is_none_or(|stack| stack != self.stack) {
+        let belongs_to_stack = labels.get(STACK_LABEL).is_some_and(|stack| stack == self.stack);
+        if !belongs_to_stack {
             let encrypted = if options.contains_key("encrypted") { " --opt encrypted" } else { "" };
             let internal = if is_set("Internal") { " --internal" } else { "" };
             let command = format!("swarmctl network create{encrypted}{internal} {}", shell_word(name));
@@ -260,10 +263,10 @@ impl<'r> References<'r> {
             network.put(key, is_set(field).into());
         }
         let subnets = get(get(found, "IPAM"), "Config").as_array().into_iter().flatten();
-        let chosen = subnets
+        let explicit = subnets
             .filter_map(|config| get(config, "Subnet").as_str())
             .filter(|subnet| !is_from_pool(subnet));
-        let config: Vec<Json> = chosen.map(|subnet| json!({ "subnet": subnet })).collect();
+        let config: Vec<Json> = explicit.map(|subnet| json!({ "subnet": subnet })).collect();
         if !config.is_empty() {
             network.put("ipam", json!({ "config": config }));
         }

@@ -10,15 +10,11 @@ pub fn describe(mounts: &[Mount], service: &mut Keys, references: &mut Reference
     let needs_short_syntax = |mount: &&Mount| {
         mount.kind == Some(MountType::Tmpfs) && (mount.tmpfs.mode > 0 || !mount.tmpfs.options.is_empty())
     };
-    let (in_memory, volumes): (Vec<_>, Vec<_>) = mounts.iter().partition(needs_short_syntax);
-    service.put("tmpfs", in_memory.into_iter().map(short_tmpfs).collect());
-    service.put(
-        "volumes",
-        volumes
-            .into_iter()
-            .map(|volume| short_bind(volume).unwrap_or_else(|| mount(volume, references)))
-            .collect(),
-    );
+    let (short_tmpfs_mounts, others): (Vec<_>, Vec<_>) = mounts.iter().partition(needs_short_syntax);
+    service.put("tmpfs", short_tmpfs_mounts.into_iter().map(short_tmpfs).collect());
+    let volumes =
+        others.into_iter().map(|mount| short_bind(mount).unwrap_or_else(|| long_mount(mount, references)));
+    service.put("volumes", volumes.collect());
 }
 
 fn short_tmpfs(Mount { target, read_only, tmpfs, .. }: &Mount) -> String {
@@ -50,7 +46,7 @@ fn recursive(bind: &BindOptions) -> Option<&'static str> {
     words.into_iter().find_map(|(is_set, word)| is_set.then_some(word))
 }
 
-fn mount(mount: &Mount, references: &mut References<'_>) -> Json {
+fn long_mount(mount: &Mount, references: &mut References<'_>) -> Json {
     let is_named_volume = mount.kind == Some(MountType::Volume) && !mount.source.is_empty();
     let source =
         if is_named_volume { references.volume(&mount.source, &mount.volume) } else { mount.source.clone() };

@@ -210,6 +210,7 @@ fn port(port: &Port) -> Json {
 
 fn deploy(spec: &ServiceSpec) -> Json {
     let (mode, replicas) = match spec.mode.resolve() {
+        // The default mode is left out.
         Some(ServiceMode::Replicated { replicas }) => ("", Some(replicas)),
         Some(ServiceMode::ReplicatedJob { completions, .. }) => (spec.mode.name(), Some(completions)),
         _ => (spec.mode.name(), None),
@@ -247,8 +248,9 @@ fn update(config: &UpdateConfig) -> Json {
 }
 
 fn restart_policy(policy: &RestartPolicy) -> Json {
+    let condition = (policy.condition != RestartCondition::default()).then_some(policy.condition);
     keys([
-        ("condition", nonzero(policy.condition).map(RestartCondition::as_str).into()),
+        ("condition", condition.map(RestartCondition::as_str).into()),
         ("max_attempts", nonzero(policy.max_attempts).into()),
         ("delay", policy.delay.map(duration).into()),
         ("window", duration_if_set(policy.window)),

@@ -25,8 +25,8 @@ pub fn differences(
         exists: &|_| false,
         absolute: &|path| if path.starts_with('/') { path.into() } else { format!("/{path}") },
     };
-    let read = match read_stack(&inputs) {
-        Ok(read) => read,
+    let reread_stack = match read_stack(&inputs) {
+        Ok(parsed) => parsed,
         Err((sources, problems)) => {
             return problems
                 .iter()
@@ -35,11 +35,11 @@ pub fn differences(
         }
     };
     let mut notes = Vec::new();
-    for reread in read.services {
+    for reread in reread_stack.services {
         let Some(&original) = services.get(&reread.key) else { continue };
         let mut reread_spec = reread.spec;
         if original.task.networks.is_empty() && original.legacy_networks.is_empty() {
-            // Every service of a stack file is on a network.
+            // A stack file puts a service without networks on `default`. That does not count as a difference.
             reread_spec.task.networks.clear();
         }
         let before = comparable(original.clone(), &reread.key, networks);

@@ -10,24 +10,31 @@ const WORDS: [&str; 10] = ["true", "false", "yes", "no", "on", "off", "null", "y
 /// YAML limits a key that has no `?` before it to 1024 characters.
 const MAX_IMPLICIT_KEY_BYTES: usize = 1000;
 
-pub fn write(value: &Json) -> String {
-    lines(value, false).into_iter().map(|line| line + "\n").collect()
+/// What contains a value. The top level counts as a mapping.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Parent {
+    Mapping,
+    List,
 }
 
-fn lines(value: &Json, is_item: bool) -> Vec<String> {
+pub fn write(value: &Json) -> String {
+    lines(value, Parent::Mapping).into_iter().map(|line| line + "\n").collect()
+}
+
+fn lines(value: &Json, parent: Parent) -> Vec<String> {
     match value {
         Json::Object(fields) if !fields.is_empty() => {
             let mut fields: Vec<(&String, &Json)> = fields.iter().collect();
             fields.sort_by_key(|(key, _)| FIRST.iter().position(|first| first == key).unwrap_or(FIRST.len()));
-            fields.into_iter().flat_map(|(key, value)| field(key, value, is_item)).collect()
+            fields.into_iter().flat_map(|(key, value)| field(key, value, parent)).collect()
         }
         Json::Array(items) if !items.is_empty() => items.iter().flat_map(item).collect(),
         other => [scalar(other)].into(),
     }
 }
 
-/// `is_in_item`: the mapping is an item of a list. Users never choose the keys of those.
-fn field(key: &str, value: &Json, is_in_item: bool) -> Vec<String> {
+/// `parent` contains the mapping of this field. Users never choose the keys of a mapping in a list, so `mode` is no label there.
+fn field(key: &str, value: &Json, parent: Parent) -> Vec<String> {
     // Variables are not replaced in keys, so a `$` stays single.
     let mut head = text(key);
     let mut output = Vec::new();
@@ -41,7 +48,7 @@ fn field(key: &str, value: &Json, is_in_item: bool) -> Vec<String> {
         Json::Array(items) => !items.is_empty(),
         _ => false,
     };
-    if is_in_item
+    if parent == Parent::List
         && key == "mode"
         && let Some(mode) = value.as_str()
         && is_octal(mode)
@@ -50,7 +57,7 @@ fn field(key: &str, value: &Json, is_in_item: bool) -> Vec<String> {
         output.push(format!("{head}: {mode}"));
     } else if is_block {
         output.push(format!("{head}:"));
-        output.extend(lines(value, false).into_iter().map(|line| format!("  {line}")));
+        output.extend(lines(value, Parent::Mapping).into_iter().map(|line| format!("  {line}")));
     } else {
         output.push(format!("{head}: {}", scalar(value)));
     }
@@ -62,8 +69,8 @@ fn is_octal(text: &str) -> bool {
 }
 
 fn item(value: &Json) -> Vec<String> {
-    let lines = lines(value, true).into_iter().enumerate();
-    lines.map(|(at, line)| format!("{}{line}", if at == 0 { "- " } else { "  " })).collect()
+    let numbered = lines(value, Parent::List).into_iter().enumerate();
+    numbered.map(|(at, line)| format!("{}{line}", if at == 0 { "- " } else { "  " })).collect()
 }
 
 fn scalar(value: &Json) -> String {

@@ -58,6 +58,7 @@ impl Loader<'_> {
         for Parsed { file_index, differences, .. } in reader.files.into_values().flatten() {
             let last_line = differences.keys().last().copied();
             for (line, mut note) in differences {
+                // The help is shown once for each file.
                 if Some(line) == last_line {
                     note += &format!(
                         ". To read env files as Compose does, {USE_COMPOSE}; the `docker` format keeps the values and hides these notes"
@@ -66,6 +67,7 @@ impl Loader<'_> {
                 self.findings.note(At { file: file_index, line, column: 1 }, note);
             }
         }
+        // Spending nothing only checks whether the limits were exceeded above.
         self.spend(root.at, Size::default())
     }
 
@@ -117,6 +119,7 @@ impl Reader<'_> {
             }
         }
         let entries = values.into_iter().map(|(key, (value, at))| Entry::new(key, at, Value::Text(value)));
+        // The merge rules do not depend on the service's name.
         let node = merge(&["services", "", to], Node::new(items.at, Value::Map(entries.collect())), own);
         if let Value::Map(entries) = &mut service.value {
             entries.push(Entry { key: to.into(), at: node.at, node });

@@ -35,6 +35,7 @@ impl Reading {
         earlier_files: Lookup<'_>,
     ) -> Self {
         let mut reading = Self { lines: Vec::new(), notes: file.notes.clone(), error: file.error.clone() };
+        // The position in `reading.lines` of each variable's latest value.
         let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
         for statement @ Statement { line, key, .. } in &file.statements {
             let in_file = |name: &str| Some(reading.lines.get(*indexes.get(name)?)?.value.clone());
@@ -69,12 +70,12 @@ impl Reading {
     ) -> Vec<(usize, String)> {
         let describe = |compose: &Line| {
             let Line { line, key, value } = compose;
-            let text = match on_line(docker, *line).filter(|docker| docker.key == *key) {
-                Some(docker) if docker.value == *value => return None,
-                Some(docker) => {
+            let text = match on_line(docker, *line).filter(|literal| literal.key == *key) {
+                Some(literal) if literal.value == *value => return None,
+                Some(literal) => {
                     format!(
                         "the value of \"{key}\" is used literally, but Compose would {}",
-                        change(file, docker)
+                        change(file, literal)
                     )
                 }
                 // A bare name repeats the value of an earlier line, so both formats give the same result.
@@ -96,13 +97,14 @@ impl Reading {
 }
 
 fn on_line(lines: &[Line], line: usize) -> Option<&Line> {
-    lines
-        .get(lines.partition_point(|candidate| candidate.line < line))
-        .filter(|candidate| candidate.line == line)
+    let index = lines.partition_point(|candidate| candidate.line < line);
+    lines.get(index).filter(|candidate| candidate.line == line)
 }
 
+/// The value of the first statement on or after this line.
 fn written(file: &EnvFile, line: usize) -> Option<&Written> {
-    Some(&file.statements.get(file.statements.partition_point(|candidate| candidate.line < line))?.value)
+    let index = file.statements.partition_point(|statement| statement.line < line);
+    Some(&file.statements.get(index)?.value)
 }
 
 /// Describes how Compose changes the value that Docker reads.

@@ -39,18 +39,19 @@ impl Loader<'_> {
             return;
         }
         let id = |name: &String| ServiceId { file: None, name: name.clone() };
+        // The services move into `bases` to be resolved there, and move back at the end.
         for entry in services.iter_mut() {
             let service = std::mem::replace(&mut entry.node, Node::new(entry.at, Value::Null));
             bases.services.insert(id(&entry.key), service);
         }
-        let earlier = match earlier.and_then(|root| root.get("services")).map(|node| &node.value) {
+        let earlier_services = match earlier.and_then(|root| root.get("services")).map(|node| &node.value) {
             Some(Value::Map(entries)) => {
                 entries.iter().map(|entry| (entry.key.as_str(), &entry.node)).collect()
             }
             _ => BTreeMap::new(),
         };
         for entry in services.iter() {
-            self.resolve(id(&entry.key), bases, &earlier, variables);
+            self.resolve(id(&entry.key), bases, &earlier_services, variables);
         }
         for entry in services {
             if let Some(resolved) = bases.services.remove(&id(&entry.key)) {
@@ -96,7 +97,7 @@ impl Loader<'_> {
             let mut base = base.clone();
             apply_tags(&mut base);
             let own = bases.services.remove(&child)?;
-            // A tag on the whole service is about earlier files, not about its base.
+            // `!override` or `!reset` on the whole service applies to earlier files, not to its base. So the merge runs without the tag.
             let merge_tag = own.merge_tag;
             let merged = merge(&["services", &child.name], base, Node::new(own.at, own.value));
             bases.services.insert(child.clone(), Node { merge_tag, ..merged });
@@ -137,6 +138,7 @@ impl Loader<'_> {
         is_read.then_some(ServiceId { file: Some(file), name })
     }
 
+    /// The services of a file, by key. `None` if reading it has reported an error.
     fn read_services(&self, at: At, path: &str, variables: Lookup<'_>) -> Option<Vec<(String, Node)>> {
         let errors_before = self.findings.errors.borrow().len();
         let documents = self.parse(&self.read_source(at, path)?, &directory_of(path), variables);

@@ -36,7 +36,8 @@ impl Loader<'_> {
         for item in include.items() {
             let entry = self.read_include(item, project.directory);
             let Some(mut included) = entry.and_then(|entry| self.load_included(&entry, project)) else {
-                // Files that include each other would otherwise be tried in every order.
+                // Stop at the first error, or files that include each other would be tried in every order. Without an error, the
+                // file was only empty.
                 if self.has_errors() {
                     return;
                 }
@@ -89,6 +90,7 @@ impl Loader<'_> {
         let variables = |name: &str| (parent.variables)(name).or_else(|| own.get(name).cloned());
         let sources = paths.iter().filter_map(|path| self.read_source(*at, path));
         let documents = sources.flat_map(|source| self.parse(&source, directory, &variables)).collect();
+        // The first path identifies the entry in the check for cycles.
         let chain = [parent.chain, paths.get(..1)?].concat();
         let mut root =
             self.merged(documents, &Project { directory, variables: &variables, chain: &chain })?;
@@ -111,7 +113,7 @@ impl Loader<'_> {
 
     /// The variables that only an included file has: those of the env files that `include` names, or of `.env` in its directory.
     fn own_variables(&self, include: &Include, outer: Lookup<'_>) -> Option<BTreeMap<String, String>> {
-        // A directory with this name is a Python virtual environment.
+        // `.env` may also be a directory: a Python virtual environment. Only a directory exists with a slash appended.
         let is_file =
             |path: &String| (self.inputs.exists)(path) && !(self.inputs.exists)(&format!("{path}/"));
         let default = Some(join(&include.directory, ".env")).filter(is_file);
@@ -132,7 +134,7 @@ impl Loader<'_> {
         Some(variables.values)
     }
 
-    /// Moves the objects of one section of an included file to those of the files before it.
+    /// Moves one section of an included file into `objects`, which holds that section of the files included before it.
     fn collect(&self, section: &str, included: &mut Node, objects: &mut Keyed<Entry>) {
         let Some(node) = included.remove(section) else { return };
         let Value::Map(entries) = node.value else {

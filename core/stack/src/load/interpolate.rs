@@ -16,12 +16,12 @@ impl Loader<'_> {
                 Value::List(items.into_iter().map(|item| self.expanded(item, variables)).collect())
             }
             Value::Map(entries) => {
-                let expanded = |Entry { key, at, node }| Entry {
+                let expand_entry = |Entry { key, at, node }| Entry {
                     key,
                     at,
                     node: self.recording(at, || self.expanded(node, variables)),
                 };
-                Value::Map(entries.into_iter().map(expanded).collect())
+                Value::Map(entries.into_iter().map(expand_entry).collect())
             }
             Value::Null => Value::Null,
         });
@@ -76,12 +76,10 @@ impl Loader<'_> {
     /// Replaces `environment` by `content` in secrets and configs, for variables that only an included file has.
     pub(super) fn resolve_contents(&self, root: &mut Node, variables: Lookup<'_>) {
         for section in ["secrets", "configs"] {
-            for entry in
-                objects(root, section).flat_map(Node::entries_mut).filter(|entry| entry.key == "environment")
-            {
-                if let Some(value) =
-                    entry.node.as_text().and_then(|name| self.look_up(entry.at, name, variables))
-                {
+            let entries = objects(root, section).flat_map(Node::entries_mut);
+            for entry in entries.filter(|entry| entry.key == "environment") {
+                let Some(name) = entry.node.as_text() else { continue };
+                if let Some(value) = self.look_up(entry.at, name, variables) {
                     entry.key = "content".into();
                     entry.node.value = Value::Text(value);
                 }

@@ -26,7 +26,7 @@ pub fn join(directory: &str, path: &str) -> String {
         }
     }
     let normalized = format!("{root}{}", parts.join("/"));
-    // A mount whose source begins with anything else is a volume.
+    // A relative path needs `./`, or a mount would take it for the name of a volume.
     if normalized.starts_with(['/', '~', '.']) { normalized } else { format!("./{normalized}") }
 }
 
@@ -35,7 +35,7 @@ pub fn rebase(root: &mut Node, directory: &str) {
     if directory.is_empty() {
         return;
     }
-    let rebase = |node: Option<&mut Node>| {
+    let rebase_path = |node: Option<&mut Node>| {
         if let Some(Node { value: Value::Text(path), .. }) = node
             && !path.is_empty()
         {
@@ -45,28 +45,35 @@ pub fn rebase(root: &mut Node, directory: &str) {
     for service in objects(root, "services") {
         for key in ["env_file", "label_file"] {
             for item in items(service, key) {
-                rebase(item.get_mut("path"));
-                rebase(Some(item));
+                // An item is a mapping with `path`, or the path itself.
+                rebase_path(item.get_mut("path"));
+                rebase_path(Some(item));
             }
         }
         for mount in items(service, "volumes") {
             if mount.get("type").and_then(Node::as_text) == Some("bind") {
-                rebase(mount.get_mut("source").filter(|source| !begins_with(source, &['/', '{'])));
+                rebase_path(mount.get_mut("source").filter(|source| is_relative(source)));
             } else if begins_with(mount, &['.']) {
-                rebase(Some(mount));
+                // The short syntax begins with the source, so the whole text can be rebased.
+                rebase_path(Some(mount));
             }
         }
-        rebase(service.get_mut("extends").and_then(|extends| extends.get_mut("file")));
+        rebase_path(service.get_mut("extends").and_then(|extends| extends.get_mut("file")));
     }
     for section in ["secrets", "configs"] {
-        objects(root, section).for_each(|object| rebase(object.get_mut("file")));
+        objects(root, section).for_each(|object| rebase_path(object.get_mut("file")));
     }
     for options in objects(root, "volumes").filter_map(|volume| volume.get_mut("driver_opts")) {
         let flags = options.get("o").and_then(Node::as_text).unwrap_or_default();
         if flags.split(',').any(|flag| matches!(flag.trim(), "bind" | "rbind")) {
-            rebase(options.get_mut("device").filter(|device| !begins_with(device, &['/', '{'])));
+            rebase_path(options.get_mut("device").filter(|device| is_relative(device)));
         }
     }
+}
+
+/// A placeholder in braces may expand to an absolute path, so it does not count as relative.
+fn is_relative(path: &Node) -> bool {
+    !begins_with(path, &['/', '{'])
 }
 
 fn begins_with(node: &Node, any_of: &[char]) -> bool {

@@ -14,7 +14,9 @@ impl Loader<'_> {
     /// Returns the full names of the removed services, or `None` if no service is left.
     pub(super) fn remove_inactive(&self, services: &mut Vec<Entry>) -> Option<Vec<String>> {
         let (active, start) = (self.active_profiles(), services.first()?.at);
-        let (mut inactive, mut known) = (Inactive::new(), BTreeSet::from(["*".into()]));
+        let mut inactive = Inactive::new();
+        // `*` activates all profiles, so it never gets the note about an unknown one.
+        let mut known = BTreeSet::from(["*".into()]);
         for mut service in std::mem::take(services) {
             let profiles =
                 service.node.remove("profiles").map(|node| texts(&node, &self.findings)).unwrap_or_default();

@@ -42,7 +42,7 @@ fn identity(path: &[&str], item: &Node) -> Option<String> {
     }
 }
 
-/// A later port also replaces one that is part of a range, and the other way around.
+/// Splits ranges into single ports before the merge, so that a later port can replace part of an earlier range, and the reverse.
 pub fn merge_ports(path: &[&str], mut before: Node, mut after: Node) -> Node {
     if !matches!(after.value, Value::List(_)) {
         return after;
@@ -67,14 +67,16 @@ fn split_range(item: &Node, room: usize) -> Option<Vec<Node>> {
         let (first, last) = text.split_once('-')?;
         Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
     };
-    let (target, published) = (range(target?)?, range(published?)?);
+    let (targets, host_ports) = (range(target?)?, range(published?)?);
+    if targets.len() != host_ports.len() || targets.is_empty() || targets.len() > room {
+        return None;
+    }
     let address = address.map(|address| format!("{address}:")).unwrap_or_default();
     let protocol = protocol.map(|protocol| format!("/{protocol}")).unwrap_or_default();
     let port = |(published, target)| {
         Node::new(item.at, Value::Text(format!("{address}{published}:{target}{protocol}")))
     };
-    (target.len() == published.len() && (1..=room).contains(&target.len()))
-        .then(|| published.zip(target).map(port).collect())
+    Some(host_ports.zip(targets).map(port).collect())
 }
 
 /// The parts of a port, as written.

@@ -83,23 +83,25 @@ fn text<'n>(node: &'n Node, key: &str) -> Option<&'n str> {
     node.get(key)?.as_text()
 }
 
+/// Merges two mappings key by key. If either value is not a mapping, `after` replaces `before`.
 fn merge_maps(path: &[&str], before: Node, mut after: Node) -> Node {
     let (Value::Map(earlier), Value::Map(later)) = (before.value, &mut after.value) else { return after };
-    let mut earlier = keyed(earlier, |entry| entry.key.clone());
+    let mut merged = keyed(earlier, |entry| entry.key.clone());
     for entry in later.drain(..) {
-        earlier.add(entry.key.clone(), entry, |before, Entry { key, at, node }| Entry {
-            node: merge(&[path, &[&key]].concat(), before.node, node),
+        merged.add(entry.key.clone(), entry, |existing, Entry { key, at, node }| Entry {
+            node: merge(&[path, &[&key]].concat(), existing.node, node),
             key,
             at,
         });
     }
-    *later = earlier.into_vec();
+    *later = merged.into_vec();
     after
 }
 
 type ToEntry = fn(&str, &Node) -> Entry;
 
-/// For keys that take a mapping or a list. A value that is neither is returned, so that it is reported when it is read.
+/// Merges the values of a key that takes a mapping or a list. An invalid value survives the merge, so that the reader reports it:
+/// `before` is returned here, and `merge_maps` returns `after`.
 fn merge_as_maps(path: &[&str], mut before: Node, mut after: Node, entry: ToEntry) -> Node {
     let is_before_valid = list_to_map(&mut before, entry);
     let is_after_valid = list_to_map(&mut after, entry);

@@ -87,7 +87,7 @@ fn take_replicas(mode: &mut Mode) -> Option<u32> {
 }
 
 fn changed_settings(mut before: ServiceSpec, mut now: ServiceSpec) -> impl Iterator<Item = &'static str> {
-    // `differs` resets both values. So the order matters: a struct that is compared after some of its fields covers only the rest.
+    // `differs` resets both values. So the order below matters: a struct that is compared after some of its fields covers only the rest.
     fn differs<T: Default + PartialEq>(before: &mut T, now: &mut T) -> bool {
         take(before) != take(now)
     }
@@ -120,7 +120,7 @@ fn changed_settings(mut before: ServiceSpec, mut now: ServiceSpec) -> impl Itera
         ("mode", differs(&mut before.mode, &mut now.mode)),
         ("other service settings", before != now),
     ];
-    settings.into_iter().filter_map(|(name, differs)| differs.then_some(name))
+    settings.into_iter().filter_map(|(name, has_changed)| has_changed.then_some(name))
 }
 
 fn changed_variables(before: &[String], now: &[String]) -> Vec<String> {

@@ -47,7 +47,7 @@ fn file_conflict(file: &StackSecretOrConfig, deployed: &Deployed) -> Option<Stri
         (None, None) => Some(format!(
             "external {kind} \"{name}\" does not exist; create it with `swarmctl {kind} create {name} FILE`"
         )),
-        // In an update, no data would mean unchanged data.
+        // The API would take empty data in an update to mean "keep the data".
         (Some(contents), _) if contents.data.is_empty() => Some(format!("{kind} \"{name}\" is empty")),
         (Some(contents), Some(known)) if contents.is_template != known.is_template => Some(format!(
             "cannot change the `template_driver` of existing {kind} \"{name}\"; use a different name"
@@ -79,7 +79,8 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
         return None;
     }
     let (from, to) = (&known.spec.mode, &service.spec.mode);
-    // A service is recreated only to become a job. Any other mode change would cause an outage, or rerun a migration forever.
+    // A deploy recreates a service only to make it a job. Recreating a server would cause an outage, and a job that became a server
+    // would run again after every exit.
     if to.is_job() {
         return known.has_irreplaceable_login.then(|| {
             format!("service \"{name}\" would lose its registry login when it is recreated as a job; add `--with-registry-auth`")

@@ -120,8 +120,11 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let files = stack.files.iter().filter_map(|file| file_step(name, file, deployed));
     let mut steps: Vec<Step> = networks.chain(files).collect();
     let unlisted = orphans::find(name, stack, deployed);
-    let orphans = if prune { Vec::new() } else { unlisted.keys().copied().cloned().collect() };
-    let mut pruned = Pruned::new(if prune { unlisted } else { BTreeMap::new() });
+    let (orphans, mut pruned) = if prune {
+        (Vec::new(), Pruned::new(unlisted))
+    } else {
+        (unlisted.keys().copied().cloned().collect(), Pruned::new(BTreeMap::new()))
+    };
     steps.extend(services::steps(stack, deployed, &mut pruned));
     let cleanup = pruned.into_steps();
     let inactive = stack
@@ -146,7 +149,8 @@ fn file_step(stack: &str, file: &StackSecretOrConfig, deployed: &Deployed) -> Op
         None => Action::CreateFile { kind, contents },
         Some(known) if known.data == Comparison::Same && known.labels == contents.labels => return None,
         Some(known) => {
-            // This includes services that stop using the file, and those that are not deployed now.
+            // The stack's own services get the new data in their own step, so that each is updated once. Also deferred are those that
+            // stop using the file, and those that this deploy leaves alone.
             let own = deployed.services.values().filter(|service| service.stack() == Some(stack));
             let users = own.filter(|service| deployed.can_redeploy() && service.uses(kind, &known.id));
             let deferred = users.map(|service| service.id.clone()).collect();

@@ -32,7 +32,7 @@ fn fixed_ports(spec: &ServiceSpec) -> BTreeSet<FixedPort> {
     spec.endpoint.ports.iter().filter_map(fixed_port).collect()
 }
 
-/// A service and its position in the order. Other services are given by their index.
+/// A service in the graph of what waits for what. It refers to other services by their index.
 struct Node<'s> {
     service: &'s StackService,
     known: Option<&'s DeployedService>,
@@ -63,7 +63,8 @@ pub fn turns<'s>(stack: &'s Stack, deployed: &'s Deployed) -> Vec<Turn<'s>> {
                 remaining.remove(&index);
                 deploy(index, &mut nodes, &services, &mut turns)
             }
-            // The dependencies of the first service come before it, so only ports block it.
+            // No service is ready, so they wait for each other. The dependencies of the first remaining one have had their turns, so
+            // only the holders of its ports block it.
             None => release_for(first, &mut nodes, &mut turns),
         };
         for index in unblocked {
@@ -109,6 +110,7 @@ fn release_for<'s>(
     let (holders, after) = (taker.holders.clone(), taker.dependencies.clone());
     let mut unblocked = Vec::new();
     for holder in holders {
+        // A holder without takers has released its ports already.
         let Some(node) = nodes.get_mut(&holder).filter(|node| !node.takers.is_empty()) else { continue };
         let Some(known) = node.known else { continue };
         let (service, ports) = (node.service, node.given_ports.clone());

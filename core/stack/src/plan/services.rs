@@ -7,7 +7,7 @@ use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
 use crate::{Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
-use swarm_spec::ServiceSpec;
+use swarm_spec::{Port, ServiceSpec};
 
 pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
     let mut steps = Vec::new();
@@ -17,7 +17,8 @@ pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec
         match turn {
             Turn::ReleasePorts { service, known, ports, after } => {
                 let mut spec = known.spec.clone();
-                spec.endpoint.ports.retain(|port| fixed_port(port).is_none_or(|port| !ports.contains(&port)));
+                let is_released = |port: &Port| fixed_port(port).is_some_and(|fixed| ports.contains(&fixed));
+                spec.endpoint.ports.retain(|port| !is_released(port));
                 released.insert(&service.name, spec.clone());
                 let changes = vec![Change::ReleasedPorts(ports.iter().map(|(number, _)| *number).collect())];
                 let (id, spec) = (known.id.clone(), spec.into());
@@ -82,7 +83,7 @@ fn update(
         }
     }
     let mut spec = Box::new(with_existing_values(service.spec.clone(), before));
-    // Only new tasks start without the backoff that the old ones have built up.
+    // The existing tasks would keep their backoff, so the update forces new ones.
     if known.is_backing_off && changes == [Change::RetryTasks] {
         spec.task.force_update = spec.task.force_update.wrapping_add(1);
     }

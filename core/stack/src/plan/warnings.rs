@@ -73,7 +73,9 @@ fn shared_file(stack: &str, file: &StackSecretOrConfig, deployed: &Deployed) -> 
 /// The scheduler keeps a task with its volumes, but knows nothing of the data in a bind mount.
 fn movable_bind(service: &StackService, deployed: &Deployed) -> Option<String> {
     let spec = &service.spec;
-    if deployed.nodes <= 1 || spec.mode.replicated.is_none() || !spec.task.placement.constraints.is_empty() {
+    let can_move =
+        deployed.nodes > 1 && spec.mode.replicated.is_some() && spec.task.placement.constraints.is_empty();
+    if !can_move {
         return None;
     }
     let merged =
@@ -104,7 +106,7 @@ fn changed_volume(mount: &Mount, service: &StackService, deployed: &Deployed) ->
         .map(|copy| copy.hostname.as_str())
         .collect();
     let location = if hosts.is_empty() {
-        // Not every engine was asked, so the deployed spec stands in for the volumes of the others.
+        // `deployed.volumes` does not cover every node. Assume that the others have the volume as the deployed spec describes it.
         let mounts = &deployed.services.get(&service.name)?.spec.task.container.mounts;
         let has_changed = named_volumes(mounts)
             .any(|old| old.source == *name && !is_same_driver(&old.volume.driver, wanted));

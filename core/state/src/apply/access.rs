@@ -150,6 +150,7 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
             Some(eviction::user_to_evict(step.state, now_ms).ok_or_else(limit)?)
         }
     };
+    // During a rotation, the new root issues the user's certificate. `mark_outdated` needs to know that.
     let cluster = step.state.cluster().filter(|cluster| cluster.feature_level >= OUTDATED_LEVEL);
     let rotation = cluster.and_then(|cluster| cluster.rotation.as_ref()).map(|rotation| rotation.number);
     let users = &mut step.state.tables.users;

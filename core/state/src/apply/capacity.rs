@@ -32,7 +32,8 @@ pub fn check_service_size(spec: &ServiceSpec) -> Result<(), Refusal> {
     check_size_of(format!("service {}", spec.name), spec)
 }
 
-/// Replies are part of the replicated state, so this text must stay the same as in older releases.
+/// The size check for `apply`. Its error does not name the service: replies are part of the replicated state, so the text must stay
+/// the same as in older releases.
 pub fn check_stored_size(spec: &ServiceSpec) -> Result<(), Refusal> {
     check_size_of("the service".into(), spec)
 }

@@ -77,7 +77,9 @@ pub fn set_feature_level(
         None => node.features,
     };
     let readers = step.state.nodes().filter(|node| node.reads_log());
-    if let Some(old) = readers.min_by_key(|node| features(node)).filter(|node| features(node) < level) {
+    if let Some(old) = readers.min_by_key(|node| features(node))
+        && features(old) < level
+    {
         return Err(Refusal::TooOld { host: old.hostname.clone(), features: features(old), needed: level });
     }
     let Some(cluster) = &mut step.state.tables.cluster else { return Err(Refusal::NoCluster) };
@@ -97,7 +99,7 @@ pub fn set_feature_level(
         let state = &*step.state;
         step.events.extend(state.services().flat_map(|service| state.stack_events(None, Some(service))));
     }
-    // From `DATA_PATH_LEVEL` on, assignments say which nodes answer checks.
+    // From `DATA_PATH_LEVEL` on, assignments say which nodes answer data path checks.
     if newly_reached.contains(&DATA_PATH_LEVEL) {
         step.events.extend(step.state.nodes().map(|node| Event::PeerChanged(node.id)));
     }

@@ -325,10 +325,10 @@ impl Placement<'_> {
         };
         let mut now_ms = tables.clock.ms;
         let mut found = find_address(self.network, leases, ipv4, now_ms, &taken);
-        // Reusing an address early is better than leaving a task unplaced. A search at a later time shortens the rest to
-        // `SHORT_REST_MS`.
-        let is_urgent = self.discovery.is_some() && self.step.state.has_slots();
-        if found.is_err() && is_urgent {
+        // A released address rests for `REST_MS` before it is reused. Reusing it early is better than leaving a task unplaced, so
+        // the second search moves the clock forward until `SHORT_REST_MS` is enough.
+        let may_reuse_early = self.discovery.is_some() && self.step.state.has_slots();
+        if found.is_err() && may_reuse_early {
             now_ms = now_ms.saturating_add(REST_MS - SHORT_REST_MS);
             found = find_address(self.network, leases, ipv4, now_ms, &taken);
         }

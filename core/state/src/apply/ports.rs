@@ -10,15 +10,17 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{DnsName, Endpoint, GOSSIP_PORT, HostPort, MAX_PORTS, Network, Protocol, ServiceId};
 
-/// Ports can only be published on `ingress`, and only publishing endpoints and routers can be there.
+/// Routers and endpoints that publish ports must be on `ingress`. Any other endpoint needs an attachable network.
 pub fn check_network(network: &Network, new: &NewEndpoint) -> Result<(), Refusal> {
-    let is_for_ingress = new.is_router || !new.ports.is_empty();
-    match (network.predefined, is_for_ingress) {
-        (true, true) => Ok(()),
-        (false, true) => Err(Refusal::NotIngress(network.name().clone())),
-        (_, false) if network.spec.attachable => Ok(()),
-        (_, false) => Err(Refusal::NotAttachable(network.name().clone())),
+    let is_ingress = network.predefined;
+    let needs_ingress = new.is_router || !new.ports.is_empty();
+    if needs_ingress && !is_ingress {
+        return Err(Refusal::NotIngress(network.name().clone()));
     }
+    if !needs_ingress && !network.spec.attachable {
+        return Err(Refusal::NotAttachable(network.name().clone()));
+    }
+    Ok(())
 }
 
 /// `planned`: the endpoints that the same command creates. `is_of_task`: the endpoint belongs to a service.
@@ -39,6 +41,7 @@ pub fn check<'a>(
         if let Some(what) = reserved_for(state, port) {
             return Err(Refusal::PortReserved { port, what: what.into() });
         }
+        // A task's ports were checked against other services when its own service was stored.
         if !is_of_task {
             if let Some(service) = state.service_with_port(port) {
                 return Err(Refusal::PortOfService {

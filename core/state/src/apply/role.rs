@@ -46,7 +46,8 @@ fn apply_update(before: &Node, update: &NodeUpdate) -> Result<Node, Refusal> {
     Ok(node)
 }
 
-/// The remaining managers must have a quorum without this one. A manager without a vote can always be demoted.
+/// The remaining managers must have a quorum without this one. A manager without a vote can be demoted as long as a
+/// voter remains.
 fn check_demotion(step: &Step<'_>, demoted: &Node) -> Result<(), Refusal> {
     let stays = |node: &&Node| node.id != demoted.id && node.role == Role::Manager && node.votes();
     let remaining: Vec<&Node> = step.state.nodes().filter(stays).collect();

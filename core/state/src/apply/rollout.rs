@@ -15,19 +15,20 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
     if let Verdict::Pause(reason) | Verdict::RollBack(reason) = &judge.verdict {
         size::check_text("the reason", reason, MAX_OBJECT_BYTES)?;
     }
+    // The leader judged an earlier state of the service, and will judge again.
     let has_changed = step.state.has_slots() && judge.if_revision.is_some_and(|seen| seen != before.revision);
     if before.version != judge.version || has_changed {
         return Ok(Reply::Done);
     }
     let cause = judge.cause.unwrap_or(RolloutCause::TaskFailed);
     let mut service = match &judge.verdict {
-        Verdict::Good => complete(step, Service { is_good: true, ..(*before).clone() }, false),
+        Verdict::Good => complete(step, Service { is_good: true, ..(*before).clone() }, Failures::None),
         Verdict::Accepted => {
             // Below `SLOTS_LEVEL`, the status does not mention accepted failures.
-            let has_failures = step.state.has_slots();
-            complete(step, Service { is_good: false, ..(*before).clone() }, has_failures)
+            let failures = if step.state.has_slots() { Failures::Accepted } else { Failures::None };
+            complete(step, Service { is_good: false, ..(*before).clone() }, failures)
         }
-        Verdict::Untested => complete(step, (*before).clone(), false),
+        Verdict::Untested => complete(step, (*before).clone(), Failures::None),
         Verdict::Pause(reason) => pause(step, &before, reason, cause),
         Verdict::RollBack(reason) => {
             let message = format!("update rolled back due to {reason}");
@@ -44,7 +45,15 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
     Ok(Reply::Done)
 }
 
-fn complete(step: &Step<'_>, service: Service, has_failures: bool) -> Service {
+/// The failures that the status of a completed rollout mentions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failures {
+    None,
+    Accepted,
+}
+
+fn complete(step: &Step<'_>, service: Service, failures: Failures) -> Service {
+    let has_failures = failures == Failures::Accepted;
     let Some(update) = &service.update else { return service };
     let cause = match update.cause {
         Some(RolloutCause::Requested) if has_failures => RolloutCause::TaskFailed,
@@ -63,10 +72,9 @@ fn complete(step: &Step<'_>, service: Service, has_failures: bool) -> Service {
 }
 
 fn pause(step: &Step<'_>, before: &Service, reason: &str, cause: RolloutCause) -> Service {
-    let (phase, operation) = match before.update.as_ref().is_some_and(|update| update.phase.is_rollback()) {
-        true => (UpdatePhase::RollbackPaused, "rollback"),
-        false => (UpdatePhase::Paused, "update"),
-    };
+    let is_rollback = before.update.as_ref().is_some_and(|update| update.phase.is_rollback());
+    let (phase, operation) =
+        if is_rollback { (UpdatePhase::RollbackPaused, "rollback") } else { (UpdatePhase::Paused, "update") };
     end(step, before.clone(), phase, format!("{operation} paused due to {reason}"), cause)
 }
 

@@ -64,14 +64,14 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
         file.data = Arc::clone(data);
         file.version = step.index;
     }
-    let version = file.version;
+    let latest = file.version;
     if file != *before {
         let file = SecretOrConfig { updated_ms: step.wall_ms, revision: step.index, ..file };
         step.state.put_secret_or_config(file, &mut step.events);
     }
     // Services are updated even if the data is the same, because a service may have been rolled back to earlier data.
     if update.data.is_some() {
-        version::update_services_using(step, before.id, version, &update.deferred)?;
+        version::update_services_using(step, before.id, latest, &update.deferred)?;
         forget_unused_versions(step);
     }
     Ok(Reply::File(before.id))

@@ -95,13 +95,14 @@ fn runs_after(mut runs: SlotRuns, before: &Task, task: &Task, has_successor: boo
     if task.is_held {
         return runs;
     }
-    // Only changes are taken over, because an operator may have reset the counts. A task that reports after its successor has started
-    // was on a lost node, and its counts are outdated.
+    // A count is copied only when the task reports a new value, because an operator may have reset the slot's counts. A task that
+    // reports after its successor has started was on a lost node, and its counts are outdated.
     let status = &task.status;
     if status.attempts != before.status.attempts && !has_successor {
         runs.attempts = status.attempts;
     }
     if status.failures != before.status.failures && task.wanted {
+        // The count is of failures in a row, so a task that resets its own also clears those of its predecessors.
         runs.failures =
             if status.failures == 0 { 0 } else { task.earlier_failures.saturating_add(status.failures) };
     }
@@ -121,7 +122,8 @@ fn result_of(service: &Service, task: &Task) -> Option<SlotResult> {
     }
 }
 
-/// True if the task's exit with 0 counts as a failure: the task was not stable yet, and it replaces a server or has not completed.
+/// True if the task's exit with 0 counts as a failure. That needs a task that was not stable yet, and that was meant to keep running:
+/// it replaces a server, or the exit has not completed it.
 fn is_early_termination(task: &Task) -> bool {
     !task.was_good && (task.replaces_server || task.status.state != TaskState::Complete)
 }

@@ -21,8 +21,9 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
     for change in &command.changes {
         match change {
             TaskChange::Place { task, is_held, after, instead_of, replaces_server } => {
+                let start = Start { is_held: *is_held, replaces_server: *replaces_server };
                 let placed = check_slot(step, &service, task, *after)
-                    .and_then(|()| place_one(step, &service, task, *is_held, *replaces_server));
+                    .and_then(|()| place_one(step, &service, task, start));
                 match placed {
                     Ok(()) => instead_of.iter().for_each(|id| stop_one(step, *id)),
                     Err(refusal) => refused.push((task.id, refusal)),
@@ -48,7 +49,7 @@ pub fn place(step: &mut Step<'_>, tasks: &[NewTask]) -> Result<Reply, Refusal> {
     let mut refused = Vec::new();
     for new in tasks {
         let result =
-            existing(step, new.service).and_then(|service| place_one(step, &service, new, false, false));
+            existing(step, new.service).and_then(|service| place_one(step, &service, new, Start::default()));
         if let Err(refusal) = result {
             refused.push((new.id, refusal));
         }
@@ -74,12 +75,18 @@ fn check_slot(step: &Step<'_>, service: &Service, new: &NewTask, after: Revision
     }
 }
 
+/// How a new task starts. See the fields of `Task` with the same names.
+#[derive(Clone, Copy, Default)]
+struct Start {
+    is_held: bool,
+    replaces_server: bool,
+}
+
 fn place_one(
     step: &mut Step<'_>,
     service: &Service,
     new: &NewTask,
-    is_held: bool,
-    replaces_server: bool,
+    Start { is_held, replaces_server }: Start,
 ) -> Result<(), Refusal> {
     if step.state.tables.tasks.contains_key(&new.id) {
         return Err(Refusal::TaskOutdated(new.id));
@@ -172,9 +179,8 @@ fn release(
     id: TaskId,
     endpoints: &[EndpointId],
 ) -> Result<(), Refusal> {
-    let held =
-        step.state.task(&id).filter(|task| task.service == service.id && task.is_live() && task.is_held);
-    let held = held.ok_or(Refusal::TaskOutdated(id))?;
+    let is_releasable = |task: &&Task| task.service == service.id && task.is_live() && task.is_held;
+    let held = step.state.task(&id).filter(is_releasable).ok_or(Refusal::TaskOutdated(id))?;
     let mut task =
         Task { is_held: false, endpoints: endpoints.to_vec(), revision: step.index, ..held.clone() };
     let Task { version, slot, node, earlier_failures, .. } = task;
@@ -187,7 +193,7 @@ fn release(
         endpoints: endpoints.to_vec(),
         earlier_failures,
     };
-    let spec = spec_for(service, &new, false).ok_or(Refusal::TaskOutdated(id))?;
+    let spec = spec_for(service, &new, task.is_held).ok_or(Refusal::TaskOutdated(id))?;
     check_node(step, node)?;
     inherit_runs(step, service, &mut task)?;
     volume::check(step, service, &task)?;

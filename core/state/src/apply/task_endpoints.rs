@@ -40,7 +40,8 @@ impl State {
         endpoints_for(self, service, spec, &sample).iter().try_for_each(|new| {
             size::check_object("the endpoint", size::of_endpoint(new))?;
             names::check_endpoint(self, new)?;
-            ports::check(self, new, true, core::iter::empty())
+            let is_of_task = true;
+            ports::check(self, new, is_of_task, core::iter::empty())
         })
     }
 }

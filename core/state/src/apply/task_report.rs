@@ -45,9 +45,10 @@ fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
     }
     let has_ended = status.state.is_final();
     let ran_ms = step.wall_ms.saturating_sub(before.status.since_ms);
-    let was_good = before.was_good
-        || (before.is_running() && ran_ms >= step.state.monitor_ms(&before))
-        || (status.is_periodic() && !before.replaces_server);
+    let has_run_for_monitor = before.is_running() && ran_ms >= step.state.monitor_ms(&before);
+    // One successful run makes a periodic task stable, unless it replaces a server and so should not have exited.
+    let has_finished_periodic_run = status.is_periodic() && !before.replaces_server;
+    let was_good = before.was_good || has_run_for_monitor || has_finished_periodic_run;
     let mut task =
         Task { status, was_good, reported_ms: step.wall_ms, revision: step.index, ..Task::clone(&before) };
     if has_ended {

@@ -129,14 +129,15 @@ fn choose_version(
     container: Option<Revision>,
 ) -> bool {
     let is_job = spec.mode.is_job();
-    let matches = |version: Revision, known: &ServiceSpec| {
+    let satisfies_spec = |version: Revision, known: &ServiceSpec| {
         if !step.state.has_slots() {
+            // Below `SLOTS_LEVEL`, every change of a job runs it again.
             return !is_job && !known.needs_new_tasks(spec);
         }
         let has_same_container = container == Some(service.container_of(version));
         has_same_container && (is_job || known.has_same_placement(spec))
     };
-    if matches(service.version, &service.spec) {
+    if satisfies_spec(service.version, &service.spec) {
         return false;
     }
     let has_live_task =
@@ -145,12 +146,13 @@ fn choose_version(
         .earlier
         .iter()
         .rev()
-        .find(|(version, known)| matches(**version, known) && has_live_task(**version));
+        .find(|(version, known)| satisfies_spec(**version, known) && has_live_task(**version));
     let version = reusable.map_or(step.index, |(version, _)| *version);
     service.earlier.insert(service.version, Arc::clone(&service.spec));
     service.earlier.remove(&version);
     service.version = version;
     service.is_good = false;
+    // A container is identified by the first version that had it. Only later versions with the same container need an entry.
     if step.state.has_slots()
         && let Some(container) = container
         && container != version
@@ -226,9 +228,8 @@ pub fn update_services_using(
     let services: Vec<Service> =
         services.filter(|service| !deferred.contains(&service.id)).cloned().collect();
     for before in services {
-        let renew = |used: &SecretOrConfigRef| match used.file == file {
-            true => SecretOrConfigRef { version, ..used.clone() },
-            false => used.clone(),
+        let renew = |used: &SecretOrConfigRef| {
+            if used.file == file { SecretOrConfigRef { version, ..used.clone() } } else { used.clone() }
         };
         let files = before.spec.files.iter().map(renew).collect();
         let spec = Arc::new(ServiceSpec { files, ..(*before.spec).clone() });
